@@ -31,8 +31,9 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "tls", floor: 1, uses: &["types", "input"] },
     Row { name: "raft", floor: 2, uses: &["types", "storage"] },
     Row { name: "sql-filter", floor: 2, uses: &["types", "formats"] },
-    Row { name: "sink", floor: 2, uses: &["types", "formats"] },
-    Row { name: "postgres", floor: 2, uses: &["types", "formats", "sql-filter", "egress", "tls", "sink"] },
+    Row { name: "mapping", floor: 2, uses: &["types", "formats", "sql-filter"] },
+    Row { name: "sink", floor: 2, uses: &["types", "formats", "mapping"] },
+    Row { name: "postgres", floor: 2, uses: &["types", "formats", "sql-filter", "mapping", "egress", "tls", "sink"] },
     Row { name: "iceberg", floor: 2, uses: &["types", "formats", "egress", "sink"] },
     Row { name: "access", floor: 2, uses: &["types", "catalog", "proto", "aws-protocol"] },
     Row { name: "client", floor: 2, uses: &["types", "input", "proto", "catalog", "lanes", "lease-tables", "tls"] },
@@ -80,6 +81,7 @@ pub(crate) const TABLE: &[Row] = &[
             "proto",
             "egress",
             "formats",
+            "mapping",
             "sink",
             "postgres",
             "iceberg",
@@ -134,7 +136,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row {
         name: "sql",
         floor: 3,
-        uses: &["types", "input", "egress", "tls", "formats", "sql-filter", "client", "schedules"],
+        uses: &["types", "input", "egress", "tls", "formats", "sql-filter", "mapping", "client", "schedules"],
     },
     Row { name: "cli", floor: 3, uses: &["types", "input", "aws-protocol", "sealing", "egress", "client"] },
     Row { name: "sql-cli", floor: 3, uses: &["types", "input", "client", "sql", "cli"] },
@@ -228,7 +230,7 @@ pub(crate) const FENCES: &[Fence] = &[
     Fence {
         what: "schemas of protobuf",
         packages: &["prost-reflect", "protox"],
-        only: &["proto", "sql"],
+        only: &["proto", "mapping"],
         tests_too: true,
     },
     Fence {

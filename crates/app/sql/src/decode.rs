@@ -2,7 +2,6 @@
 //!
 //! Every format is first read as values of JSON, so that all of them are converted to columns by the same rules.
 
-mod avro;
 mod csv;
 #[cfg(test)]
 mod decode_test;
@@ -14,6 +13,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use thalweg_formats::{Column, ColumnType, Picked, column_name, member};
+use thalweg_mapping::Purpose;
 
 pub use self::csv::CsvHead;
 use crate::SqlError;
@@ -23,9 +23,6 @@ use crate::widening::has_leaf;
 
 /// The members of a row, or why it has none.
 type Row = Result<Value, String>;
-
-/// Types of a schema that lie deeper within others become JSON in a text. So do those that contain themselves.
-const DEPTH_MAX: usize = 8;
 
 /// How the records of a stream are written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,8 +70,8 @@ pub struct TableDefinition {
 pub(crate) enum Decoder {
     Json,
     Csv(csv::Csv),
-    Avro(avro::Avro),
-    Protobuf(protobuf::Protobuf),
+    /// Avro or Protobuf.
+    Binary(thalweg_mapping::Decoder),
 }
 
 impl RecordFormat {
@@ -108,14 +105,14 @@ impl TableDefinition {
                 (Decoder::Csv(csv), columns)
             }
             RecordFormat::Avro { schema } => {
-                let avro = avro::Avro::new(schema)?;
+                let avro = thalweg_mapping::Decoder::avro(schema, Purpose::Query).map_err(SqlError::Invalid)?;
                 let columns = given.unwrap_or_else(|| distinct(avro.columns(), &RECORD_COLUMNS));
-                (Decoder::Avro(avro), columns)
+                (Decoder::Binary(avro), columns)
             }
             RecordFormat::Protobuf { descriptors, message } => {
-                let protobuf = protobuf::Protobuf::new(descriptors, message)?;
+                let protobuf = protobuf::decoder(descriptors, message)?;
                 let columns = given.unwrap_or_else(|| distinct(protobuf.columns(), &RECORD_COLUMNS));
-                (Decoder::Protobuf(protobuf), columns)
+                (Decoder::Binary(protobuf), columns)
             }
         };
         let widens = self.widens.or(Some(self.columns.is_none()));
@@ -156,8 +153,9 @@ impl Decoder {
                 Err(unfit) => vec![Err(unfit.to_string())],
             },
             Decoder::Csv(csv) => csv.decode(record, caveats)?,
-            Decoder::Avro(avro) => vec![avro.decode(record)],
-            Decoder::Protobuf(protobuf) => vec![protobuf.decode(record)],
+            Decoder::Binary(decoder) => {
+                vec![decoder.decode(record).and_then(|json| json.parse::<Value>().map_err(|error| error.to_string()))]
+            }
         };
         for row in rows {
             let added = row.and_then(|row| self.add(&row, projection, values));
@@ -200,9 +198,4 @@ fn distinct(columns: Vec<Column>, reserved: &[&str]) -> Vec<Column> {
         Column { name, kind: within(kind) }
     };
     columns.into_iter().map(column).collect()
-}
-
-/// What follows the five bytes with which the clients of a schema registry begin a record: a zero, and the schema's id.
-fn after_registry_head(record: &[u8]) -> Option<&[u8]> {
-    record.strip_prefix(&[0])?.get(4..)
 }

@@ -55,8 +55,8 @@ impl Csv {
             && *order != self.order
         {
             return Err(SqlError::Invalid(format!(
-                "the header `{}` is a record of its own, and other lines of the stream have another order: put each file as \
-                 one record, or files of each order into a stream of their own",
+                "the header `{}` is a separate record, and other lines in the stream use a different column order: \
+                 write each file as one record, or use one stream per column order",
                 visible(&line.join(","))
             )));
         }
@@ -76,7 +76,7 @@ impl Csv {
                 order = given;
                 rows.extend(self.names.doubt(order).map(Err));
             } else if nth < titles || self.titles.contains(&line) {
-                rows.push(Err("a line before the header is a title, and no data".to_owned()));
+                rows.push(Err("a line before the header is treated as a title, not as data".to_owned()));
             } else {
                 caveats.extend((nth <= TITLES_MAX).then(|| self.names.resemblance(&line)).flatten());
                 rows.push(self.names.row(order, line));

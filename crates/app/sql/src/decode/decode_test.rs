@@ -56,7 +56,7 @@ fn protobuf() -> RecordFormat {
 fn a_value_that_does_not_fit_is_null_and_the_row_says_why() {
     let records = [r#"{"ID": 1, "items": [{"n": 2}, {"n": "two"}]}"#, "ping", r#"{"id": "2"} {"id": 3, "items": 4}"#];
     let rows = table(RecordFormat::Json, Some("id int, items array<struct<n:int>>"), &records.map(str::as_bytes));
-    let why = r#"column `items.n` is int, and the record has "two" there"#;
+    let why = r#"column `items.n` is int, but the record has "two""#;
     assert_eq!(rows[0], json!({"id": 1, "items": [{"n": 2}, {"n": null}], "_error": why}));
     assert!(rows[1]["_error"].as_str().unwrap().starts_with("the record is not JSON"));
     assert_eq!((&rows[2], &rows[3]["id"]), (&json!({"id": 2}), &json!(3)));
@@ -72,7 +72,7 @@ fn members_do_not_hide_the_columns_of_every_table() {
 fn lines_have_the_given_columns_or_numbered_ones() {
     let records = ["\u{feff}Name;Total\r\n", "\"a;\"\"b\";1.5\r\nc;\r\n", "d"].map(str::as_bytes);
     let rows = table(CSV, Some("name string, total double"), &records);
-    let why = "a line has 1 values, and the table 2 columns";
+    let why = "a line has 1 values, but the table has 2 columns";
     assert_eq!(rows, [json!({"name": "a;\"b", "total": 1.5}), json!({"name": "c"}), json!({"_error": why})]);
     assert_eq!(table(CSV, None, &[b"01067,2,x", b"10115,3,"])[0], json!({"c1": "01067", "c2": 2, "c3": "x"}));
 }
@@ -81,9 +81,9 @@ fn lines_have_the_given_columns_or_numbered_ones() {
 fn headers_match_by_name_and_titles_are_no_data() {
     let file = "Report, 2026, all shops, in EUR, final;;;\n Total;Note;First Name;\n1.5;x;ada;\nend\n2;y;bob;";
     let expected = [
-        json!({"_error": "a line before the header is a title, and no data"}),
+        json!({"_error": "a line before the header is treated as a title, not as data"}),
         json!({"first_name": "ada", "total": 1.5}),
-        json!({"_error": "a line has 1 values, and the header 3 columns"}),
+        json!({"_error": "a line has 1 values, but the header has 3 columns"}),
         json!({"first_name": "bob", "total": 2.0}),
     ];
     let utf16: Vec<_> = format!("\u{feff}{file}").encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -161,7 +161,7 @@ fn avro_is_read_with_and_without_the_head_of_a_registry() {
     let rows = table(RecordFormat::Avro { schema: AVRO.to_owned() }, None, &[&bare, &framed, &bare[..3]]);
     let order = json!({"id": 0, "note": "x", "total": -2.0, "day": "1970-01-02"});
     assert_eq!(rows[..2], [order.clone(), order]);
-    assert!(rows[2]["_error"].as_str().unwrap().contains("not Avro"));
+    assert!(rows[2]["_error"].as_str().unwrap().contains("does not match the Avro schema"));
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn protobuf_is_read_with_and_without_the_head_of_a_registry() {
     let rows = table(protobuf(), None, &[&bare, &framed, &bare[..4]]);
     let order = json!({"id": 7, "tags": ["a"], "paidat": "1970-01-01T00:01:00Z", "seen": {"3": true}});
     assert_eq!(rows[..2], [order.clone(), order]);
-    assert!(rows[2]["_error"].as_str().unwrap().contains("no message `Order`"));
+    assert!(rows[2]["_error"].as_str().unwrap().contains("not a valid `Order` message"));
 }
 
 proptest! {

@@ -77,7 +77,7 @@ impl Names {
         let mut words = order.places.iter().enumerate().filter_map(|(nth, place)| Some((nth, &header[(*place)?])));
         let (nth, word) = words.find(|(nth, word)| !letters(word).eq(self.plain[*nth].chars()))?;
         Some(format!(
-            "the line `{}` is taken as a header, and its `{}` as the column `{}`: if that is wrong, give other --columns",
+            "the line `{}` is taken as a header, and its `{}` as the column `{}`: if that is wrong, change --columns",
             excerpt(&header.join(",")),
             excerpt(word),
             visible(&self.given[nth])
@@ -93,7 +93,7 @@ impl Names {
         let others_max = row.len().checked_sub(self.names_min())?;
         row.iter().filter(|value| !is_name(value)).nth(others_max).is_none().then(|| {
             format!(
-                "the line `{}` is taken as a row: if it is a header, give all its names in --columns",
+                "the line `{}` is taken as a row: if it is a header, list all its names in --columns",
                 excerpt(&row.join(","))
             )
         })
@@ -109,7 +109,7 @@ impl Names {
     pub(super) fn row(&self, order: &Order, mut line: Vec<String>) -> Result<Value, String> {
         if !(width(&line)..=line.len()).contains(&order.width) {
             let whose = if order.width == self.given.len() { "table" } else { "header" };
-            return Err(format!("a line has {} values, and the {whose} {} columns", line.len(), order.width));
+            return Err(format!("a line has {} values, but the {whose} has {} columns", line.len(), order.width));
         }
         let values =
             order.places.iter().map(|place| place.map(|place| std::mem::take(&mut line[place])).unwrap_or_default());

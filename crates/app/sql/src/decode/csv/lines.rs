@@ -6,8 +6,7 @@ use std::cell::RefCell;
 
 use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
 
-const WRONG_QUOTE: &str =
-    "a value begins with a quote and does not end with it: close it, and double the quotes within";
+const WRONG_QUOTE: &str = "a quoted value has no closing quote: add one, and double any quotes inside the value";
 
 thread_local! {
     /// The reader that was used last, with its separator. Making one takes longer than reading a hundred lines.
@@ -22,7 +21,7 @@ pub(super) fn read(separator: u8, record: &[u8]) -> Vec<Line> {
     // Each separator and line break of UTF-16 has a zero.
     let decoded = record.contains(&0).then(|| thalweg_input::text::decode(record).ok()).flatten();
     let Some(text) = decoded.as_deref().or_else(|| std::str::from_utf8(record).ok()) else {
-        return vec![Err("the record is not text in UTF-8")];
+        return vec![Err("the record is not valid UTF-8")];
     };
     READER.with_borrow_mut(|kept| {
         kept.take_if(|(known, _)| *known != separator);

@@ -1,0 +1,93 @@
+//! Decodes Avro, Protobuf and Kafka Connect's JSON to JSON that can be read without a schema.
+//!
+//! Holds: the memory, the time and the stack depth for a record are bounded, whatever its bytes and its schema are.
+
+mod avro;
+mod avro_schema;
+pub(crate) mod connect;
+#[cfg(test)]
+mod decode_test;
+mod output;
+mod proto_schema;
+mod protobuf;
+mod registry;
+pub(crate) mod typed_json;
+
+use prost_reflect::MessageDescriptor;
+use thalweg_formats::Column;
+
+pub use self::output::ROW_BYTES_MAX;
+pub use self::proto_schema::ProtoFile;
+pub(crate) use self::registry::split_prefix;
+pub use self::registry::{SCHEMA_BYTES_MAX, Schema, SchemaFetch, Schemas};
+use crate::value::types::{Purpose, TypeId, Types};
+
+/// Avro's single-object encoding begins with this marker and a fingerprint of the schema.
+const SINGLE_OBJECT_MARKER: [u8; 2] = [0xC3, 0x01];
+const FINGERPRINT_BYTES: usize = 8;
+
+/// Decodes the records of one schema.
+#[derive(Debug)]
+pub struct Decoder {
+    format: Format,
+    pub(crate) types: Types,
+    pub(crate) root: TypeId,
+    /// Whether Kafka Connect generated the schema.
+    pub(crate) is_from_connect: bool,
+}
+
+#[derive(Debug)]
+enum Format {
+    Avro,
+    Protobuf(MessageDescriptor),
+    ConnectJson,
+}
+
+impl Decoder {
+    /// A decoder for the text of an `.avsc` file, which must define a record.
+    pub fn avro(schema: &str, purpose: Purpose) -> Result<Decoder, String> {
+        let decoder = avro_schema::parse(schema, &[], purpose)?;
+        if decoder.types.fields(decoder.root).is_empty() {
+            return Err("the Avro schema must be a record with at least one field".to_owned());
+        }
+        Ok(decoder)
+    }
+
+    /// A decoder for a message in [`ProtoFile::descriptors`], given its full name.
+    pub fn protobuf(descriptors: &[u8], message: &str, purpose: Purpose) -> Result<Decoder, String> {
+        Ok(protobuf::decoder(proto_schema::find_message(descriptors, message)?, purpose))
+    }
+
+    /// One column for each top-level field.
+    pub fn columns(&self) -> Vec<Column> {
+        self.types.columns(self.root)
+    }
+
+    /// The record as JSON. A schema registry's prefix is skipped without looking at its id.
+    pub fn decode(&self, record: &[u8]) -> Result<String, String> {
+        let unprefixed = split_prefix(record).map(|(_, rest)| rest);
+        if let Format::Protobuf(_) = self.format {
+            // No message begins with a zero, because no field has that number.
+            return self.decode_bare(unprefixed.and_then(protobuf::split_indexes).map_or(record, |(_, rest)| rest));
+        }
+        // A bare Avro datum may begin like a prefix, so use the reading that consumes the whole record.
+        let unprefixed = unprefixed.or_else(|| record.strip_prefix(&SINGLE_OBJECT_MARKER)?.get(FINGERPRINT_BYTES..));
+        unprefixed.and_then(|rest| self.decode_bare(rest).ok()).map_or_else(|| self.decode_bare(record), Ok)
+    }
+
+    pub(crate) fn decode_bare(&self, bytes: &[u8]) -> Result<String, String> {
+        match &self.format {
+            Format::Avro => avro::decode(&self.types, self.root, bytes)
+                .map_err(|why| format!("the record does not match the Avro schema: {why}")),
+            Format::Protobuf(message) => protobuf::decode(message, bytes)
+                .and_then(|json| typed_json::decode(&self.types, self.root, &json))
+                .map_err(|why| format!("the record is not a valid `{}` message: {why}", message.name())),
+            Format::ConnectJson => typed_json::decode(&self.types, self.root, bytes)
+                .map_err(|why| format!("the record's payload does not match its schema: {why}")),
+        }
+    }
+
+    pub(crate) fn is_protobuf(&self) -> bool {
+        matches!(self.format, Format::Protobuf(_))
+    }
+}

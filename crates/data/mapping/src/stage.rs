@@ -1,0 +1,159 @@
+//! Runs the steps between a record and its rows.
+
+#[cfg(test)]
+mod changes_test;
+mod columns;
+mod conversion;
+mod effect;
+mod event;
+mod reader;
+mod row;
+mod rule;
+#[cfg(test)]
+pub(crate) mod stage_test;
+
+use bytes::Bytes;
+use thalweg_formats::{Json, TimeUnit, Unfit, key_bytes};
+use thalweg_sql_filter::Filter;
+use thalweg_types::RecordView;
+
+use self::columns::SchemaPair;
+use self::effect::Effect;
+use self::event::{Change, Event, Feed};
+use self::reader::{Document, Reader};
+use self::row::Context;
+use self::rule::{Rule, Source};
+use crate::cache::Cache;
+use crate::{Options, OptionsError, RowFacts, Schemas};
+
+const PROTOBUF_EVENTS: &str = "change events in Protobuf are not supported: use a JSON or Avro converter";
+
+/// Turns the records of one delivery into rows. It caches parsed schemas, so keep it between batches.
+#[derive(Debug)]
+pub struct Stage {
+    reader: Reader,
+    feed: Option<Feed>,
+    rules: Vec<Rule>,
+    filter: Option<Filter>,
+    /// A change feed's tombstones follow its delete events, so this is never set together with `feed`.
+    tombstones_delete: bool,
+    key: Vec<String>,
+    has_time_unit: bool,
+    facts: Cache<SchemaPair, RowFacts>,
+}
+
+/// A record after the stage.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mapped {
+    /// One JSON object per row, together at most [`ROW_BYTES_MAX`](crate::ROW_BYTES_MAX).
+    pub data: Bytes,
+    /// What the JSON cannot express.
+    pub facts: RowFacts,
+}
+
+impl Stage {
+    /// `key` has the columns by which the table updates and deletes rows. If it is empty, changes are appended to a log.
+    pub fn new(options: &Options, key: &[String]) -> Result<Stage, OptionsError> {
+        let feed = match options.changes.as_str() {
+            "" => None,
+            _ if options.decode == "protobuf" => return Err(OptionsError::Usage(PROTOBUF_EVENTS)),
+            "debezium" => Some(Feed::Debezium),
+            "dms" => Some(Feed::Dms),
+            _ => return Err(OptionsError::Usage("--change-events must be debezium or dms")),
+        };
+        let filter = Filter::optional(&options.filter)?;
+        Ok(Stage {
+            reader: Reader::new(options)?,
+            feed,
+            rules: rule::parse_all(&options.map)?,
+            filter,
+            tombstones_delete: options.tombstones && feed.is_none(),
+            key: key.to_vec(),
+            has_time_unit: false,
+            facts: Cache::new(),
+        })
+    }
+
+    /// Sets the unit in which the delivery reads numbers as times.
+    #[must_use]
+    pub fn with_time_unit(self, unit: Option<TimeUnit>) -> Stage {
+        Stage { filter: self.filter.map(|filter| filter.with_time_unit(unit)), has_time_unit: unit.is_some(), ..self }
+    }
+
+    /// The ids that [`apply`](Self::apply) looks up for this record.
+    pub fn schema_ids(&self, record: RecordView<'_>) -> impl Iterator<Item = u32> + use<> {
+        let id = |bytes: Option<&[u8]>| Some(self.reader.registered(bytes?)?.0);
+        [id(Some(record.data)), id(self.key_to_decode(record))].into_iter().flatten()
+    }
+
+    /// The record's rows, `None` if it is skipped, or the reason for refusing it.
+    pub fn apply(&self, record: RecordView<'_>, schemas: &Schemas) -> Result<Option<Mapped>, String> {
+        // Debezium Server writes a tombstone to Kinesis as an empty record.
+        if self.feed.is_some() && record.data.is_empty() {
+            return Ok(None);
+        }
+        let is_tombstone = record.attributes.marks().is_tombstone && record.data.is_empty();
+        if is_tombstone && !self.tombstones_delete {
+            let passes = self.filter.as_ref().is_none_or(|filter| filter.passes(record));
+            return Ok(passes.then(|| Mapped { data: Bytes::new(), facts: RowFacts::default() }));
+        }
+        let key = self.key_to_decode(record).map(|key| self.reader.key(key, schemas));
+        let (key, key_decoder) = match &key {
+            Some(Ok(key)) => (Json::parse(&key.json).map_err(|_| "the key is not valid JSON"), key.decoder.as_ref()),
+            Some(Err(why)) => (Err(why.as_str()), None),
+            None => (Ok(Json::NULL), None),
+        };
+        let context = Context { record, key, has_placeholders: self.feed == Some(Feed::Debezium) };
+        let (effect, decoder) = if is_tombstone {
+            let row = key.ok().filter(|key| key.is_object());
+            let event = Event { change: Change::Delete, row, before: None, origin: None };
+            (self.effect(&event, context)?, key_decoder.cloned())
+        } else {
+            let value = self.reader.value(record.data, schemas)?;
+            (self.effect_of_value(&value, context)?, value.decoder)
+        };
+        let Some(Effect { json, operation, unchanged }) = effect else { return Ok(None) };
+        row::check_size(json.len())?;
+        let facts = RowFacts { operation, unchanged, ..self.facts(decoder.as_ref(), key_decoder) };
+        // Without spare capacity, the length is what the row costs in the memory budget.
+        Ok(Some(Mapped { data: json.into_bytes().into_boxed_slice().into(), facts }))
+    }
+
+    fn effect_of_value(&self, value: &Document<'_>, context: Context<'_>) -> Result<Option<Effect>, String> {
+        let not_json = |error: serde_json::Error| Unfit::NotJson { reason: error.to_string() }.to_string();
+        if let Some(feed) = self.feed {
+            if value.decoder.as_ref().is_some_and(|decoder| decoder.is_protobuf()) {
+                return Err(PROTOBUF_EVENTS.to_owned());
+            }
+            let event = feed.event(Json::parse(&value.json).map_err(not_json)?)?;
+            return event.map_or(Ok(None), |event| self.effect(&event, context));
+        }
+        if value.json.trim_start().is_empty() {
+            return Err("the record is empty".to_owned());
+        }
+        let upsert = |row| Event { change: Change::Upsert, row: Some(row), before: None, origin: None };
+        if let Some(decoder) = &value.decoder {
+            let context = Context { has_placeholders: decoder.is_from_connect, ..context };
+            return self.effect(&upsert(Json::parse(&value.json).map_err(not_json)?), context);
+        }
+        let mut json = String::new();
+        for object in serde_json::Deserializer::from_str(&value.json).into_iter() {
+            json.extend(self.effect(&upsert(object.map_err(not_json)?), context)?.map(|effect| effect.json));
+            row::check_size(json.len())?;
+        }
+        Ok((!json.is_empty()).then(|| Effect { json, ..Effect::default() }))
+    }
+
+    /// The record's key, if a rule, the filter or a delete needs its fields.
+    fn key_to_decode<'r>(&self, record: RecordView<'r>) -> Option<&'r [u8]> {
+        let is_raw = || self.rules.iter().any(|rule| rule.source == Source::RawKey);
+        let is_needed = self.rules.iter().any(|rule| matches!(rule.source, Source::Key(_)))
+            || (self.feed == Some(Feed::Debezium) && self.filter.is_some())
+            || (self.tombstones_delete && record.attributes.marks().is_tombstone && !is_raw());
+        key_bytes(record.partition_key, record.attributes).filter(|_| is_needed)
+    }
+
+    fn has_deletes(&self) -> bool {
+        self.feed.is_some() || self.tombstones_delete
+    }
+}

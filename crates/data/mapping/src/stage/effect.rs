@@ -1,0 +1,158 @@
+//! Decides what an event does to the table: nothing, a row in a change log, an upsert or a delete.
+//!
+//! Holds: with a key and a filter, the table contains exactly those rows of the source that match the filter.
+
+use thalweg_formats::{Json, RecordColumn};
+
+use super::Stage;
+use super::event::{Change, Event, is_unavailable};
+use super::row::{Context, EVENT, Field, OP, Row, SOURCE_SCHEMA, SOURCE_TABLE, SOURCE_TIME, UNCHANGED};
+use super::rule::is_same_name;
+use crate::Operation;
+use crate::value::spelling::{self, shown};
+
+const TRUNCATED: &str = "the source table was truncated, and that cannot be ordered with the changes in other shards: \
+    truncate this table too, and take a new snapshot of the source";
+const UNDECIDED: &str = "--where needs a large value that this update does not contain: set REPLICA IDENTITY FULL on \
+    the source table";
+
+#[derive(Default)]
+pub(super) struct Effect {
+    pub(super) json: String,
+    pub(super) operation: Operation,
+    pub(super) unchanged: Vec<String>,
+}
+
+impl Stage {
+    pub(super) fn effect(&self, event: &Event<'_>, context: Context<'_>) -> Result<Option<Effect>, String> {
+        let row = self.row(event, event.row, context)?;
+        // Outside the key, a delete may contain nulls or made-up zeros.
+        let is_in_source_key = |name: &str| context.key.is_ok_and(|key| key.get(name).is_some());
+        let is_reliable = |field: &Field<'_>| self.identifies(field) || is_in_source_key(&field.name);
+        let may_concern_table = || self.passes(&row, context, |field| field.is_some_and(is_reliable)) != Some(false);
+        let passes = match event.change {
+            Change::Delete | Change::Truncate => may_concern_table(),
+            _ => match self.passes(&row, context, |_| true) {
+                Some(passes) => passes,
+                None => return Err(row.to_json(|_| true).err().unwrap_or_else(|| UNDECIDED.to_owned())),
+            },
+        };
+        if self.key.is_empty() {
+            return passes.then(|| log_entry(row)).transpose();
+        }
+        let former = self.row_with_former_key(event, &row, context)?;
+        match event.change {
+            Change::Truncate if passes => Err(TRUNCATED.to_owned()),
+            Change::Delete if passes => self.delete(&row).map(Some),
+            _ if passes => self.upsert(&row, former.as_ref()).map(Some),
+            // The row may have matched the filter before this update.
+            Change::Update => match former {
+                Some(former) if self.passes(&former, context, |it| it.is_some_and(is_reliable)) != Some(false) => {
+                    self.delete(&former).map(Some)
+                }
+                _ => may_concern_table().then(|| self.delete(&row)).transpose(),
+            },
+            _ => Ok(None),
+        }
+    }
+
+    fn row<'r>(&'r self, event: &Event<'r>, image: Option<Json<'r>>, context: Context<'r>) -> Result<Row<'r>, String> {
+        let has_placeholders = context.has_placeholders && event.change != Change::Snapshot;
+        let mut row = Row::new(image, |value| has_placeholders && is_unavailable(value))?;
+        let is_hidden = !self.key.is_empty();
+        if self.has_deletes() {
+            row.add_metadata(OP, spelling::string(event.change.name()), is_hidden);
+        }
+        if let Some(origin) = &event.origin {
+            row.add_metadata(SOURCE_SCHEMA, origin.schema.unwrap_or(Json::NULL), is_hidden);
+            row.add_metadata(SOURCE_TABLE, origin.table.unwrap_or(Json::NULL), is_hidden);
+            row.add_metadata(SOURCE_TIME, origin.time.as_deref().unwrap_or("null").to_owned(), is_hidden);
+            row.add_metadata(EVENT, origin.envelope, true);
+        }
+        row.apply(&self.rules, context)?;
+        if event.change == Change::Delete && event.origin.is_none() {
+            self.complete_tombstone(&mut row, context)?;
+        }
+        Ok(row)
+    }
+
+    /// A key that has no fields is the value of the table's only key column, unless a rule provides that.
+    fn complete_tombstone<'r>(&'r self, row: &mut Row<'r>, context: Context<'r>) -> Result<(), String> {
+        let Some(missing) = self.key_fields().find(|column| row.get(column).is_none()) else { return Ok(()) };
+        let key = context.key?;
+        if self.key.len() > 1 || key.is_null() || key.is_object() || spelling::read_bytes(key).is_some() {
+            let column = shown(missing);
+            return Err(format!(
+                "the tombstone's key {} has no value for `{column}`: add a rule such as --map {column}=_key.FIELD or \
+                 --map {column}=_key::int64be",
+                shown(key.as_written())
+            ));
+        }
+        row.add_metadata(missing, key, false);
+        Ok(())
+    }
+
+    /// `None` if the result depends on a field that is not known.
+    fn passes(
+        &self,
+        row: &Row<'_>,
+        context: Context<'_>,
+        is_known: impl Fn(Option<&Field<'_>>) -> bool,
+    ) -> Option<bool> {
+        let Some(filter) = &self.filter else { return Some(true) };
+        let fields = filter.fields().iter().filter_map(|name| Some((name.as_str(), row.get(name)?.json()?)));
+        let is_unknown = |name: &str| !is_known(row.get(name)) || row.get(name).is_some_and(|it| it.json().is_none());
+        filter.decide(context.record, spelling::object(fields).as_bytes(), is_unknown)
+    }
+
+    /// The row before an update that changed its key.
+    fn row_with_former_key<'r>(
+        &'r self,
+        event: &Event<'r>,
+        row: &Row<'_>,
+        context: Context<'r>,
+    ) -> Result<Option<Row<'r>>, String> {
+        if event.change != Change::Update || event.before.is_none() {
+            return Ok(None);
+        }
+        let before = self.row(event, event.before, context)?;
+        let value = |name| before.get(name).and_then(Field::json).filter(|json| *json != "null");
+        let is_changed = self.key_fields().all(|name| value(name).is_some())
+            && self.key_fields().any(|name| value(name) != row.get(name).and_then(Field::json));
+        Ok(is_changed.then_some(before))
+    }
+
+    /// The key columns that the table does not fill itself.
+    fn key_fields(&self) -> impl Iterator<Item = &str> {
+        self.key.iter().map(String::as_str).filter(|column| RecordColumn::named(column).is_none())
+    }
+
+    /// Whether a delete keeps the field. Metadata is included because `--newer` may compare it.
+    fn identifies(&self, field: &Field<'_>) -> bool {
+        !field.is_content || self.key.iter().any(|column| is_same_name(column, &field.name))
+    }
+
+    fn delete(&self, row: &Row<'_>) -> Result<Effect, String> {
+        Ok(Effect {
+            json: row.to_json(|field| self.identifies(field))?,
+            operation: Operation::Delete,
+            unchanged: vec![],
+        })
+    }
+
+    fn upsert(&self, row: &Row<'_>, former: Option<&Row<'_>>) -> Result<Effect, String> {
+        let (json, unchanged) = (row.to_json(|_| true)?, row.unchanged().map(str::to_owned).collect());
+        Ok(match former {
+            Some(former) => Effect { json: self.delete(former)?.json + &json, operation: Operation::Rekey, unchanged },
+            None => Effect { json, operation: Operation::Upsert, unchanged },
+        })
+    }
+}
+
+fn log_entry(mut row: Row<'_>) -> Result<Effect, String> {
+    let unchanged: Vec<_> = row.unchanged().map(spelling::string).collect();
+    if !unchanged.is_empty() {
+        row.add_metadata(UNCHANGED, format!("[{}]", unchanged.join(",")), false);
+    }
+    Ok(Effect { json: row.to_json(|_| true)?, ..Effect::default() })
+}

@@ -1,0 +1,132 @@
+//! Finds the schema of a record's value or key, and decodes it.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use thalweg_formats::{Json, data_text};
+
+use crate::cache::Cache;
+use crate::decode::connect::{self, Envelope};
+use crate::decode::split_prefix;
+use crate::value::spelling;
+use crate::{Decoder, Options, OptionsError, ProtoFile, Purpose, Schemas};
+
+const FILE_NAME: &str = "schema.proto";
+const NOT_JSON: &str = "the record is not JSON: for Avro or Protobuf, set --registry or --input-schema";
+
+/// A decoded value or key.
+pub(super) struct Document<'r> {
+    /// Not yet validated if it has no decoder.
+    pub(super) json: Cow<'r, str>,
+    pub(super) decoder: Option<Arc<Decoder>>,
+}
+
+#[derive(Debug)]
+pub(super) struct Reader {
+    stored: Option<Arc<Decoder>>,
+    has_registry: bool,
+    accepts_json: bool,
+    /// Whether a value with `schema` and `payload` comes from Kafka Connect, rather than being a row with those fields.
+    unwraps_connect: bool,
+    connect_schemas: Cache<String, Decoder>,
+}
+
+impl Reader {
+    pub(super) fn new(options: &Options) -> Result<Reader, OptionsError> {
+        let (has_schema, has_registry) = (!options.schema.is_empty(), !options.registry.is_empty());
+        let format = match options.decode.as_str() {
+            "" if has_schema && options.schema.trim_start().starts_with('{') => "avro",
+            "" if has_schema => "protobuf",
+            format => format,
+        };
+        let usage = |message| Err(OptionsError::Usage(message));
+        let stored = match (format, has_schema) {
+            (_, true) if has_registry => return usage("use either --input-schema or --registry, not both"),
+            given if given != ("protobuf", true) && !options.message.is_empty() => {
+                return usage("a message name requires a Protobuf schema");
+            }
+            ("json", true) => return usage("--input-schema applies only to Avro and Protobuf"),
+            ("avro" | "protobuf", false) if !has_registry => {
+                return usage("Avro and Protobuf need a schema: add --input-schema FILE or --registry CONNECTION");
+            }
+            ("avro", true) => Some(Decoder::avro(&options.schema, Purpose::Delivery)),
+            ("protobuf", true) => Some(protobuf(options)),
+            ("" | "json" | "avro" | "protobuf", false) => None,
+            _ => return usage("--input-format must be json, avro or protobuf"),
+        };
+        Ok(Reader {
+            stored: stored.transpose().map_err(OptionsError::Schema)?.map(Arc::new),
+            has_registry,
+            accepts_json: matches!(format, "" | "json"),
+            unwraps_connect: format == "json" || !options.changes.is_empty(),
+            connect_schemas: Cache::new(),
+        })
+    }
+
+    /// The id to look up in the registry, and the bytes after it.
+    pub(super) fn registered<'r>(&self, bytes: &'r [u8]) -> Option<(u32, &'r [u8])> {
+        split_prefix(bytes).filter(|_| self.has_registry)
+    }
+
+    pub(super) fn value<'r>(&self, data: &'r [u8], schemas: &Schemas) -> Result<Document<'r>, String> {
+        if let Some(decoder) = &self.stored {
+            return Ok(Document { json: decoder.decode(data)?.into(), decoder: Some(decoder.clone()) });
+        }
+        if let Some((id, rest)) = self.registered(data) {
+            return decode_registered(id, rest, schemas);
+        }
+        if !self.accepts_json {
+            return Err("the record does not begin with a schema registry's five-byte prefix".to_owned());
+        }
+        let json = match split_prefix(data) {
+            Some((_, rest)) if rest.trim_ascii_start().starts_with(b"{") => rest,
+            Some(_) => return Err(NOT_JSON.to_owned()),
+            None => data,
+        };
+        let json = str::from_utf8(json).map_err(|_| NOT_JSON)?.trim_start_matches('\u{feff}');
+        if self.unwraps_connect { self.unwrap(json) } else { Ok(Document { json: json.into(), decoder: None }) }
+    }
+
+    /// A key that is neither registered nor a JSON object becomes a string.
+    pub(super) fn key<'r>(&self, key: &'r [u8], schemas: &Schemas) -> Result<Document<'r>, String> {
+        if let Some((id, rest)) = self.registered(key) {
+            return decode_registered(id, rest, schemas).map_err(|why| {
+                format!("cannot decode the key (for a binary number, use --map COLUMN=_key::int64be): {why}")
+            });
+        }
+        match serde_json::from_slice::<Json<'_>>(split_prefix(key).map_or(key, |(_, rest)| rest)) {
+            Ok(json) if json.is_object() => self.unwrap(json.as_written()),
+            _ => Ok(Document { json: spelling::string(&data_text(key)).into(), decoder: None }),
+        }
+    }
+
+    fn unwrap<'r>(&self, json: &'r str) -> Result<Document<'r>, String> {
+        let Some(envelope) = Envelope::of(json) else { return Ok(Document { json: json.into(), decoder: None }) };
+        let (schema, payload) = (envelope.schema.as_written(), envelope.payload.as_written());
+        if envelope.schema.is_null() {
+            return Ok(Document { json: payload.into(), decoder: None });
+        }
+        let decoder = match self.connect_schemas.find(|known| known == schema) {
+            Some(decoder) => decoder,
+            None => self.connect_schemas.insert(schema.to_owned(), connect::decoder(schema)?, 2 * schema.len()),
+        };
+        Ok(Document { json: decoder.decode_bare(payload.as_bytes())?.into(), decoder: Some(decoder) })
+    }
+}
+
+fn decode_registered<'r>(id: u32, mut bytes: &'r [u8], schemas: &Schemas) -> Result<Document<'r>, String> {
+    let schema = schemas.get(&id).ok_or_else(|| format!("schema {id} has not been fetched from the registry"))?;
+    let decoder = schema.as_ref().map_err(String::clone)?.decoder(&mut bytes)?;
+    let json = match &decoder {
+        Some(decoder) => decoder.decode_bare(bytes)?.into(),
+        None => str::from_utf8(bytes).map_err(|_| "the record has a JSON schema, but is not valid UTF-8")?.into(),
+    };
+    Ok(Document { json, decoder })
+}
+
+fn protobuf(options: &Options) -> Result<Decoder, String> {
+    let text = options.schema.clone();
+    let file = ProtoFile::compile(FILE_NAME, move |name| (name == FILE_NAME).then(|| Ok(text.clone())))?;
+    let message = file.message_name(Some(options.message.as_str()).filter(|name| !name.is_empty()))?;
+    Decoder::protobuf(&file.descriptors(), &message, Purpose::Delivery)
+}
