@@ -26,7 +26,7 @@ BUILD := $(CARGO) build $(LOCKED) $(if $(filter dev,$(PROFILE)),,--profile $(PRO
 .DEFAULT_GOAL := help
 .PHONY: help dev test test-all test-sql check-sql unsteady soak simulate simulate-known simulate-new simulate-seed chaos \
 	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
-	compare install test-postgres test-iceberg test-video test-kafka drill
+	compare install test-postgres test-iceberg test-debezium test-video test-kafka drill
 
 help: ## say what there is
 	@echo "Thalweg: make TARGET [ARGS=...] [PROFILE=release]"
@@ -63,11 +63,15 @@ test-sql: ## test the command `thalweg sql`, also beside DuckDB and with the cli
 
 test-postgres: ## test deliveries into a real PostgreSQL, also with faults (ARGS=test_postgres_keys.py)
 	$(CARGO) build $(LOCKED) -p thalweg
-	tests/tables/run $(CARGO_TARGET_DIR)/debug/thalweg -k 'not iceberg' $(ARGS)
+	tests/tables/run $(CARGO_TARGET_DIR)/debug/thalweg -k 'not iceberg and not test_debezium.py' $(ARGS)
 
 test-iceberg: ## test deliveries into Iceberg tables of a real catalog, also with faults
 	$(CARGO) build $(LOCKED) -p thalweg
 	tests/tables/run $(CARGO_TARGET_DIR)/debug/thalweg -k iceberg $(ARGS)
+
+test-debezium: ## mirror a PostgreSQL table through real Debezium while nodes are killed
+	$(CARGO) build $(LOCKED) -p thalweg
+	tests/tables/run $(CARGO_TARGET_DIR)/debug/thalweg test_debezium.py $(ARGS)
 
 test-video: ## test video streams with AWS's clients, ffmpeg and GStreamer, also with faults (ARGS=test_java.py)
 	$(CARGO) build $(LOCKED) -p thalweg

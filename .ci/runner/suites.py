@@ -70,8 +70,9 @@ def make(target: str) -> Job:
     return Job(target, ("make", "--no-print-directory", target), alone=True, repeat=Repeat.NEVER)
 
 
-def tables(name: str, about: str, tools: tuple[str, ...]) -> Suite:
-    crates = ("consumers/delivery", "consumers/jobs", "data/egress", "data/formats", "data/sink", f"data/{name}")
+def tables(name: str, about: str, tools: tuple[str, ...], *own_crates: str) -> Suite:
+    shared = ("data/egress", "data/formats", "data/mapping", "data/sink", "data/sql-filter")
+    crates = ("consumers/delivery", "consumers/jobs", *shared, *own_crates)
     tests = ("tests/tables", "tests/sql/cluster.py", "tests/sql/postgresql.py")
     return Suite(
         name,
@@ -176,8 +177,17 @@ SUITES = (
         ),
         tests={"clients": ("localstack::",)},
     ),
-    tables("postgres", "deliveries into PostgreSQL, with faults", ("openssl", "pgbouncer", "postgresql")),
-    tables("iceberg", "deliveries into Iceberg, with faults, read by pyiceberg and DuckDB", ("java",)),
+    tables(
+        "postgres", "deliveries into PostgreSQL, with faults", ("openssl", "pgbouncer", "postgresql"), "data/postgres"
+    ),
+    tables("iceberg", "deliveries into Iceberg, with faults, read by pyiceberg and DuckDB", ("java",), "data/iceberg"),
+    tables(
+        "debezium",
+        "a PostgreSQL table mirrored through Debezium and Kafka Connect while nodes are killed",
+        ("java", "openssl", "postgresql"),
+        "api/kafka",
+        "data/postgres",
+    ),
     Suite(
         "drill",
         "one seed of the drill: every feature at once through a rollback, a returning site and a full disk",
