@@ -25,6 +25,8 @@ host all in_clear 127.0.0.1/32 password
 host all all 127.0.0.1/32 scram-sha-256
 """
 NUMBERS = itertools.count()
+DELETING = ["--key", "id", "--delete-where", "op = 'delete'"]
+CASELESS = "CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false);"
 
 
 def listening():
@@ -147,6 +149,8 @@ class Delivery:
 class Shop(Delivery):
     """A role, its schema, a stream, a connection and a delivery, all of one name."""
 
+    database = "postgres"
+
     def __init__(self, cluster, server, shards=1):
         self.cluster = cluster
         self.server = server
@@ -162,7 +166,8 @@ class Shop(Delivery):
 
     def sql(self, statement, user=None):
         """The rows of a statement, as the shop's role."""
-        with psycopg.connect(self.server.connection, user=user or self.name, autocommit=True) as connection:
+        login = {"user": user or self.name, "dbname": self.database}
+        with psycopg.connect(self.server.connection, **login, autocommit=True) as connection:
             connection.execute(f"SET search_path = {self.name}; SET timezone = UTC; SET synchronous_commit = on")
             cursor = connection.execute(statement)
             return cursor.fetchall() if cursor.description else None
@@ -180,7 +185,7 @@ class Shop(Delivery):
         return [row[0] for row in self.sql(f"SELECT id FROM {table} ORDER BY id")]
 
     def options(self, table=None):
-        to = f"{self.url}/postgres/{table or self.name + '.orders'}"
+        to = f"{self.url}/{self.database}/{table or self.name + '.orders'}"
         return ["--stream", self.name, "--to", to, "--connection", self.name]
 
     def mend(self, said):

@@ -6,6 +6,7 @@ connection and with four, as many as a delivery has, and the better rate counts.
 
 import argparse
 import json
+import os
 import re
 import statistics
 import tempfile
@@ -79,6 +80,11 @@ def delivered_seconds(shop, rows, *options):
     return seconds
 
 
+def cpu_seconds(cluster):
+    fields = Path(f"/proc/{cluster.nodes[0].pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
 def rates(cluster, server, options):
     rows = options.rows // STATEMENT_ROWS * STATEMENT_ROWS
     shop = database.Shop(cluster, server, 4)
@@ -86,8 +92,10 @@ def rates(cluster, server, options):
     fill(shop, order, rows)
     for name, key in [("inserts", []), ("upserts", ["--key", "id"])]:
         plain = rows / min(plain_seconds(shop, rows, bool(key), connections) for connections in (1, 4))
+        cpu_before = cpu_seconds(cluster)
         own = rows / delivered_seconds(shop, rows, *key)
         print(f"{name}: {own:,.0f} rows/s, a plain client {plain:,.0f}: {own / plain:.2f}")
+        print(f"{name}: {(cpu_seconds(cluster) - cpu_before) / rows * 1e6:.1f} µs of the node's CPU time per row")
 
 
 def latency(cluster, server, options):

@@ -68,7 +68,7 @@ def test_a_password_serves_only_its_address_and_its_user(shop, orders):
     orders.deliver()
     verified = f"{url(shop)}?ssl=true"
     for change in [{"ClusterJDBCURL": verified}, {"Username": "analyst"}]:
-        with refusal("Give the Password again"):
+        with refusal("Specify the Password again"):
             orders.update(**change)
     with refusal("63 bytes"):
         orders.update(Password="of a refused change", CopyCommand=copy(shop, table="x" * 64))
@@ -104,7 +104,7 @@ def test_no_answer_export_backup_or_log_has_the_password(cluster, shop, orders, 
 def test_what_is_unsupported_is_refused_by_name_and_leaves_nothing(shop, orders):
     for text, change in [
         ("Amazon Redshift", {"ClusterJDBCURL": url(shop).replace("postgresql", "redshift")}),
-        ("no login", {"ClusterJDBCURL": f"{url(shop)}?password=hush"}),
+        ("without credentials", {"ClusterJDBCURL": f"{url(shop)}?password=hush"}),
         ("verify-full", {"ClusterJDBCURL": f"{url(shop)}?sslmode=verify-ca"}),
         (
             "a port of this node",

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-DELETING = ["--key", "id", "--delete-where", "op = 'delete'"]
+from database import DELETING
 
 
 @pytest.mark.parametrize("bad_share", [0, 0.05])
@@ -69,7 +69,7 @@ def test_a_retry_neither_overwrites_nor_deletes_a_newer_row(shop, column, option
     shop.sql(f"CREATE TABLE orders (id int PRIMARY KEY, v int CONSTRAINT odd CHECK (v <> 2), {column} text)")
     shop.sql("CREATE TABLE items (id int REFERENCES orders)")
     shop.put({"id": key, "v": 1} for key in (1, 2, 3, 4))
-    shop.create(*DELETING, *options)
+    shop.create(*DELETING, "--foreign-key-wait", "0s", *options)
     shop.flush()
     shop.sql("INSERT INTO items VALUES (3), (4)")
     shop.put({"id": key, "v": 2, "op": "delete" if key in (3, 4) else "put"} for key in (1, 2, 3, 4, 5))

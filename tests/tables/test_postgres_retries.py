@@ -43,7 +43,7 @@ def test_a_retry_right_after_a_restore_leaves_the_lost_time_alone(shop):
     shop.flush()
     shop.restore(dump)
     allow_all(shop)
-    assert "left alone: 1" in shop.deliver("retry")
+    assert "postponed: 1" in shop.deliver("retry")
     shop.deliver(*MISSING)
     assert retried_ids(shop) == [1, 2, 3]
 
@@ -53,7 +53,7 @@ def test_a_retry_waits_for_the_records_of_a_seek(shop):
     shop.sql("TRUNCATE orders")
     allow_all(shop)
     shop.deliver("seek", "--to", "oldest", "--yes")
-    assert "left alone: 1" in shop.deliver("retry")
+    assert "postponed: 1" in shop.deliver("retry")
     shop.deliver("resume")
     assert retried_ids(shop) == [1, 2]
 

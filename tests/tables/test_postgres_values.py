@@ -5,6 +5,8 @@ import random
 import struct
 from datetime import datetime
 
+from database import DELETING
+
 NOON = "2026-01-02 12:00:00"
 REFUSED = object()
 # By type: JSON, and the text of the stored value.
@@ -34,6 +36,7 @@ VALUES = {
         '"2026-01-02T13:00:00.123456+01:00"': f"{NOON}.123456+00",
         f'"{NOON}"': f"{NOON}+00",
         "1767355200": f"{NOON}+00",
+        "253402214400000": REFUSED,
         "86400000000": REFUSED,
         "1767355200001": f"{NOON}.001+00",
         '"9999-12-31T23:59:59Z"': "9999-12-31 23:59:59+00",
@@ -46,6 +49,12 @@ VALUES = {
     "timestamp(0)": {f'"{NOON}"': NOON, '"2026-01-02T13:00:00+01:00"': REFUSED, f'"{NOON}.5"': REFUSED},
     "date": {'"2026-01-02"': "2026-01-02", f'"{NOON}"': REFUSED, '"2026-02-30"': REFUSED},
     "time(1)": {'"12:00:00.5"': "12:00:00.5", '"12:00:00.55"': REFUSED, '"12:00+01"': REFUSED},
+    "time": {'"23:59:60"': REFUSED},
+    "daterange": {'"[2026-01-02,infinity)"': "[2026-01-02,infinity)", '"empty"': "empty", '"[01/02/2026,)"': REFUSED},
+    "tstzrange": {r'"(,\"2026-01-02 13:00:00+01\"]"': f'(,"{NOON}+00"]', f'"[{NOON}.1234567,)"': REFUSED},
+    "money": {"1.5": "$1.50", "1.505": REFUSED},
+    "money[]": {"[1e3]": '{"$1,000.00"}'},
+    "bit(2)": {'"10"': "10", '"101"': REFUSED, '"1"': REFUSED},
     "interval": {'"PT1.5S"': "00:00:01.5", '"PT0.0000001S"': REFUSED, "3600000000": REFUSED},
     "interval day": {'"PT36H"': REFUSED},
     "uuid": {json.dumps("A" * 32): "aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa", '"a"': REFUSED},
@@ -124,7 +133,7 @@ def test_deferred_constraints_triggers_indexes_and_partitions_refuse_single_reco
     )
     shop.put([{"id": 2, "customer": 9}, {"id": 5, "note": random.Random(1).randbytes(9_000).hex()}])
     shop.put_ids([1, 3, 4, 10, 6])
-    shop.create("--key", "id")
+    shop.create("--key", "id", "--foreign-key-wait", "0s")
     shop.flush()
     assert (shop.ids(), shop.refused_ids()) == ([1, 6], [2, 3, 4, 5, 10])
     assert "not three" in shop.refused()['{"id": 3}']
@@ -168,3 +177,22 @@ def test_a_leap_second_does_not_become_the_one_before_it(shop):
     shop.create()
     shop.flush()
     assert shop.refused_ids() == [1]
+
+
+def test_a_time_unit_applies_to_all_columns_and_to_deletes(shop):
+    shop.sql("CREATE TABLE orders (id int PRIMARY KEY, at timestamptz, days date[]); INSERT INTO orders VALUES (2)")
+    shop.put([{"id": 1, "at": 253402214400000, "days": [86400000]}, {"id": 2, "at": 1000}])
+    shop.create("--time-unit", "ms", "--key", "id", "--delete-where", "at < timestamp '1970-01-01 00:00:02'")
+    shop.flush()
+    assert shop.sql("SELECT at::text, days::text FROM orders") == [("9999-12-31 00:00:00+00", "{1970-01-02}")]
+
+
+def test_a_dropped_column_can_refuse_records_but_not_deletes(shop):
+    shop.sql("CREATE TABLE orders (id int PRIMARY KEY, total int)")
+    shop.put([{"id": 1, "total": 5, "op": "put"}])
+    shop.create(*DELETING, "--unmapped", "refuse")
+    shop.flush()
+    shop.sql("ALTER TABLE orders DROP total")
+    shop.put([{"id": 1, "total": 5, "op": "delete"}, {"id": 2, "total": 5}, {"id": 3, "total": None}])
+    shop.flush()
+    assert (shop.ids(), shop.refused_ids()) == ([3], [2])

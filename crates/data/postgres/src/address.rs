@@ -8,11 +8,11 @@ use percent_encoding::percent_decode_str;
 
 /// PostgreSQL cuts longer names.
 pub(crate) const NAME_BYTES_MAX: usize = 63;
-pub(crate) const REDSHIFT: &str = "Amazon Redshift is not supported, because it enforces no keys: deliver to \
+pub(crate) const REDSHIFT: &str = "Amazon Redshift is not supported, because it does not enforce unique keys: deliver to \
     PostgreSQL, or to a bucket from which Redshift loads";
 const DEFAULT_PORT: u16 = 5432;
-const TABLE_FORM: &str = "write a table of PostgreSQL as postgres://HOST[:PORT]/DATABASE/SCHEMA.TABLE";
-const SERVER_FORM: &str = "write a server of PostgreSQL as postgres://HOST[:PORT][?sslmode=MODE], with the mode \
+const TABLE_FORM: &str = "specify a PostgreSQL table as postgres://HOST[:PORT]/DATABASE/SCHEMA.TABLE";
+const SERVER_FORM: &str = "specify a PostgreSQL server as postgres://HOST[:PORT][?sslmode=MODE], with the mode \
     `disable`, `prefer`, `require` or `verify-full`";
 
 /// A table: `postgres://HOST[:PORT]/DATABASE/[SCHEMA.]TABLE`. Names keep their case, and may be percent-encoded.
@@ -45,7 +45,7 @@ impl Address {
         let (server, path) = Server::split(text, TABLE_FORM)?;
         if path.contains(['?', '#']) {
             return Err(
-                "the address of a table has no options: `sslmode` belongs into the --url of its connection".to_owned()
+                "a table's address cannot contain options: set `sslmode` in the --url of its connection".to_owned()
             );
         }
         let ["", database, table] = path.split('/').collect::<Vec<_>>()[..] else { return Err(TABLE_FORM.to_owned()) };
@@ -99,7 +99,7 @@ impl Server {
         let (scheme, rest) = thalweg_types::trim_invisible(text).split_once("://").ok_or(form)?;
         if rest.contains('@') {
             return Err(
-                "an address of PostgreSQL has no user and no password: give them to `thalweg connection create`"
+                "a PostgreSQL address cannot contain a user or password: store them with `thalweg connection create`"
                     .to_owned(),
             );
         }

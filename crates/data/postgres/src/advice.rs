@@ -1,4 +1,6 @@
-//! What a table lacks, with the statements that mend it. Pure.
+//! What a table lacks, with the statements that fix it. Pure.
+
+pub(crate) mod hazards;
 
 use std::collections::BTreeMap;
 
@@ -7,13 +9,14 @@ use thalweg_sink::{Record, Settings};
 use tokio_postgres::types::Type;
 
 use crate::address::{Address, is_name, listed, quoted};
-use crate::layout::{Layout, find, is_similar, named, record_column};
+use crate::layout::{Layout, commands, find, is_similar, named, record_column};
+use crate::order::Action;
 use crate::positions;
 use crate::rows::{Converted, convert, objects};
 use crate::table::Table;
 use crate::value::Kind;
 
-const PREVIEW: &str = "`thalweg deliver preview NAME` proposes a statement from the newest records";
+const PREVIEW: &str = "`thalweg deliver preview NAME` suggests a statement based on the newest records";
 /// No member gets a column of these names.
 const RESERVED: [&str; 7] = [REST, "tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
 
@@ -36,14 +39,10 @@ impl Advice<'_> {
         let usage = format!("GRANT USAGE ON SCHEMA {schema} TO {role};");
         match table.may_use {
             None => faults.push(format!("the schema does not exist: CREATE SCHEMA {schema}; {usage}")),
-            Some(false) => faults.push(format!("the user lacks a right: {usage}")),
+            Some(false) => faults.push(format!("the user lacks a privilege: {usage}")),
             Some(true) => {}
         }
-        let rows = &self.settings.rows;
-        let has_key = !rows.key.is_empty();
-        let rights =
-            [("SELECT", has_key), ("INSERT", true), ("UPDATE", has_key), ("DELETE", !rows.delete_where.is_empty())];
-        let needed = rights.into_iter().filter(|(_, is_needed)| *is_needed).map(|(right, _)| right.to_owned());
+        let needed = commands(self.settings).into_iter().map(str::to_owned);
         let lacking = listed(needed.filter(|right| !table.rights.contains(right)));
         let grant = format!("GRANT {lacking} ON {name} TO {role};");
         if table.oid.is_none() {
@@ -52,30 +51,38 @@ impl Advice<'_> {
                 None => format!("the table does not exist: create {name}. {PREVIEW}"),
             });
         } else if !table.is_table {
-            faults.push(format!("{name} is a view or the like: deliver into a table"));
+            faults.push(format!("{name} is a view, a foreign table or another kind of relation: deliver into a regular or partitioned table"));
         } else {
             faults.extend(
-                (!table.is_logged).then(|| format!("a crash would empty the table: ALTER TABLE {name} SET LOGGED;")),
+                (!table.is_logged).then(|| {
+                    format!("the table is unlogged, so a crash would empty it: ALTER TABLE {name} SET LOGGED;")
+                }),
             );
-            faults.extend((!lacking.is_empty()).then(|| format!("the user lacks a right: {grant}")));
+            faults.extend((!lacking.is_empty()).then(|| format!("the user lacks a privilege: {grant}")));
         }
         let grant =
             format!("GRANT SELECT, INSERT, UPDATE, DELETE ON {} TO {role};", positions::qualified(self.address));
         match table.may_keep_positions {
             None if !table.may_create => faults.push(format!(
-                "the user may not create the table of positions: {} {grant}",
+                "the user is not allowed to create the positions table: {} {grant}",
                 positions::create_statement(self.address)
             )),
-            Some(false) => faults.push(format!("the user lacks a right: {grant}")),
+            Some(false) => faults.push(format!("the user lacks a privilege: {grant}")),
             _ => {}
+        }
+        if table.has_unlogged_positions {
+            let positions = positions::qualified(self.address);
+            faults.push(format!(
+                "the positions table is unlogged, so a crash would empty it: ALTER TABLE {positions} SET LOGGED;"
+            ));
         }
         faults
     }
 
-    /// What the settings demand of the columns in vain. It holds the delivery too.
+    /// The columns and properties that stop the delivery.
     pub(crate) fn column_faults(&self, layout: &Layout) -> Vec<String> {
         let Layout { table, columns, .. } = layout;
-        let mut faults = Vec::new();
+        let mut faults = hazards::faults(layout);
         let is_missing = |name: &str| find(columns, name).is_none();
         if named(self.settings).any(|name| is_missing(name)) {
             let missing = self.proposed().into_iter().filter(|(name, _)| is_missing(name) && self.is_named(name));
@@ -84,12 +91,12 @@ impl Advice<'_> {
             } else {
                 format!("add {}. {PREVIEW}", listed(missing.map(|(name, _)| quoted(&name))))
             };
-            faults.push(format!("the table lacks columns that the delivery names: {remedy}"));
+            faults.push(format!("the table lacks columns that the delivery's options name: {remedy}"));
         }
         for column in columns.iter().filter(|column| column.is_generated && self.is_named(&column.name)) {
             let change = if column.is_identity { "SET GENERATED BY DEFAULT" } else { "DROP EXPRESSION" };
             faults.push(format!(
-                "the delivery names a column that takes no values: ALTER TABLE {table} ALTER {} {change};",
+                "the delivery's options name a generated column: ALTER TABLE {table} ALTER {} {change};",
                 quoted(&column.name)
             ));
         }
@@ -105,16 +112,16 @@ impl Advice<'_> {
 
     /// What would become of the sample that its writer may not expect.
     pub(crate) fn warnings(&self, table: &Table, layout: &Layout) -> Vec<String> {
-        let mut warnings = Vec::new();
+        let mut warnings = hazards::warnings(layout);
         for sequence in &table.closed_sequences {
             warnings.push(format!(
-                "the user lacks a right for a default: GRANT USAGE ON SEQUENCE {sequence} TO {};",
+                "the user lacks a privilege that a column default needs: GRANT USAGE ON SEQUENCE {sequence} TO {};",
                 quoted(&table.role)
             ));
         }
         let left_out = self.left_out(layout);
         if !left_out.is_empty() {
-            warnings.push(format!("members without a column are left out: {}", self.add_statement(left_out)));
+            warnings.push(format!("fields without a column are not stored: {}", self.add_statement(left_out)));
         }
         let (converted, refused) = convert(layout, self.sample.iter().enumerate());
         if let Some(first) = refused.first() {
@@ -128,13 +135,16 @@ impl Advice<'_> {
         for (at, column) in layout.columns.iter().enumerate() {
             let name = quoted(&column.name);
             if column.is_generated && self.values(&column.name).next().is_some() {
-                warnings.push(format!("the server generates column {name}, so the member of this name is left out"));
+                warnings.push(format!("the server generates column {name}, so the field with this name is ignored"));
             }
             if column.is_required
-                && converted.iter().flat_map(Converted::rows).any(|row| !row.deletes && row.get(at).flatten().is_none())
+                && converted
+                    .iter()
+                    .flat_map(Converted::rows)
+                    .any(|row| row.action == Action::Upsert && row.get(at).flatten().is_none())
             {
                 warnings.push(format!(
-                    "records lack a value that the table demands: ALTER TABLE {} ALTER {name} DROP NOT NULL;",
+                    "some records have no value for a NOT NULL column: ALTER TABLE {} ALTER {name} DROP NOT NULL;",
                     layout.table
                 ));
             }
@@ -145,12 +155,12 @@ impl Advice<'_> {
         {
             let name = quoted(&column.name);
             warnings.push(format!(
-                "--newer compares {name} as text, in which 9 is above 10; give it a type of numbers or times"
+                "--newer compares {name} as text, so 9 sorts after 10: change the column to a numeric or timestamp type"
             ));
         }
         if !layout.key.is_empty() && layout.newer.is_none() && self.scatters_keys(layout, &converted) {
             warnings.push(
-                "records of one --key have different partition keys, so their order is not kept: add --newer COLUMN"
+                "records with the same --key have different partition keys, so they may arrive out of order: add --newer COLUMN"
                     .to_owned(),
             );
         }
@@ -179,7 +189,7 @@ impl Advice<'_> {
         };
         let rests: Vec<String> = self.objects().filter_map(rest).collect();
         let mut columns = self.inferred(rests.iter().map(String::as_bytes));
-        columns.retain(|(name, _)| !self.is_named(name));
+        columns.retain(|(name, _)| !self.is_named(name) && !self.settings.ignored_fields.contains(name));
         columns
     }
 
@@ -231,7 +241,12 @@ impl Advice<'_> {
         let (columns, others): (Vec<_>, Vec<_>) = infer(records)
             .into_iter()
             .partition(|column| is_name(&column.name) && !RESERVED.contains(&column.name.as_str()));
+        let declared: BTreeMap<String, String> =
+            self.sample.iter().flat_map(|record| record.facts.postgres_types()).collect();
         let propose = |column: thalweg_formats::Column| {
+            if let Some(kind) = declared.get(&column.name) {
+                return (column.name, kind.clone());
+            }
             let is_newer = is_similar(&self.settings.rows.newer, &column.name);
             let are_all =
                 |kind: &ColumnType| self.values(&column.name).all(|value| Scalar::convert(value, kind).is_some());
@@ -250,11 +265,9 @@ impl Advice<'_> {
 
     fn has_only_times(&self, member: &str) -> bool {
         let mut kind = Kind::of(Type::TIMESTAMPTZ.oid(), -1);
-        if self.settings.rows.cut_times {
-            kind.cut_times();
-        }
+        kind.configure_times(self.settings);
         let mut values = self.values(member).peekable();
-        values.peek().is_some() && values.all(|value| value.as_written().contains(':') && kind.convert(value).is_ok())
+        values.peek().is_some() && values.all(|value| value.as_written().contains(':') && kind.scalar(value).is_ok())
     }
 
     fn is_named(&self, column: &str) -> bool {

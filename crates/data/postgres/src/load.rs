@@ -6,149 +6,157 @@
 //! Holds: the work is linear in the records, however many are bad. A record is refused only if it fails alone, after all
 //! accepted ones before it.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use thalweg_sink::Refusal;
+use thalweg_types::{SequenceNumber, ShardId};
 
 use crate::error::Error;
-use crate::rows::{Converted, Row};
-use crate::session::Session;
-use crate::statement::{Origin, Statement, Statements};
+use crate::rows::Converted;
+use crate::waits::Waits;
+use crate::write::Writer;
 
-const STATEMENT_ROWS_MAX: usize = 1_000;
-/// The protocol counts parameters in 16 bits.
-const STATEMENT_VALUES_MAX: usize = 30_000;
-/// A statement ends with the row that reaches this size.
-const STATEMENT_BYTES: usize = 512 << 10;
 /// A transaction with more than 64 subtransactions slows all sessions of the server. Triggers may need some too.
 const SUBTRANSACTIONS_MAX: usize = 48;
-const UNDECIDED: &str = "the table has a row of this key that may be newer: neither --newer nor a column `_seq` \
-    tells. If the record still holds, put it into the stream again";
 
 /// Which records the next attempt has.
-struct Search {
+pub(crate) struct Search {
     left: Range<usize>,
     size: usize,
 }
 
 impl Search {
-    fn new(count: usize) -> Search {
+    pub(crate) fn new(count: usize) -> Search {
         Search { left: 0..count, size: count }
     }
 
-    fn attempt(&self) -> Range<usize> {
+    pub(crate) fn is_done(&self) -> bool {
+        self.left.is_empty()
+    }
+
+    pub(crate) fn attempt(&self) -> Range<usize> {
         self.left.start..self.left.end.min(self.left.start + self.size)
     }
 
-    fn accepted(&mut self) {
+    pub(crate) fn accepted(&mut self) {
         self.left.start = self.attempt().end;
         self.size *= 2;
     }
 
     /// Returns the record that is at fault, if that is known now.
-    fn refused(&mut self) -> Option<usize> {
+    pub(crate) fn refused(&mut self) -> Option<usize> {
         let count = self.attempt().len();
         self.size = count.div_ceil(2);
         if count == 1 { self.left.next() } else { None }
     }
 }
 
-pub(crate) struct Loader<'l> {
-    pub(crate) session: &'l Session,
-    pub(crate) statements: Statements<'l>,
+/// The records that were not written.
+#[derive(Default)]
+pub(crate) struct Loaded {
+    pub(crate) refused: Vec<Refusal>,
+    /// The records that wait for another table. The later records of their shards wait with them.
+    pub(crate) stops: BTreeMap<ShardId, SequenceNumber>,
+    /// The server's error for one of these records.
+    pub(crate) violation: Option<String>,
 }
 
-impl Loader<'_> {
-    pub(crate) async fn load(&self, records: &[Converted]) -> Result<Vec<Refusal>, Error> {
-        let mut refused = Vec::new();
-        let mut search = Search::new(records.len());
-        let mut subtransactions = 0;
-        self.session.run("SAVEPOINT attempt").await?;
-        while !search.left.is_empty() {
-            let attempt = &records[search.attempt()];
-            match self.write(attempt).await {
-                Ok(()) if subtransactions < SUBTRANSACTIONS_MAX => {
-                    subtransactions += 1;
-                    self.session.run("RELEASE attempt; SAVEPOINT attempt").await?;
+impl Loaded {
+    pub(crate) fn is_waiting(&self, record: SequenceNumber) -> bool {
+        self.stops.get(&record.shard()).is_some_and(|stop| record >= *stop)
+    }
+}
+
+pub(crate) struct Loader<'l> {
+    writer: Writer<'l>,
+    /// Without it, a record that violates a foreign key is refused at once.
+    waits: Option<Waits<'l>>,
+    subtransactions: usize,
+    loaded: Loaded,
+}
+
+impl<'l> Loader<'l> {
+    pub(crate) fn new(writer: Writer<'l>, waits: Option<Waits<'l>>) -> Self {
+        Loader { writer, waits, subtransactions: 0, loaded: Loaded::default() }
+    }
+
+    /// The first attempt has at most `first_size` records.
+    pub(crate) async fn load(mut self, records: &[Converted], first_size: usize) -> Result<Loaded, Error> {
+        let session = self.writer.session;
+        session.run("SAVEPOINT batch; SAVEPOINT attempt").await?;
+        while !self.pass(records, first_size).await? {
+            session.run("ROLLBACK TO batch; SAVEPOINT attempt").await?;
+            self.loaded.refused.clear();
+        }
+        session.run("RELEASE batch").await?;
+        if let Some(waits) = &self.waits {
+            waits.save().await?;
+        }
+        Ok(self.loaded)
+    }
+
+    /// Returns false if a shard has stopped in the middle of an aggregated record, where no position can point.
+    async fn pass(&mut self, all: &[Converted], first_size: usize) -> Result<bool, Error> {
+        let mut records: Vec<&Converted> =
+            all.iter().filter(|record| !self.loaded.is_waiting(record.sequence_number)).collect();
+        let mut search = Search { left: 0..records.len(), size: first_size.min(records.len()) };
+        let mut is_committable = true;
+        while !search.is_done() {
+            let (reason, may_wait) = match self.attempt(&records[search.attempt()]).await? {
+                None => {
                     search.accepted();
+                    continue;
                 }
-                // A subtransaction that is rolled back does not count, and these rows are now known to be good.
-                Ok(()) => {
-                    self.session.run("ROLLBACK TO attempt; RELEASE attempt").await?;
-                    self.write(attempt).await?;
-                    self.session.run("SAVEPOINT attempt").await?;
-                    search.accepted();
+                Some(Error::Unverified(_)) if !self.writer.verifies => {
+                    self.writer.verifies = true;
+                    continue;
                 }
-                Err(Error::Row(reason)) => {
-                    self.session.run("ROLLBACK TO attempt").await?;
-                    refused.extend(search.refused().map(|at| Refusal { index: records[at].index, reason }));
-                }
-                Err(error) => return Err(error),
+                Some(Error::Row(reason) | Error::Unverified(reason)) => (reason, false),
+                Some(Error::ForeignKey(reason)) => (reason, true),
+                Some(error) => return Err(error),
+            };
+            let Some(at) = search.refused() else { continue };
+            let record = records[at];
+            if may_wait
+                && let Some(waits) = &mut self.waits
+                && waits.should_wait(record).await?
+            {
+                is_committable &=
+                    records[..at].last().is_none_or(|before| before.sequence_number != record.sequence_number);
+                self.loaded.stops.insert(record.sequence_number.shard(), record.sequence_number);
+                self.loaded.violation = Some(reason);
+                records.drain(..at);
+                records.retain(|later| !self.loaded.is_waiting(later.sequence_number));
+                search.left = 0..records.len();
+            } else {
+                self.loaded.refused.push(Refusal { index: record.index, reason });
             }
         }
-        self.session.run("RELEASE attempt").await?;
-        Ok(refused)
+        Ok(is_committable)
     }
 
-    async fn write(&self, records: &[Converted]) -> Result<(), Error> {
-        let rows_max = STATEMENT_ROWS_MAX.min(STATEMENT_VALUES_MAX / self.statements.layout.columns.len());
-        let mut rows = Vec::new();
-        let mut bytes = 0;
-        for record in records {
-            for row in record.rows() {
-                if rows.len() >= rows_max || bytes >= STATEMENT_BYTES {
-                    self.write_rows(std::mem::take(&mut rows)).await?;
-                    bytes = 0;
-                }
-                bytes += row.bytes();
-                rows.push(row);
+    /// Writes all these records, or writes none and returns the error that one of them caused.
+    async fn attempt(&mut self, records: &[&Converted]) -> Result<Option<Error>, Error> {
+        let session = self.writer.session;
+        match self.writer.write(records).await {
+            Ok(()) if self.subtransactions < SUBTRANSACTIONS_MAX => {
+                self.subtransactions += 1;
+                session.run("RELEASE attempt; SAVEPOINT attempt").await?;
             }
+            // A subtransaction that is rolled back does not count, and these rows are now known to be good.
+            Ok(()) => {
+                session.run("ROLLBACK TO attempt; RELEASE attempt").await?;
+                self.writer.write(records).await?;
+                session.run("SAVEPOINT attempt").await?;
+            }
+            Err(error @ (Error::Row(_) | Error::Unverified(_) | Error::ForeignKey(_))) => {
+                session.run("ROLLBACK TO attempt").await?;
+                return Ok(Some(error));
+            }
+            Err(error) => return Err(error),
         }
-        self.write_rows(rows).await
-    }
-
-    /// With a key: all deletes, and then the newest row of each key, unless that is a delete.
-    async fn write_rows(&self, mut rows: Vec<Row<'_>>) -> Result<(), Error> {
-        let statements = &self.statements;
-        if statements.layout.key.is_empty() {
-            return self.send(statements.insert(&rows)).await.map(drop);
-        }
-        if statements.origin == Origin::ErrorOutput && !self.send(statements.undecided(&rows)).await?.is_empty() {
-            return Err(Error::Row(UNDECIDED.to_owned()));
-        }
-        let deletes: Vec<Row<'_>> = rows.iter().copied().filter(|row| row.deletes).collect();
-        if !deletes.is_empty() {
-            self.send(statements.delete(&deletes)).await?;
-        }
-        // If keys differ only in their spelling, the server refuses the insert, and the search divides the rows.
-        if rows.len() > 1
-            && (!deletes.is_empty() || self.repeats_key(&rows))
-            && let Some(newest) = self.send(statements.newest(&rows)).await?.pop()
-        {
-            rows =
-                newest.try_get::<_, Vec<i64>>(0)?.into_iter().filter_map(|at| rows.get(at as usize).copied()).collect();
-        }
-        rows.retain(|row| !row.deletes);
-        let columns = &statements.layout.columns;
-        let identities: Vec<usize> = (0..columns.len()).filter(|at| columns[*at].is_identity).collect();
-        let runs: Vec<_> = rows
-            .chunk_by(|one, next| identities.iter().all(|at| one.get(*at).is_some() == next.get(*at).is_some()))
-            .collect();
-        for run in runs {
-            self.send(statements.insert(run)).await?;
-        }
-        Ok(())
-    }
-
-    fn repeats_key(&self, rows: &[Row<'_>]) -> bool {
-        let key = &self.statements.layout.key;
-        let mut seen = BTreeSet::new();
-        !rows.iter().all(|row| seen.insert(key.iter().map(|at| row.get(*at)).collect::<Vec<_>>()))
-    }
-
-    async fn send(&self, statement: Statement<'_>) -> Result<Vec<tokio_postgres::Row>, Error> {
-        self.session.query(&statement.text, &statement.parameters()).await
+        Ok(None)
     }
 }
 
@@ -166,7 +174,7 @@ mod tests {
             let mut search = Search::new(is_bad.len());
             let mut found = Vec::new();
             let mut sent = 0;
-            while !search.left.is_empty() {
+            while !search.is_done() {
                 sent += search.attempt().len();
                 if is_bad[search.attempt()].contains(&true) {
                     found.extend(search.refused().map(|_| true));

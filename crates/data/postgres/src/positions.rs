@@ -7,12 +7,15 @@
 //! arrival time of the record `last`. Earlier releases ignore these two numbers, and drop them when they move the position.
 //! So both releases can write to one table, and no `ALTER TABLE` is needed.
 //!
+//! The `written` of a position is a whole second. A fraction shows that an earlier release moved the position, and so may
+//! have deleted rows without adding them to the [`key_log`](crate::key_log). The table also stores [`waits`].
+//!
 //! Holds: a writer locks the rows before it reads them, so a second writer waits and sees what the first has committed.
 
 use std::collections::BTreeMap;
 
 use thalweg_sink::positions::{Last, LogPosition, Offset, Position};
-use thalweg_sink::{Advance, Batch, Coverage, Pending};
+use thalweg_sink::{Advance, Batch, Coverage, KnownWriter, Pending};
 use thalweg_types::{HashKey, ShardId, UnixMillis};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
@@ -20,6 +23,7 @@ use tokio_postgres::types::Type;
 use crate::address::{Address, NAME_BYTES_MAX, listed};
 use crate::error::Error;
 use crate::session::{Parameter, SILENCE_SECS, Session};
+use crate::waits;
 
 /// A receipt is needed until its error object is rewritten, which is the next step of a retry.
 const RECEIPTS_MAX: usize = 1_000;
@@ -77,8 +81,8 @@ pub(crate) async fn end_stalled_writers(session: &Session, address: &Address) ->
 
 /// The rows of one writer.
 pub(crate) struct Positions<'p> {
-    session: &'p Session,
-    table: String,
+    pub(crate) session: &'p Session,
+    pub(crate) table: String,
     relation: Option<u32>,
     writer: &'p str,
 }
@@ -88,6 +92,8 @@ pub(crate) struct Positions<'p> {
 pub(crate) struct Stored {
     pub(crate) positions: BTreeMap<ShardId, Position>,
     pub(crate) coverage: BTreeMap<ShardId, Coverage>,
+    /// When an earlier release wrote the positions that have not moved since.
+    pub(crate) unlogged: BTreeMap<ShardId, UnixMillis>,
     shards: Vec<ShardId>,
 }
 
@@ -102,8 +108,19 @@ impl<'p> Positions<'p> {
         Positions { session, table: qualified(address), relation, writer }
     }
 
+    pub(crate) fn of_writer(&self, writer: &'p str) -> Self {
+        Positions { table: self.table.clone(), writer, ..*self }
+    }
+
+    pub(crate) fn unwritable(&self) -> Error {
+        Error::failed(format!(
+            "a write to {} had no effect: remove its triggers, rules and row-level security",
+            self.table
+        ))
+    }
+
     /// In the statement, `$1` is the writer and `$2` the table of the rows.
-    async fn query(&self, statement: &str, more: &[Parameter<'_>]) -> Result<Vec<Row>, Error> {
+    pub(crate) async fn query(&self, statement: &str, more: &[Parameter<'_>]) -> Result<Vec<Row>, Error> {
         let own: [Parameter<'_>; 2] = [(&self.writer, Type::TEXT), (&self.relation, Type::OID)];
         self.session.query(statement, &[&own[..], more].concat()).await
     }
@@ -122,14 +139,16 @@ impl<'p> Positions<'p> {
     pub(crate) async fn read(&self, now: UnixMillis) -> Result<Stored, Error> {
         let statement = format!(
             "SELECT part, relation = $2, epoch, last, coverage,
-                    (extract(epoch FROM coalesce(written, now())) + greatest($3 - extract(epoch FROM now()), 0))::bigint
+                    (extract(epoch FROM coalesce(written, now())) + greatest($3 - extract(epoch FROM now()), 0))::bigint,
+                    (written <> date_trunc('second', written)) IS TRUE
              FROM {} WHERE writer = $1 AND last >= 0",
             self.table
         );
         let mut stored = Stored::default();
         for row in self.query(&statement, &[(&now.secs().cast_signed(), Type::INT8)]).await? {
             let shard = row.try_get::<_, &str>(0)?.parse::<ShardId>();
-            let shard = shard.map_err(|error| Error::failed(format!("{} is damaged: {error}", self.table)))?;
+            let shard = shard
+                .map_err(|error| Error::failed(format!("the positions table {} is corrupt: {error}", self.table)))?;
             stored.shards.push(shard);
             if row.try_get(1)? {
                 let number = |column: usize| row.try_get(column).map(i64::cast_unsigned);
@@ -137,6 +156,9 @@ impl<'p> Positions<'p> {
                 let (coverage, last) = decode(&numbers, Offset(number(3)?), number(5)?);
                 stored.positions.insert(shard, Position { epoch: number(2)?, last });
                 stored.coverage.insert(shard, coverage);
+                if row.try_get(6)? {
+                    stored.unlogged.insert(shard, UnixMillis((last.latest_arrival_secs().min(number(5)?) + 1) * 1_000));
+                }
             }
         }
         Ok(stored)
@@ -154,34 +176,75 @@ impl<'p> Positions<'p> {
         };
         let coverage: Vec<String> = pending.shards.iter().map(covered).collect();
         let statement = format!(
-            "UPDATE {table} t SET relation = $2, epoch = $3, last = v.last, coverage = v.coverage::bigint[], written = now()
-             FROM unnest($4, $5, $6) v (part, last, coverage) WHERE writer = $1 AND t.part = v.part"
+            "UPDATE {table} t SET relation = $2, epoch = $3, last = v.last, coverage = v.coverage::bigint[],
+                 written = date_trunc('second', now())
+             FROM unnest($4, $5, $6) v (part, last, coverage) WHERE writer = $1 AND t.part = v.part RETURNING 1"
         );
-        self.query(
-            &statement,
-            &[
-                (&batch.epoch.cast_signed(), Type::INT8),
-                (&parts, Type::TEXT_ARRAY),
-                (&lasts, Type::INT8_ARRAY),
-                (&coverage, Type::TEXT_ARRAY),
-            ],
-        )
-        .await?;
+        let moved = self
+            .query(
+                &statement,
+                &[
+                    (&batch.epoch.cast_signed(), Type::INT8),
+                    (&parts, Type::TEXT_ARRAY),
+                    (&lasts, Type::INT8_ARRAY),
+                    (&coverage, Type::TEXT_ARRAY),
+                ],
+            )
+            .await?;
+        if moved.len() < parts.len() {
+            return Err(self.unwritable());
+        }
         let has_expired =
             |shard: &&ShardId| batch.has_expired(**shard, stored.last(**shard)) && !batch.spans.contains_key(shard);
-        let expired: Vec<String> = stored.shards.iter().filter(has_expired).map(ToString::to_string).collect();
+        let expired: Vec<String> = stored
+            .shards
+            .iter()
+            .filter(has_expired)
+            .flat_map(|shard| [shard.to_string(), waits::part(*shard)])
+            .collect();
         if !expired.is_empty() {
             self.forget("writer = $1 AND part = ANY ($3)", &[(&expired, Type::TEXT_ARRAY)]).await?;
         }
         if stored.shards.is_empty() {
             let silent = format!(
                 "writer IN (SELECT writer
-                 FROM (SELECT writer, max(written) FROM {table} GROUP BY 1 ORDER BY 2 DESC OFFSET {WRITERS_MAX}) w
+                 FROM (SELECT writer, max(written) FROM {table} GROUP BY 1 ORDER BY 2 DESC NULLS LAST OFFSET {WRITERS_MAX}) w
                  WHERE max < now() - interval '{WRITER_SILENCE_DAYS} days')"
             );
             self.forget(&silent, &[]).await?;
         }
         Ok(())
+    }
+
+    /// All writers, each with its positions in the table to which it wrote last.
+    pub(crate) async fn writers(&self) -> Result<Vec<KnownWriter>, Error> {
+        let mut writers = Vec::new();
+        for row in self.query(&self.last_relations(), &[]).await? {
+            let name: String = row.try_get(0)?;
+            let relation = row.try_get(1)?;
+            let rows = Positions { session: self.session, table: self.table.clone(), relation, writer: &name };
+            let positions = rows.read(UnixMillis::default()).await?.positions;
+            writers.push(KnownWriter { name, positions, is_detached: relation != self.relation });
+        }
+        Ok(writers)
+    }
+
+    /// Makes the positions and receipts for the table to which the writer wrote last count for the present table.
+    pub(crate) async fn attach(&self) -> Result<(), Error> {
+        let statement = format!(
+            "UPDATE {} SET relation = $2 WHERE writer = $1 AND relation <> $2 AND (writer, relation::oid) IN ({})",
+            self.table,
+            self.last_relations()
+        );
+        self.query(&statement, &[]).await.map(drop)
+    }
+
+    fn last_relations(&self) -> String {
+        format!(
+            "SELECT DISTINCT ON (writer) writer, relation::oid FROM {} WHERE last >= 0 AND written IS NOT NULL
+             ORDER BY writer, written DESC, relation = $2 DESC",
+            self.table
+        )
     }
 
     /// The number of a retry's receipt and the indexes of the records that it has refused, if it has committed.

@@ -5,7 +5,9 @@
 mod guard;
 mod tls;
 
+use std::future::poll_fn;
 use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -19,6 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::address::{Address, REDSHIFT, Server, TlsMode};
 use crate::error::Error;
+use crate::statement::Statement;
 use guard::Guarded;
 
 /// The server ends the transaction of a node that is silent for so long, so that its successor gets the locks.
@@ -30,6 +33,7 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// As many as a delivery has plans at once on a node.
 const IDLE_CONNECTIONS_MAX: usize = 4;
+const UNEXPECTED_RESULT: &str = "the server returned an unexpected result: check that it is PostgreSQL 13 or later";
 
 pub(crate) type Parameter<'p> = (&'p (dyn ToSql + Sync), Type);
 
@@ -51,13 +55,13 @@ impl Pool {
     pub(crate) fn new(address: &Address, login: Option<Login>, outgoing: &Outgoing) -> Result<Pool, String> {
         let server = address.server.clone();
         outgoing.check(&server.url()).map_err(|refused| refused.to_string())?;
-        let remedy = format!("name one with --connection that has a user and `--url postgres://{server}`");
+        let remedy = format!("set --connection to a connection with a user name and `--url postgres://{server}`");
         let Login { name, url, user, secret } =
             login.ok_or_else(|| format!("PostgreSQL needs a connection: {remedy}"))?;
         let own = Server::parse(&url).ok().filter(|(own, _)| *own == server);
         let (_, tls) = own.ok_or_else(|| format!("connection `{name}` is for another address: {remedy}"))?;
         let mut config = Config::new();
-        config.user(user.ok_or_else(|| format!("connection `{name}` has no user: {remedy}"))?);
+        config.user(user.ok_or_else(|| format!("connection `{name}` has no user name: {remedy}"))?);
         // The driver gets a stream that has its TLS already.
         config.dbname(&address.database).application_name("thalweg").ssl_mode(SslMode::Disable);
         if let Some(secret) = secret {
@@ -75,8 +79,7 @@ impl Pool {
             }
             self.idle.lock().clear();
         }
-        let late =
-            |_| Error::failed(format!("PostgreSQL at {} has not answered within {LOGIN_TIMEOUT:?}", self.server));
+        let late = |_| Error::failed(format!("PostgreSQL at {} did not respond within {LOGIN_TIMEOUT:?}", self.server));
         let session = timeout(LOGIN_TIMEOUT, self.connect()).await.map_err(late)??;
         session.begin().await?;
         Ok(session)
@@ -117,6 +120,9 @@ impl Pool {
 }
 
 impl Session {
+    /// Overrides the settings that would change the meaning of the delivery's statements. `TimeZone`, `DateStyle` and
+    /// `search_path` stay as they are, because the table's defaults and triggers depend on them.
+    ///
     /// A deferred constraint would fail at the commit, where no row can be blamed.
     pub(crate) async fn begin(&self) -> Result<(), Error> {
         let begin = format!(
@@ -126,6 +132,14 @@ impl Session {
              SET LOCAL statement_timeout = '{STATEMENT_SECS}s';
              SET LOCAL client_min_messages = error;
              SET LOCAL jit = off;
+             SET LOCAL array_nulls = on;
+             SET LOCAL IntervalStyle = postgres;
+             SET LOCAL xmloption = content;
+             SET LOCAL extra_float_digits = 1;
+             SET LOCAL quote_all_identifiers = off;
+             SET LOCAL row_security = on;
+             SET LOCAL exit_on_error = off;
+             SELECT set_config('transaction_timeout', '0', true) WHERE current_setting('transaction_timeout', true) <> '0';
              SET CONSTRAINTS ALL IMMEDIATE;
              SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'"
         );
@@ -138,6 +152,49 @@ impl Session {
 
     pub(crate) async fn query(&self, statement: &str, parameters: &[Parameter<'_>]) -> Result<Vec<Row>, Error> {
         answer(self.client.query_typed(statement, parameters)).await
+    }
+
+    pub(crate) async fn query_one(&self, statement: &str, parameters: &[Parameter<'_>]) -> Result<Row, Error> {
+        self.query(statement, parameters).await?.pop().ok_or_else(|| Error::failed(UNEXPECTED_RESULT))
+    }
+
+    pub(crate) async fn select(&self, statement: &Statement<'_>) -> Result<Vec<Row>, Error> {
+        self.query(&statement.text, &statement.parameters()).await
+    }
+
+    /// Runs a statement that selects one row with arrays of this length.
+    pub(crate) async fn select_arrays<const N: usize>(
+        &self,
+        statement: &Statement<'_>,
+        length: usize,
+    ) -> Result<[Vec<i64>; N], Error> {
+        let row = self.query_one(&statement.text, &statement.parameters()).await?;
+        let arrays: [Vec<i64>; N] = std::array::from_fn(|column| row.try_get(column).unwrap_or_default());
+        if arrays.iter().all(|array| array.len() == length) {
+            Ok(arrays)
+        } else {
+            Err(Error::failed(UNEXPECTED_RESULT))
+        }
+    }
+
+    /// Runs statements in order, in one round trip. Returns the row count of each, or the first error.
+    pub(crate) async fn pipeline(&self, statements: &[Statement<'_>]) -> Result<Vec<u64>, Error> {
+        let mut calls = Vec::new();
+        for statement in statements {
+            let mut call =
+                Box::pin(async move { self.client.execute_typed(&statement.text, &statement.parameters()).await });
+            // The driver sends a request when its future is first polled. Combinators do not promise an order for that.
+            let first_poll = poll_fn(|context| Poll::Ready(call.as_mut().poll(context))).await;
+            calls.push((first_poll, call));
+        }
+        let mut counts = Vec::new();
+        for (first_poll, call) in calls {
+            counts.push(match first_poll {
+                Poll::Ready(count) => count?,
+                Poll::Pending => answer(call).await?,
+            });
+        }
+        Ok(counts)
     }
 
     /// Waits for other work, and shows the server meanwhile that the node is alive.
@@ -153,6 +210,6 @@ impl Session {
 }
 
 async fn answer<T>(call: impl Future<Output = Result<T, tokio_postgres::Error>>) -> Result<T, Error> {
-    let late = |_| Error::failed(format!("PostgreSQL has not answered within {ANSWER_TIMEOUT:?}"));
+    let late = |_| Error::failed(format!("PostgreSQL did not respond within {ANSWER_TIMEOUT:?}"));
     Ok(timeout(ANSWER_TIMEOUT, call).await.map_err(late)??)
 }

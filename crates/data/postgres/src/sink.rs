@@ -1,30 +1,32 @@
-//! The transactions of a delivery.
+//! Opens the transactions of a delivery, and repeats them after deadlocks and while records wait for another table.
 //!
 //! Holds: the table is locked against `ALTER TABLE` and `DROP TABLE` before its columns are read.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use thalweg_egress::Outgoing;
+use thalweg_formats::Unmapped;
 use thalweg_sink::{
-    Batch, ErrorOutput, Login, Pending, Record, Refusal, Retried, Retry, Settings, Sink, SinkError, WriterState,
-    compute,
+    Batch, ErrorOutput, Login, Record, Report, Retried, Retry, Settings, Sink, SinkError, Survey, WriterState, compute,
 };
 use thalweg_sql_filter::Filter;
 use thalweg_types::{UnixMillis, visible};
+use tokio::time::{Instant, sleep};
 
 use crate::address::{Address, NAME_BYTES_MAX, is_name};
-use crate::advice::Advice;
+use crate::advice::{Advice, hazards};
 use crate::error::Error;
-use crate::layout::{Layout, named};
-use crate::load::Loader;
+use crate::layout::{Layout, commands, named};
 use crate::positions::{self, Positions, Stored};
-use crate::rows::convert;
+use crate::properties::Properties;
 use crate::session::{Pool, Session};
-use crate::statement::{Origin, Statements};
 use crate::table::Table;
+use crate::transaction::{Transaction, Waiting};
 
 /// Repetitions of a transaction after deadlocks, before the delivery hears of them.
 const REPETITIONS_MAX: usize = 3;
@@ -32,29 +34,41 @@ const REPETITIONS_MAX: usize = 3;
 const LOCK_CLASS: i32 = i32::from_be_bytes(*b"thlw");
 /// So much of a batch tells the types of missing columns.
 const SAMPLE_BYTES_MAX: usize = 16 << 10;
-const REFUSED_BEFORE: &str = "an interrupted retry has refused the record: the next one tells why";
+/// How long one call waits for another table. The delivery then releases the batch's memory, and calls again.
+const WAIT_PER_CALL: Duration = Duration::from_secs(10);
+const WAIT_PAUSE_MIN: Duration = Duration::from_millis(50);
+const WAIT_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Checks the settings and the login, without I/O.
 pub fn open(
     address: Address,
     login: Option<Login>,
-    settings: Settings,
+    mut settings: Settings,
     outgoing: &Outgoing,
 ) -> Result<Arc<dyn Sink>, SinkError> {
     if let Some(name) = named(&settings).find(|name| !is_name(name)) {
         return Err(SinkError::Failed(format!(
-            "`{}` is no name of a column: it has 1 to {NAME_BYTES_MAX} bytes",
+            "`{}` is not a valid column name: use 1 to {NAME_BYTES_MAX} bytes",
             visible(name)
         )));
     }
     let rows = &settings.rows;
     if rows.key.iter().chain([&rows.newer]).collect::<BTreeSet<_>>().len() <= rows.key.len() {
-        return Err(SinkError::Failed("--key and --newer name a column twice: name each once".to_owned()));
+        return Err(SinkError::Failed("--key and --newer name a column twice: list each column only once".to_owned()));
     }
     let delete_where =
         Filter::optional(&rows.delete_where).map_err(|error| SinkError::Failed(format!("--delete-where: {error}")))?;
+    let delete_where = delete_where.map(|filter| filter.with_time_unit(settings.time_unit));
+    settings.ignored_fields.extend(delete_where.iter().flat_map(Filter::fields).cloned());
     let pool = Pool::new(&address, login, outgoing).map_err(SinkError::Failed)?;
-    Ok(Arc::new(Postgres { address, settings, delete_where, pool, has_deadlocked: AtomicBool::new(false) }))
+    Ok(Arc::new(Postgres {
+        address,
+        settings,
+        delete_where,
+        pool,
+        has_deadlocked: AtomicBool::new(false),
+        unreported: Mutex::default(),
+    }))
 }
 
 struct Postgres {
@@ -64,26 +78,45 @@ struct Postgres {
     pool: Pool,
     /// Shards that share keys would deadlock again and again, so their transactions then run one at a time.
     has_deadlocked: AtomicBool,
-}
-
-/// A transaction with a table that lacks nothing.
-struct Transaction {
-    session: Session,
-    table: Table,
-    layout: Arc<Layout>,
+    /// The unmapped fields of committed records. A call that commits part of its batch and then fails returns no report.
+    unreported: Mutex<Unmapped>,
 }
 
 #[async_trait]
 impl Sink for Postgres {
-    async fn write(&self, batch: &Batch, errors: &dyn ErrorOutput) -> Result<(), SinkError> {
-        if batch.records.is_empty() && self.has(batch).await? {
-            return Ok(());
+    async fn write(&self, batch: &Batch, errors: &dyn ErrorOutput) -> Result<Report, SinkError> {
+        let mut report = Report::default();
+        if batch.records.is_empty() {
+            let (layout, stored) = self.inspect(batch).await?;
+            report.warnings.extend(hazards::foreign_partition(&layout));
+            if batch.pending(&stored.positions)?.shards.is_empty() {
+                return Ok(report);
+            }
         }
-        Ok(self.repeating(|| self.write_once(batch, errors)).await?)
+        self.write_waiting(batch, errors).await?;
+        Ok(Report { unmapped: std::mem::take(&mut self.unreported.lock()), ..report })
     }
 
     async fn retry(&self, retry: &Retry) -> Result<Retried, SinkError> {
-        Ok(self.repeating(|| self.retry_once(retry)).await?)
+        Ok(self.repeating(|| async { self.begin(&retry.records).await?.retry(retry).await }).await?)
+    }
+
+    async fn survey(&self) -> Result<Survey, SinkError> {
+        let session = self.pool.begin().await?;
+        let table = Table::read(&session, &self.address).await?;
+        let mut survey = Survey::default();
+        if table.is_table && table.may_use == Some(true) {
+            survey.has_rows = table.has_rows(&session, &self.address).await?;
+            if table.may_keep_positions == Some(true) {
+                survey.writers = Positions::new(&session, &self.address, table.oid, "").writers().await?;
+            }
+        }
+        self.pool.roll_back(session).await?;
+        Ok(survey)
+    }
+
+    async fn attach(&self, writer: &str) -> Result<(), SinkError> {
+        Ok(self.begin(&[]).await?.attach(writer).await?)
     }
 
     async fn state(&self, writer: &str) -> Result<WriterState, SinkError> {
@@ -144,59 +177,44 @@ impl Postgres {
         transaction().await
     }
 
-    /// Whether the table has the positions of a batch. Writes nothing, and waits for no writer.
-    async fn has(&self, batch: &Batch) -> Result<bool, Error> {
+    /// Reads the table's layout and positions. Writes nothing, and waits for no writer.
+    async fn inspect(&self, batch: &Batch) -> Result<(Layout, Stored), Error> {
         let session = self.pool.begin().await?;
         let advice = self.advice(&[]);
         let table = Table::read(&session, &self.address).await?;
         hold_for(advice.table_faults(&table))?;
-        hold_for(advice.column_faults(&self.layout(&session, &table).await?))?;
+        let layout = self.layout(&session, &table).await?;
+        hold_for(advice.column_faults(&layout))?;
         let stored = match table.may_keep_positions {
             Some(_) => Positions::new(&session, &self.address, table.oid, &batch.writer).read(batch.now).await?,
             None => Stored::default(),
         };
         self.pool.roll_back(session).await?;
-        Ok(batch.pending(&stored.positions)?.shards.is_empty())
+        Ok((layout, stored))
     }
 
-    async fn write_once(&self, batch: &Batch, errors: &dyn ErrorOutput) -> Result<(), Error> {
-        let transaction = self.begin(&batch.records).await?;
-        let positions = Positions::new(&transaction.session, &self.address, transaction.table.oid, &batch.writer);
-        positions.lock(batch.spans.keys().map(ToString::to_string).collect()).await?;
-        let stored = positions.read(batch.now).await?;
-        let pending = batch.pending(&stored.positions)?;
-        if pending.shards.is_empty() {
-            return self.pool.roll_back(transaction.session).await;
+    /// Each transaction commits the records before those that wait, because the other table may be waiting for them.
+    async fn write_waiting(&self, batch: &Batch, errors: &dyn ErrorOutput) -> Result<(), SinkError> {
+        let began = Instant::now();
+        let mut waited = None;
+        let mut pause = WAIT_PAUSE_MIN;
+        loop {
+            let transaction = || async move { self.begin(&batch.records).await?.write(batch, errors, waited).await };
+            let written = self.repeating(transaction).await?;
+            self.unreported.lock().merge(&written.unmapped);
+            let Some(Waiting { violation, has_progressed }) = written.waiting else { return Ok(()) };
+            if began.elapsed() >= WAIT_PER_CALL {
+                return Err(SinkError::Waiting(format!(
+                    "a record is waiting for a change in a related table: {violation}"
+                )));
+            }
+            pause = if has_progressed { WAIT_PAUSE_MIN } else { (pause * 2).min(WAIT_PAUSE_MAX) };
+            sleep(pause).await;
+            waited = Some(began.elapsed());
         }
-        let refused = transaction.load(batch.records.clone(), Some(pending.clone())).await?;
-        transaction.session.during(errors.keep(&pending, refused)).await??;
-        positions.advance(batch, &pending, &stored).await?;
-        self.pool.commit(transaction.session).await
     }
 
-    async fn retry_once(&self, retry: &Retry) -> Result<Retried, Error> {
-        let transaction = self.begin(&retry.records).await?;
-        let positions = Positions::new(&transaction.session, &self.address, transaction.table.oid, &retry.writer);
-        let part = format!("retry-{:016x}", retry.id);
-        // The first row lets one retry at a time number its receipt.
-        positions.lock(vec!["retry".to_owned(), part.clone()]).await?;
-        if let Some((number, refused)) = positions.receipt(&part).await? {
-            self.pool.roll_back(transaction.session).await?;
-            let refusal = |index| Refusal { index: index as usize, reason: REFUSED_BEFORE.to_owned() };
-            return Ok(Retried { receipt: Some(number), refused: refused.into_iter().map(refusal).collect() });
-        }
-        let refused = transaction.load(retry.records.clone(), None).await?;
-        if refused.len() == retry.records.len() {
-            self.pool.roll_back(transaction.session).await?;
-            return Ok(Retried { receipt: None, refused });
-        }
-        let number = positions.receipts().await? + 1;
-        positions.keep_receipt(&part, number, refused.iter().map(|refusal| refusal.index as i64).collect()).await?;
-        self.pool.commit(transaction.session).await?;
-        Ok(Retried { receipt: Some(number), refused })
-    }
-
-    async fn begin(&self, records: &[Record]) -> Result<Transaction, Error> {
+    async fn begin(&self, records: &[Record]) -> Result<Transaction<'_>, Error> {
         let session = self.pool.begin().await?;
         let advice = self.advice(records);
         let table = Table::read(&session, &self.address).await?;
@@ -214,12 +232,20 @@ impl Postgres {
         session.run(&format!("LOCK TABLE ONLY {} IN ROW EXCLUSIVE MODE", self.address.qualified())).await?;
         let layout = self.layout(&session, &table).await?;
         hold_for(advice.column_faults(&layout))?;
-        Ok(Transaction { session, table, layout: Arc::new(layout) })
+        Ok(Transaction {
+            pool: &self.pool,
+            address: &self.address,
+            settings: &self.settings,
+            session,
+            layout: Arc::new(layout),
+        })
     }
 
     async fn layout(&self, session: &Session, table: &Table) -> Result<Layout, Error> {
         let columns = table.columns(session, &self.address).await?;
-        Ok(Layout::new(self.address.qualified(), columns, &self.settings, self.delete_where.clone()))
+        let properties = Properties::read(session, table.oid, &commands(&self.settings)).await?;
+        let oid = table.oid.unwrap_or_default();
+        Ok(Layout::new(self.address.qualified(), oid, properties, columns, &self.settings, self.delete_where.clone()))
     }
 
     fn advice<'a>(&'a self, records: &'a [Record]) -> Advice<'a> {
@@ -229,23 +255,6 @@ impl Postgres {
             bytes <= SAMPLE_BYTES_MAX
         });
         Advice { address: &self.address, settings: &self.settings, sample: &records[..sampled.count()] }
-    }
-}
-
-impl Transaction {
-    /// Writes the `pending` records of a batch, or all of a retry.
-    async fn load(&self, records: Arc<[Record]>, pending: Option<Pending>) -> Result<Vec<Refusal>, Error> {
-        let origin = if pending.is_some() { Origin::Stream } else { Origin::ErrorOutput };
-        let layout = self.layout.clone();
-        let converting = compute(move || {
-            let is_pending =
-                |record: &Record| pending.as_ref().is_none_or(|pending| pending.has(record.sequence_number));
-            convert(&layout, records.iter().enumerate().filter(|(_, record)| is_pending(record)))
-        });
-        let (converted, mut refused) = self.session.during(converting).await?;
-        let loader = Loader { session: &self.session, statements: Statements::new(&self.layout, origin) };
-        refused.extend(loader.load(&converted).await?);
-        Ok(refused)
     }
 }
 

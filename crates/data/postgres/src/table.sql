@@ -5,6 +5,7 @@ SELECT current_user::text AS role,
        t.oid,
        (t.relkind IN ('r', 'p')) IS TRUE AS is_table,
        (t.relpersistence = 'p') IS TRUE AS is_logged,
+       (p.relpersistence = 'u') IS TRUE AS has_unlogged_positions,
        ARRAY(SELECT r FROM unnest(rights) r WHERE has_table_privilege(t.oid, r)) AS rights,
        (SELECT bool_and(has_table_privilege(p.oid, r)) FROM unnest(rights) r) AS may_keep_positions,
        ARRAY(SELECT s.oid::regclass::text

@@ -5,7 +5,9 @@
 use std::borrow::Cow;
 
 use jiff::{SignedDuration, civil};
-use thalweg_formats::{ColumnType, Json, Number, Scalar, TimeColumn, TimeMisfit};
+use thalweg_formats::{ColumnType, Json, Number, Scalar, TimeColumn, TimeMisfit, TimeUnit};
+use thalweg_mapping::{Literal, RowFacts, Target};
+use thalweg_sink::Settings;
 use tokio_postgres::types::Type;
 
 use crate::address::NAME_BYTES_MAX;
@@ -26,6 +28,7 @@ pub(crate) enum Kind {
     Numeric {
         scale: i32,
     },
+    UnlimitedNumeric,
     Text {
         chars_max: usize,
     },
@@ -34,7 +37,7 @@ pub(crate) enum Kind {
     },
     Bytes,
     Json,
-    Date,
+    Date(Option<TimeUnit>),
     Timestamp(TimeColumn),
     Time {
         decimals: u32,
@@ -45,6 +48,8 @@ pub(crate) enum Kind {
         has_seconds: bool,
     },
     Array(Box<Kind>),
+    /// A range or multirange of dates or timestamps, whose bounds the server would read by `DateStyle` and `TimeZone`.
+    Range(Box<Kind>),
     /// The server alone judges the text.
     Other,
 }
@@ -52,39 +57,46 @@ pub(crate) enum Kind {
 /// Why a value does not fit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Misfit {
-    #[error("is not of this type")]
+    #[error("is not a valid value of this type")]
     Type,
-    #[error("would be rounded, cut or shifted")]
+    #[error("would be rounded, truncated or shifted")]
     Inexact,
-    #[error("has more digits than the column keeps: --cut-times drops them")]
+    #[error("has more fractional digits than the column stores: set --cut-times to truncate them")]
     TimeDigits,
-    #[error("is a number of an unclear unit")]
+    #[error("is a number whose time unit is ambiguous: set --time-unit")]
     TimeUnit,
-    #[error("has a NUL character")]
+    #[error("contains a NUL character")]
     Nul,
+    #[error("{0}")]
+    Mapping(&'static str),
 }
 
 type Converted<'v> = Result<Cow<'v, str>, Misfit>;
 
 impl Kind {
+    /// For `money`, the modifier is the number of fractional digits of the server's currency.
     pub(crate) fn of(oid: u32, modifier: i32) -> Kind {
         let decimals = u32::from(modifier as u16).min(SECOND_DECIMALS_MAX);
         let is_limited = modifier >= HEADER_BYTES;
         let step_micros = 10_i64.pow(SECOND_DECIMALS_MAX - decimals);
-        let timestamp = |has_zone| Kind::Timestamp(TimeColumn { step_micros, has_zone, may_cut: false });
+        let timestamp = |has_zone| Kind::Timestamp(TimeColumn { step_micros, has_zone, may_cut: false, unit: None });
         match Type::from_oid(oid).unwrap_or(Type::UNKNOWN) {
             Type::INT2 | Type::INT4 | Type::INT8 => Kind::Integer,
             Type::FLOAT4 => Kind::Real,
             Type::FLOAT8 => Kind::Double,
             // The scale has the lowest eleven bits, with a sign.
             Type::NUMERIC if is_limited => Kind::Numeric { scale: ((modifier - HEADER_BYTES) << 21) >> 21 },
-            Type::MONEY => Kind::Numeric { scale: 2 },
+            Type::NUMERIC => Kind::UnlimitedNumeric,
+            Type::MONEY => Kind::Numeric { scale: modifier },
             Type::VARCHAR | Type::BPCHAR if is_limited => Kind::Text { chars_max: (modifier - HEADER_BYTES) as usize },
             Type::NAME => Kind::Name { bytes_max: NAME_BYTES_MAX },
             Type::CHAR => Kind::Name { bytes_max: 1 },
             Type::BYTEA => Kind::Bytes,
             Type::JSON | Type::JSONB => Kind::Json,
-            Type::DATE => Kind::Date,
+            Type::DATE => Kind::Date(None),
+            Type::DATE_RANGE | Type::DATEMULTI_RANGE => Kind::Range(Box::new(Kind::Date(None))),
+            Type::TS_RANGE | Type::TSMULTI_RANGE => Kind::Range(Box::new(timestamp(false))),
+            Type::TSTZ_RANGE | Type::TSTZMULTI_RANGE => Kind::Range(Box::new(timestamp(true))),
             Type::TIMESTAMP => timestamp(false),
             Type::TIMESTAMPTZ => timestamp(true),
             Type::TIME => Kind::Time { decimals, has_zone: false },
@@ -94,27 +106,52 @@ impl Kind {
         }
     }
 
-    /// Lets timestamps lose the digits that the column does not keep.
-    pub(crate) fn cut_times(&mut self) {
+    /// Applies `--cut-times` and `--time-unit`.
+    pub(crate) fn configure_times(&mut self, settings: &Settings) {
         match self {
-            Kind::Timestamp(column) => column.may_cut = true,
-            Kind::Array(element) => element.cut_times(),
+            Kind::Timestamp(column) => {
+                *column = TimeColumn { may_cut: settings.rows.cut_times, unit: settings.time_unit, ..*column }
+            }
+            Kind::Date(unit) => *unit = settings.time_unit,
+            Kind::Array(element) | Kind::Range(element) => element.configure_times(settings),
             _ => {}
         }
     }
 
-    /// The text for a value that is not null.
-    pub(crate) fn convert<'v>(&self, value: Json<'v>) -> Converted<'v> {
+    /// A number with the same order as a converted value, if this kind has one.
+    pub(crate) fn magnitude(&self, text: &str) -> Option<f64> {
+        match self {
+            Kind::Integer | Kind::Real | Kind::Double | Kind::Numeric { .. } | Kind::UnlimitedNumeric => {
+                text.trim().parse().ok()
+            }
+            Kind::Date(_) | Kind::Timestamp(_) => Some(text.parse::<jiff::Timestamp>().ok()?.as_microsecond() as f64),
+            _ => None,
+        }
+    }
+
+    /// The text for a value that is not null. `target` is the type within all arrays.
+    pub(crate) fn convert<'v>(&self, value: Json<'v>, facts: &RowFacts, target: Target) -> Converted<'v> {
+        if let Kind::Array(element) = self {
+            return shape(value, element, DIMENSIONS_MAX).and_then(|_| element.array(value, facts, target));
+        }
+        match facts.literal(value, target).map_err(Misfit::Mapping)? {
+            Literal::Unchanged => self.scalar(value),
+            Literal::Json(json) => Ok(self.scalar(Json::parse(&json).map_err(|_| Misfit::Type)?)?.into_owned().into()),
+            Literal::Text(text) => Ok(text.into()),
+        }
+    }
+
+    /// The text for plain JSON in a column that is not an array.
+    pub(crate) fn scalar<'v>(&self, value: Json<'v>) -> Converted<'v> {
         match self {
             Kind::Json => Ok(value.as_written().into()),
             Kind::Integer if value.as_written().parse::<i64>().is_ok() => Ok(value.as_written().into()),
             Kind::Integer => Ok(integer(value)?.to_string().into()),
-            Kind::Bytes => {
-                let text = value.text().ok_or(Misfit::Type)?;
-                Ok(format!("\\x{}", base16ct::lower::encode_string(text.as_bytes())).into())
-            }
-            Kind::Array(element) => shape(value, element, DIMENSIONS_MAX).and_then(|_| element.array(value)),
-            Kind::Date | Kind::Timestamp(_) if !matches!(value.text().as_deref(), Some("infinity" | "-infinity")) => {
+            Kind::Bytes => Ok(bytea(value.text().ok_or(Misfit::Type)?.as_bytes()).into()),
+            Kind::Range(bound) => bound.range(&value.to_text().ok_or(Misfit::Type)?),
+            Kind::Date(_) | Kind::Timestamp(_)
+                if !matches!(value.text().as_deref(), Some("infinity" | "-infinity")) =>
+            {
                 self.instant(value)
             }
             _ => {
@@ -122,7 +159,12 @@ impl Kind {
                 if text.contains('\0') {
                     return Err(Misfit::Nul);
                 }
-                self.keeps(&text)?.then_some(text).ok_or(Misfit::Inexact)
+                if !self.keeps(&text)? {
+                    return Err(Misfit::Inexact);
+                }
+                // The server would assume its `TimeZone`.
+                let lacks_zone = matches!(self, Kind::Time { has_zone: true, .. }) && zone(&text).is_empty();
+                Ok(if lacks_zone { text + "+00" } else { text })
             }
         }
     }
@@ -145,10 +187,9 @@ impl Kind {
             Kind::Text { chars_max } => text.chars().count() <= chars_max,
             Kind::Name { bytes_max } => text.len() <= bytes_max,
             Kind::Time { decimals, has_zone } => {
-                // The server drops a date, and a zone for which the column has no room.
-                let zone = text.trim_start_matches(|c| matches!(c, '0'..='9' | ':' | '.'));
-                let is_time = text.find(':').is_some_and(|colon| colon <= "hh".len());
-                is_time && (has_zone || zone.is_empty()) && second_decimals(text) <= decimals
+                // The server drops a date, and a zone for which the column has no room. It moves a leap second.
+                let is_time = text.find(':').is_some_and(|colon| colon <= "hh".len()) && !text.contains(":60");
+                is_time && (has_zone || zone(text).is_empty()) && second_decimals(text) <= decimals
             }
             // A number does not tell its unit.
             Kind::Interval { .. } if number().is_ok() => return Err(Misfit::Type),
@@ -160,7 +201,8 @@ impl Kind {
     fn instant(&self, value: Json<'_>) -> Converted<'static> {
         let micros = match *self {
             Kind::Timestamp(column) => value.exact_micros(column),
-            _ => value.exact_days().map(|days| days.saturating_mul(DAY_MICROS)),
+            Kind::Date(unit) => value.exact_days(unit).map(|days| days.saturating_mul(DAY_MICROS)),
+            _ => Err(TimeMisfit::Spelling),
         };
         let micros = micros.map_err(|misfit| match misfit {
             TimeMisfit::Spelling => Misfit::Type,
@@ -171,8 +213,26 @@ impl Kind {
         utc(micros).map(Cow::Owned).ok_or(Misfit::Type)
     }
 
+    /// A range or multirange with bounds of this kind. The server checks the punctuation.
+    fn range(&self, given: &str) -> Converted<'static> {
+        const PUNCTUATION: [char; 7] = ['{', '[', '(', ',', ')', ']', '}'];
+        let mut text = String::new();
+        for piece in given.split_inclusive(PUNCTUATION) {
+            let (bound, punctuation) = piece.split_at(piece.trim_end_matches(PUNCTUATION).len());
+            let unquoted = bound.trim().trim_matches('"');
+            if unquoted.is_empty() || unquoted.eq_ignore_ascii_case("empty") || unquoted.ends_with(" BC") {
+                text.push_str(bound);
+            } else {
+                let json = serde_json::Value::from(unquoted).to_string();
+                text.push_str(&self.scalar(Json::parse(&json).map_err(|_| Misfit::Type)?)?);
+            }
+            text.push_str(punctuation);
+        }
+        Ok(text.into())
+    }
+
     /// An array with elements of this kind.
-    fn array(&self, value: Json<'_>) -> Converted<'static> {
+    fn array(&self, value: Json<'_>, facts: &RowFacts, target: Target) -> Converted<'static> {
         let mut text = String::from("{");
         for element in value.elements().ok_or(Misfit::Type)? {
             if text.len() > 1 {
@@ -181,9 +241,13 @@ impl Kind {
             if element.is_null() {
                 text.push_str("NULL");
             } else if element.is_array() && *self != Kind::Json {
-                text.push_str(&self.array(element)?);
+                text.push_str(&self.array(element, facts, target)?);
             } else {
-                text.extend(["\"", &self.convert(element)?.replace('\\', "\\\\").replace('"', "\\\""), "\""]);
+                text.extend([
+                    "\"",
+                    &self.convert(element, facts, target)?.replace('\\', "\\\\").replace('"', "\\\""),
+                    "\"",
+                ]);
             }
         }
         Ok((text + "}").into())
@@ -211,6 +275,15 @@ pub(crate) fn utc(micros: i64) -> Option<String> {
     (time.year() > 0).then(|| format!("{time}Z"))
 }
 
+pub(crate) fn bytea(bytes: &[u8]) -> String {
+    format!("\\x{}", base16ct::lower::encode_string(bytes))
+}
+
+/// What follows a time of day.
+fn zone(text: &str) -> &str {
+    text.trim_start_matches(|c| matches!(c, '0'..='9' | ':' | '.'))
+}
+
 fn integer(value: Json<'_>) -> Result<i64, Misfit> {
     match Scalar::convert(value, &ColumnType::BigInt) {
         Some(Scalar::Integer(integer)) => Ok(integer),
@@ -231,7 +304,7 @@ mod tests {
     use super::*;
 
     fn fits(kind: Kind, json: &str) -> bool {
-        kind.convert(Json::parse(json).unwrap()).is_ok()
+        kind.scalar(Json::parse(json).unwrap()).is_ok()
     }
 
     proptest! {
@@ -240,6 +313,14 @@ mod tests {
             let is_exact = digits % 10_i64.pow((decimals - scale).max(0) as u32) == 0;
             let kind = Kind::of(Type::NUMERIC.oid(), (20 << 16 | scale & 0x7ff) + HEADER_BYTES);
             prop_assert_eq!(fits(kind, &format!("{digits}e-{decimals}")), is_exact);
+        }
+
+        #[test]
+        fn a_range_is_refused_or_keeps_its_punctuation(given in r#"([\[\](){}, "ä\\]|2026-01-02|empty){0,9}"#) {
+            let punctuation = |text: &str| text.replace(|c| !"[](){},".contains(c), "");
+            if let Ok(text) = Kind::Date(None).range(&given) {
+                prop_assert_eq!(punctuation(&text), punctuation(&given));
+            }
         }
 
         #[test]

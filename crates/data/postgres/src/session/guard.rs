@@ -33,13 +33,13 @@ impl<S> Guarded<S> {
         self.first_bytes.extend(read.iter().take(CLEAR_PASSWORD.len() - self.first_bytes.len()));
         if self.tls < TlsMode::Require && self.first_bytes == CLEAR_PASSWORD {
             return Err(io::Error::other(
-                "the server asks for the password in clear: let it use scram-sha-256, or add `?sslmode=verify-full` \
+                "the server asks for the password in clear text: configure it to use scram-sha-256, or add `?sslmode=verify-full` \
                  to the --url of the connection",
             ));
         }
         self.answer_bytes += read.len();
         if self.answer_bytes > ANSWER_BYTES_MAX {
-            return Err(io::Error::other(format!("an answer has more than {ANSWER_BYTES_MAX} bytes")));
+            return Err(io::Error::other(format!("a response exceeds the maximum of {ANSWER_BYTES_MAX} bytes")));
         }
         Ok(())
     }

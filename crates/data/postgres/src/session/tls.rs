@@ -31,8 +31,8 @@ pub(super) async fn negotiate(
     match tcp.read_u8().await? {
         b'S' => {}
         b'N' if mode == TlsMode::Prefer => return Ok(Either::Left(tcp)),
-        b'N' => return Err(io::Error::other("the server has no TLS, which the `sslmode` of the connection demands")),
-        _ => return Err(io::Error::other("the server does not answer as PostgreSQL does: check the port")),
+        b'N' => return Err(io::Error::other("the server has no TLS, but the connection's `sslmode` requires it")),
+        _ => return Err(io::Error::other("the server does not speak the PostgreSQL protocol: check the port")),
     }
     let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
     let connector = TlsConnector::from(Arc::new(compute(move || config(mode)).await));
@@ -42,7 +42,7 @@ pub(super) async fn negotiate(
 fn with_remedy(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(_)) => io::Error::other(format!(
-            "{error}: it must name this host, and the nodes must trust its authority (SSL_CERT_FILE)"
+            "{error}: the certificate must name this host, and the nodes must trust its issuer (SSL_CERT_FILE)"
         )),
         _ => error,
     }
