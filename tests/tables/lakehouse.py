@@ -17,7 +17,7 @@ import pyarrow as pa
 import pytest
 from pyiceberg.catalog.rest import RestCatalog
 
-from cluster import PATIENCE_SECONDS
+from cluster import PATIENCE_SECONDS, eventually
 from database import Delivery, succeed
 
 HERE = Path(__file__).parent
@@ -28,10 +28,12 @@ NUMBERS = count()
 
 
 @contextmanager
-def running():
+def running(version=""):
+    """The catalog, with its default version of Iceberg Java or this one."""
     if not shutil.which("mvn"):
         pytest.skip("the catalog needs a JDK and Maven")
-    with subprocess.Popen([HERE / "iceberg_catalog/run", "0", "file:///nowhere"], stdout=subprocess.PIPE) as process:
+    command = [HERE / "iceberg_catalog/run", "0", "file:///nowhere", version]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
         try:
             yield Catalog(int(process.stdout.readline()))
         finally:
@@ -145,6 +147,18 @@ class Lake(Delivery):
 
     def table(self):
         return self.catalog.client.load_table(self.identifier)
+
+    def set_properties(self, properties):
+        self.table().transaction().set_properties(properties).commit_transaction()
+
+    def wait_for_status(self, text, is_shown=True):
+        """Waits until `status` reports this text about the delivery, or until it no longer does."""
+
+        def shows():
+            ended = self.cluster.attempt("status")
+            return any(self.name in line and text in line for line in (ended.stdout + ended.stderr).splitlines())
+
+        eventually(lambda: shows() == is_shown)
 
     def append(self, *ids):
         """Appends rows as another program."""

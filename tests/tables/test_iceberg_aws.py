@@ -94,7 +94,7 @@ def test_what_is_unsupported_is_refused_by_name_and_leaves_nothing(lake, orders)
     for text, change in [
         ("UniqueKeys", tables(lake, UniqueKeys=["id"])),
         ("several Iceberg tables", tables(lake, 2)),
-        ("name one table", tables(lake, 0)),
+        ("specify one table", tables(lake, 0)),
         ("tables by MetadataExtraction", {"ProcessingConfiguration": routing}),
         ("a backup of all records", {"S3BackupMode": "AllData"}),
         ("thalweg connection create unknown --url", {"RoleARN": role("unknown")}),

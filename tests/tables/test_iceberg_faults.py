@@ -93,13 +93,18 @@ def test_the_commit_of_a_stopped_node_arrives_during_or_after_the_takeover(three
 
 def test_the_writes_of_a_node_share_commits_and_never_conflict(cluster, catalog):
     with closing(Lake(cluster, catalog, 8)) as lake:
-        lake.put({"id": n, "note": "n" * 10_000} for n in range(1_000))
+        # Each record fills a batch.
+        lake.put({"id": n, "note": "n" * 1_024} for n in range(48))
+        # A node claims shards one by one, and writes only to those that it had at the start of a round. The held commit
+        # needs three more batches in its round, so the table appears only when the node has all shards.
+        lake.create("--size", "1KiB", "--evolve", "--must-exist")
+        eventually(lambda: [len(node["shards"]) for node in lake.describe()["nodes"]] == [8])
         lake.gateway.at_commit(
             lambda send: eventually(lambda: len(list(lake.folder.rglob("*.parquet"))) >= 4) and send()
         )
-        lake.create("--size", "1MiB", "--evolve")
+        lake.make()
         lake.flush()
-        assert lake.ids() == list(range(1_000))
+        assert lake.ids() == list(range(48))
         assert set(lake.gateway.commits) == {200}
         assert len(lake.gateway.commits) < len(lake.java("plan", "true"))
 
@@ -122,6 +127,70 @@ def test_a_table_that_has_lost_rows_is_noticed_and_mended(lake, loss):
     lake.deliver("seek", "--to", "oldest", "--only-missing", "--yes")
     lake.flush()
     assert lake.ids() == [1, 2, 3]
+
+
+def roll_back_the_second_commit(lake):
+    """Leaves the delivery paused."""
+    lake.make()
+    lake.create()
+    lake.commit(1)
+    first = lake.table().current_snapshot().snapshot_id
+    lake.commit(2)
+    pause(lake)
+    lake.java("roll-back", first)
+
+
+def pause(lake):
+    lake.deliver("pause")
+    eventually(lambda: not any(node["shards"] for node in lake.describe()["nodes"]))
+
+
+def expire_the_history(lake):
+    for number in (-2, -1):
+        lake.append(number)
+        lake.java("expire")
+
+
+@pytest.mark.parametrize("evidence", ["seen by the delivery", "previous metadata files"])
+def test_a_rollback_is_repaired_after_its_snapshots_have_expired(lake, evidence):
+    roll_back_the_second_commit(lake)
+    if evidence == "seen by the delivery":
+        lake.deliver("resume")
+        assert lake.problem("--only-missing")
+        pause(lake)
+    expire_the_history(lake)
+    if evidence == "previous metadata files":
+        lake.java("save-metadata")
+    lake.deliver("resume")
+    assert lake.problem("--to oldest --only-missing")
+    lake.deliver("seek", "--to", "oldest", "--only-missing", "--yes")
+    lake.commit(3)
+    assert lake.ids() == [-2, -1, 1, 2, 3]
+
+
+def test_a_rollback_whose_positions_are_lost_needs_a_full_seek(lake):
+    roll_back_the_second_commit(lake)
+    lake.append(0)
+    lake.java("expire")
+    lake.deliver("resume")
+    assert lake.problem("positions have expired")
+    lake.deliver("seek", "--to", "oldest", "--yes")
+    lake.flush()
+    assert lake.ids() == [0, 1, 1, 2]
+
+
+def test_deleted_rows_and_expiry_are_not_taken_for_a_rollback(lake):
+    lake.make()
+    lake.create()
+    lake.commit(1)
+    lake.commit(2)
+    pause(lake)
+    lake.table().delete("id = 2")
+    expire_the_history(lake)
+    lake.java("save-metadata")
+    lake.deliver("resume")
+    lake.commit(3)
+    assert lake.ids() == [-2, -1, 1, 3]
 
 
 def test_a_refused_commit_holds_the_position_and_leaves_no_files(lake):

@@ -3,7 +3,6 @@
 import pyarrow as pa
 import pytest
 from pyarrow.fs import LocalFileSystem, SubTreeFileSystem
-from pyiceberg.transforms import BucketTransform
 from pyiceberg.types import LongType
 
 from database import succeed
@@ -28,7 +27,7 @@ def test_a_table_in_s3(lake, tmp_path):
 
 
 def test_a_client_renews_its_token_and_no_error_has_a_secret(lake):
-    for options, remedy in [([], "a valid token"), (["--key-id", CLIENT[0]], "check the id and the secret")]:
+    for options, remedy in [([], "a valid token"), (["--key-id", CLIENT[0]], "check the client ID and secret")]:
         lake.connect("mistaken&hidden", *options)
         said = lake.preview()
         assert remedy in said and "mistaken" not in said
@@ -50,6 +49,17 @@ def test_a_seek_writes_rows_again_unless_only_the_missing_are_wanted(lake):
         lake.deliver("seek", "--to", "oldest", "--yes", *options)
         lake.flush()
         assert lake.ids() == ids
+
+
+def test_a_successor_is_warned_of_rows_and_can_continue_from_the_positions(lake):
+    lake.make()
+    assert "--continue-from" not in lake.create()
+    lake.commit(1, 2)
+    lake.deliver("delete", "--now", "--yes")
+    assert "--continue-from" in lake.preview()
+    lake.create("--continue-from", lake.name)
+    lake.commit(3)
+    assert lake.ids() == [1, 2, 3]
 
 
 def test_a_retry_that_is_repeated_writes_nothing_again(lake):
@@ -82,18 +92,18 @@ def test_a_table_is_awaited_and_written_after_its_upgrade(lake):
 
 
 def test_types_transforms_and_folders_are_refused_by_name(lake):
-    assert "below `outgoing_dir`" in lake.preview("--location", (lake.cluster.folder / "beside").as_uri())
-    lake.make([("id", pa.int64()), ("opens", pa.time64("us"))])
+    assert "under `outgoing_dir`" in lake.preview("--location", (lake.cluster.folder / "beside").as_uri())
+    lake.make([("id", pa.int64()), ("opens", pa.time64("us")), ("ratio", pa.float64())])
     assert "`opens` has the type `time`" in lake.preview()
     lake.table().update_schema().delete_column("opens").commit()
-    lake.table().update_spec().add_field("id", BucketTransform(4)).commit()
-    assert "`bucket[4]` is not supported" in lake.preview()
+    lake.table().update_spec().add_identity("ratio").commit()
+    assert "`identity` to the type `double`, which is not supported" in lake.preview()
 
 
 def test_a_reply_that_is_too_large_or_no_table_is_reported(lake, monkeypatch):
     for body, cause in [
         (b" " * (17 << 20), "exceeds 16 MiB"),
-        (b"<html>", "no table of Iceberg"),
+        (b"<html>", "not Iceberg table metadata"),
         (b'{"metadata": {"format-version": 3}}', "format version 3"),
     ]:
         monkeypatch.setattr(lake.catalog, "call", lambda *_, body=body: (200, body))
@@ -102,9 +112,10 @@ def test_a_reply_that_is_too_large_or_no_table_is_reported(lake, monkeypatch):
 
 def test_bad_settings_are_refused_at_once(lake):
     for options, cause in [
-        (["--partitions", "month(at)"], "`month` is not supported"),
+        (["--partitions", "week(at)"], "`week(at)` is not a valid partition"),
+        (["--partitions", "bucket(0,id)"], "N is at least 1"),
         (["--partitions", "day(at),hour(at)"], "twice"),
-        (["--partitions", "day(id)", "--columns", "id int"], "day of the type `int`"),
+        (["--partitions", "day(id)", "--columns", "id int"], "`day` to the type `int`"),
         (["--partitions", "region", "--columns", "id int"], "no column `region`"),
         (["--location", "lake"], "s3://BUCKET/FOLDER"),
     ]:

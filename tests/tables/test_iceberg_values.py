@@ -5,6 +5,7 @@ from datetime import UTC, date, datetime
 from decimal import Decimal
 
 import pyarrow as pa
+import pytest
 from pyiceberg.types import StringType
 
 
@@ -71,7 +72,7 @@ def test_each_type_keeps_its_values_and_refuses_what_it_would_change(lake):
     )
     full = '{"id": 1, ' + ", ".join(f'"{name}": {column[1]}' for name, column in COLUMNS.items()) + "}"
     bad = {f'{{"id": 9, "{name}": {column[3]}}}': f"`{name}" for name, column in COLUMNS.items()}
-    bad |= {'{"flag": true}': "`id` is required", '{"other": 1}': "no column", "text": "not JSON"}
+    bad |= {'{"flag": true}': "`id` is required", '{"other": 1}': "no value for any column", "text": "not JSON"}
     lake.put([{"id": 0}, *bad, full], key="k")
     assert "would refuse" in lake.create()
     lake.commit(2)
@@ -102,7 +103,7 @@ def test_rows_go_to_their_partitions_also_through_a_merge(lake):
     lake.put([first, two, half], key="k")
     assert "will be created" in lake.create("--partitions", "day(seen),sales region,paid,n,hour(_time)")
     lake.flush()
-    lake.table().transaction().set_properties({"commit.manifest.min-count-to-merge": "2"}).commit_transaction()
+    lake.set_properties({"commit.manifest.min-count-to-merge": "2"})
     lake.commit(4)
     table = lake.table()
     assert len(table.current_snapshot().manifests(table.io)) == 1
@@ -116,13 +117,99 @@ def test_rows_go_to_their_partitions_also_through_a_merge(lake):
     assert list(lake.refused()) == [half]
 
 
-def test_records_beyond_the_partitions_of_a_batch_come_with_a_retry(lake):
-    lake.put(({"id": n} for n in range(1_010)), key="k")
-    lake.create("--partitions", "id", "--columns", "id int")
+@pytest.mark.parametrize("options", [[], ["--evolve"]], ids=["fixed", "evolving"])
+def test_an_inferred_table_neither_refuses_nor_changes_later_values(lake, options):
+    lake.create(*options)
+    first = {"id": 1, "mag": 2, "zip": 10115, "code": "01067"}
+    for record in [first, {"id": 2**60 + 1, "mag": 2.5, "zip": "01067", "code": "007"}]:
+        lake.put([record])
+        lake.flush()
+    second = {"id": 2**60 + 1, "mag": 2.5, "code": "007", "_rest": '{"zip":"01067"}'}
+    assert ([members(row) for row in lake.rows()], lake.refused()) == ([first, second], {})
+    lake.wait_for_status("`zip`")
+
+
+def test_a_renamed_column_is_reported_and_its_records_can_be_refused(lake):
+    lake.create("--columns", "id bigint, total double")
+    lake.commit(1)
+    lake.table().update_schema().rename_column("total", "amount").commit()
+    lake.put([{"id": 2, "total": 2.5}])
     lake.flush()
-    assert lake.refused_ids() == list(range(1_000, 1_010))
+    lake.wait_for_status("`total`")
+    lake.deliver("change", "--unmapped", "refuse")
+    lake.put([{"id": 3, "total": 3.5}])
+    lake.flush()
+    assert lake.refused_ids() == [3]
+    lake.deliver("change", "--map", "amount=total")
     lake.deliver("retry")
-    assert (lake.java("plan", "true"), lake.refused()) == ([1] * 1_010, {})
+    assert [row["amount"] for row in lake.rows()] == [None, None, 3.5]
+
+
+@pytest.mark.parametrize(("kind", "stored"), [(pa.binary(), b"\0\xff"), (pa.string(), "\\x00ff")])
+def test_binary_and_null_keys_are_stored_in_their_partitions(lake, kind, stored):
+    lake.make([("id", pa.int64()), ("_key", kind)]).update_spec().add_identity("_key").commit()
+    records = [
+        {"partition_key": "a", "binary_key_base64": "AP8=", "data": '{"id": 1}'},
+        {"partition_key": "p0", "null_key": True, "data": '{"id": 2}'},
+    ]
+    lake.cluster.run("put", lake.name, "--input", "json", given="\n".join(map(json.dumps, records)))
+    lake.create()
+    lake.flush()
+    scan = lake.table().scan()
+    assert scan.to_arrow().sort_by("id")["_key"].to_pylist() == [stored, None]
+    assert {task.file.partition[0] for task in scan.plan_files()} == {stored, None}
+
+
+def test_the_time_unit_applies_to_the_column_and_its_partition(lake):
+    lake.put([{"id": 1, "due": 253402214400000}])
+    lake.create("--columns", "id bigint, due timestamp", "--partitions", "year(due)")
+    lake.flush()
+    [reason] = lake.refused().values()
+    assert "--time-unit" in reason
+    lake.deliver("change", "--time-unit", "ms")
+    lake.deliver("retry")
+    [row] = lake.rows("due > '9999-01-01T00:00:00+00:00'")
+    assert row["due"] == datetime(9999, 12, 31, tzinfo=UTC)
+
+
+@pytest.mark.parametrize(
+    "columns", ["", "id int, born date, total decimal(9,2), raw binary"], ids=["schema", "declared"]
+)
+def test_change_events_become_a_typed_change_log(lake, columns):
+    decimal = {
+        "name": "org.apache.kafka.connect.data.Decimal",
+        "parameters": {"scale": "2", "connect.decimal.precision": "9"},
+    }
+    fields = [
+        {"field": "id", "type": "int32"},
+        {"field": "born", "type": "int32", "name": "io.debezium.time.Date"},
+        {"field": "total", "type": "bytes", **decimal},
+        {"field": "raw", "type": "bytes"},
+    ]
+    images = [{"field": name, "type": "struct", "optional": True, "fields": fields} for name in ("before", "after")]
+    schema = {"type": "struct", "fields": [*images, {"field": "op", "type": "string"}]}
+    image = {"born": 1, "total": "B8Y=", "raw": "/wA="}
+    events = [
+        {"op": "c", "before": None, "after": {"id": 1, **image}},
+        {"op": "d", "before": {"id": 2, **image}, "after": None},
+    ]
+    lake.put([{"schema": schema, "payload": event} for event in events], key="k")
+    lake.create(
+        "--change-events",
+        "debezium",
+        "--partitions",
+        "month(born),truncate(1,raw)",
+        *(["--columns", columns] if columns else []),
+    )
+    lake.flush()
+    assert lake.refused() == {}
+    values = {"born": date(1970, 1, 2), "total": Decimal("19.90"), "raw": b"\xff\0"}
+    assert [members(row) for row in lake.rows()] == [
+        {"id": 1, "_op": "insert", **values},
+        {"id": 2, "_op": "delete", **values},
+    ]
+    [task] = lake.table().scan().plan_files()
+    assert (task.file.partition[0], task.file.partition[1]) == (0, b"\xff")
 
 
 def test_an_inferred_table_outlasts_a_bad_first_record_and_loses_no_later_member(lake):
@@ -145,11 +232,18 @@ def test_evolve_adds_columns_beside_the_changes_of_others(lake):
     with lake.table().update_schema() as change:
         change.rename_column("total", "amount").add_column("note", StringType(), "a comment")
         change.set_identifier_fields("id")
-    lake.put([{"id": 2, "note": "n", "total": "new", "user.age": 4}, {"id": 3, "amount": "many"}])
+    lake.put(
+        [
+            {"id": 2, "note": "n", "total": "new", "user.age": 4},
+            {"id": 3, "user": {"age": "old"}},
+            {"id": 4, "amount": "many"},
+        ]
+    )
     lake.flush()
     assert [members(row) for row in lake.rows()] == [
-        {"id": 1, "user": {"age": 3, "tags": ["a"]}, "amount": 1.5},
+        {"id": 1, "user": {"age": 3, "tags": ["a"], "_rest": None}, "amount": 1.5},
         {"id": 2, "note": "n", "total": "new", "_rest": '{"user.age":4}'},
+        {"id": 4, "_rest": '{"amount":"many"}'},
     ]
     schema = lake.table().schema()
     assert (lake.refused_ids(), schema.find_field("note").doc, schema.identifier_field_ids) == ([3], "a comment", [1])

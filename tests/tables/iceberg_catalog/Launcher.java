@@ -4,7 +4,10 @@ import jakarta.servlet.http.HttpServletResponse;
 import java.io.File;
 import java.io.IOException;
 import java.net.InetSocketAddress;
+import java.util.List;
 import java.util.Map;
+import org.apache.iceberg.BaseTable;
+import org.apache.iceberg.DataFiles;
 import org.apache.iceberg.FileMetadata;
 import org.apache.iceberg.Files;
 import org.apache.iceberg.Table;
@@ -12,6 +15,7 @@ import org.apache.iceberg.catalog.SessionCatalog.SessionContext;
 import org.apache.iceberg.catalog.TableIdentifier;
 import org.apache.iceberg.expressions.ExpressionParser;
 import org.apache.iceberg.inmemory.InMemoryCatalog;
+import org.apache.iceberg.inmemory.InMemoryFileIO;
 import org.apache.iceberg.io.FileIO;
 import org.apache.iceberg.io.InputFile;
 import org.apache.iceberg.io.OutputFile;
@@ -41,7 +45,8 @@ public class Launcher {
 
   /** Uses a table with the library of Spark and Trino. */
   static class Engine extends HttpServlet {
-    private final RESTSessionCatalog client;
+    private static final long serialVersionUID = 1;
+    private final transient RESTSessionCatalog client;
 
     Engine(RESTSessionCatalog client) {
       this.client = client;
@@ -53,7 +58,7 @@ public class Launcher {
       String argument = request.getParameter("argument");
       switch (request.getPathInfo()) {
         case "/plan" -> {
-          try (var tasks = table.newScan().filter(ExpressionParser.fromJson(argument)).planFiles()) {
+          try (var tasks = table.newScan().filter(ExpressionParser.fromJson(argument, table.schema())).planFiles()) {
             for (var task : tasks) {
               response.getWriter().println(task.file().recordCount());
             }
@@ -63,10 +68,38 @@ public class Launcher {
           var file = FileMetadata.deleteFileBuilder(table.spec()).ofPositionDeletes().withRecordCount(1);
           table.newRowDelta().addDeletes(file.withInputFile(Files.localInput(argument)).build()).commit();
         }
+        case "/compact" -> compact(table, List.of(argument.split(",")));
+        case "/save-metadata" -> saveMetadata(table);
         case "/rewrite-manifests" -> table.rewriteManifests().clusterBy(file -> "all").commit();
         case "/expire" -> table.expireSnapshots().expireOlderThan(Long.MAX_VALUE).commit();
         case "/roll-back" -> table.manageSnapshots().rollbackTo(Long.parseLong(argument)).commit();
         default -> response.sendError(404);
+      }
+    }
+
+    /** Replaces data files with the first of the paths, which has all their rows. */
+    private static void compact(Table table, List<String> paths) throws IOException {
+      var rewrite = table.newRewrite().validateFromSnapshot(table.currentSnapshot().snapshotId());
+      long rows = 0;
+      try (var tasks = table.newScan().planFiles()) {
+        for (var task : tasks) {
+          if (paths.contains(task.file().location())) {
+            rewrite.deleteFile(task.file());
+            rows += task.file().recordCount();
+          }
+        }
+      }
+      var file = DataFiles.builder(table.spec()).withInputFile(Files.localInput(paths.get(0)));
+      rewrite.addFile(file.withRecordCount(rows).build()).commit();
+    }
+
+    /** Copies the previous metadata files from memory into the table's folder, where other catalogs keep them. */
+    private static void saveMetadata(Table table) throws IOException {
+      for (var previous : ((BaseTable) table).operations().current().previousFiles()) {
+        try (var from = new InMemoryFileIO().newInputFile(previous.file()).newStream();
+            var to = table.io().newOutputFile(previous.file()).createOrOverwrite()) {
+          from.transferTo(to);
+        }
       }
     }
   }

@@ -6,16 +6,20 @@
   <artifactId>iceberg-catalog</artifactId>
   <version>0</version>
 
+  <properties>
+    <iceberg.version>1.10.1</iceberg.version>
+  </properties>
+
   <dependencies>
     <dependency>
       <groupId>org.apache.iceberg</groupId>
       <artifactId>iceberg-core</artifactId>
-      <version>1.10.1</version>
+      <version>${iceberg.version}</version>
     </dependency>
     <dependency>
       <groupId>org.apache.iceberg</groupId>
       <artifactId>iceberg-core</artifactId>
-      <version>1.10.1</version>
+      <version>${iceberg.version}</version>
       <classifier>tests</classifier>
     </dependency>
     <dependency>

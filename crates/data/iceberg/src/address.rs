@@ -2,7 +2,7 @@
 
 use percent_encoding::percent_decode_str;
 
-const FORM: &str = "write iceberg+https://HOST[:PORT][/PATH]/NAMESPACE.TABLE";
+const FORM: &str = "use iceberg+https://HOST[:PORT][/PATH]/NAMESPACE.TABLE";
 
 /// A table of a REST catalog.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,13 +21,15 @@ impl Address {
         let scheme = match scheme.to_ascii_lowercase().as_str() {
             "iceberg+http" => "http",
             "iceberg+https" => "https",
-            _ => return Err(malformed("has another scheme")),
+            _ => return Err(malformed("has an unsupported scheme")),
         };
         if rest.contains('@') {
-            return Err("the address of the Iceberg table has a login: keep it in a connection".to_owned());
+            return Err("the address of the Iceberg table contains credentials: store them in a connection".to_owned());
         }
         if rest.contains(['?', '#']) {
-            return Err("the address of an Iceberg table has no options: use settings such as `warehouse`".to_owned());
+            return Err(
+                "the address of an Iceberg table cannot contain options: use settings such as `warehouse`".to_owned()
+            );
         }
         let (catalog, table) = rest.trim_end_matches('/').rsplit_once('/').ok_or_else(|| malformed("has no table"))?;
         let url = format!("{scheme}://{}", catalog.trim_end_matches('/').trim_end_matches("/v1"));
@@ -35,7 +37,7 @@ impl Address {
             return Err(malformed("has no valid host and port"));
         }
         let names: Option<Vec<String>> = table.split('.').map(decoded_name).collect();
-        let mut namespace = names.ok_or_else(|| malformed("has an empty or unreadable name"))?;
+        let mut namespace = names.ok_or_else(|| malformed("has an empty or invalid name"))?;
         let name = namespace.pop().filter(|_| !namespace.is_empty()).ok_or_else(|| malformed("has no namespace"))?;
         Ok(Address { catalog: url, namespace, name })
     }

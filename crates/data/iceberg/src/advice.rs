@@ -1,15 +1,17 @@
-//! What a table lacks for some records, with the statements of Spark SQL that mend it. Pure.
+//! What a table lacks for some records, with the Spark SQL statements that add it. Pure.
 
-use thalweg_formats::{Inference, ParquetCompression};
+use std::sync::Arc;
+
 use thalweg_sink::{Record, Settings};
 use thalweg_types::visible;
 
-use crate::creation::{self, DELETES_METADATA};
 use crate::layout::Layout;
 use crate::metadata::Metadata;
+use crate::part::{Part, Selection};
 use crate::partition::Wanted;
+use crate::properties::DELETES_METADATA;
 use crate::schema::growth::{Growth, NewColumns};
-use crate::{Address, Result};
+use crate::{Address, Result, creation, warnings};
 
 /// Most columns that a finding names.
 const SHOWN_COLUMNS: usize = 200;
@@ -21,35 +23,36 @@ pub(crate) fn findings(
     sample: &[Record],
 ) -> Result<Vec<String>> {
     let name = quoted(address.namespace.iter().chain([&address.name]));
-    let records = Inference::of(sample.iter().map(|record| &record.data[..]));
+    let records = creation::infer(sample);
     let mut findings = Vec::new();
     let layout = match table {
         None => creation::new_layout(settings, &records)?,
         Some(table) => match creation::grown(table, settings, &records)?.filter(|_| settings.rows.evolve) {
-            Some((schema, _)) => {
-                Layout::new(schema, table.spec(table.default_spec_id)?, settings, ParquetCompression::None)?
-            }
+            Some(grown) => Layout::new(grown.schema, table.spec(table.default_spec_id)?, settings, table)?,
             None => Layout::current(table, settings)?,
         },
     };
     match table {
-        None if sample.is_empty() && settings.columns.is_empty() => findings.push(format!("the table {name} will be created with the columns of the first records")),
+        None if sample.is_empty() && settings.columns.is_empty() => findings.push(format!("the table {name} will be created with columns inferred from the first records")),
         None => {
             let columns = layout.fields.iter().map(|field| format!("{} {}", quoted([&field.name]), field.column().kind));
-            findings.push(format!("the table {name} will be created; for these records with {}", listed(columns)));
+            findings.push(format!("the table {name} will be created with the columns {}", listed(columns)));
         }
-        Some(table) if table.setting::<bool>(DELETES_METADATA).is_none() => findings.push(format!(
+        Some(table) if table.flag(DELETES_METADATA).is_none() => findings.push(format!(
             "each commit leaves a metadata file behind: ALTER TABLE {name} SET TBLPROPERTIES ('{DELETES_METADATA}' = 'true');"
         )),
         Some(_) => {}
     }
+    findings.extend(table.into_iter().flat_map(|table| [warnings::problems(table), warnings::notes(table)].concat()));
     let wanted = Wanted::parse_all(&settings.rows.partitions)?;
     if !wanted.iter().all(|wanted| layout.partitioners.iter().any(|field| field.is(wanted))) {
-        findings.push(format!("the table {name} keeps its own partitions: `partitions` is only for a new table"));
+        findings.push(format!("the table {name} keeps its own partitioning: `partitions` applies only to a new table"));
     }
     let mut growth = Growth::new(0, &settings.matching);
     growth.add_inferred(&mut layout.schema.clone(), &records, NewColumns::Own)?;
-    growth.added.retain(|(_, column)| column.name != thalweg_formats::REST);
+    growth
+        .added
+        .retain(|(path, column)| column.name != thalweg_formats::REST && !is_ignored(settings, path, &column.name));
     if !settings.rows.evolve && !growth.added.is_empty() {
         let columns = growth.added.iter().map(|(path, column)| {
             format!(
@@ -59,11 +62,11 @@ pub(crate) fn findings(
             )
         });
         findings.push(format!(
-            "members without a column are left out, unless `_rest` takes them; use `--evolve`, or: ALTER TABLE {name} ADD COLUMNS ({});",
+            "some fields have no column of their own: use `--evolve`, or run ALTER TABLE {name} ADD COLUMNS ({});",
             listed(columns)
         ));
     }
-    let refused = layout.encode(sample, 0..sample.len()).refused;
+    let refused = Part::whole(Arc::new(layout), Selection::all(sample.into())).refused();
     if let Some(first) = refused.first() {
         findings.push(format!(
             "the table would refuse {} of {} records: {}",
@@ -73,6 +76,12 @@ pub(crate) fn findings(
         ));
     }
     Ok(findings.iter().map(|finding| visible(finding).to_string()).collect())
+}
+
+/// Whether `--ignore-fields` names a field, or one of the structs around it.
+fn is_ignored(settings: &Settings, outer: &[String], name: &str) -> bool {
+    let path: String = outer.iter().map(String::as_str).chain([name]).flat_map(|part| [part, "."]).collect();
+    settings.ignored_fields.iter().any(|ignored| path.starts_with(&format!("{ignored}.")))
 }
 
 fn listed(columns: impl Iterator<Item = String>) -> String {

@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use thalweg_egress::{Outgoing, Reply};
 use thalweg_sink::{Login, SinkError, compute};
 
-use crate::metadata::Metadata;
+use crate::metadata::{MAIN, METADATA_BYTES_MAX, Metadata};
 use crate::{Address, Result, failed};
-use session::{REPLY_BYTES_MAX, Session};
+use session::Session;
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
@@ -45,6 +45,17 @@ pub(crate) enum CommitError {
     Refused(SinkError),
     /// Perhaps applied. That includes a conflict, because a proxy may have sent the request twice.
     InDoubt(SinkError),
+}
+
+impl Change {
+    /// A commit that fails if the table's current snapshot has changed.
+    pub(crate) fn at_head(table: &Metadata, updates: Vec<Value>) -> Change {
+        let head = table.head().map(|head| head.snapshot_id);
+        Change {
+            requirements: vec![json!({"type": "assert-ref-snapshot-id", "ref": MAIN, "snapshot-id": head})],
+            updates,
+        }
+    }
 }
 
 impl Catalog {
@@ -134,12 +145,15 @@ impl Catalog {
         let body: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
         let message = body["error"]["message"].as_str().map_or_else(|| reply.shown(), |message| reply.quote(message));
         let remedy = match reply.status {
-            401 => ": give the delivery a connection with a valid token, or with a client's id and secret",
-            403 => ": grant that right in the catalog",
+            401 => ": give the delivery a connection with a valid token, or with a client ID and secret",
+            403 => ": grant this privilege in the catalog",
             _ => "",
         };
         let table = self.address.table();
-        failed(format!("cannot {action} the table `{table}`: the catalog answers {}: {message}{remedy}", reply.status))
+        failed(format!(
+            "cannot {action} the table `{table}`: the catalog returned status {}: {message}{remedy}",
+            reply.status
+        ))
     }
 }
 
@@ -160,8 +174,8 @@ impl Paths {
 async fn metadata(reply: Reply) -> Result<Arc<Metadata>> {
     if reply.is_cut {
         return Err(failed(format!(
-            "the table's metadata exceeds {} MiB: expire its snapshots",
-            REPLY_BYTES_MAX >> 20
+            "the table's metadata exceeds {} MiB: expire its snapshots with another engine, such as Spark or Trino",
+            METADATA_BYTES_MAX >> 20
         )));
     }
     compute(move || Metadata::of_reply(&reply.body).map(Arc::new)).await

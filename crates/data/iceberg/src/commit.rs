@@ -11,12 +11,13 @@ use thalweg_types::Backoff;
 
 use crate::catalog::{Catalog, CommitError};
 use crate::layout::Layout;
-use crate::manifest::entries::DataFile;
 use crate::metadata::{Metadata, Snapshot};
 use crate::progress::{Progress, Step};
+use crate::rollback::Detector;
 use crate::snapshot::{Append, Prepared, prepare};
 use crate::store::{Call, Store};
-use crate::{Result, expiry};
+use crate::upload::Uploaded;
+use crate::{Result, expiry, warnings};
 
 /// After so many conflicts or lost answers, the delivery reports the last one and begins again.
 const ATTEMPTS_MAX: u32 = 8;
@@ -27,7 +28,7 @@ pub(crate) struct Staged {
     pub(crate) table_uuid: String,
     pub(crate) writer: String,
     pub(crate) layout: Arc<Layout>,
-    pub(crate) files: Vec<Arc<DataFile>>,
+    pub(crate) uploaded: Arc<Uploaded>,
     pub(crate) step: Step,
     /// Changes only in a turn.
     pub(crate) state: Mutex<State>,
@@ -43,9 +44,12 @@ pub(crate) struct State {
 pub(crate) struct Committer {
     pub(crate) catalog: Catalog,
     pub(crate) store: Store,
+    pub(crate) rollbacks: Detector,
     /// Held for each change of the table.
     pub(crate) turn: tokio::sync::Mutex<()>,
     waiting: Mutex<Vec<Weak<Staged>>>,
+    /// The number of manifests in the last snapshot that this node has prepared or checked.
+    manifest_count: Mutex<usize>,
 }
 
 /// The table after a commit, and the snapshots that the commit has expired.
@@ -53,7 +57,42 @@ type Applied = (Arc<Metadata>, Vec<Snapshot>);
 
 impl Committer {
     pub(crate) fn new(catalog: Catalog, store: Store) -> Committer {
-        Committer { catalog, store, turn: tokio::sync::Mutex::default(), waiting: Mutex::default() }
+        Committer {
+            catalog,
+            store,
+            turn: tokio::sync::Mutex::default(),
+            waiting: Mutex::default(),
+            rollbacks: Detector::default(),
+            manifest_count: Mutex::default(),
+        }
+    }
+
+    /// The positions that describe the current snapshot.
+    pub(crate) async fn progress(&self, table: &Metadata, call: &Call) -> Result<Progress> {
+        self.rollbacks.find(&self.store, table, &call.writer).await?.into_progress(table, call)
+    }
+
+    /// Like [`Committer::progress`], but also records a rollback in the table. If that fails, the next call tries again.
+    pub(crate) async fn corrected_progress(&self, table: &Metadata, call: &Call) -> Result<Progress> {
+        let found = self.rollbacks.find(&self.store, table, &call.writer).await?;
+        if let Some(change) = found.correction(table, &call.writer) {
+            let _turn = self.turn.lock().await;
+            if let Err(CommitError::Refused(error) | CommitError::InDoubt(error)) =
+                self.catalog.commit(table, change).await
+            {
+                tracing::warn!(%error, "cannot record the rollback of an Iceberg table");
+            }
+        }
+        found.into_progress(table, call)
+    }
+
+    /// Warns of too many manifests. The list is read only to see whether maintenance has solved the problem.
+    pub(crate) async fn manifest_warning(&self, table: &Metadata) -> Result<Option<String>> {
+        let was_high = warnings::manifest_count(*self.manifest_count.lock()).is_some();
+        let Some(head) = table.head().filter(|_| was_high) else { return Ok(None) };
+        let count = self.store.manifests(head).await?.len();
+        *self.manifest_count.lock() = count;
+        Ok(warnings::manifest_count(count))
     }
 
     /// Returns false if the table has changed so that it no longer lacks exactly these records.
@@ -68,10 +107,13 @@ impl Committer {
         let applied = self.attempts(call, &own).await;
         drop(turn);
         if own.state.lock().requests == 0 {
-            self.store.discard(own.files.iter().map(|file| file.path.clone()).collect()).await;
+            self.store.discard(own.uploaded.locations.clone()).await;
         }
         let Some((table, expired)) = applied? else { return Ok(false) };
-        expiry::clean(&self.store, &table, &expired).await;
+        match expiry::unused(&self.store, &table, &expired).await {
+            Ok(locations) => self.store.discard(locations).await,
+            Err(error) => tracing::warn!(%error, "cannot find the unused files of expired Iceberg snapshots"),
+        }
         Ok(true)
     }
 
@@ -88,16 +130,17 @@ impl Committer {
             if let Some(place) = arrived {
                 return Ok(Some((table, in_doubt.swap_remove(place).1)));
             }
-            let mut progress = self.store.progress(&table, call).await?;
-            if !progress.advance(&own.step) {
+            let mut progress = self.progress(&table, call).await?;
+            if table.spec(own.layout.spec.spec_id).is_err() || !progress.advance(&own.step) {
                 return Ok(None);
             }
             let group = self.group(own, &mut progress);
-            let files = group.iter().flat_map(|staged| staged.files.clone()).collect();
+            let uploads = group.iter().map(|staged| staged.uploaded.clone()).collect();
             let prepared =
-                prepare(&self.store, call, &table, Append { layout: own.layout.clone(), files, progress }).await?;
+                prepare(&self.store, call, &table, Append { layout: own.layout.clone(), uploads, progress }).await?;
+            *self.manifest_count.lock() = prepared.manifest_count;
             let mut change = prepared.change(&table, &call.writer);
-            let expired = expiry::due(&table, &call.writer, call.now_ms());
+            let expired = expiry::due(&table, call.now_ms());
             expiry::add_to(&mut change, &table, &expired);
             group.iter().for_each(|staged| staged.state.lock().requests += 1);
             match self.catalog.commit(&table, change).await {

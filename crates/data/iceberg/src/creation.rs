@@ -1,23 +1,47 @@
 //! The requests that create a table, and that add columns to it. Pure.
 
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
 use serde_json::{Value, json};
 use thalweg_formats::{Column, ColumnType, Inference, ParquetCompression, REST, RecordColumn};
-use thalweg_sink::Settings;
+use thalweg_sink::{Record, Settings};
 
 use crate::catalog::Change;
 use crate::layout::Layout;
 use crate::metadata::Metadata;
-use crate::partition::{Spec, Transform, Wanted};
+use crate::partition::{Spec, Wanted};
+use crate::properties::{CODEC, CREATOR, DELETES_METADATA, INFERRED};
 use crate::schema::growth::{Growth, NewColumns};
 use crate::schema::{Schema, Type};
 use crate::{Result, failed};
 
 /// A table keeps all its former schemas. Beyond so many bytes of them, new members go to `_rest`.
 const SCHEMAS_BYTES_MAX: usize = 4 << 20;
-/// The property that names the delivery that has created the table.
-const CREATOR: &str = "thalweg.created-by";
-/// Without this property, each commit leaves a copy of the metadata behind.
-pub(crate) const DELETES_METADATA: &str = "write.metadata.delete-after-commit.enabled";
+/// The fields that the mapping stage adds to a change event.
+const CHANGE_LOG_COLUMNS: [&str; 5] = ["_op", "_source_schema", "_source_table", "_source_time", "_unchanged"];
+
+/// A schema with additional columns.
+pub(crate) struct Grown {
+    pub(crate) schema: Schema,
+    /// The ids of the new columns whose types are inferred. The range ends at the highest id of the schema.
+    inferred: RangeInclusive<i32>,
+}
+
+/// Collects the types that the records declare, and infers those of their other fields.
+pub(crate) fn infer<'r>(records: impl IntoIterator<Item = &'r Record>) -> Inference {
+    let mut inference = Inference::default();
+    let mut previous = None;
+    for record in records {
+        if let Some(columns) = &record.facts.columns
+            && previous.replace(columns).is_none_or(|previous| !Arc::ptr_eq(previous, columns))
+        {
+            inference.declare(columns);
+        }
+        inference.add(&record.data);
+    }
+    inference
+}
 
 /// Refuses settings with which no table can be created.
 pub(crate) fn check_settings(settings: &Settings) -> Result<()> {
@@ -26,7 +50,7 @@ pub(crate) fn check_settings(settings: &Settings) -> Result<()> {
         && !["s3://", "s3a://", "s3n://", "file:/", "/"].iter().any(|start| location.starts_with(start))
     {
         return Err(failed(
-            "`location` is no folder for a table: write s3://BUCKET/FOLDER, or file:///PATH below `outgoing_dir`",
+            "`location` is not a valid table location: use s3://BUCKET/FOLDER, or file:///PATH below `outgoing_dir`",
         ));
     }
     new_layout(settings, &Inference::default()).map(drop)
@@ -48,11 +72,12 @@ pub(crate) fn new_layout(settings: &Settings, records: &Inference) -> Result<Lay
             let columns: Vec<Column> = names.filter(|name| RecordColumn::named(name).is_none()).map(text).collect();
             growth.add_given(&mut schema, &columns);
         }
-        for field in &mut schema.fields {
-            if partitions.iter().any(|wanted| wanted.transform != Transform::Identity && wanted.is_of(&field.name)) {
-                field.kind = Type::primitive(&ColumnType::Timestamp);
-            }
-        }
+        adapt_partition_sources(&mut schema, &partitions, records);
+    } else if settings.is_mapped {
+        // Without its operation, a deleted row would look like an inserted one.
+        let mut log_columns = records.extend(Vec::new());
+        log_columns.retain(|column| CHANGE_LOG_COLUMNS.contains(&column.name.as_str()));
+        growth.add_given(&mut schema, &log_columns);
     }
     if !settings.only_columns {
         growth.add_given(
@@ -61,7 +86,24 @@ pub(crate) fn new_layout(settings: &Settings, records: &Inference) -> Result<Lay
         );
     }
     let spec = Spec::new(&partitions, &schema)?;
-    Layout::new(schema, spec, settings, ParquetCompression::Zstd)
+    let table = Metadata { properties: [(CREATOR.to_owned(), String::new())].into(), ..Metadata::default() };
+    Layout::new(schema, spec, settings, &table)
+}
+
+/// Inference keeps times as strings and widens integers to doubles, but partition transforms accept neither.
+fn adapt_partition_sources(schema: &mut Schema, partitions: &[Wanted], records: &Inference) {
+    let narrowest = records.columns();
+    for wanted in partitions {
+        let Some(field) = schema.fields.iter_mut().find(|field| wanted.is_of(&field.name)) else { continue };
+        if field.kind.plain().is_some_and(|kind| wanted.transform.result_type(&kind).is_some()) {
+            continue;
+        }
+        if wanted.transform.is_temporal() {
+            field.kind = Type::primitive(&ColumnType::Timestamp);
+        } else if narrowest.iter().any(|column| wanted.is_of(&column.name) && column.kind == ColumnType::BigInt) {
+            field.kind = Type::primitive(&ColumnType::BigInt);
+        }
+    }
 }
 
 /// The request for a new table, without its name.
@@ -70,7 +112,7 @@ pub(crate) fn request(settings: &Settings, records: &Inference, writer: &str) ->
     let properties = json!({"format-version": "2", DELETES_METADATA: "true", CREATOR: writer});
     let mut request = json!({"schema": layout.schema, "partition-spec": layout.spec, "stage-create": false, "properties": properties});
     if let Some(compression) = settings.compression {
-        request["properties"]["write.parquet.compression-codec"] = json!(match compression {
+        request["properties"][CODEC] = json!(match compression {
             ParquetCompression::None => "uncompressed",
             ParquetCompression::Snappy => "snappy",
             ParquetCompression::Zstd => "zstd",
@@ -84,28 +126,32 @@ pub(crate) fn request(settings: &Settings, records: &Inference, writer: &str) ->
 
 /// Whether records may add columns. Without `evolve`, only the first rows of a table with inferred columns do.
 pub(crate) fn may_grow(table: &Metadata, settings: &Settings, writer: &str) -> bool {
-    let is_empty = table.head().is_none_or(|head| head.summary.get("total-records").is_some_and(|rows| rows == "0"));
     let is_inferred = settings.columns.is_empty() && table.properties.get(CREATOR).is_some_and(|known| known == writer);
-    settings.rows.evolve || (is_inferred && is_empty)
+    settings.rows.evolve || (is_inferred && !table.has_rows())
 }
 
-/// The schema with the columns that these records lack, and its highest id. `None` if they lack none.
-pub(crate) fn grown(table: &Metadata, settings: &Settings, records: &Inference) -> Result<Option<(Schema, i32)>> {
+/// The schema with the columns that these records lack. `None` if they lack none.
+pub(crate) fn grown(table: &Metadata, settings: &Settings, records: &Inference) -> Result<Option<Grown>> {
     let mut schema = table.schema(table.current_schema_id)?;
     let is_full = table.schemas.iter().map(|text| text.get().len()).sum::<usize>() > SCHEMAS_BYTES_MAX;
     let mut growth = Growth::new(table.last_column_id, &settings.matching);
+    growth.has_inferred_types = table.is_all_inferred(settings) || !table.inferred_columns().is_empty();
     growth.reserved = table.partition_specs.iter().flat_map(Spec::derived_names).collect();
     growth.add_given(&mut schema, &settings.columns);
+    let first_inferred = growth.last_id.saturating_add(1);
     growth.add_inferred(&mut schema, records, if is_full { NewColumns::Rest } else { new_columns(settings) })?;
     if growth.added.is_empty() {
         return Ok(None);
     }
     schema.schema_id = table.next_schema_id();
-    Ok(Some((schema, growth.last_id)))
+    Ok(Some(Grown { schema, inferred: first_inferred..=growth.last_id }))
 }
 
 /// The commit that makes a [`grown`] schema the current one.
-pub(crate) fn evolution(table: &Metadata, schema: &Schema, last_id: i32) -> Change {
+pub(crate) fn evolution(table: &Metadata, Grown { schema, inferred }: Grown) -> Change {
+    let last_id = *inferred.end();
+    let mut ids = table.inferred_columns();
+    ids.extend(inferred);
     Change {
         requirements: vec![
             json!({"type": "assert-current-schema-id", "current-schema-id": table.current_schema_id}),
@@ -114,6 +160,7 @@ pub(crate) fn evolution(table: &Metadata, schema: &Schema, last_id: i32) -> Chan
         updates: vec![
             json!({"action": "add-schema", "schema": schema, "last-column-id": last_id}),
             json!({"action": "set-current-schema", "schema-id": -1}),
+            json!({"action": "set-properties", "updates": {INFERRED: json!(ids).to_string()}}),
         ],
     }
 }

@@ -1,9 +1,11 @@
-//! Expires the snapshots of a delivery, and deletes the lists and manifests that only they named. It deletes no data file.
+//! Expires the oldest snapshots that deliveries have committed, and deletes the metadata files that only they used.
 //!
-//! Holds: a snapshot has a manifest from its parent, or has added it. So if any snapshot names a manifest, then the one that
-//! added it is still there, or one of the [`roots`] names it. Only their lists need to be read.
+//! Other engines derive from the table's history which data files they may delete. A gap in that history makes some of them
+//! delete live files, and a file that no snapshot refers to is never deleted. So only an unbroken oldest run expires, and
+//! each snapshot of the run has exactly one child, which a delivery has appended.
+//!
+//! Holds: expiry leaves no gap, and the oldest remaining snapshot has every data file of the expired ones.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
@@ -15,36 +17,76 @@ use crate::store::{Store, is_own};
 
 /// Iceberg's default.
 const AGE_MS_MAX: u64 = 5 * 86_400_000;
-/// Bounds the metadata of a delivery that commits often, to about 600 kB.
+/// Bounds the metadata of a delivery that commits often to about 600 kB, unless the table sets an age.
 const SNAPSHOTS_MAX: usize = 1_000;
-/// Most snapshots that one commit expires.
+/// The maximum number of snapshots that one commit expires.
 const EXPIRED_MAX: usize = 16;
-/// Most lists that are read to prove manifests unused. Without a proof they stay.
-const ROOTS_MAX: usize = 128;
+
+/// The snapshots that a delivery may expire when they are old enough.
+struct Run<'t> {
+    /// The oldest first.
+    snapshots: Vec<&'t Snapshot>,
+    /// Why the run ends before the current snapshot.
+    obstacle: Option<&'static str>,
+}
 
 /// The snapshots that the next commit expires.
-pub(crate) fn due(table: &Metadata, writer: &str, now_ms: u64) -> Vec<Snapshot> {
-    if table.setting("gc.enabled") == Some(false) {
-        return Vec::new();
-    }
-    let main = table.refs.get(MAIN).cloned().unwrap_or_default();
-    let age_ms = main.max_snapshot_age_ms.or(table.setting("history.expire.max-snapshot-age-ms")).unwrap_or(AGE_MS_MAX);
-    let count_min = main.min_snapshots_to_keep.or(table.setting("history.expire.min-snapshots-to-keep")).unwrap_or(1);
-    let mut kept = BTreeSet::new();
-    let mut keep = |id: Option<i64>, count: usize| {
-        kept.extend(table.ancestry(id).iter().take(count).map(|snapshot| snapshot.snapshot_id))
+pub(crate) fn due(table: &Metadata, now_ms: u64) -> Vec<Snapshot> {
+    let Ok(retention) = table.retention() else { return Vec::new() };
+    let count = table.ancestry(table.current_snapshot_id).len();
+    let is_due = |(older, snapshot): &(usize, &Snapshot)| {
+        let remaining = count - older;
+        let is_surplus = retention.age_ms.is_none() && remaining >= SNAPSHOTS_MAX;
+        let is_old = now_ms.saturating_sub(snapshot.timestamp_ms) > retention.age_ms.unwrap_or(AGE_MS_MAX);
+        remaining > retention.count_min && (is_old || is_surplus)
     };
-    keep(table.current_snapshot_id, count_min.max(1));
-    for (name, other) in &table.refs {
-        keep(Some(other.snapshot_id), if name == MAIN || other.kind == "tag" { 1 } else { usize::MAX });
+    let run = oldest_run(table).snapshots.into_iter().take(EXPIRED_MAX);
+    run.enumerate().take_while(is_due).map(|(_, snapshot)| snapshot.clone()).collect()
+}
+
+/// Why the table needs another engine to expire its snapshots, now or later.
+pub(crate) fn obstacle(table: &Metadata) -> Option<&'static str> {
+    oldest_run(table).obstacle
+}
+
+fn oldest_run(table: &Metadata) -> Run<'_> {
+    let mut run = Run { snapshots: Vec::new(), obstacle: table_obstacle(table) };
+    let mut children: BTreeMap<i64, usize> = BTreeMap::new();
+    for parent in table.snapshots.values().filter_map(|snapshot| snapshot.parent_snapshot_id) {
+        *children.entry(parent).or_default() += 1;
     }
-    let mut own: Vec<&Snapshot> = table.snapshots.values().filter(|snapshot| snapshot.is_of(writer)).collect();
-    own.sort_by_key(|snapshot| Reverse(snapshot.sequence_number));
-    let is_due = |(newer, snapshot): &(usize, &Snapshot)| {
-        let is_old = newer + 1 >= SNAPSHOTS_MAX || now_ms.saturating_sub(snapshot.timestamp_ms) > age_ms;
-        is_old && !kept.contains(&snapshot.snapshot_id)
+    let tagged: BTreeSet<i64> = table.refs.values().map(|reference| reference.snapshot_id).collect();
+    let statistics = table.statistics.iter().chain(&table.partition_statistics).flatten();
+    let analyzed: BTreeSet<i64> = statistics.map(|file| file.snapshot_id).collect();
+    let obstacle_at = |snapshot: &Snapshot, child: &Snapshot| match snapshot.snapshot_id {
+        _ if !snapshot.is_of_a_delivery() || !child.is_of_a_delivery() => {
+            Some("another program has committed to the table")
+        }
+        id if tagged.contains(&id) => Some("a snapshot has a tag"),
+        id if analyzed.contains(&id) => Some("a snapshot has a statistics file"),
+        id if children[&id] > 1 => Some("the table has staged or rolled-back snapshots"),
+        _ => None,
     };
-    own.into_iter().enumerate().rev().filter(is_due).take(EXPIRED_MAX).map(|(_, snapshot)| snapshot.clone()).collect()
+    for [child, snapshot] in table.ancestry(table.current_snapshot_id).array_windows().rev() {
+        run.obstacle = run.obstacle.or_else(|| obstacle_at(snapshot, child));
+        if run.obstacle.is_some() {
+            break;
+        }
+        run.snapshots.push(snapshot);
+    }
+    run
+}
+
+fn table_obstacle(table: &Metadata) -> Option<&'static str> {
+    if table.flag("gc.enabled") == Some(false) {
+        Some("`gc.enabled` is false")
+    } else if table.refs.iter().any(|(name, reference)| name != MAIN && reference.kind != "tag") {
+        Some("the table has another branch")
+    } else if roots(table).len() > 1 {
+        Some("the table has snapshots outside its current history")
+    } else {
+        None
+    }
 }
 
 /// Adds the expiry to a commit, which then fails if a branch or a tag has moved.
@@ -59,75 +101,89 @@ pub(crate) fn add_to(change: &mut Change, table: &Metadata, expired: &[Snapshot]
     change.updates.extend(expired.iter().map(remove));
 }
 
-/// Deletes what only the `expired` snapshots named. `table` is from after their expiry.
-pub(crate) async fn clean(store: &Store, table: &Metadata, expired: &[Snapshot]) {
-    match unused(store, table, expired).await {
-        Ok(locations) => store.discard(locations).await,
-        Err(error) => tracing::warn!(%error, "cannot find the unused files of expired Iceberg snapshots"),
-    }
-}
-
-async fn unused(store: &Store, table: &Metadata, expired: &[Snapshot]) -> Result<Vec<String>> {
-    let mut lists = Vec::new();
-    let mut sequences = BTreeMap::new();
-    for snapshot in expired {
-        if table.snapshots.values().any(|other| other.manifest_list == snapshot.manifest_list) {
-            continue;
-        }
-        lists.push(snapshot.manifest_list.clone());
+/// The manifest lists and manifests that only the `expired` snapshots used. `table` is from after their expiry.
+///
+/// A snapshot either adds a manifest or inherits it from its parent, so only the lists of the [`roots`] need to be read.
+pub(crate) async fn unused(store: &Store, table: &Metadata, expired: &[Snapshot]) -> Result<Vec<String>> {
+    let mut unused = BTreeSet::new();
+    // A catalog may ignore the request to remove a snapshot.
+    for snapshot in expired.iter().filter(|snapshot| !table.snapshots.contains_key(&snapshot.snapshot_id)) {
+        unused.insert(snapshot.manifest_list.clone());
         for manifest in store.manifests(snapshot).await? {
             if is_own(&manifest.path) && !table.snapshots.contains_key(&manifest.snapshot_id) {
-                sequences.insert(manifest.path, manifest.sequence);
+                unused.insert(manifest.path);
             }
         }
     }
-    for (read, root) in roots(table).into_iter().enumerate() {
-        if sequences.values().all(|added| *added > root.sequence_number) {
-            break;
-        }
-        if read == ROOTS_MAX {
-            return Ok(lists);
-        }
+    if unused.is_empty() {
+        return Ok(Vec::new());
+    }
+    for root in roots(table) {
         for manifest in store.manifests(root).await? {
-            sequences.remove(&manifest.path);
+            unused.remove(&manifest.path);
         }
     }
-    Ok(sequences.into_keys().chain(lists).collect())
+    for snapshot in table.snapshots.values() {
+        unused.remove(&snapshot.manifest_list);
+    }
+    Ok(unused.into_iter().collect())
 }
 
-/// The snapshots without a parent in the table, the newest first.
+/// The snapshots without a parent in the table.
 fn roots(table: &Metadata) -> Vec<&Snapshot> {
-    let mut roots: Vec<&Snapshot> =
-        table.snapshots.values().filter(|snapshot| table.parent(snapshot).is_none()).collect();
-    roots.sort_by_key(|snapshot| Reverse(snapshot.sequence_number));
-    roots
+    table.snapshots.values().filter(|snapshot| table.parent(snapshot).is_none()).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
-    use crate::metadata::Ref;
+    use crate::metadata::{Ref, Statistics};
 
     fn due_ids(table: &Metadata, now_ms: u64) -> Vec<i64> {
-        due(table, "w", now_ms).iter().map(|snapshot| snapshot.snapshot_id).collect()
+        due(table, now_ms).iter().map(|snapshot| snapshot.snapshot_id).collect()
+    }
+
+    /// What expires of five old snapshots by two deliveries, after a change to the table.
+    fn due_after(change: impl FnOnce(&mut Metadata)) -> Vec<i64> {
+        let mut table = Metadata::written_by("wwvww");
+        change(&mut table);
+        due_ids(&table, AGE_MS_MAX + 1)
     }
 
     #[test]
-    fn branches_tags_and_the_snapshots_of_others_stay() {
-        let mut table = Metadata::written_by("wwwwxww");
-        for (kind, snapshot_id) in [("branch", 2), ("tag", 4)] {
-            table.refs.insert(kind.to_owned(), Ref { snapshot_id, kind: kind.to_owned(), ..Ref::default() });
+    fn the_parent_of_a_foreign_snapshot_stays_because_it_has_the_files_which_that_removed() {
+        assert_eq!(due_ids(&Metadata::written_by("wwwxwww"), u64::MAX), [1, 2]);
+        assert!(due_ids(&Metadata::written_by("xwww"), u64::MAX).is_empty());
+    }
+
+    #[test]
+    fn tags_statistics_branches_and_gaps_end_the_run() {
+        assert_eq!(due_after(|_| ()), [1, 2, 3, 4]);
+        assert_eq!(due_after(|table| table.add_ref("tag", 3)), [1, 2]);
+        assert_eq!(due_after(|table| table.statistics = Some(vec![Statistics { snapshot_id: 2 }])), [1]);
+        assert!(due_after(|table| table.add_ref("branch", 4)).is_empty());
+        assert!(due_after(|table| drop(table.snapshots.remove(&2))).is_empty());
+    }
+
+    #[test]
+    fn the_retention_settings_of_the_table_and_its_main_branch_apply() {
+        assert_eq!(due_after(|table| table.set("history.expire.min-snapshots-to-keep", "3")), [1, 2]);
+        let main = Ref { snapshot_id: 5, min_snapshots_to_keep: Some(4), ..Ref::default() };
+        assert_eq!(due_after(|table| table.refs = [(MAIN.to_owned(), main)].into()), [1]);
+        for (name, value) in [
+            ("gc.enabled", "FALSE"),
+            ("gc.enabled", "no"),
+            ("history.expire.max-snapshot-age-ms", "999999999999"),
+            ("history.expire.max-snapshot-age-ms", "30d"),
+        ] {
+            assert!(due_after(|table| table.set(name, value)).is_empty(), "{name}={value}");
         }
-        assert!(due_ids(&table, AGE_MS_MAX).is_empty());
-        assert_eq!(due_ids(&table, AGE_MS_MAX + 1), [3, 6]);
-        table.properties.insert("history.expire.min-snapshots-to-keep".to_owned(), "2".to_owned());
-        assert_eq!(due_ids(&table, AGE_MS_MAX + 1), [3]);
-        table.properties.insert("gc.enabled".to_owned(), "FALSE".to_owned());
-        assert!(due_ids(&table, AGE_MS_MAX + 1).is_empty());
     }
 
     #[test]
-    fn young_snapshots_are_bounded_by_their_number() {
+    fn young_snapshots_are_bounded_by_their_number_unless_the_table_sets_an_age() {
         let mut table = Metadata::written_by(&"w".repeat(SNAPSHOTS_MAX + 100));
         for _ in 0..10 {
             let expired = due_ids(&table, 0);
@@ -135,6 +191,34 @@ mod tests {
             table.append('w');
         }
         assert_eq!(table.snapshots.len(), SNAPSHOTS_MAX);
-        assert_eq!(roots(&table).len(), 1);
+        table.set("history.expire.max-snapshot-age-ms", "1000");
+        assert!(due_ids(&table, 0).is_empty());
+    }
+
+    proptest! {
+        /// The steps are appends by two deliveries, rewrites of all files by another engine, rollbacks and expiry.
+        #[test]
+        fn expiry_leaves_no_gap_and_orphans_no_file(steps in "(w|w|w|v|x|r|e){0,40}", young in 1..40_i64) {
+            let mut table = Metadata::default();
+            let mut files: BTreeMap<i64, Vec<i64>> = BTreeMap::new();
+            for step in steps.chars() {
+                match step {
+                    'r' => {
+                        let parent = table.head().and_then(|head| table.parent(head)).map(|it| it.snapshot_id);
+                        table.current_snapshot_id = parent.or(table.current_snapshot_id);
+                    }
+                    'e' => due_ids(&table, u64::MAX).iter().for_each(|id| drop(table.snapshots.remove(id))),
+                    writer => {
+                        let kept = table.current_snapshot_id.filter(|_| writer != 'x').map(|id| files[&id].clone());
+                        table.append(writer);
+                        let id = table.last_sequence_number;
+                        files.insert(id, [kept.unwrap_or_default(), vec![id]].concat());
+                        table.snapshots.entry(young).and_modify(|snapshot| snapshot.timestamp_ms = u64::MAX);
+                    }
+                }
+                let reachable: BTreeSet<_> = table.snapshots.keys().flat_map(|id| &files[id]).collect();
+                prop_assert_eq!((roots(&table).len(), reachable.len()), (files.len().min(1), files.len()));
+            }
+        }
     }
 }

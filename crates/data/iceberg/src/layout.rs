@@ -1,29 +1,27 @@
-//! Makes the data files of records, one for each partition. Pure.
-//!
-//! Holds: a record has all its rows in the files, or is refused. The same records and layout give the same refusals.
+//! Describes how records become rows of a table: its columns, its partitioning and its file settings. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod metrics;
 
+use bytes::Bytes;
 use thalweg_formats::{
-    Field, Json, ObjectRecord, ParquetCompression, ParquetOptions, Picked, Picker, RecordColumn, TableFile, TableWriter,
+    Column, Field, Json, ParquetCompression, ParquetOptions, Picked, Picker, RecordColumn, TableFile, TableWriter,
 };
-use thalweg_sink::{Record, Refusal, Settings};
+use thalweg_sink::{Record, Settings};
 
 use crate::metadata::Metadata;
 use crate::partition::{PartitionValue, Partitioner, Source, Spec};
 use crate::schema::Schema;
 use crate::{Result, failed};
+use metrics::Metrics;
 
-/// Most files of one batch.
-const PARTITIONS_MAX: usize = 1_000;
-/// Most files times columns of one batch. Each takes about 300 bytes, however few rows it has.
-const CHUNKS_MAX: usize = 50_000;
-/// Columns with bounds in the manifest, besides the record columns. It is Iceberg's default.
-const DESCRIBED_COLUMNS: usize = 100;
+/// The maximum number of files that one batch has in memory.
+const GROUP_FILES_MAX: usize = 1_000;
+/// The maximum for those files times their columns. Each column chunk takes about 300 bytes, however few rows it has.
+const GROUP_CHUNKS_MAX: usize = 50_000;
 
 pub(crate) type Partition = Vec<PartitionValue>;
-/// Objects of one record.
-type Rows<'r> = Vec<(Partition, &'r [u8])>;
+/// The JSON objects of one record.
+type Rows = Vec<(Partition, Bytes)>;
 
 /// A schema and a partition spec that can be written.
 pub(crate) struct Layout {
@@ -31,31 +29,25 @@ pub(crate) struct Layout {
     pub(crate) spec: Spec,
     pub(crate) partitioners: Vec<Partitioner>,
     pub(crate) fields: Vec<Field>,
+    pub(crate) group_files_max: usize,
+    /// The `fields` as the mapping stage needs them.
+    columns: Vec<Column>,
     options: ParquetOptions,
-    /// `None` if no partition depends on a member.
+    metrics: Metrics,
+    /// `None` if no partition depends on the content of a record.
     picker: Option<Picker>,
-    partitions_max: usize,
-}
-
-#[derive(Default)]
-pub(crate) struct Encoded {
-    pub(crate) files: Vec<(Partition, TableFile)>,
-    pub(crate) refused: Vec<Refusal>,
 }
 
 impl Layout {
-    pub(crate) fn new(
-        schema: Schema,
-        spec: Spec,
-        settings: &Settings,
-        compression: ParquetCompression,
-    ) -> Result<Layout> {
+    /// Only the properties of `table` are used.
+    pub(crate) fn new(schema: Schema, spec: Spec, settings: &Settings, table: &Metadata) -> Result<Layout> {
         let fields = schema.writable()?;
-        let names = names(&fields);
-        let lacking = settings.matching.members.keys().find(|column| !names.contains(&column.to_lowercase()));
+        let all = flattened(&fields);
+        let has_column = |name: &str| all.iter().any(|field| field.name.to_lowercase() == name.to_lowercase());
+        let lacking = settings.matching.members.keys().find(|column| !has_column(column));
         if let Some(column) = lacking.filter(|_| !settings.rows.evolve) {
             return Err(failed(format!(
-                "the settings name a member for the column `{column}`, which the table lacks: add it"
+                "the delivery maps a field to the column `{column}`, which does not exist: add it"
             )));
         }
         let partitioners =
@@ -64,111 +56,82 @@ impl Layout {
         let filled = fields.iter().filter(|field| RecordColumn::named(&field.name).is_none());
         let picker =
             needs_members.then(|| Picker::of_flat_table(filled.map(|field| field.name.as_str()), &settings.matching));
-        let options = ParquetOptions {
-            compression,
-            matching: settings.matching.clone(),
-            cut_times: settings.rows.cut_times,
-            ..ParquetOptions::default()
-        };
-        let partitions_max = (CHUNKS_MAX / names.len().max(1)).clamp(1, PARTITIONS_MAX);
-        Ok(Layout { schema, spec, partitioners, fields, options, picker, partitions_max })
+        Ok(Layout {
+            group_files_max: (GROUP_CHUNKS_MAX / all.len().max(1)).clamp(1, GROUP_FILES_MAX),
+            columns: fields.iter().map(Field::column).collect(),
+            options: options(&all, &spec, settings, table),
+            metrics: Metrics::new(table, &fields),
+            schema,
+            spec,
+            partitioners,
+            fields,
+            picker,
+        })
     }
 
     /// The layout for new files of a table.
     pub(crate) fn current(table: &Metadata, settings: &Settings) -> Result<Layout> {
-        let compression = match table.setting::<String>("write.parquet.compression-codec").as_deref() {
-            Some("snappy") => ParquetCompression::Snappy,
-            Some("uncompressed") => ParquetCompression::None,
-            _ => ParquetCompression::Zstd,
-        };
-        Layout::new(table.schema(table.current_schema_id)?, table.spec(table.default_spec_id)?, settings, compression)
+        Layout::new(table.schema(table.current_schema_id)?, table.spec(table.default_spec_id)?, settings, table)
     }
 
-    /// Makes the files of the records at these indexes. Only one file is open at a time.
-    pub(crate) fn encode(&self, records: &[Record], indexes: impl IntoIterator<Item = usize>) -> Encoded {
-        let mut encoded = Encoded::default();
-        let mut partitions: BTreeMap<Partition, Vec<(usize, &[u8])>> = BTreeMap::new();
-        let mut checker = TableWriter::new(&self.fields, &self.options);
-        let mut members = Picked::default();
-        for index in indexes {
-            match self.rows(&records[index], &mut checker, &mut members).and_then(|rows| self.admit(rows, &partitions))
-            {
-                Ok(rows) => rows
-                    .into_iter()
-                    .for_each(|(partition, row)| partitions.entry(partition).or_default().push((index, row))),
-                Err(reason) => encoded.refused.push(Refusal { index, reason }),
-            }
-        }
-        for (partition, rows) in partitions {
-            let mut writer = TableWriter::new(&self.fields, &self.options);
-            for (index, data) in rows {
-                let record = &records[index];
-                let added = writer.add(&ObjectRecord {
-                    sequence_number: &record.sequence_number.to_string(),
-                    sub_sequence_number: record.sub_sequence_number,
-                    shard: record.sequence_number.shard(),
-                    arrived: record.arrived,
-                    partition_key: &record.partition_key,
-                    attributes: record.attributes.view(),
-                    data,
-                });
-                encoded.refused.extend(added.err().map(|unfit| Refusal { index, reason: unfit.to_string() }));
-            }
-            encoded.files.extend(writer.finish().map(|file| (partition, with_fewer_facts(file))));
-        }
-        encoded
+    pub(crate) fn writer(&self) -> TableWriter {
+        TableWriter::new(&self.fields, &self.options)
+    }
+
+    /// `None` if the file has no rows.
+    pub(crate) fn finish(&self, writer: TableWriter) -> Option<TableFile> {
+        let mut file = writer.finish()?;
+        file.columns = file.columns.into_iter().filter_map(|column| self.metrics.allowed(column)).collect();
+        Some(file)
     }
 
     /// A record is only split into its objects after all of them are known to fit.
-    fn rows<'r>(
+    pub(crate) fn rows(
         &self,
-        record: &'r Record,
+        record: &Record,
         checker: &mut TableWriter,
-        members: &mut Picked,
-    ) -> std::result::Result<Rows<'r>, String> {
-        let pick = |data: &[u8], members: &mut Picked| {
-            members.clear();
-            self.picker.as_ref().map_or(Ok(1), |picker| picker.pick(data, members)).map_err(|unfit| unfit.to_string())
+        fields: &mut Picked,
+    ) -> std::result::Result<Rows, String> {
+        let data = record.facts.conform(&record.data, &self.columns)?.unwrap_or_else(|| record.data.clone());
+        let mut row = |object: Bytes| -> std::result::Result<_, String> {
+            fields.clear();
+            if let Some(picker) = &self.picker {
+                picker.pick(&object, fields).map_err(|unfit| unfit.to_string())?;
+            }
+            let values = self.partitioners.iter().map(|field| field.value(record, fields, &self.options));
+            Ok((values.collect::<std::result::Result<Partition, _>>()?, object))
         };
-        let partition = |members: &Picked| -> std::result::Result<Partition, String> {
-            self.partitioners.iter().map(|field| field.value(record, members)).collect()
-        };
-        let objects = || {
-            serde_json::Deserializer::from_slice(&record.data).into_iter::<Json<'r>>().map_while(|object| object.ok())
-        };
+        let objects = || serde_json::Deserializer::from_slice(&data).into_iter::<Json<'_>>().map_while(|it| it.ok());
         if self.picker.is_none() || objects().nth(1).is_none() {
-            pick(&record.data, members)?;
-            return Ok(vec![(partition(members)?, &record.data[..])]);
+            // The writer explains a value that does not fit its column in more detail.
+            let explain = |reason| checker.check(&data).err().map_or(reason, |unfit| unfit.to_string());
+            return Ok(vec![row(data.clone()).map_err(explain)?]);
         }
-        checker.check(&record.data).map_err(|unfit| unfit.to_string())?;
-        let mut rows = Vec::new();
-        for object in objects() {
-            let data = object.as_written().as_bytes();
-            pick(data, members)?;
-            rows.push((partition(members)?, data));
-        }
-        Ok(rows)
-    }
-
-    fn admit<'r, T>(&self, rows: Rows<'r>, known: &BTreeMap<Partition, T>) -> std::result::Result<Rows<'r>, String> {
-        let new = rows.iter().map(|(partition, _)| partition).filter(|partition| !known.contains_key(*partition));
-        if known.len() + new.collect::<BTreeSet<_>>().len() > self.partitions_max {
-            return Err(format!(
-                "its batch has more than {} partitions: partition the table more coarsely, or retry the record",
-                self.partitions_max
-            ));
-        }
-        Ok(rows)
+        checker.check(&data).map_err(|unfit| unfit.to_string())?;
+        objects().map(|object| row(data.slice_ref(object.as_written().as_bytes()))).collect()
     }
 }
 
-/// The names at all levels, in lower case.
-fn names(fields: &[Field]) -> Vec<String> {
-    fields.iter().flat_map(|field| names(field.inner()).into_iter().chain([field.name.to_lowercase()])).collect()
+/// A value that does not fit an inferred column goes to `_rest`. A column whose type the user chose refuses it.
+fn options(all: &[&Field], spec: &Spec, settings: &Settings, table: &Metadata) -> ParquetOptions {
+    let is_all_inferred = table.is_all_inferred(settings);
+    let inferred = table.inferred_columns();
+    let declared = all.iter().map(|field| field.id).filter(|id| !is_all_inferred && !inferred.contains(id));
+    ParquetOptions {
+        compression: table.compression().unwrap_or(ParquetCompression::Zstd),
+        matching: settings.matching.clone(),
+        cut_times: settings.rows.cut_times,
+        time_unit: settings.time_unit,
+        refuse_unmapped: settings.refuse_unmapped,
+        ignored_fields: settings.ignored_fields.clone(),
+        hex_bytes: settings.is_mapped,
+        is_inferred: is_all_inferred || settings.rows.evolve || !inferred.is_empty(),
+        partition_sources: spec.fields.iter().map(|field| field.source_id).chain(declared).collect(),
+        ..ParquetOptions::default()
+    }
 }
 
-fn with_fewer_facts(mut file: TableFile) -> TableFile {
-    let end = file.columns.len().saturating_sub(RecordColumn::ALL.len());
-    file.columns.drain(DESCRIBED_COLUMNS.min(end)..end);
-    file
+/// The fields at all levels.
+fn flattened(fields: &[Field]) -> Vec<&Field> {
+    fields.iter().flat_map(|field| flattened(field.inner()).into_iter().chain([field])).collect()
 }

@@ -1,7 +1,6 @@
 //! The metadata of a table, as far as appending needs it. Pure.
 
 use std::collections::BTreeMap;
-use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
@@ -11,6 +10,8 @@ use crate::schema::Schema;
 use crate::{Result, failed};
 
 pub(crate) const MAIN: &str = "main";
+/// Enough for about 20,000 snapshots.
+pub(crate) const METADATA_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -32,6 +33,29 @@ pub(crate) struct Metadata {
     pub(crate) snapshots: BTreeMap<i64, Snapshot>,
     #[serde(default)]
     pub(crate) refs: BTreeMap<String, Ref>,
+    #[serde(default)]
+    pub(crate) default_sort_order_id: i32,
+    pub(crate) statistics: Option<Vec<Statistics>>,
+    pub(crate) partition_statistics: Option<Vec<Statistics>>,
+    /// The oldest first.
+    pub(crate) metadata_log: Option<Vec<PreviousVersion>>,
+    /// The size of the catalog's response.
+    #[serde(skip)]
+    pub(crate) bytes: usize,
+}
+
+/// A statistics file that another engine has attached to a snapshot.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct Statistics {
+    pub(crate) snapshot_id: i64,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct PreviousVersion {
+    pub(crate) timestamp_ms: u64,
+    pub(crate) metadata_file: String,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -85,10 +109,12 @@ impl Metadata {
     /// Reads the reply to a load or a commit, and refuses a table that cannot be written.
     pub(crate) fn of_reply(body: &[u8]) -> Result<Metadata> {
         let unreadable =
-            |error: serde_json::Error| failed(format!("the catalog's answer is no table of Iceberg: {error}"));
+            |error: serde_json::Error| failed(format!("the catalog's response is not Iceberg table metadata: {error}"));
         let version = serde_json::from_slice::<Loaded<Versioned>>(body).map_err(unreadable)?.metadata.format_version;
         if version != 2 {
-            return Err(failed(format!("the table has format version {version}: use one whose `format-version` is 2")));
+            return Err(failed(format!(
+                "the table has format version {version}, which is not supported: use a table with `format-version` 2"
+            )));
         }
         let table = serde_json::from_slice::<Loaded<Metadata>>(body).map_err(unreadable)?.metadata;
         if table.properties.contains_key("encryption.key-id") {
@@ -97,9 +123,9 @@ impl Metadata {
             ));
         }
         if table.current_snapshot_id.is_some_and(|id| id != -1) && table.head().is_none() {
-            return Err(failed("the catalog's answer lacks the table's current snapshot"));
+            return Err(failed("the catalog's response lacks the table's current snapshot"));
         }
-        Ok(table)
+        Ok(Metadata { bytes: body.len(), ..table })
     }
 
     pub(crate) fn head(&self) -> Option<&Snapshot> {
@@ -119,7 +145,7 @@ impl Metadata {
 
     pub(crate) fn schema(&self, id: i32) -> Result<Schema> {
         let text = self.schemas.iter().rfind(|text| schema_id(text) == Some(id));
-        let text = text.ok_or_else(|| failed(format!("the table lacks its schema {id}")))?;
+        let text = text.ok_or_else(|| failed(format!("the table's metadata has no schema with ID {id}")))?;
         serde_json::from_str(text.get()).map_err(|error| failed(format!("cannot read the table's schema: {error}")))
     }
 
@@ -129,20 +155,12 @@ impl Metadata {
 
     pub(crate) fn spec(&self, id: i32) -> Result<Spec> {
         let spec = self.partition_specs.iter().find(|spec| spec.spec_id == id).cloned();
-        spec.ok_or_else(|| failed(format!("the table lacks its partition spec {id}")))
+        spec.ok_or_else(|| failed(format!("the table's metadata has no partition spec with ID {id}")))
     }
 
-    /// A property, in lower case.
-    pub(crate) fn setting<T: FromStr>(&self, name: &str) -> Option<T> {
-        self.properties.get(name)?.trim().to_ascii_lowercase().parse().ok()
-    }
-
-    /// The folder for `data` or `metadata`.
-    pub(crate) fn folder(&self, kind: &str) -> String {
-        match self.properties.get(&format!("write.{kind}.path")) {
-            Some(path) => path.trim_end_matches('/').to_owned(),
-            None => format!("{}/{kind}", self.location.trim_end_matches('/')),
-        }
+    /// A snapshot without totals is assumed to have rows.
+    pub(crate) fn has_rows(&self) -> bool {
+        self.head().is_some_and(|head| head.summary.get("total-records").is_none_or(|rows| rows != "0"))
     }
 }
 
@@ -151,8 +169,12 @@ impl Snapshot {
     pub(crate) const WRITER: &'static str = "thalweg.writer";
 
     pub(crate) fn is_of(&self, writer: &str) -> bool {
-        self.summary.get(Snapshot::WRITER).is_some_and(|known| known == writer)
-            && crate::store::is_own(&self.manifest_list)
+        self.summary.get(Snapshot::WRITER).is_some_and(|known| known == writer) && self.is_of_a_delivery()
+    }
+
+    /// A cherry-pick by another engine may copy the summary, but has its own manifest list.
+    pub(crate) fn is_of_a_delivery(&self) -> bool {
+        self.summary.contains_key(Snapshot::WRITER) && crate::store::is_own(&self.manifest_list)
     }
 }
 
@@ -166,11 +188,20 @@ fn by_id<'de, D: Deserializer<'de>>(list: D) -> std::result::Result<BTreeMap<i64
 
 #[cfg(test)]
 impl Metadata {
-    /// A table with a snapshot for each letter, which is its writer.
+    /// A table with a snapshot for each letter, which is its writer. `x` is another engine.
     pub(crate) fn written_by(writers: &str) -> Metadata {
         let mut table = Metadata::default();
         writers.chars().for_each(|writer| table.append(writer));
         table
+    }
+
+    pub(crate) fn set(&mut self, property: &str, value: &str) {
+        self.properties.insert(property.to_owned(), value.to_owned());
+    }
+
+    /// Its kind is also its name.
+    pub(crate) fn add_ref(&mut self, kind: &str, snapshot_id: i64) {
+        self.refs.insert(kind.to_owned(), Ref { snapshot_id, kind: kind.to_owned(), ..Ref::default() });
     }
 
     /// The sequence number of the snapshot is also its id.
@@ -181,7 +212,7 @@ impl Metadata {
             snapshot_id: id,
             sequence_number: id,
             parent_snapshot_id: self.current_snapshot_id.replace(id),
-            manifest_list: format!("/thalweg-{id}.avro"),
+            manifest_list: if writer == 'x' { format!("/snap-{id}.avro") } else { format!("/thalweg-{id}.avro") },
             summary: [(Snapshot::WRITER.to_owned(), writer.to_string())].into(),
             ..Snapshot::default()
         };

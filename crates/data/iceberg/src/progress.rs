@@ -1,29 +1,34 @@
 //! How far a delivery is in a table. Pure.
 //!
 //! A property of the table has it, because other programs expire snapshots. A rollback leaves properties as they are, so the
-//! header of each manifest list has a copy, and the ancestry of the current snapshot tells which one [counts](standing).
+//! header of each manifest list has a copy, and [`rollback`](crate::rollback) decides which one applies.
 //!
-//! Earlier releases ignore the fields `times` and `written`, and drop them when they commit. So both releases can write to
-//! one table.
+//! Earlier releases ignore the fields `snapshot`, `times` and `written`, and drop them when they commit. So both releases
+//! can write to one table.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use thalweg_sink::positions::{Last, LogPosition, Offset, Position};
 use thalweg_sink::{Batch, Coverage, Pending, WriterState};
-use thalweg_types::ShardId;
+use thalweg_types::{SequenceNumber, ShardId};
 
-use crate::metadata::Metadata;
+use crate::metadata::{Metadata, Snapshot};
 use crate::{Result, failed};
 
 /// A receipt is needed until its object has left the error output, which is the next step of a retry.
 const RECEIPTS_MAX: usize = 64;
+const PROPERTY_PREFIX: &str = "thalweg.positions.";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Progress {
     /// The sequence numbers of the delivery's first snapshot, and of the one with these positions.
-    first: i64,
-    sequence: i64,
+    pub(crate) first: i64,
+    pub(crate) sequence: i64,
+    /// The id of the snapshot with these positions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) snapshot: Option<i64>,
     pub(crate) epoch: u64,
     /// The epoch and the last offset of each.
     shards: BTreeMap<u32, (u64, u64)>,
@@ -57,57 +62,41 @@ pub(crate) enum Step {
     Retry(Receipt),
 }
 
-/// Which progress describes the rows of the current snapshot.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Standing<'t> {
-    Known(Progress),
-    /// After a rollback: the copy in this manifest list.
-    CopyIn(&'t str),
-    /// After a rollback to a snapshot whose history has expired.
-    Lost {
-        epoch: u64,
-    },
-}
-
 /// The name of the property.
 pub(crate) fn property(writer: &str) -> String {
-    format!("thalweg.positions.{writer}")
+    format!("{PROPERTY_PREFIX}{writer}")
 }
 
-pub(crate) fn standing<'t>(table: &'t Metadata, writer: &str) -> Result<Standing<'t>> {
-    let stored = table.properties.get(&property(writer)).map(|text| Progress::parse(text.as_bytes())).transpose()?;
-    let ancestry = table.ancestry(table.current_snapshot_id);
-    if let Some(own) = ancestry.iter().find(|snapshot| snapshot.is_of(writer)) {
-        let current = stored.filter(|stored| stored.sequence == own.sequence_number);
-        return Ok(current.map_or(Standing::CopyIn(&own.manifest_list), Standing::Known));
-    }
-    let (Some(stored), Some(oldest)) = (stored, ancestry.last()) else {
-        return Ok(Standing::Known(Progress::default()));
-    };
-    // Some catalogs leave out the id of a parent that has expired, so that alone proves no new beginning.
-    let is_replaced =
-        oldest.parent_snapshot_id.is_none() && table.snapshots.values().any(|snapshot| snapshot.is_of(writer));
-    Ok(if is_replaced || oldest.sequence_number < stored.first {
-        Standing::Known(Progress::default())
-    } else if oldest.sequence_number < stored.sequence {
-        Standing::Lost { epoch: stored.epoch }
-    } else {
-        Standing::Known(stored)
-    })
+/// The writers whose positions the table stores.
+pub(crate) fn writers(table: &Metadata) -> Vec<&str> {
+    table.properties.keys().filter_map(|name| name.strip_prefix(PROPERTY_PREFIX)).collect()
 }
 
 impl Progress {
+    pub(crate) fn stored_in(table: &Metadata, writer: &str) -> Result<Option<Progress>> {
+        table.properties.get(&property(writer)).map(|text| Progress::parse(text.as_bytes())).transpose()
+    }
+
     pub(crate) fn parse(text: &[u8]) -> Result<Progress> {
         serde_json::from_slice(text).map_err(|error| {
             failed(format!("cannot read the table's property `thalweg.positions`: {error}: remove it"))
         })
     }
 
-    /// Its text in the snapshot with this sequence number.
-    pub(crate) fn into_text(self, sequence: i64) -> String {
+    pub(crate) fn committed_in(self, snapshot: &Snapshot) -> Progress {
+        let sequence = snapshot.sequence_number;
         let first = if self.first == 0 { sequence } else { self.first };
         let written = self.written.filter(|_| self.times.len() < self.shards.len());
-        serde_json::to_string(&Progress { first, sequence, written, ..self }).expect("numbers are JSON")
+        Progress { first, sequence, snapshot: Some(snapshot.snapshot_id), written, ..self }
+    }
+
+    /// Places the positions after every possible snapshot, which all releases take as proof of a rollback.
+    pub(crate) fn into_lost(self) -> Progress {
+        Progress { sequence: i64::MAX, snapshot: None, ..self }
+    }
+
+    pub(crate) fn to_text(&self) -> String {
+        serde_json::to_string(self).expect("numbers are JSON")
     }
 
     /// Dates the legacy positions with the writer's last snapshot. If that has expired, the oldest remaining snapshot is the
@@ -118,7 +107,7 @@ impl Progress {
         Progress { written: self.written.or(snapshot.map(|snapshot| snapshot.timestamp_ms / 1_000)), ..self }
     }
 
-    fn positions(&self) -> BTreeMap<ShardId, Position> {
+    pub(crate) fn positions(&self) -> BTreeMap<ShardId, Position> {
         let position = |(shard, &(epoch, offset)): (&u32, &(u64, u64))| {
             let offset = Offset(offset);
             let last = match self.times.get(shard) {
@@ -132,6 +121,21 @@ impl Progress {
 
     pub(crate) fn pending(&self, batch: &Batch) -> Result<Pending> {
         batch.pending(&self.positions())
+    }
+
+    /// The members of the [`Step::Write`] that commits a batch up to these records.
+    pub(crate) fn write_before(
+        &self,
+        batch: &Batch,
+        stops: &BTreeMap<ShardId, SequenceNumber>,
+    ) -> Result<(Batch, Pending)> {
+        let pending = batch.pending_before(&self.positions(), stops)?;
+        let mut prefix = Batch { records: Arc::default(), failed: Arc::default(), ..batch.clone() };
+        prefix.spans.retain(|shard, _| pending.shards.contains_key(shard) || !stops.contains_key(shard));
+        for (shard, advance) in &pending.shards {
+            prefix.spans.entry(*shard).and_modify(|span| span.last = advance.last);
+        }
+        Ok((prefix, pending))
     }
 
     pub(crate) fn receipt(&self, id: u64) -> Option<Receipt> {
@@ -187,32 +191,10 @@ impl Progress {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use thalweg_sink::positions::Span;
     use thalweg_types::UnixMillis;
 
     use super::*;
-
-    #[test]
-    fn expiry_keeps_the_positions_and_a_rollback_takes_them_back() {
-        let stored = Progress { first: 2, sequence: 4, ..Progress::default() };
-        for (head, expired, expected) in [
-            (5, 0, Standing::Known(stored.clone())),
-            (5, 4, Standing::Known(stored.clone())),
-            (3, 0, Standing::CopyIn("/thalweg-2.avro")),
-            (3, 2, Standing::Lost { epoch: 0 }),
-            (1, 0, Standing::Known(Progress::default())),
-        ] {
-            let mut table = Metadata::written_by("xwxwx");
-            table.properties.insert(property("w"), stored.clone().into_text(4));
-            table.current_snapshot_id = Some(head);
-            table.snapshots.retain(|id, _| *id > expired);
-            assert_eq!(standing(&table, "w").unwrap(), expected);
-            table.append('x');
-            assert_eq!(standing(&table, "w").unwrap(), expected);
-        }
-    }
 
     /// For an empty table, and a stream that has only this shard.
     fn step(shard: u32, offset: u64) -> Step {
@@ -268,12 +250,14 @@ mod tests {
 
         table.append('w');
         date(&mut table, 3, 60_000);
-        let mut progress = Progress::parse(progress.into_text(3).as_bytes()).unwrap().dated(&table, "w");
+        let mut progress = Progress::parse(progress.committed_in(&table.snapshots[&3]).to_text().as_bytes())
+            .unwrap()
+            .dated(&table, "w");
         assert_eq!(progress.positions()[&ShardId(7)].last, Last::Legacy { offset: Offset(5), written_secs: 40 });
 
         let Step::Write(batch, _) = step(7, 6) else { unreachable!() };
         assert!(progress.advance(&Step::Write(batch.clone(), progress.pending(&batch).unwrap())));
-        assert!(!progress.into_text(4).contains("written"));
+        assert!(!progress.committed_in(&Snapshot::default()).to_text().contains("written"));
     }
 
     /// The table's metadata and a manifest list may have 16 MiB each.
@@ -288,6 +272,6 @@ mod tests {
             coverage: shards.map(|shard| (shard, Coverage(vec![[time_ms, offset, offset]; 8]))).collect(),
             ..Progress::default()
         };
-        assert!(progress.into_text(1).len() < crate::manifest::FILE_BYTES_MAX / 2);
+        assert!(progress.to_text().len() < crate::manifest::FILE_BYTES_MAX / 2);
     }
 }

@@ -68,11 +68,23 @@ pub(crate) enum Type {
 }
 
 impl Schema {
+    pub(crate) fn has_identifier_fields(&self) -> bool {
+        self.identifier_field_ids.as_ref().is_some_and(|ids| !ids.is_empty())
+    }
+
+    /// The name of an optional column, at any level, for which writers are expected to fill in a default.
+    pub(crate) fn column_with_default(&self) -> Option<&str> {
+        self.fields.iter().find_map(SchemaField::column_with_default)
+    }
+
     /// Its columns, if all of them can be written.
     pub(crate) fn writable(&self) -> Result<Vec<Field>> {
         let fields = writable(&self.fields)?;
         for field in &fields {
-            if let Some(own) = RecordColumn::named(&field.name).filter(|own| own.kind() != field.column().kind) {
+            let kind = field.column().kind;
+            let fits =
+                |own: &RecordColumn| own.kind() == kind || (*own == RecordColumn::Key && kind == ColumnType::Binary);
+            if let Some(own) = RecordColumn::named(&field.name).filter(|own| !fits(own)) {
                 return Err(failed(format!(
                     "the delivery fills the column `{}` with a {}: give it that type, or rename it",
                     field.name,
@@ -96,11 +108,29 @@ fn writable(fields: &[SchemaField]) -> Result<Vec<Field>> {
     fields.iter().map(one).collect()
 }
 
+impl SchemaField {
+    fn column_with_default(&self) -> Option<&str> {
+        if !self.required && self.others.get("write-default").is_some_and(|value| !value.is_null()) {
+            return Some(&self.name);
+        }
+        self.kind.struct_fields().iter().find_map(SchemaField::column_with_default)
+    }
+}
+
 impl Type {
+    /// The fields of a struct, or of the structs in a list or a map.
+    fn struct_fields(&self) -> &[SchemaField] {
+        match self {
+            Type::Struct { fields } => fields,
+            Type::List { element: inner, .. } | Type::Map { value: inner, .. } => inner.struct_fields(),
+            Type::Primitive(_) => &[],
+        }
+    }
+
     fn writable(&self, column: &str) -> Result<FieldType> {
         let unsupported = |kind: &str| {
             failed(format!(
-                "the column `{column}` has the type `{kind}`, which is not supported: replace it by a string"
+                "the column `{column}` has the type `{kind}`, which is not supported: replace it with a string column"
             ))
         };
         let inner = |name: &str, id: i32, is_required: bool, kind: &Type| {
@@ -121,6 +151,11 @@ impl Type {
                 [inner("key", *key_id, true, key)?, inner("value", *value_id, *value_required, value)?].into(),
             ),
         })
+    }
+
+    /// The reverse of [`Type::primitive`].
+    pub(crate) fn plain(&self) -> Option<ColumnType> {
+        if let Type::Primitive(name) = self { plain(name) } else { None }
     }
 
     /// The type for a column that is not nested. A string takes whatever comes after `void`.

@@ -11,11 +11,12 @@ use thalweg_sink::compute;
 use crate::Result;
 use crate::catalog::Change;
 use crate::layout::Layout;
-use crate::manifest::entries::{self, DataFile};
+use crate::manifest::entries;
 use crate::manifest::list::{self, Manifest};
 use crate::metadata::{MAIN, Metadata, Ref, Snapshot};
 use crate::progress::{Progress, property};
 use crate::store::{Call, Store, is_own};
+use crate::upload::Uploaded;
 
 /// So many small manifests are merged. It is Iceberg's default.
 const MERGE_COUNT: usize = 100;
@@ -27,7 +28,7 @@ const MERGE_BYTES_MAX: i64 = 8 << 20;
 /// What a snapshot adds.
 pub(crate) struct Append {
     pub(crate) layout: Arc<Layout>,
-    pub(crate) files: Vec<Arc<DataFile>>,
+    pub(crate) uploads: Vec<Arc<Uploaded>>,
     pub(crate) progress: Progress,
 }
 
@@ -36,11 +37,12 @@ pub(crate) struct Prepared {
     pub(crate) snapshot: Snapshot,
     /// Its list, and its new manifest.
     pub(crate) locations: Vec<String>,
+    pub(crate) manifest_count: usize,
     progress: String,
 }
 
 pub(crate) async fn prepare(store: &Store, call: &Call, table: &Metadata, append: Append) -> Result<Prepared> {
-    let folder = table.folder("metadata");
+    let folder = table.metadata_folder();
     let head = table.head();
     let snapshot = Snapshot {
         snapshot_id: store.new_id(call),
@@ -49,7 +51,7 @@ pub(crate) async fn prepare(store: &Store, call: &Call, table: &Metadata, append
         // A catalog refuses a history that goes back in time.
         timestamp_ms: call.now_ms().max(table.last_updated_ms.saturating_add(1)),
         manifest_list: store.new_location(call, &folder, "-list.avro"),
-        summary: summary(head, &append.files, &call.writer),
+        summary: summary(head, &append.uploads, &call.writer),
         schema_id: Some(table.current_schema_id),
     };
     let mut manifests = match head {
@@ -64,18 +66,22 @@ pub(crate) async fn prepare(store: &Store, call: &Call, table: &Metadata, append
     let path = store.new_location(call, &folder, "-manifest.avro");
     let (files, prepared) = compute(move || -> Result<_> {
         let mut files = Vec::new();
-        if !append.files.is_empty() || !merged.is_empty() {
-            let (manifest, content) = entries::write(path.clone(), &append.layout, &snapshot, &append.files, &merged)?;
+        let staged = append.uploads.iter().flat_map(|upload| upload.manifests.clone());
+        manifests.splice(..0, staged.map(|manifest| manifest.added_by(&snapshot)));
+        let new: Vec<_> = append.uploads.iter().flat_map(|upload| upload.files.clone()).collect();
+        if !new.is_empty() || !merged.is_empty() {
+            let (manifest, content) = entries::write(path.clone(), &append.layout, Some(&snapshot), &new, &merged)?;
             manifests.insert(0, manifest);
             files.push((path, vec![content]));
         }
-        let progress = append.progress.into_text(snapshot.sequence_number);
+        let progress = append.progress.committed_in(&snapshot).to_text();
+        let manifest_count = manifests.len();
         files.push((snapshot.manifest_list.clone(), vec![list::write(&snapshot, progress.clone(), manifests)?]));
         let locations = files.iter().map(|(location, _)| location.clone()).collect();
-        Ok((files, Prepared { snapshot, locations, progress }))
+        Ok((files, Prepared { snapshot, locations, manifest_count, progress }))
     })
     .await?;
-    store.put(files).await?;
+    store.put(files, &|| ()).await?;
     Ok(prepared)
 }
 
@@ -86,15 +92,15 @@ impl Prepared {
         let mut main = json!(Ref { snapshot_id: self.snapshot.snapshot_id, kind: "branch".to_owned(), ..before });
         main["action"] = json!("set-snapshot-ref");
         main["ref-name"] = json!(MAIN);
-        let parent = self.snapshot.parent_snapshot_id;
-        Change {
-            requirements: vec![json!({"type": "assert-ref-snapshot-id", "ref": MAIN, "snapshot-id": parent})],
-            updates: vec![
-                json!({"action": "add-snapshot", "snapshot": self.snapshot}),
-                main,
-                json!({"action": "set-properties", "updates": {property(writer): self.progress}}),
-            ],
-        }
+        let updates = vec![
+            json!({"action": "add-snapshot", "snapshot": self.snapshot}),
+            main,
+            json!({"action": "set-properties", "updates": {property(writer): self.progress}}),
+        ];
+        let mut change = Change::at_head(table, updates);
+        // Maintenance may remove a partition spec as soon as it is no longer the default.
+        change.requirements.push(json!({"type": "assert-default-spec-id", "default-spec-id": table.default_spec_id}));
+        change
     }
 
     /// Whether another snapshot has its sequence number. Then it never was in the table, and never will be.
@@ -111,7 +117,7 @@ fn take_mergeable(manifests: &mut Vec<Manifest>, table: &Metadata, spec_id: i32)
     };
     let count = manifests.iter().filter(|manifest| is_small(manifest)).count() + 1;
     let count_min = table.setting("commit.manifest.min-count-to-merge").unwrap_or(MERGE_COUNT);
-    if count < count_min || table.setting("commit.manifest-merge.enabled") == Some(false) {
+    if count < count_min || table.flag("commit.manifest-merge.enabled") == Some(false) {
         return Vec::new();
     }
     let mut bytes = 0;
@@ -123,14 +129,16 @@ fn take_mergeable(manifests: &mut Vec<Manifest>, table: &Metadata, spec_id: i32)
 }
 
 /// Some readers count rows by the totals, so one that the parent lacks is left out.
-fn summary(parent: Option<&Snapshot>, files: &[Arc<DataFile>], writer: &str) -> BTreeMap<String, String> {
+fn summary(parent: Option<&Snapshot>, uploads: &[Arc<Uploaded>], writer: &str) -> BTreeMap<String, String> {
     let mut summary = BTreeMap::from(
         [("operation", "append"), (Snapshot::WRITER, writer)].map(|(name, value)| (name.to_owned(), value.to_owned())),
     );
+    let files = || uploads.iter().flat_map(|upload| &upload.files);
+    let staged = || uploads.iter().flat_map(|upload| &upload.manifests).map(|manifest| manifest.added);
     let counts: [(&str, i64); 6] = [
-        ("data-files", files.len() as i64),
-        ("records", files.iter().map(|file| file.rows).sum()),
-        ("files-size", files.iter().map(|file| file.bytes).sum()),
+        ("data-files", files().map(|_| 1).chain(staged().map(|added| i64::from(added.files))).sum()),
+        ("records", files().map(|file| file.rows).chain(staged().map(|added| added.rows)).sum()),
+        ("files-size", uploads.iter().map(|upload| upload.bytes).sum()),
         ("delete-files", 0),
         ("position-deletes", 0),
         ("equality-deletes", 0),

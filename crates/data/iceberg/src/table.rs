@@ -3,59 +3,130 @@
 //! Holds: refused records are in the error output before a data file is stored, so a delivery that they hold leaves no files.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
-use bytes::Bytes;
-use thalweg_formats::{Inference, ParquetCompression, ParquetWriter, TableFile};
+use thalweg_formats::Unmapped;
 use thalweg_sink::{
-    Batch, ErrorOutput, Record, Refusal, Retried, Retry, Settings, Sink, SinkError, WriterState, compute,
+    Batch, ErrorOutput, KnownWriter, Record, Refusal, Report, Retried, Retry, Settings, Sink, SinkError, Survey,
+    WriterState, compute,
 };
+use thalweg_types::visible;
 
 use crate::catalog::{Catalog, CommitError};
 use crate::commit::{Committer, Staged};
-use crate::layout::{Encoded, Layout, Partition};
-use crate::manifest::entries::DataFile;
+use crate::layout::Layout;
 use crate::metadata::Metadata;
-use crate::progress::{Progress, Receipt, Step};
+use crate::part::{Part, Selection};
+use crate::progress::{self, Progress, Receipt, Step};
 use crate::store::{Call, Store};
-use crate::{Result, advice, creation, failed};
+use crate::upload::Upload;
+use crate::{Result, advice, creation, failed, in_time, warnings};
 
 /// How often a call begins again because the table has changed under it.
 const ROUNDS_MAX: usize = 4;
-const CALL_TIMEOUT: Duration = Duration::from_secs(900);
+/// A batch with more partitions is split into several commits, which bounds the work that a failure undoes. A lower limit
+/// would give unordered records more and smaller files.
+const COMMIT_PARTITIONS_MAX: usize = 10_000;
 
 pub(crate) struct Table {
     committer: Committer,
     settings: Arc<Settings>,
 }
 
-/// Some of the records of a call.
-#[derive(Clone)]
-struct Selection {
-    records: Arc<[Record]>,
-    indexes: Arc<[usize]>,
-}
-
 #[async_trait]
 impl Sink for Table {
-    async fn write(&self, batch: &Batch, errors: &dyn ErrorOutput) -> Result<()> {
-        in_time(self.write_pending(batch, errors)).await
+    async fn write(&self, batch: &Batch, errors: &dyn ErrorOutput) -> Result<Report> {
+        let call = Call::new(&batch.writer, (!batch.only_missing).then_some(batch.epoch), batch.now, batch.random);
+        let mut report = Report::default();
+        let mut conflicts = 0;
+        while conflicts < ROUNDS_MAX {
+            let table = self.load().await?;
+            let progress = match &table {
+                Some(table) => in_time(self.committer.corrected_progress(table, &call)).await?,
+                None => Progress::default(),
+            };
+            let pending = progress.pending(batch)?;
+            if let Some(table) = table.as_ref().filter(|_| batch.records.is_empty()) {
+                report.warnings = in_time(self.warnings(table)).await?;
+            }
+            if pending.shards.is_empty() {
+                return Ok(report);
+            }
+            let indexes =
+                (0..batch.records.len()).filter(|index| pending.has(batch.records[*index].sequence_number)).collect();
+            let selection = Selection { records: batch.records.clone(), indexes };
+            let table = self.with_columns(&call, table, &selection).await?;
+            let part = self.part(table.clone(), selection, COMMIT_PARTITIONS_MAX).await?;
+            let stops = part.stops();
+            let (prefix, pending) = progress.write_before(batch, &stops)?;
+            in_time(errors.keep(&pending, part.refused())).await?;
+            let step = Step::Write(prefix, pending);
+            let Some(unmapped) = self.append(&call, table, part, step, &|| errors.progressed()).await? else {
+                conflicts += 1;
+                continue;
+            };
+            report.unmapped.merge(&unmapped);
+            if stops.is_empty() {
+                return Ok(report);
+            }
+            errors.progressed();
+        }
+        Err(keeps_changing())
     }
 
     async fn retry(&self, retry: &Retry) -> Result<Retried> {
-        in_time(self.retry_once(retry)).await
+        let call = Call::new(&retry.writer, None, retry.now, retry.random);
+        let selection = Selection::all(retry.records.clone());
+        for _ in 0..ROUNDS_MAX {
+            let table = self.load().await?;
+            let progress = self.progress(&call, table.as_deref()).await?;
+            if let (Some(table), Some(receipt)) = (&table, progress.receipt(retry.id)) {
+                let refused = self.refused_before(table, receipt, retry.records.clone()).await?;
+                return Ok(Retried { receipt: Some(receipt.number), refused });
+            }
+            let table = self.with_columns(&call, table, &selection).await?;
+            // One receipt covers all records, so they need one commit.
+            let part = self.part(table.clone(), selection.clone(), usize::MAX).await?;
+            let refused = part.refused();
+            let receipt = Receipt {
+                id: retry.id,
+                number: progress.receipts() + 1,
+                schema: part.layout.schema.schema_id,
+                spec: part.layout.spec.spec_id,
+                refused: refused.len(),
+            };
+            if !part.has_files() {
+                return Ok(Retried { receipt: None, refused });
+            }
+            if self.append(&call, table, part, Step::Retry(receipt), &|| ()).await?.is_some() {
+                return Ok(Retried { receipt: Some(receipt.number), refused });
+            }
+        }
+        Err(keeps_changing())
     }
 
     async fn state(&self, writer: &str) -> Result<WriterState> {
         let table = self.committer.catalog.load().await?;
-        let reading = Call::new(writer, None, Default::default(), 0);
-        Ok(self.progress(&reading, table.as_deref()).await?.into_state())
+        Ok(self.progress(&Call::reading(writer), table.as_deref()).await?.into_state())
+    }
+
+    async fn survey(&self) -> Result<Survey> {
+        let Committer { catalog, store, rollbacks, .. } = &self.committer;
+        let Some(table) = catalog.load().await? else { return Ok(Survey::default()) };
+        let mut writers = Vec::new();
+        for name in progress::writers(&table) {
+            let found = in_time(rollbacks.find(store, &table, name)).await?;
+            if !found.is_lost() {
+                let positions = found.into_progress(&table, &Call::reading(name))?.positions();
+                writers.push(KnownWriter { name: name.to_owned(), positions, is_detached: false });
+            }
+        }
+        Ok(Survey { has_rows: table.has_rows(), writers })
     }
 
     async fn check(&self, sample: &[Record]) -> Result<Vec<String>> {
         let table = self.load().await?;
-        let folder = table.as_ref().map_or_else(|| self.settings.rows.location.clone(), |table| table.folder("data"));
+        let folder = table.as_ref().map_or_else(|| self.settings.rows.location.clone(), |table| table.data_folder());
         let address = self.committer.catalog.address.clone();
         let settings = self.settings.clone();
         let sample = sample.to_vec();
@@ -74,55 +145,12 @@ impl Table {
         Table { committer: Committer::new(catalog, store), settings: Arc::new(settings) }
     }
 
-    async fn write_pending(&self, batch: &Batch, errors: &dyn ErrorOutput) -> Result<()> {
-        let call = Call::new(&batch.writer, (!batch.only_missing).then_some(batch.epoch), batch.now, batch.random);
-        for _ in 0..ROUNDS_MAX {
-            let table = self.load().await?;
-            let pending = self.progress(&call, table.as_deref()).await?.pending(batch)?;
-            if pending.shards.is_empty() {
-                return Ok(());
-            }
-            let indexes =
-                (0..batch.records.len()).filter(|index| pending.has(batch.records[*index].sequence_number)).collect();
-            let selection = Selection { records: batch.records.clone(), indexes };
-            let table = self.with_columns(&call, table, &selection).await?;
-            let (layout, Encoded { files, refused }) = self.encode(table.clone(), selection).await?;
-            errors.keep(&pending, refused).await?;
-            let step = Step::Write(Batch { records: Arc::default(), failed: Arc::default(), ..batch.clone() }, pending);
-            if self.append(&call, table, layout, files, step).await? {
-                return Ok(());
-            }
-        }
-        Err(keeps_changing())
-    }
-
-    async fn retry_once(&self, retry: &Retry) -> Result<Retried> {
-        let call = Call::new(&retry.writer, None, retry.now, retry.random);
-        let selection = Selection { records: retry.records.clone(), indexes: (0..retry.records.len()).collect() };
-        for _ in 0..ROUNDS_MAX {
-            let table = self.load().await?;
-            let progress = self.progress(&call, table.as_deref()).await?;
-            if let (Some(table), Some(receipt)) = (&table, progress.receipt(retry.id)) {
-                let refused = self.refused_before(table, receipt, retry.records.clone()).await?;
-                return Ok(Retried { receipt: Some(receipt.number), refused });
-            }
-            let table = self.with_columns(&call, table, &selection).await?;
-            let (layout, Encoded { files, refused }) = self.encode(table.clone(), selection.clone()).await?;
-            let receipt = Receipt {
-                id: retry.id,
-                number: progress.receipts() + 1,
-                schema: layout.schema.schema_id,
-                spec: layout.spec.spec_id,
-                refused: refused.len(),
-            };
-            if files.is_empty() {
-                return Ok(Retried { receipt: None, refused });
-            }
-            if self.append(&call, table, layout, files, Step::Retry(receipt)).await? {
-                return Ok(Retried { receipt: Some(receipt.number), refused });
-            }
-        }
-        Err(keeps_changing())
+    async fn warnings(&self, table: &Arc<Metadata>) -> Result<Vec<String>> {
+        let shared = table.clone();
+        let mut warnings = compute(move || warnings::problems(&shared)).await;
+        warnings.extend(self.committer.manifest_warning(table).await?);
+        warnings.extend(self.committer.store.retry_deletions().await);
+        Ok(warnings.iter().map(|warning| visible(warning).to_string()).collect())
     }
 
     /// The records that the retry with this receipt has refused.
@@ -130,16 +158,11 @@ impl Table {
         if receipt.refused == 0 {
             return Ok(Vec::new());
         }
-        let layout = Layout::new(
-            table.schema(receipt.schema)?,
-            table.spec(receipt.spec)?,
-            &self.settings,
-            ParquetCompression::Snappy,
-        )?;
-        let refused = compute(move || layout.encode(&records, 0..records.len()).refused).await;
+        let layout = Layout::new(table.schema(receipt.schema)?, table.spec(receipt.spec)?, &self.settings, table)?;
+        let refused = compute(move || Part::whole(Arc::new(layout), Selection::all(records)).refused()).await;
         if refused.len() != receipt.refused {
             return Err(failed(
-                "an interrupted retry has written some of these records with other settings: complete it with those",
+                "an interrupted retry wrote some of these records with different settings: restore them and retry",
             ));
         }
         Ok(refused)
@@ -150,7 +173,7 @@ impl Table {
         let catalog = &self.committer.catalog;
         match catalog.load().await? {
             None if self.settings.rows.must_exist => Err(failed(format!(
-                "the table `{}` does not exist: create it, or switch `must_exist` off",
+                "the table `{}` does not exist: create it, or turn off `must_exist`",
                 catalog.address.table()
             ))),
             table => Ok(table),
@@ -159,7 +182,7 @@ impl Table {
 
     async fn progress(&self, call: &Call, table: Option<&Metadata>) -> Result<Progress> {
         match table {
-            Some(table) => self.committer.store.progress(table, call).await,
+            Some(table) => in_time(self.committer.progress(table, call)).await,
             None => Ok(Progress::default()),
         }
     }
@@ -175,9 +198,8 @@ impl Table {
         if let Some(table) = table.clone().filter(|table| !may_grow(table)) {
             return Ok(table);
         }
-        let Selection { records, indexes } = selection.clone();
-        let inference =
-            Arc::new(compute(move || Inference::of(indexes.iter().map(|index| &records[*index].data[..]))).await);
+        let selection = selection.clone();
+        let inference = Arc::new(compute(move || creation::infer(selection.iter())).await);
         let grown = |table: Arc<Metadata>| {
             let settings = self.settings.clone();
             let inference = inference.clone();
@@ -191,16 +213,16 @@ impl Table {
         let _turn = self.committer.turn.lock().await;
         let catalog = &self.committer.catalog;
         let mut last_error =
-            failed("the catalog neither has the table nor creates it: see whether a view has its name");
+            failed("the catalog cannot find or create the table: check whether a view has the same name");
         for _ in 0..ROUNDS_MAX {
             let Some(table) = self.load().await? else {
                 catalog.create(creation::request(&self.settings, &inference, &call.writer)?).await?;
                 continue;
             };
-            let Some((schema, last_id)) = grown(table.clone()).await?.filter(|_| may_grow(&table)) else {
+            let Some(schema) = grown(table.clone()).await?.filter(|_| may_grow(&table)) else {
                 return Ok(table);
             };
-            match catalog.commit(&table, creation::evolution(&table, &schema, last_id)).await {
+            match catalog.commit(&table, creation::evolution(&table, schema)).await {
                 Ok(table) => return Ok(table),
                 Err(CommitError::Refused(error)) => return Err(error),
                 Err(CommitError::InDoubt(error)) => last_error = error,
@@ -209,57 +231,37 @@ impl Table {
         Err(last_error)
     }
 
-    async fn encode(&self, table: Arc<Metadata>, selection: Selection) -> Result<(Layout, Encoded)> {
+    async fn part(&self, table: Arc<Metadata>, selection: Selection, partitions_max: usize) -> Result<Part> {
         let settings = self.settings.clone();
-        compute(move || {
-            let layout = Layout::current(&table, &settings)?;
-            let encoded = layout.encode(&selection.records, selection.indexes.iter().copied());
-            Ok((layout, encoded))
-        })
-        .await
+        compute(move || Ok(Part::new(Arc::new(Layout::current(&table, &settings)?), selection, partitions_max))).await
     }
 
-    /// Stores the files, and [commits](Committer::commit) them.
+    /// Stores the files of a part and [commits](Committer::commit) them. `None` if the table has changed too much for that.
     async fn append(
         &self,
         call: &Call,
         table: Arc<Metadata>,
-        layout: Layout,
-        files: Vec<(Partition, TableFile)>,
+        part: Part,
         step: Step,
-    ) -> Result<bool> {
-        let store = &self.committer.store;
-        let folder = table.folder("data");
-        let mut staged = Staged {
-            table_uuid: table.table_uuid.clone(),
+        progressed: &(dyn Fn() + Sync),
+    ) -> Result<Option<Unmapped>> {
+        let upload = Upload::new(&self.committer.store, call, &table);
+        let table_uuid = table.table_uuid.clone();
+        let layout = part.layout.clone();
+        drop(table);
+        let (uploaded, unmapped) = upload.run(part, progressed).await?;
+        let staged = Staged {
+            table_uuid,
             writer: call.writer.clone(),
-            layout: Arc::new(layout),
-            files: Vec::new(),
+            layout,
+            uploaded: Arc::new(uploaded),
             step,
             state: Default::default(),
         };
-        drop(table);
-        let mut contents = Vec::new();
-        for (partition, TableFile { content, rows, columns }) in files {
-            let path = store.new_location(call, &folder, ParquetWriter::EXTENSION);
-            let bytes = content.iter().map(Bytes::len).sum::<usize>() as i64;
-            contents.push((path.clone(), content));
-            staged.files.push(Arc::new(DataFile { path, partition, rows, bytes, columns }));
-        }
-        store.put(contents).await?;
-        self.committer.commit(call, staged).await
+        Ok(in_time(self.committer.commit(call, staged)).await?.then_some(unmapped))
     }
 }
 
-async fn in_time<T>(call: impl Future<Output = Result<T>>) -> Result<T> {
-    let ended = tokio::time::timeout(CALL_TIMEOUT, call).await;
-    ended.map_err(|_| {
-        failed(format!("the table has not taken a batch within {CALL_TIMEOUT:?}: lower the delivery's size"))
-    })?
-}
-
 fn keeps_changing() -> SinkError {
-    failed(
-        "another writer keeps moving the delivery's positions in the table: see whether a restored cluster runs it too",
-    )
+    failed("another writer keeps changing the delivery's positions: check whether a restored cluster also runs it")
 }

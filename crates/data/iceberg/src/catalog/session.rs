@@ -11,11 +11,10 @@ use thalweg_egress::{CallLimits, Caller, NoReply, Outgoing, Reply, Request, Sent
 use thalweg_sink::{Login, SinkError};
 
 use super::escaped;
+use crate::metadata::METADATA_BYTES_MAX;
 use crate::{Result, failed};
 
-/// Enough for about 20,000 snapshots.
-pub(super) const REPLY_BYTES_MAX: usize = 16 << 20;
-const LIMITS: CallLimits = CallLimits { timeout: Duration::from_secs(30), reply_bytes: REPLY_BYTES_MAX };
+const LIMITS: CallLimits = CallLimits { timeout: Duration::from_secs(30), reply_bytes: METADATA_BYTES_MAX };
 /// The scope of the specification, and the one that Apache Polaris demands instead.
 const SCOPES: [&str; 2] = ["catalog", "PRINCIPAL_ROLE:ALL"];
 
@@ -58,7 +57,7 @@ impl Session {
                 session.client = Some(Client { connection: name, tokens, form });
             }
             (Some(_), None) => {
-                return Err(failed(format!("the connection `{name}` has a client's id: add its secret")));
+                return Err(failed(format!("the connection `{name}` has a client ID but no secret: add the secret")));
             }
             (None, token) => session.token = Mutex::new(token),
         }
@@ -104,7 +103,7 @@ impl Client {
             let body: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
             reason = match (reply.status, body["access_token"].as_str()) {
                 (200..300, Some(token)) => return Ok(token.to_owned()),
-                (200..300, None) => "the catalog's answer has no `access_token`".to_owned(),
+                (200..300, None) => "the catalog's response has no `access_token`".to_owned(),
                 _ => reply.told_of("the catalog"),
             };
             if body["error"] != "invalid_scope" {
@@ -112,7 +111,7 @@ impl Client {
             }
         }
         Err(failed(format!(
-            "cannot get a token: {reason}: check the id and the secret of the connection `{}`",
+            "cannot get a token: {reason}: check the client ID and secret of the connection `{}`",
             self.connection
         )))
     }

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use apache_avro::Decimal;
 use apache_avro::types::Value as Avro;
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -15,7 +16,7 @@ use super::{Members, bare, malformed, nullable, optional, record, record_type, r
 use crate::Result;
 use crate::layout::{Layout, Partition};
 use crate::metadata::Snapshot;
-use crate::partition::{PartitionValue, Partitioner, ValueType};
+use crate::partition::{PartitionValue, Partitioner, ValueType, decimal_from_bytes, decimal_to_bytes};
 
 const EXISTING: i32 = 0;
 const ADDED: i32 = 1;
@@ -30,8 +31,10 @@ pub(crate) struct DataFile {
 }
 
 struct Entry {
-    snapshot_id: i64,
-    sequence: i64,
+    status: i32,
+    /// Both are `None` if readers inherit them from the manifest list.
+    snapshot_id: Option<i64>,
+    sequence: Option<i64>,
     partition: Partition,
     rows: i64,
     /// The other members of its `data_file`.
@@ -39,37 +42,35 @@ struct Entry {
 }
 
 /// A manifest with the `new` files and those of the `merged` manifests, which this module has written for the same spec.
+/// Without a `snapshot`, any snapshot can [add](Manifest::added_by) the manifest later.
 pub(crate) fn write(
     path: String,
     layout: &Layout,
-    snapshot: &Snapshot,
+    snapshot: Option<&Snapshot>,
     new: &[Arc<DataFile>],
     merged: &[(Manifest, Bytes)],
 ) -> Result<(Manifest, Bytes)> {
     let fields = &layout.partitioners;
-    let sequence = snapshot.sequence_number;
-    let mut manifest = Manifest {
-        path,
-        spec_id: layout.spec.spec_id,
-        sequence,
-        min_sequence: sequence,
-        snapshot_id: snapshot.snapshot_id,
-        ..Manifest::default()
-    };
+    let mut manifest = Manifest { path, spec_id: layout.spec.spec_id, ..Manifest::default() };
+    if let Some(snapshot) = snapshot {
+        manifest = manifest.added_by(snapshot);
+    }
     let mut values = vec![BTreeSet::new(); fields.len()];
     let readers = merged.iter().map(|(_, content)| super::read(content)).collect::<Result<Vec<_>>>()?;
-    let existing = readers.into_iter().flatten().map(|value| Entry::read(value.map_err(malformed)?));
+    let existing = readers
+        .into_iter()
+        .zip(merged)
+        .flat_map(|(reader, (old, _))| reader.map(move |value| Entry::read(value.map_err(malformed)?, old)));
     let entries = new.iter().map(|file| Ok(Entry::new(file, snapshot))).chain(existing).map(|entry| {
         let entry = entry?;
-        let (status, counts) =
-            if entry.sequence == sequence { (ADDED, &mut manifest.added) } else { (EXISTING, &mut manifest.existing) };
+        let counts = if entry.status == ADDED { &mut manifest.added } else { &mut manifest.existing };
         counts.files += 1;
         counts.rows += entry.rows;
-        manifest.min_sequence = manifest.min_sequence.min(entry.sequence);
+        manifest.min_sequence = manifest.min_sequence.min(entry.sequence.unwrap_or(i64::MAX));
         for (known, value) in values.iter_mut().zip(&entry.partition) {
             known.insert(value.clone());
         }
-        Ok(entry.into_avro(status, fields))
+        Ok(entry.into_avro(fields))
     });
     let header = [
         ("schema", json!(layout.schema).to_string()),
@@ -80,7 +81,7 @@ pub(crate) fn write(
     ];
     let content = super::write(schema(fields), &header, entries)?;
     if manifest.existing.files != merged.iter().map(|(old, _)| old.added.files + old.existing.files).sum::<i32>() {
-        return Err(malformed("one of them has other entries than its list says"));
+        return Err(malformed("the number of entries in a manifest differs from its manifest list"));
     }
     manifest.length = content.len() as i64;
     manifest.partitions =
@@ -96,6 +97,15 @@ fn schema(partitioners: &[Partitioner]) -> Value {
             ValueType::Long => json!("long"),
             ValueType::Date => json!({"type": "int", "logicalType": "date"}),
             ValueType::Text => json!("string"),
+            ValueType::Binary => json!("bytes"),
+            ValueType::Decimal { precision, scale } => json!({
+                "type": "fixed",
+                "name": format!("decimal_{}", field.id),
+                "size": decimal_to_bytes(10_i128.pow(precision.into()) - 1).len(),
+                "logicalType": "decimal",
+                "precision": precision,
+                "scale": scale,
+            }),
         };
         optional(field.id, &avro_name(field), kind)
     };
@@ -126,7 +136,7 @@ fn schema(partitioners: &[Partitioner]) -> Value {
 }
 
 impl Entry {
-    fn new(file: &DataFile, snapshot: &Snapshot) -> Entry {
+    fn new(file: &DataFile, snapshot: Option<&Snapshot>) -> Entry {
         let by_column = |value: &dyn Fn(&ColumnFacts) -> Option<Avro>| {
             let pair = |column: &ColumnFacts| Some(record([("key", column.id.into()), ("value", value(column)?)]));
             Avro::Array(file.columns.iter().filter_map(pair).collect())
@@ -141,15 +151,16 @@ impl Entry {
             ("upper_bounds", bounds(1)),
         ];
         Entry {
-            snapshot_id: snapshot.snapshot_id,
-            sequence: snapshot.sequence_number,
+            status: ADDED,
+            snapshot_id: snapshot.map(|snapshot| snapshot.snapshot_id),
+            sequence: snapshot.map(|snapshot| snapshot.sequence_number),
             partition: file.partition.clone(),
             rows: file.rows,
             file: Members(members.map(|(name, value)| (name.to_owned(), value)).into()),
         }
     }
 
-    fn read(value: Avro) -> Result<Entry> {
+    fn read(value: Avro, manifest: &Manifest) -> Result<Entry> {
         let mut entry = Members::of(value)?;
         let mut file = Members::of(entry.take("data_file"))?;
         let partition = Members::of(file.take("partition"))?.0.into_iter().map(|(_, value)| match bare(value) {
@@ -158,18 +169,23 @@ impl Entry {
             Avro::Int(number) | Avro::Date(number) => Ok(PartitionValue::Integer(number.into())),
             Avro::Long(number) => Ok(PartitionValue::Integer(number)),
             Avro::String(text) => Ok(PartitionValue::Text(text)),
+            Avro::Bytes(bytes) => Ok(PartitionValue::Bytes(bytes)),
+            Avro::Decimal(number) => {
+                Ok(PartitionValue::Decimal(decimal_from_bytes(&Vec::try_from(number).map_err(malformed)?)))
+            }
             _ => Err(malformed("a partition has an unknown type")),
         });
         Ok(Entry {
-            snapshot_id: entry.required_number("snapshot_id")?,
-            sequence: entry.required_number("sequence_number")?,
+            status: EXISTING,
+            snapshot_id: entry.number("snapshot_id").or(Some(manifest.snapshot_id)),
+            sequence: entry.number("sequence_number").or(Some(manifest.sequence)),
             partition: partition.collect::<Result<_>>()?,
             rows: file.required_number("record_count")?,
             file,
         })
     }
 
-    fn into_avro(mut self, status: i32, fields: &[Partitioner]) -> Avro {
+    fn into_avro(mut self, fields: &[Partitioner]) -> Avro {
         let partition = self
             .partition
             .into_iter()
@@ -188,10 +204,10 @@ impl Entry {
             ("upper_bounds", nullable(self.file.take("upper_bounds"))),
         ]);
         record([
-            ("status", status.into()),
-            ("snapshot_id", nullable(self.snapshot_id.into())),
-            ("sequence_number", nullable(self.sequence.into())),
-            ("file_sequence_number", nullable(self.sequence.into())),
+            ("status", self.status.into()),
+            ("snapshot_id", self.snapshot_id.into()),
+            ("sequence_number", self.sequence.into()),
+            ("file_sequence_number", self.sequence.into()),
             ("data_file", file),
         ])
     }
@@ -205,6 +221,10 @@ fn typed(value: PartitionValue, kind: ValueType) -> Avro {
         (PartitionValue::Integer(number), ValueType::Int) => Avro::Int(number as i32),
         (PartitionValue::Integer(number), _) => Avro::Long(number),
         (PartitionValue::Text(text), _) => Avro::String(text),
+        (PartitionValue::Bytes(bytes), _) => Avro::Bytes(bytes),
+        (PartitionValue::Decimal(unscaled), _) => {
+            Avro::Decimal(Decimal::new(decimal_to_bytes(unscaled)).expect("a number has at least one byte"))
+        }
     }
 }
 
@@ -215,6 +235,8 @@ fn summary(mut values: BTreeSet<PartitionValue>, kind: ValueType) -> Summary {
         PartitionValue::Integer(number) if kind == ValueType::Long => Some(number.to_le_bytes().to_vec()),
         PartitionValue::Integer(number) => Some((*number as i32).to_le_bytes().to_vec()),
         PartitionValue::Text(text) => Some(text.clone().into_bytes()),
+        PartitionValue::Bytes(bytes) => Some(bytes.clone()),
+        PartitionValue::Decimal(unscaled) => Some(decimal_to_bytes(*unscaled)),
     };
     let has_null = values.remove(&PartitionValue::Null);
     Summary {

@@ -10,7 +10,7 @@ use super::{Members, malformed, nullable, optional, record, record_type, require
 use crate::Result;
 use crate::metadata::Snapshot;
 
-const MANIFESTS_MAX: usize = 50_000;
+pub(crate) const MANIFESTS_MAX: usize = 50_000;
 /// The member of the header with a copy of the delivery's progress.
 const PROGRESS: &str = "thalweg.positions";
 
@@ -57,7 +57,11 @@ pub(crate) fn read(content: &[u8]) -> Result<Vec<Manifest>> {
 
 /// The progress in the header of a list that a delivery has written.
 pub(crate) fn progress(content: &[u8]) -> Result<Vec<u8>> {
-    super::read(content)?.user_metadata().get(PROGRESS).cloned().ok_or_else(|| malformed("a list lacks its positions"))
+    super::read(content)?
+        .user_metadata()
+        .get(PROGRESS)
+        .cloned()
+        .ok_or_else(|| malformed("a manifest list lacks the delivery's positions"))
 }
 
 pub(crate) fn write(snapshot: &Snapshot, progress: String, manifests: Vec<Manifest>) -> Result<Bytes> {
@@ -102,6 +106,12 @@ fn schema() -> Value {
 }
 
 impl Manifest {
+    /// Assigns a manifest to the snapshot that adds it.
+    pub(crate) fn added_by(self, snapshot: &Snapshot) -> Manifest {
+        let sequence = snapshot.sequence_number;
+        Manifest { sequence, min_sequence: sequence, snapshot_id: snapshot.snapshot_id, ..self }
+    }
+
     /// A list from before an upgrade to version 2 has no content and no sequence numbers.
     fn of(mut entry: Members) -> Result<Manifest> {
         let Avro::String(path) = entry.take("manifest_path") else {

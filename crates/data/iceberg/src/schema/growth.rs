@@ -28,6 +28,8 @@ pub(crate) struct Growth<'m> {
     pub(crate) added: Vec<(Vec<String>, Column)>,
     /// Names of partitions, which a catalog refuses for new columns.
     pub(crate) reserved: Vec<String>,
+    /// Whether a level gets `_rest` if one of its columns cannot hold a value.
+    pub(crate) has_inferred_types: bool,
     matching: &'m Matching,
     /// `None` while given columns are added.
     inferred: Option<NewColumns>,
@@ -36,7 +38,15 @@ pub(crate) struct Growth<'m> {
 
 impl<'m> Growth<'m> {
     pub(crate) fn new(last_id: i32, matching: &'m Matching) -> Growth<'m> {
-        Growth { last_id, added: Vec::new(), reserved: Vec::new(), matching, inferred: None, path: Vec::new() }
+        Growth {
+            last_id,
+            added: Vec::new(),
+            reserved: Vec::new(),
+            has_inferred_types: false,
+            matching,
+            inferred: None,
+            path: Vec::new(),
+        }
     }
 
     /// Adds those of the columns that the schema lacks.
@@ -50,7 +60,7 @@ impl<'m> Growth<'m> {
         let mut columns: Vec<Column> = schema.writable()?.iter().map(Field::column).collect();
         // No member fills `_time`, so a member of that name needs a column too.
         columns.retain(|column| RecordColumn::named(&column.name).is_none());
-        let wanted = records.extend(columns);
+        let wanted = if self.has_inferred_types { records.extend_inferred(columns) } else { records.extend(columns) };
         self.inferred = Some(new);
         self.extend(&mut schema.fields, &wanted);
         Ok(())
@@ -189,25 +199,25 @@ mod tests {
     fn columns_are_added_at_each_level_and_types_stay() {
         let records = [r#"{"a":1,"b":[{"c":true}]}"#, r#"{"A":"x","b":[{"d":1.5}],"e":[""],"f":null}"#];
         let columns = grown(&records.map(|record| (record, NewColumns::Own)));
-        assert_eq!(columns, "struct<a:bigint,b:array<struct<c:boolean,d:double>>,e:array<string>>");
+        assert_eq!(columns, "struct<a:double,b:array<struct<c:boolean,d:double>>,e:array<string>>");
     }
 
     #[test]
     fn a_list_gets_its_column_with_its_first_element() {
         let columns = grown(&[(r#"{"a":[]}"#, NewColumns::Own), (r#"{"a":[1]}"#, NewColumns::Own)]);
-        assert_eq!(columns, "struct<_rest:string,a:array<bigint>>");
+        assert_eq!(columns, "struct<_rest:string,a:array<double>>");
     }
 
     #[test]
     fn a_schema_at_its_bound_gets_only_rest() {
         let columns = grown(&[(r#"{"a":1}"#, NewColumns::Own), (r#"{"b":1,"c":{"d":1}}"#, NewColumns::Rest)]);
-        assert_eq!(columns, "struct<a:bigint,_rest:string>");
+        assert_eq!(columns, "struct<a:double,_rest:string>");
     }
 
     #[test]
     fn a_member_with_a_dot_never_gets_the_full_name_of_another_column() {
         let columns =
             grown(&[(r#"{"a":{"b":1},"a.b":2,"x.y":3}"#, NewColumns::Own), (r#"{"x":{"y":1}}"#, NewColumns::Own)]);
-        assert_eq!(columns, "struct<a:struct<b:bigint>,_rest:string,x.y:bigint>");
+        assert_eq!(columns, "struct<a:struct<b:double>,_rest:string,x.y:double>");
     }
 }
