@@ -112,9 +112,9 @@ impl Runner {
         let task = tokio::spawn(async move {
             let member = match NodeMember::join(&parts, &id.name, &id.group, &member) {
                 Ok(member) => Arc::new(member),
-                Err(error) => return tracing::debug!(job = id.group, %error, "a job did not begin"),
+                Err(error) => return tracing::debug!(job = id.group, %error, "cannot start the job"),
             };
-            tracing::info!(job = id.group, stream = %id.name, "this node works on the job");
+            tracing::info!(job = id.group, stream = %id.name, "started the job on this node");
             let ended = tokio::select! {
                 () = work.run(member.clone()) => None,
                 error = report(&member) => Some(error),
@@ -122,8 +122,8 @@ impl Runner {
                 () = member.ending() => None,
             };
             match ended {
-                Some(error) => tracing::info!(job = id.group, %error, "this node begins the job anew"),
-                None => tracing::info!(job = id.group, "this node does not work on the job any more"),
+                Some(error) => tracing::info!(job = id.group, %error, "restarting the job on this node"),
+                None => tracing::info!(job = id.group, "stopped the job on this node"),
             }
             member.leave().await;
             tokio::time::sleep(REJOIN_PAUSE).await;

@@ -152,7 +152,7 @@ mod tests {
         let transport = transport::Transport::to([own.parse().unwrap()], None, Some(&Outgoing::default())).unwrap();
         let mut request = HttpRequest::new(HttpRequestBody::empty());
         *request.uri_mut() = other.parse().unwrap();
-        assert!(transport.call(request).await.unwrap_err().to_string().contains("neither for the storage"));
+        assert!(transport.call(request).await.unwrap_err().to_string().contains("neither the storage"));
     }
 
     #[test]
@@ -160,7 +160,7 @@ mod tests {
         let role = KeySource::WebIdentity { role: "lake".into(), token_file: "token".into(), sts_url: None };
         let outgoing = Outgoing::new(vec!["minio".parse().unwrap()], Vec::new());
         for (region, refusal) in
-            [("eu-west-1", "may not call `sts.eu-west-1.amazonaws.com:443`"), ("@minio/", "no region")]
+            [("eu-west-1", "may not call `sts.eu-west-1.amazonaws.com:443`"), ("@minio/", "not a valid region")]
         {
             let access = S3Access {
                 key_source: Some(role.clone()),

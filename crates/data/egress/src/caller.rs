@@ -35,7 +35,7 @@ pub enum CallerError {
     #[error(transparent)]
     Refused(#[from] Refused),
     /// For example, the certificates of the system cannot be read.
-    #[error("cannot make an HTTP client: {0}")]
+    #[error("cannot create an HTTP client: {0}")]
     Client(String),
 }
 
@@ -122,7 +122,7 @@ impl Caller {
         let timeout = request.timeout.unwrap_or(self.limits.timeout);
         let mut builder = self.client.request(method, url).timeout(timeout).header(ACCEPT_ENCODING, "identity");
         for (name, value) in request.headers {
-            let unfit = || format!("the value for `{name}` has a control character: give it again without");
+            let unfit = || format!("the value for `{name}` contains a control character: remove it");
             builder = builder.header(&name, value.ok_or_else(|| NoReply::Unreachable(unfit()))?);
         }
         self.exchange(builder, request.body).await.map_err(|error| match error {
@@ -208,7 +208,7 @@ impl Reply {
 
     /// A sentence for operators, in which the service is called `subject`.
     pub fn told_of(&self, subject: &str) -> String {
-        format!("{subject} answers {}: {}", self.status, self.shown())
+        format!("{subject} returned {}: {}", self.status, self.shown())
     }
 }
 
@@ -217,8 +217,8 @@ impl NoReply {
     pub fn told_of(&self, subject: &str) -> String {
         match self {
             NoReply::Unreachable(cause) => format!("cannot reach {subject}: {cause}"),
-            NoReply::Dropped(cause) => format!("the connection to {subject} is lost: {cause}"),
-            NoReply::TimedOut(waited) => format!("{subject} has not answered within {waited:?}"),
+            NoReply::Dropped(cause) => format!("the connection to {subject} was lost: {cause}"),
+            NoReply::TimedOut(waited) => format!("{subject} did not respond within {waited:?}"),
         }
     }
 }
@@ -269,7 +269,7 @@ mod tests {
         let reply = call(request(), Some(answer)).await.unwrap();
         assert!(reply.is_cut);
         assert_eq!(reply.retry_after(), Duration::from_secs(7));
-        assert_eq!(reply.told_of("it"), "it answers 429: not ***!");
+        assert_eq!(reply.told_of("it"), "it returned 429: not ***!");
     }
 
     #[tokio::test]

@@ -40,7 +40,7 @@ impl PlaceError {
         let signs = ["notimplemented", "checksum", "invalidargument"];
         match self {
             PlaceError::Storage(text) if signs.iter().any(|sign| text.to_lowercase().contains(sign)) => {
-                PlaceError::Storage(format!("{text}; if the storage knows no checksums, {remedy}"))
+                PlaceError::Storage(format!("{text}; if the storage does not support checksums, {remedy}"))
             }
             error => error,
         }
@@ -49,7 +49,7 @@ impl PlaceError {
 
 /// The storage was silent for as long as the caller allows.
 #[derive(Debug, thiserror::Error)]
-#[error("the storage gave no answer within {0:?}")]
+#[error("the storage did not respond within {0:?}")]
 pub struct NoAnswer(pub Duration);
 
 impl From<object_store::Error> for PlaceError {
@@ -64,7 +64,7 @@ impl From<object_store::Error> for PlaceError {
             let message = field("Message").unwrap_or_default();
             // Azure adds lines with the id and the time of the request.
             let message = message.lines().next().unwrap_or_default();
-            return PlaceError::Storage(format!("the storage refuses a request with {code}: {message}"));
+            return PlaceError::Storage(format!("the storage rejected a request with {code}: {message}"));
         }
         let sources = std::iter::successors(error.source(), |&inner| inner.source());
         if let Some(silent) = sources.clone().find_map(|source| source.downcast_ref::<NoAnswer>()) {
@@ -92,8 +92,8 @@ mod tests {
             PlaceError::from(object_store::Error::Generic { store: "S3", source }).to_string()
         };
         let answer = "<Error><Code>AccessDenied</Code><Message>no</Message></Error>";
-        assert_eq!(told(answer.into()), "the storage refuses a request with AccessDenied: no");
-        assert_eq!(told(NoAnswer(Duration::from_secs(3)).into()), "the storage gave no answer within 3s");
+        assert_eq!(told(answer.into()), "the storage rejected a request with AccessDenied: no");
+        assert_eq!(told(NoAnswer(Duration::from_secs(3)).into()), "the storage did not respond within 3s");
         assert_eq!(told(std::io::Error::from(ErrorKind::StorageFull).into()), "the disk is full");
     }
 }

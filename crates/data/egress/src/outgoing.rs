@@ -48,7 +48,7 @@ enum Host {
 
 /// A text is no rule for hosts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{}` is no host: use a name such as `minio:9000`, `*.example.com`, or a network such as `10.0.0.0/8`", visible(.0))]
+#[error("`{}` is not a valid host: use a name such as `minio:9000`, `*.example.com`, or a network such as `10.0.0.0/8`", visible(.0))]
 pub struct HostRuleError(String);
 
 impl FromStr for HostRule {
@@ -117,10 +117,10 @@ pub enum Refused {
     #[error("the nodes may not call `{0}`: add it to their setting `outgoing_hosts`")]
     Unlisted(String),
     /// No rule can allow it.
-    #[error("the nodes never call `{0}`: it is a port of this node, or an address of its own link")]
+    #[error("the nodes never call `{0}`: it is a port of this node, or a link-local address")]
     Never(String),
     /// The address cannot be read.
-    #[error("`{0}` is no address of a service: use https://HOST or http://HOST:PORT")]
+    #[error("`{0}` is not a valid service URL: use https://HOST or http://HOST:PORT")]
     Malformed(String),
 }
 

@@ -34,7 +34,7 @@ pub(super) fn open(
     if !account.name.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         let name = visible(&account.name);
         return Err(PlaceError::Storage(format!(
-            "`{name}` is no storage account: its name has only letters and digits"
+            "`{name}` is not a valid storage account: use only letters and digits"
         )));
     }
     let service = account.url.trim_end_matches('/');
@@ -59,8 +59,8 @@ fn credential(secret: &str) -> Result<AzureCredential, PlaceError> {
         let decoded = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
         return Ok(AzureCredential::SASToken(pairs.map(|(name, value)| (decoded(name), decoded(value))).collect()));
     }
-    let unusable = "the secret is no key of a storage account and no SAS token: of a connection string, give only the \
-                    value of AccountKey";
+    let unusable = "the secret is neither a storage account key nor a SAS token: from a connection string, use only the value of \
+         AccountKey";
     AzureAccessKey::try_new(secret)
         .map(AzureCredential::AccessKey)
         .map_err(|_| PlaceError::Storage(unusable.to_owned()))

@@ -63,7 +63,7 @@ pub(super) fn credential(
 ) -> Result<AwsCredential, PlaceError> {
     if token.iter().chain([&key_id]).any(|text| text.contains(char::is_control)) {
         return Err(PlaceError::Storage(
-            "the id or the token of the key has a control character: remove it".to_owned(),
+            "the access key id or the session token contains a control character: remove it".to_owned(),
         ));
     }
     Ok(AwsCredential { key_id, secret_key, token })
@@ -76,8 +76,11 @@ impl CredentialProvider for Profile {
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
         let profile = self.clone();
         tokio::task::spawn_blocking(move || profile.read()).await?.map(Arc::new).map_err(|why| {
-            let text =
-                format!("`{}` gives no key for the profile `{}`: {why}", self.file.display(), visible(&self.name));
+            let text = format!(
+                "`{}` has no credentials for the profile `{}`: {why}",
+                self.file.display(),
+                visible(&self.name)
+            );
             object_store::Error::Generic { store: "S3", source: text.into() }
         })
     }

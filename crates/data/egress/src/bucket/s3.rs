@@ -23,7 +23,10 @@ pub(super) fn open(bucket: &BucketName, access: &S3Access, outgoing: Option<&Out
     let is_label = region.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
     let has_role = matches!(access.key_source, Some(KeySource::WebIdentity { .. }));
     if region.contains(char::is_control) || has_role && !is_label {
-        return Err(PlaceError::Storage(format!("`{}` is no region: use one such as eu-west-1", visible(region))));
+        return Err(PlaceError::Storage(format!(
+            "`{}` is not a valid region: use one such as eu-west-1",
+            visible(region)
+        )));
     }
     let (mut builder, sts) = builder_with_key(bucket, access, outgoing)?;
     allowed(&access.url(), outgoing)?;

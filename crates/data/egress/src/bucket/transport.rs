@@ -48,7 +48,7 @@ impl Recorder {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("the request is neither for the storage nor for the service that gives its key")]
+#[error("the request is addressed to neither the storage nor its credential service")]
 struct OtherService;
 
 impl Transport {
