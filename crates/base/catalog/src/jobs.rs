@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use thalweg_types::{StreamName, UnixMillis};
 
-use crate::{Catalog, ConsumerGroup, GroupStart, HandledRecords, Refusal, Secret, Stream, tags};
+use crate::{Catalog, ConsumerGroup, Finding, Findings, GroupStart, HandledRecords, Refusal, Secret, Stream, tags};
 
 /// Most jobs of one stream.
 pub(crate) const JOBS_MAX: usize = 50;
@@ -106,6 +106,9 @@ pub struct Job {
     /// What it has learned from its records, such as the columns of a delivery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub learned: Option<Learned>,
+    /// What the nodes have noticed about its records and its table.
+    #[serde(default, skip_serializing_if = "Findings::is_empty")]
+    pub findings: Findings,
 }
 
 /// What a job has learned from its records, and all nodes that work on it must know.
@@ -178,6 +181,8 @@ pub enum JobChange {
     Secret(Secret),
     /// Replaces what it has learned, if that has the preceding version. Otherwise nothing changes.
     Learn(Learned),
+    /// Adds to its findings.
+    Report(Finding),
 }
 
 impl ConsumerGroup {

@@ -40,6 +40,7 @@ mod catalog;
 mod command;
 mod destination;
 pub mod events;
+mod findings;
 mod groups;
 mod history_ids;
 mod invariants;
@@ -63,6 +64,7 @@ pub use destination::DestinationKind;
 pub use events::{
     Event, EventKind, EventLog, EventPage, Incident, IncidentKind, LossCause, Proposed, StreamNote, UnhandledRecords,
 };
+pub use findings::{FieldSightings, Finding, Findings};
 pub use groups::{
     ConsumerGroup, GroupBacklog, GroupShardStart, GroupStart, GroupTrouble, HandledRecords,
     check_name as check_group_name,

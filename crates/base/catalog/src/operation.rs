@@ -212,7 +212,9 @@ impl CatalogOperation {
             | CatalogOperation::ChangeStandby { .. }
             | CatalogOperation::UpdateAccount { .. } => true,
             CatalogOperation::UpdateStream { patch, .. } => patch.is_idempotent(),
-            CatalogOperation::ChangeJob { change, .. } => !matches!(**change, JobChange::Define { .. }),
+            CatalogOperation::ChangeJob { change, .. } => {
+                !matches!(**change, JobChange::Define { .. } | JobChange::Report(_))
+            }
             CatalogOperation::OfIncarnation { operation, .. } => operation.is_idempotent(),
             CatalogOperation::CreateStream(_)
             | CatalogOperation::DeleteStream { .. }

@@ -47,7 +47,8 @@ impl Catalog {
                 "its {what} `{name}` does not exist: restore it or create it with `thalweg {what} create`, and then resume"
             )
         };
-        let mut places = ["/place", "/errors_place", "/rows/storage_place"].into_iter().filter_map(named);
+        let mut places =
+            ["/place", "/errors_place", "/rows/storage_place", "/mapping/registry"].into_iter().filter_map(named);
         if let Some(name) = places.find(|name| self.place(name).is_none()) {
             return Some(missing("connection", name));
         }

@@ -11,8 +11,8 @@ use thalweg_types::secrets::{is_masked, masked_address};
 
 use crate::revisions::encoding::{DecodeError, from_bytes, to_bytes};
 use crate::{
-    Catalog, CatalogOperation, ConsumerGroup, DestinationKind, FeatureLevel, Function, Job, JobKind, Place, Stream,
-    TableSchema,
+    Catalog, CatalogOperation, ConsumerGroup, DestinationKind, FeatureLevel, Findings, Function, Job, JobKind, Place,
+    Stream, TableSchema,
 };
 
 /// The members with addresses in the definitions of jobs, and in what they keep of a request to Firehose.
@@ -75,6 +75,12 @@ impl Job {
         serde_json::from_str(&self.definition).unwrap_or_default()
     }
 
+    /// Whether it is a delivery that nodes below [`FeatureLevel::OWNERSHIP`] would run without some of its settings.
+    pub(crate) fn has_mapping_or_predecessor(&self) -> bool {
+        let settings = self.settings();
+        self.kind == JobKind::Deliver && ["mapping", "writer"].iter().any(|field| settings.get(field).is_some())
+    }
+
     /// Its own address, if that is masked.
     pub fn masked_address(&self) -> Option<String> {
         let settings = self.settings();
@@ -105,7 +111,14 @@ impl SavedJob {
         // The tags of a queue may have any names.
         let masked = with_masked_addresses(&job.definition).filter(|_| job.kind != JobKind::Queue);
         let definition = masked.unwrap_or_else(|| job.definition.clone());
-        let saved = Job { definition, secret: None, flush_until: None, is_counted: false, ..job.clone() };
+        let saved = Job {
+            definition,
+            secret: None,
+            flush_until: None,
+            is_counted: false,
+            findings: Findings::default(),
+            ..job.clone()
+        };
         let group = ConsumerGroup { job: Some(Arc::new(saved)), ..group.clone() };
         Some(SavedJob { group, had_secret: job.secret.is_some() })
     }
@@ -204,7 +217,9 @@ impl JobResource {
             kind != DestinationKind::Storage && is_bucket("errors") && text("errors_place").is_empty();
         let uses_default = is_default_for_errors
             || kind == DestinationKind::Storage && text("place").is_empty() && (is_bucket("to") || is_bucket("errors"));
-        [text("place"), text("errors_place")].contains(&name) || uses_default && name == Place::DEFAULT
+        [text("place"), text("errors_place")].contains(&name)
+            || settings["mapping"]["registry"] == name
+            || uses_default && name == Place::DEFAULT
     }
 }
 

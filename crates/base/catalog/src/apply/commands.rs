@@ -9,7 +9,7 @@ use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
 use crate::events::derive::{emptied, flipped, given_up, node_changed, open_shards, scaling_ended};
 use crate::revisions::encoding::SHARD_BYTES_MAX;
 use crate::{
-    Applied, Catalog, Command, EventKind, FeatureLevel, Outcome, ReplicasSeen, ReshardCause, ReshardKind,
+    Applied, Catalog, Command, EventKind, FeatureLevel, JobChange, Outcome, ReplicasSeen, ReshardCause, ReshardKind,
     StandbyChange, StreamDefinition, TieringChange, scale,
 };
 
@@ -65,7 +65,7 @@ impl Command {
                 let level = if is_plain { NAMED_PEERS } else { FeatureLevel::INCIDENTS };
                 let has_jobs = definition.groups.iter().any(|group| group.job.is_some());
                 let level = if has_jobs { FeatureLevel::MANAGED_JOBS } else { level };
-                let level = level.max(definition.settings.feature_level()).max(offsets_level(definition));
+                let level = level.max(definition.settings.feature_level()).max(contents_level(definition));
                 (level, CatalogGrowth::Restore(definition))
             }
             Command::EndLoading { offset_gap: None, .. } => (NAMED_PEERS, CatalogGrowth::Nothing),
@@ -76,7 +76,7 @@ impl Command {
             Command::ChangeOwnership { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
             Command::ChangeStandby { change, .. } => match &**change {
                 StandbyChange::Define { definition, .. } => {
-                    (change.feature_level().max(offsets_level(definition)), CatalogGrowth::Restore(definition))
+                    (change.feature_level().max(contents_level(definition)), CatalogGrowth::Restore(definition))
                 }
                 _ => (change.feature_level(), CatalogGrowth::Nothing),
             },
@@ -100,6 +100,9 @@ impl Command {
                 (FeatureLevel::INCIDENTS, CatalogGrowth::Content)
             }
             Command::DeleteGroup { .. } => (NAMED_PEERS, CatalogGrowth::Nothing),
+            Command::ChangeJob { change, .. } if matches!(**change, JobChange::Report(_)) => {
+                (FeatureLevel::OWNERSHIP, CatalogGrowth::Content)
+            }
             Command::ChangeJob { change, .. } if change.needs_managed_jobs() => {
                 (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Content)
             }
@@ -305,10 +308,15 @@ impl Command {
     }
 }
 
-/// The level from which on all nodes understand the offsets of these shards.
-fn offsets_level(definition: &StreamDefinition) -> FeatureLevel {
+/// The level from which on all nodes understand the offsets of these shards and the settings of these jobs.
+fn contents_level(definition: &StreamDefinition) -> FeatureLevel {
     let has_gap = definition.shards.iter().any(|shard| shard.offsets.gap.is_some() || !shard.offsets.floors.is_empty());
-    if has_gap { FeatureLevel::OWNERSHIP } else { FeatureLevel::FIRST }
+    let mut jobs = definition.groups.iter().filter_map(|group| group.job.as_ref());
+    if has_gap || jobs.any(|job| job.has_mapping_or_predecessor()) {
+        FeatureLevel::OWNERSHIP
+    } else {
+        FeatureLevel::FIRST
+    }
 }
 
 impl Catalog {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use thalweg_types::{StreamName, UnixMillis};
 
 use crate::jobs::{self, JOBS_MAX, Job, JobChange};
-use crate::{Applied, Catalog, ConsumerGroup, FeatureLevel, Outcome, Refusal};
+use crate::{Applied, Catalog, ConsumerGroup, FeatureLevel, Findings, Outcome, Refusal};
 
 impl Catalog {
     pub(super) fn change_job(
@@ -42,6 +42,7 @@ impl Catalog {
                 learned.check()?;
                 Job { learned: Some(learned.clone()), ..Job::clone(job) }
             }
+            JobChange::Report(finding) => Job { findings: job.findings.clone().with(finding, now), ..Job::clone(job) },
             JobChange::Learn(_) | JobChange::Create { .. } => return Ok(Applied::Unchanged),
         };
         if changed == **job {
@@ -84,6 +85,7 @@ impl Catalog {
             flush_until: None,
             secret: None,
             learned: None,
+            findings: Findings::default(),
         };
         let created = ConsumerGroup::created(group, (*start, handled), generation, now);
         let created = ConsumerGroup { job: Some(Arc::new(job)), ..created };
