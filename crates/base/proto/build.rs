@@ -31,6 +31,8 @@ const FILES: &[&str] = &[
     "thalweg/v1/plain.proto",
     "thalweg/peer/v1/peer.proto",
 ];
+/// Derives serde for settings, so that definition files and JSON output need no code for each field.
+const SERDE: &str = "#[derive(serde::Serialize, serde::Deserialize)] #[serde(default)]";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Each file by itself, and relative to this package, so that nothing is built again in another clone.
@@ -38,6 +40,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let descriptors = protox::compile(FILES, [ROOT])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("descriptors.bin"), descriptors.encode_to_vec())?;
-    tonic_prost_build::configure().bytes(".").codec_path("crate::codec::ReservingCodec").compile_fds(descriptors)?;
+    tonic_prost_build::configure()
+        .type_attribute(".thalweg.v1.RowSettings", SERDE)
+        .field_attribute(".thalweg.v1.RowSettings.storage_place", r#"#[serde(rename = "storage_connection")]"#)
+        .type_attribute(".thalweg.v1.MappingSettings", SERDE)
+        .field_attribute(".thalweg.v1.MappingSettings.filter", r#"#[serde(rename = "where")]"#)
+        .bytes(".")
+        .codec_path("crate::codec::ReservingCodec")
+        .compile_fds(descriptors)?;
     Ok(())
 }

@@ -48,6 +48,7 @@ impl NamedUse {
             (settings.place.as_str(), !is_service),
             (settings.errors_place.as_str(), is_service && !settings.errors.is_empty()),
             (settings.rows.as_ref().map_or("", |rows| &rows.storage_place), kind == DestinationKind::Iceberg),
+            (settings.mapping.as_ref().map_or("", |mapping| &mapping.registry), false),
         ];
         let places = places.into_iter().filter_map(|(place, is_storage)| match place.is_empty() {
             true => is_storage.then_some(Place::DEFAULT),

@@ -85,6 +85,14 @@ fn instant(millis: u64) -> Option<String> {
 /// The health of a reader for programs.
 pub fn object(health: &ReaderHealth) -> Value {
     let conditions = health.conditions.iter().map(|one| json!({"state": one.state().name(), "reason": one.reason}));
+    let unmapped = health.unmapped_fields.iter().map(|field| {
+        json!({
+            "field": field.name,
+            "records": field.records,
+            "first_seen": instant(field.first_seen_ms),
+            "last_seen": instant(field.last_seen_ms),
+        })
+    });
     json!({
         "state": health.state().name(),
         "reason": health.reason(),
@@ -96,6 +104,8 @@ pub fn object(health: &ReaderHealth) -> Value {
         "records_retried": health.records_retried,
         "records_dead": health.records_dead,
         "records_expired": health.records_expired,
+        "records_unmapped": health.records_unmapped,
+        "unmapped_fields": unmapped.collect::<Value>(),
         "partial_counts": health.partial_counts,
         "last_success": instant(health.last_success_ms),
         "last_error": Some(&health.last_error).filter(|text| !text.is_empty()),
@@ -128,5 +138,6 @@ pub fn facts(health: Option<&ReaderHealth>, is_paused: bool) -> Vec<(&'static st
     facts.extend(
         instant(health.last_error_ms).map(|at| ("last error", format!("{at} {}", visible(&health.last_error)))),
     );
+    facts.extend(health.unmapped_summary().map(|fields| ("unmapped fields", fields)));
     facts
 }

@@ -25,6 +25,8 @@ pub struct Cluster {
     pub now: UnixMillis,
     /// The way to the query engine.
     pub complete_schedule: CompleteSchedule,
+    /// Shows a warning to the user.
+    pub warn: fn(&str),
 }
 
 /// Why the cluster cannot be read or changed.

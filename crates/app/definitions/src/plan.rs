@@ -105,13 +105,14 @@ impl Plan {
                 Ok(step) if step.action != Action::Keep && !present.may_change(*kind) => {
                     mistakes.push(Mistake::at(
                         entry.line,
-                        format!("only a key that may administer the cluster changes {}", kind.section()),
+                        format!("only an administrator's access key can change {}", kind.section()),
                     ));
                 }
                 Ok(step) => {
                     if step.action == Action::Create && Kind::ALL.iter().any(|kind| kind.section() == name) {
                         plan.remarks.push(format!(
-                            "warning: line {} makes a {kind} `{name}`; a section has no indentation",
+                            "warning: line {} defines a {kind} `{name}`; if you meant a section, remove the \
+                             indentation",
                             entry.line
                         ));
                     }
@@ -129,12 +130,13 @@ impl Plan {
         }
         for ((kind, name), values) in present.entries.iter().rev().filter(|(key, _)| !file.entries.contains_key(key)) {
             if prunes && !present.may_change(*kind) {
-                plan.remarks.push(format!("{kind} `{name}` stays: this access key may not delete it"));
+                plan.remarks.push(format!("{kind} `{name}` is kept: this access key may not delete it"));
                 continue;
             }
             if prunes && *kind == Kind::Tiering {
-                plan.remarks
-                    .push("tiering stays: `thalweg tiering delete` forgets storage that no stream has used".to_owned());
+                plan.remarks.push(
+                    "tiering is kept: `thalweg tiering delete` removes a location that no stream has used".to_owned(),
+                );
                 continue;
             }
             plan.steps.push(Step {

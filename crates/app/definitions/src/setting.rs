@@ -80,7 +80,7 @@ impl Form {
     /// The value that a text stands for.
     pub(crate) fn parse(self, given: &str) -> Result<Value, String> {
         let word = trim_invisible(given);
-        let wrong = |remedy: &str| format!("it is `{}`; write {remedy}", visible(word));
+        let wrong = |remedy: &str| format!("invalid value `{}`; write {remedy}", visible(word));
         match self {
             Form::Text => Ok(given.into()),
             Form::Parsed(_) | Form::Name(_) | Form::Choice(_) | Form::Json if word.is_empty() => Ok(Value::Null),
@@ -104,7 +104,7 @@ impl Form {
             Form::Size => size::parse(word).map(Value::from).map_err(|error| error.to_string()),
             Form::Json => serde_json::from_str::<Value>(given)
                 .map(|_| given.into())
-                .map_err(|error| format!("it is no JSON: {error}")),
+                .map_err(|error| format!("invalid JSON: {error}")),
             Form::Secret | Form::Header if word.is_empty() || word == MASK => Err("it is empty".to_owned()),
             Form::Secret | Form::Header if word.contains('\n') => {
                 Err("it has several lines; give the value alone".to_owned())

@@ -55,6 +55,8 @@ impl ReaderState {
             ReaderState::Held => "held",
             ReaderState::Expiring => "expiring",
             ReaderState::LostRecords => "lost-records",
+            ReaderState::UnmappedFields => "unmapped-fields",
+            ReaderState::TableWarning => "table-warning",
         }
     }
 }
@@ -71,6 +73,13 @@ impl ReaderHealth {
             ("expired", self.records_expired, kind != ReaderKind::Kcl),
         ];
         counts.into_iter().filter_map(|(name, records, is_counted)| is_counted.then_some((name, records)))
+    }
+
+    /// The unmapped fields of a delivery, each with its number of records; `None` if there are none.
+    pub fn unmapped_summary(&self) -> Option<String> {
+        let fields: Vec<_> =
+            self.unmapped_fields.iter().map(|field| format!("{} ({})", field.name, field.records)).collect();
+        (!fields.is_empty()).then(|| fields.join(", "))
     }
 
     /// Why the reader is in its state; empty if it is active.

@@ -5,9 +5,9 @@ use thalweg_catalog::FeatureLevel;
 use thalweg_proto::v1;
 pub use thalweg_proto::v1::{
     Delivery, DeliveryNode, DeliverySettings, DescribeDeliveryResponse as DeliveryDescription, GroupShard,
-    GroupShardState, ListRefusedRecordsResponse as RefusedRecords, Place, PreviewDeliveryResponse as DeliveryPreview,
-    RefusedRecord, RequestSettings, RetryDeliveryResponse as RetriedDelivery, RowSettings, Schema, SchemaColumn,
-    TableSettings,
+    GroupShardState, ListRefusedRecordsResponse as RefusedRecords, MappingSettings, Place,
+    PreviewDeliveryResponse as DeliveryPreview, RefusedRecord, RequestSettings,
+    RetryDeliveryResponse as RetriedDelivery, RowSettings, Schema, SchemaColumn, TableSettings,
 };
 use thalweg_types::{StreamName, UnixMillis};
 
@@ -44,7 +44,12 @@ macro_rules! call {
     }};
 }
 
+const CONTINUING: Needs = Some((FeatureLevel::OWNERSHIP, "deliveries that continue from earlier positions"));
+
 fn needs_of(settings: &DeliverySettings) -> Needs {
+    if settings.mapping.as_ref().is_some_and(|mapping| *mapping != MappingSettings::default()) {
+        return Some((FeatureLevel::OWNERSHIP, "deliveries that decode, filter or map records"));
+    }
     let unpacks = [&settings.decompress, &settings.extract, &settings.split].iter().any(|step| !step.is_empty());
     let is_table = DestinationKind::of(&settings.to).is_table()
         || settings.rows.as_ref().is_some_and(|rows| *rows != RowSettings::default());
@@ -77,10 +82,27 @@ impl Deliveries {
         start: GroupStart,
         paused: bool,
     ) -> Result<Delivery, CallError> {
-        let needs = needs_of(&settings)
+        self.create_continuing(name, stream, settings, start, paused, "").await
+    }
+
+    /// As [`Deliveries::create_in_state`]. Unless `predecessor` is empty, the delivery skips the records that the deleted
+    /// delivery of that name wrote to the same table.
+    pub async fn create_continuing(
+        &self,
+        name: &str,
+        stream: &StreamName,
+        settings: DeliverySettings,
+        start: GroupStart,
+        paused: bool,
+        predecessor: &str,
+    ) -> Result<Delivery, CallError> {
+        let needs = CONTINUING
+            .filter(|_| !predecessor.is_empty())
+            .or(needs_of(&settings))
             .or(paused.then_some((FeatureLevel::MANAGED_JOBS, "deliveries that are created paused")));
         let request = v1::CreateDeliveryRequest {
             paused,
+            continue_from: predecessor.to_owned(),
             name: name.to_owned(),
             stream_name: stream.to_string(),
             settings: Some(settings),
@@ -129,9 +151,18 @@ impl Deliveries {
     /// As [`Deliveries::seek`]. With `only_missing`, a table gets only the records after its own positions.
     pub async fn seek_with(&self, name: &str, start: GroupStart, only_missing: bool) -> Result<Delivery, CallError> {
         let start = Some(thalweg_proto::wire::to_group_start(start));
-        let request = v1::SeekDeliveryRequest { name: name.to_owned(), start, only_missing };
+        let request = v1::SeekDeliveryRequest { name: name.to_owned(), start, only_missing, keep_positions: false };
         let needs = only_missing.then_some((FeatureLevel::MANAGED_JOBS, "deliveries into tables"));
         known(call!(self, NotIdempotent, seek_delivery, request, needs)?.delivery)
+    }
+
+    /// As [`Deliveries::seek_with`] for the missing records, after the table was replaced by a complete copy. The positions
+    /// that were stored for the old table then apply to the copy.
+    pub async fn seek_keeping_positions(&self, name: &str, start: GroupStart) -> Result<Delivery, CallError> {
+        let start = Some(thalweg_proto::wire::to_group_start(start));
+        let request =
+            v1::SeekDeliveryRequest { name: name.to_owned(), start, only_missing: true, keep_positions: true };
+        known(call!(self, NotIdempotent, seek_delivery, request, CONTINUING)?.delivery)
     }
 
     /// Delivers records again that are in the error output, some of them with each call. `after` is `next` of the

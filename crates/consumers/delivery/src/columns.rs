@@ -22,9 +22,9 @@ const ATTEMPTS_MAX: usize = 8;
 /// Why the columns for an object are not known.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ColumnsError {
-    #[error("the records need new columns, and the catalog does not take them: {0}; or set `columns`")]
+    #[error("cannot store the new columns that the records need: {0}; alternatively, set `columns`")]
     Refused(#[from] WireError),
-    #[error("other objects keep changing the columns; the delivery tries again")]
+    #[error("the columns were changed concurrently; the delivery will retry")]
     Contended,
     #[error("this version cannot read the columns of the delivery: {0}; upgrade the node")]
     Unreadable(#[from] serde_json::Error),

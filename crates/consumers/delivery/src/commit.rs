@@ -24,16 +24,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::StreamExt;
 use thalweg_catalog::Stream;
-use thalweg_client::{Client, ReadError};
+use thalweg_client::Client;
 use thalweg_consumer_groups::{HeldShard, MemberError, NodeMember, Progress};
 use thalweg_lambda::Dispatcher;
-use thalweg_memory::{Borrower, Recalled};
+use thalweg_memory::Borrower;
 use thalweg_sink::compute;
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
 use crate::contents::Contents;
 use crate::counts::{DeliveryCounts, Written};
-use crate::definition::{Definition, DefinitionError, Parsed};
+use crate::definition::{Definition, Parsed};
+use crate::error::{CommitError, TargetError};
+use crate::findings::Reporter;
 use crate::function::Transformer;
 use crate::function::kept::KeptVerdicts;
 use crate::naming::Naming;
@@ -41,40 +43,11 @@ use crate::note::{Note, ObjectPlan, Part};
 use crate::read::{Reader, Until};
 use crate::storage::Existing;
 use crate::table::Extent;
-use crate::target::{Target, TargetError};
+use crate::target::Target;
 use completion::{Completion, Noted, PartFacts};
 
 /// Calls to shards and to the storage at the same time.
 const CALLS_MAX: usize = 32;
-
-/// Why an object is not complete. The notes tell how to go on.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum CommitError {
-    /// The node has lost a shard, or its leader does not answer.
-    #[error(transparent)]
-    Shard(#[from] MemberError),
-    #[error("the catalog of this node does not have {0} yet")]
-    NewShard(ShardId),
-    #[error(transparent)]
-    Read(#[from] ReadError),
-    #[error(transparent)]
-    Target(#[from] TargetError),
-    #[error(transparent)]
-    Definition(#[from] DefinitionError),
-}
-
-impl From<Recalled> for CommitError {
-    fn from(recalled: Recalled) -> CommitError {
-        CommitError::Target(recalled.into())
-    }
-}
-
-impl CommitError {
-    /// Whether it concerns all shards, and not only those of one object.
-    pub(crate) fn is_of_destination(&self) -> bool {
-        matches!(self, CommitError::Target(_) | CommitError::Definition(_))
-    }
-}
 
 /// The shards of this node as they were when an object was begun. All its steps are for these owners: a shard that was lost
 /// and claimed again in between has other notes and positions.
@@ -88,6 +61,7 @@ pub(crate) struct Committer<'a> {
     /// The present version of the settings.
     pub(crate) newest: (u64, &'a Definition),
     pub(crate) counts: &'a DeliveryCounts,
+    pub(crate) reporter: &'a Reporter,
     pub(crate) memory: &'a Borrower,
     pub(crate) functions: &'a Dispatcher,
     /// Whether the destination has failed for so long that a plan no longer insists on its settings and its first object.
@@ -138,7 +112,7 @@ impl Committer<'_> {
             return Ok(self.save_each(&self.member.held(), &[Part::of(shard)], void).await?);
         };
         let completion = completion::decide(&self.gather_parts(&plan).await?);
-        tracing::info!(delivery = plan.delivery, object, ?completion, "completes an object that was begun");
+        tracing::info!(delivery = plan.delivery, object, ?completion, "completing an interrupted object");
         let (version, definition) = self.newest;
         if self.gives_up && version > plan.version {
             // The place may be gone for good, and the settings were changed because of that.
@@ -219,7 +193,7 @@ impl Committer<'_> {
         target: &Target,
     ) -> Result<Contents, CommitError> {
         let loan = self.memory.borrow(plan.memory_bytes as usize).await;
-        let mut contents = Contents::new(parsed).within(loan.clone());
+        let mut contents = target.contents(parsed).within(loan.clone());
         let Some(function) = Transformer::of(&plan.definition, (&plan.delivery, &self.stream.name), self.functions)
         else {
             return self.read_again(held, plan, contents).await;
@@ -237,7 +211,7 @@ impl Committer<'_> {
             self.save_each(held, &plan.parts[..1], unchanged).await?;
             target.lending(&loan, kept.put(verdicts.clone(), Existing::Replace)).await??;
         }
-        Ok(compute(move || contents.with_judged(records, &verdicts)).await)
+        Ok(compute(move || contents.with_judged(records, &verdicts)).await.decoded().await?)
     }
 
     async fn read_again(
@@ -282,6 +256,10 @@ impl Committer<'_> {
             }
             None => target.put(naming, contents, existing).await?,
         };
+        if plan.definition.counts_unmapped() && written.rows > 0 {
+            self.reporter.add_unmapped(&written.unmapped);
+            self.counts.count(&plan.delivery, |delivered| delivered.unmapped += written.unmapped.records);
+        }
         self.counts.count(&plan.delivery, |delivered| {
             delivered.records += records;
             delivered.bytes += bytes;

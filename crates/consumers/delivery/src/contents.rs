@@ -6,6 +6,7 @@
 //! Holds: the same records and settings make the same objects under the same names. Each record is in the folder that the
 //! prefix gives for its own time and values, however long it has waited.
 
+mod decoding;
 mod parts;
 mod table;
 
@@ -15,16 +16,21 @@ use std::sync::Arc;
 use bytes::Bytes;
 use thalweg_catalog::DestinationKind;
 use thalweg_client::{HashRange, SequenceNumber, UserRecord};
-use thalweg_formats::{FolderRules, Format, ObjectRecord, ObjectWriter, ParquetWriter, Selector};
+use thalweg_formats::{
+    Column, FolderRules, Format, ObjectRecord, ObjectWriter, ParquetOptions, ParquetWriter, Selector, Unmapped,
+};
+use thalweg_mapping::RowFacts;
 use thalweg_memory::Loan;
 use thalweg_types::UnixMillis;
 
 use crate::definition::{Definition, Names, Parsed};
 use crate::failed::{Cause, Failed};
-use crate::function::{Verdict, Verdicts, record_id};
 use crate::layout::{self, TableColumns};
 use crate::naming::{Naming, Values};
+use crate::record_id::record_id;
 use crate::storage::Object;
+use crate::verdict::{Verdict, Verdicts};
+use decoding::Decoding;
 use parts::Parts;
 
 /// A plan ends when it has so many objects. The next plan takes the following records.
@@ -43,16 +49,25 @@ pub(crate) struct Contents {
     /// `None` if the records go to a service.
     folders: Option<Folders>,
     columns: TableColumns,
+    parquet: ParquetOptions,
     makes_rows: bool,
+    /// `None` if the records need no mapping.
+    decoding: Option<Decoding>,
+    /// The column types that the schemas of the records declare.
+    declared: Vec<Arc<[Column]>>,
+    /// With a mapping, one for each record in `unsorted`.
+    facts: Vec<RowFacts>,
     /// The records for a service or a table.
     unsorted: Vec<UserRecord>,
     failed: Vec<Failed>,
     /// What the function has made of the records, if there is one.
     verdicts: Verdicts,
-    /// The data of the records that it has changed, by their ids.
+    /// The data of the records that the function or the mapping has changed, by their ids.
     originals: BTreeMap<String, Bytes>,
     bytes: u64,
     records: u64,
+    /// Those of the records that the function or the mapping has dropped.
+    dropped: u64,
     oldest: Option<UnixMillis>,
     memory_bytes: u64,
     loan: Loan,
@@ -87,9 +102,12 @@ impl Contents {
             objects: BTreeMap::new(),
             count: 0,
         });
-        let columns = TableColumns::given(parsed.columns.clone(), &parsed.definition.table);
         let makes_rows = DestinationKind::of(&parsed.definition.to).is_table();
-        Contents { folders, columns, makes_rows, ..Contents::without_objects(parsed.definition.clone()) }
+        // A table may have other columns than those that were declared for its creation.
+        let declared = if makes_rows { Vec::new() } else { parsed.columns.clone() };
+        let columns = TableColumns::given(declared, &parsed.definition.table);
+        let parquet = parsed.parquet_options();
+        Contents { folders, columns, parquet, makes_rows, ..Contents::without_objects(parsed.definition.clone()) }
     }
 
     fn without_objects(definition: Arc<Definition>) -> Contents {
@@ -98,12 +116,17 @@ impl Contents {
             folders: None,
             makes_rows: false,
             columns: TableColumns::Own,
+            parquet: ParquetOptions::default(),
+            decoding: None,
+            declared: Vec::new(),
+            facts: Vec::new(),
             unsorted: Vec::new(),
             failed: Vec::new(),
             verdicts: Verdicts::new(),
             originals: BTreeMap::new(),
             bytes: 0,
             records: 0,
+            dropped: 0,
             oldest: None,
             memory_bytes: 0,
             loan: Loan::default(),
@@ -134,6 +157,11 @@ impl Contents {
         self.records
     }
 
+    /// The records that were not dropped.
+    pub(crate) fn kept(&self) -> u64 {
+        self.records - self.dropped
+    }
+
     /// When the oldest record arrived.
     pub(crate) fn oldest(&self) -> Option<UnixMillis> {
         self.oldest
@@ -152,10 +180,11 @@ impl Contents {
     }
 
     /// Adds records of the shard that has, or had, this range, and returns the last one that it has added. With `bytes_max`,
-    /// it stops when the contents are [full](Self::is_full). Records that are packed in others are taken apart.
+    /// it stops when the contents are [full](Self::is_full). It also stops after a record that
+    /// [awaits its schema](Self::awaits_schema). Records that are packed in others are taken apart.
     pub(crate) fn add(
         &mut self,
-        records: Vec<UserRecord>,
+        records: impl IntoIterator<Item = UserRecord>,
         range: &HashRange,
         bytes_max: Option<u64>,
     ) -> Option<SequenceNumber> {
@@ -175,6 +204,9 @@ impl Contents {
                 }
                 Some(packed) => packed.records.into_iter().for_each(|record| self.add_one(record)),
                 None => self.add_one(record),
+            }
+            if self.awaits_schema() {
+                break;
             }
         }
         last
@@ -211,7 +243,7 @@ impl Contents {
     pub(crate) fn add_one(&mut self, record: UserRecord) {
         self.bytes += record.data.len() as u64;
         self.records += 1;
-        self.sort_in(record, &Values::new());
+        self.map_in(record, &Values::new());
     }
 
     /// Adds records as the function has them. Each of them has a verdict.
@@ -228,9 +260,9 @@ impl Contents {
                     verdict_bytes =
                         data.len() + keys.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
                     self.originals.insert(id.clone(), std::mem::replace(&mut record.data, data.clone()));
-                    self.sort_in(record, keys);
+                    self.map_in(record, keys);
                 }
-                Verdict::Dropped => {}
+                Verdict::Dropped => self.dropped += 1,
                 Verdict::Failed { cause, message, attempts } => {
                     verdict_bytes = message.len();
                     self.failed.push(Failed { attempts: *attempts, ..Failed::new(record, *cause, message.clone()) });
@@ -250,7 +282,7 @@ impl Contents {
         std::mem::take(&mut self.verdicts)
     }
 
-    /// What the records were before the function changed them.
+    /// What the records were before the function or the mapping changed them.
     pub(crate) fn take_originals(&mut self) -> BTreeMap<String, Bytes> {
         std::mem::take(&mut self.originals)
     }
@@ -298,11 +330,14 @@ impl Contents {
 
     /// The records, if they are for a service.
     pub(crate) fn take_records(&mut self) -> Option<Vec<UserRecord>> {
+        assert!(!self.awaits_schema(), "all records are decoded before they are written");
         self.folders.is_none().then(|| std::mem::take(&mut self.unsorted))
     }
 
-    /// The finished objects, and the records that belong into none.
-    pub(crate) fn into_objects(self, naming: &Naming) -> (Vec<Object>, Vec<Failed>) {
+    /// The finished objects, the records that belong into none, and the fields that have no column.
+    pub(crate) fn into_objects(self, naming: &Naming) -> (Vec<Object>, Vec<Failed>, Unmapped) {
+        assert!(!self.awaits_schema(), "all records are decoded before they are written");
+        let mut unmapped = Unmapped::default();
         let (definition, mut objects, mut failed) = (self.definition, Vec::new(), self.failed);
         for (period, fillings) in self.folders.map(|folders| folders.objects).unwrap_or_default() {
             for (values, Filling { oldest, writer, kept }) in fillings {
@@ -315,7 +350,9 @@ impl Contents {
                         writer.finish()
                     }
                     None => {
-                        let (content, unfit) = layout::table(kept, &self.columns, &definition);
+                        let (content, unfit, fields) =
+                            layout::table(kept, &self.columns, &definition.table, self.parquet.clone());
+                        unmapped.merge(&fields);
                         failed.extend(unfit);
                         if content.is_empty() {
                             continue;
@@ -328,7 +365,7 @@ impl Contents {
                 objects.push(Object { name: naming.object(&period, &values, oldest), content, encoding });
             }
         }
-        (objects, failed)
+        (objects, failed, unmapped)
     }
 }
 
@@ -340,7 +377,7 @@ impl Folders {
         values.retain(|name, _| self.names.records.partition_keys().any(|used| used == name));
         for name in self.names.records.partition_keys() {
             if !values.contains_key(name) {
-                let lacking = || format!("the function has given no usable `{name}` in `metadata.partitionKeys`");
+                let lacking = || format!("the function returned no usable `{name}` in `metadata.partitionKeys`");
                 let value = keys.get(name).ok_or_else(lacking)?.clone();
                 values.insert(name.to_owned(), rules.in_prefix(&self.names.records, name, value));
             }
@@ -354,8 +391,8 @@ impl Folders {
         if !objects.contains_key(&values) {
             if !values.is_empty() && !self.names.fits(&values, record.arrived) {
                 return Err(
-                    "its values make the name of the object too long: storage takes 1024 bytes, and 255 between \
-                            two slashes"
+                    "its partition values make the object name too long: the maximum is 1024 bytes, and 255 between \
+                     two slashes"
                         .to_owned(),
                 );
             }

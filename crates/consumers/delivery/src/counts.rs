@@ -1,5 +1,6 @@
 //! Counts what a node has delivered, for its metrics and for the health of deliveries.
 
+use thalweg_formats::Unmapped;
 use thalweg_jobs::JobCounts;
 use thalweg_types::{ReaderCounts, ReaderError, Tally, UnixMillis};
 
@@ -10,6 +11,9 @@ pub(crate) struct Written {
     /// Those of them that went to the error output, and why the first one did.
     pub(crate) refused: u64,
     pub(crate) reason: Option<String>,
+    /// Those of them that were neither refused nor dropped by the function or the filter.
+    pub(crate) rows: u64,
+    pub(crate) unmapped: Unmapped,
 }
 
 impl Written {
@@ -32,6 +36,8 @@ pub struct Delivered {
     pub bytes: u64,
     /// Those of the records that went to the error output.
     pub refused: u64,
+    /// Those of the records that had fields without a column.
+    pub unmapped: u64,
     /// Attempts after which the delivery had to wait.
     pub failures: u64,
 }

@@ -1,7 +1,9 @@
 //! What a delivery does, as its user said, and as the catalog and the notes store it.
 
 mod destination;
+mod mapping;
 mod parsed;
+mod request;
 mod rows;
 
 use std::collections::BTreeMap;
@@ -10,15 +12,16 @@ use serde::{Deserialize, Serialize};
 use thalweg_catalog::{DestinationKind, FeatureLevel};
 use thalweg_egress::StorageApi;
 use thalweg_formats::{Compression, FolderRules, PrefixError, SchemaError, SelectorError, Unpack};
+use thalweg_proto::v1::MappingSettings;
 use thalweg_sink::RowOptions;
 use thalweg_types::visible;
 
-use crate::http_endpoint::RequestOptions;
-use crate::layout::{Accepts, Layout, TableOptions};
-use crate::table::epoch::TableHistory;
+use crate::epoch::TableHistory;
+use crate::layout::{Accepts, Layout, SIZE_BYTES_MAX, TableOptions};
 pub use destination::Destination;
 pub(crate) use destination::is_bucket_name;
 pub(crate) use parsed::{Names, Parsed};
+pub use request::RequestOptions;
 
 /// How long a record waits for others by default, in milliseconds.
 const EVERY_MS_DEFAULT: u64 = 300_000;
@@ -28,8 +31,6 @@ const EVERY_MS_MAX: u64 = 86_400_000;
 const HOLD_MS_MAX: u64 = 30 * 86_400_000;
 /// The bytes of records in an object by default.
 const SIZE_BYTES_DEFAULT: u64 = 64 * 1024 * 1024;
-/// The most of them.
-pub(crate) const SIZE_BYTES_MAX: u64 = 128 * 1024 * 1024;
 /// The least of them.
 const SIZE_BYTES_MIN: u64 = 1024;
 /// Most retries of a call of the function, as in Firehose.
@@ -58,6 +59,12 @@ pub struct Definition {
     /// How records become the rows of PostgreSQL or Iceberg.
     #[serde(skip_serializing_if = "is_default")]
     pub rows: RowOptions,
+    /// How records are decoded, filtered and mapped to columns.
+    #[serde(skip_serializing_if = "is_default", with = "mapping::stored")]
+    pub mapping: MappingSettings,
+    /// The name under which the table stores the positions, if it is that of a predecessor. No user sets it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub writer: String,
     /// What such a table has got. No user sets it.
     #[serde(skip_serializing_if = "is_default")]
     pub history: TableHistory,
@@ -120,6 +127,8 @@ impl Default for Definition {
             schema: String::new(),
             table: TableOptions::default(),
             rows: RowOptions::default(),
+            mapping: MappingSettings::default(),
+            writer: String::new(),
             history: TableHistory::default(),
             request: RequestOptions::default(),
             accepts: Accepts::default(),
@@ -147,8 +156,8 @@ impl Default for Definition {
 pub enum DefinitionError {
     /// The destination is missing or of an unknown kind.
     #[error(
-        "`{}` is no destination: use s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, file:///PREFIX for the folder of the nodes, \
-         https://HOST/PATH for a service that takes Firehose's requests, opensearch+https://HOST/INDEX, \
+        "`{}` is not a valid destination: use s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, file:///PREFIX for the \
+         nodes' `outgoing_dir`, https://HOST/PATH for a Firehose HTTP endpoint, opensearch+https://HOST/INDEX, \
          postgres://HOST/DATABASE/SCHEMA.TABLE or iceberg+https://CATALOG/NAMESPACE.TABLE",
         visible(.0)
     )]
@@ -156,17 +165,20 @@ pub enum DefinitionError {
     /// The address of a table is malformed.
     #[error("{0}")]
     Table(String),
+    /// A setting of the mapping is invalid.
+    #[error("{0}")]
+    Mapping(String),
     /// A prefix is malformed.
     #[error("{0}")]
     Prefix(#[from] PrefixError),
     /// The error output is no storage.
-    #[error("`{}` is no place for records that cannot be delivered: use s3://BUCKET/PREFIX or file:///PREFIX", visible(.0))]
+    #[error("`{}` is not a valid error output: use s3://BUCKET/PREFIX or file:///PREFIX", visible(.0))]
     Errors(String),
     /// The time zone does not exist.
     #[error("{0}")]
     TimeZone(String),
     /// A number is out of its bounds.
-    #[error("`{name}` is {given}; it may be {min} to {max}")]
+    #[error("`{name}` is {given}; it must be between {min} and {max}")]
     Bound {
         /// Which one.
         name: &'static str,
@@ -187,25 +199,25 @@ pub enum DefinitionError {
     #[error("{0}")]
     Selector(#[from] SelectorError),
     /// The prefix names a value that the records do not give.
-    #[error("the prefix uses `{0}`, and `partition_by` does not say where it stands in a record")]
+    #[error("the prefix uses `{0}`, but `partition_by` does not define it")]
     PartitionKey(String),
     /// The prefix names a value that only a function gives.
-    #[error("the prefix takes `{0}` from a function, and the delivery has none: set `function`")]
+    #[error("the prefix takes `{0}` from a function, but the delivery has none: set `function`")]
     FunctionKey(String),
     /// A function can refuse records.
-    #[error("records on which the function fails need a place: set `errors` to s3://BUCKET/PREFIX")]
+    #[error("a delivery with a function needs an error output: set `errors` to s3://BUCKET/PREFIX")]
     FunctionErrors,
     /// The source of requests cannot stand in a header.
-    #[error("`source_arn` may only have printable characters of ASCII")]
+    #[error("`source_arn` must contain only printable ASCII characters")]
     SourceArn,
     /// The change would make the description of a delivery stream or a channel untrue.
     #[error(
-        "`{0}` was created by the API of Firehose or Kinesis, which describes it: change it with UpdateDestination or \
-         UpdateChannel. Only `hold` can be changed here"
+        "`{0}` was created through the Firehose or Kinesis API: change it with UpdateDestination or UpdateChannel. \
+         Only `hold` and the mapping options can be changed here"
     )]
     OfAws(String),
     /// A setting would have no effect.
-    #[error("`{setting}` has no effect {unless}; or leave it out")]
+    #[error("`{setting}` has no effect {unless}; otherwise omit it")]
     NoEffect {
         /// Which one.
         setting: &'static str,
@@ -214,10 +226,21 @@ pub enum DefinitionError {
     },
     /// Too much text.
     #[error(
-        "the settings have {0} bytes in all, and may have {TEXT_BYTES_MAX}: use fewer columns or attributes, or shorter \
-         prefixes"
+        "the settings take {0} bytes, which exceeds the maximum of {TEXT_BYTES_MAX}: use fewer columns or attributes, \
+         shorter prefixes, or a schema registry"
     )]
     Text(usize),
+}
+
+impl DefinitionError {
+    /// Fails for the first setting that is given without effect. Each entry is: whether it is given, its name, whether it
+    /// has an effect, and what it needs.
+    fn unless_effective<const N: usize>(settings: [(bool, &'static str, (bool, &'static str)); N]) -> Result<(), Self> {
+        match settings.into_iter().find(|(is_given, _, (has_effect, _))| *is_given && !has_effect) {
+            Some((_, setting, (_, unless))) => Err(DefinitionError::NoEffect { setting, unless }),
+            None => Ok(()),
+        }
+    }
 }
 
 impl Definition {
@@ -233,6 +256,7 @@ impl Definition {
         }
         let Parsed { errors, columns, .. } = self.parse_unnamed()?;
         self.check_rows()?;
+        self.check_mapping()?;
         if !self.function.is_empty() && errors.is_none() {
             return Err(DefinitionError::FunctionErrors);
         }
@@ -250,6 +274,9 @@ impl Definition {
 
     /// The level from which on all nodes deliver as these settings say.
     pub(crate) fn feature_level(&self) -> FeatureLevel {
+        if !is_default(&self.mapping) || thalweg_iceberg::needs_level_5(&self.rows.partitions) {
+            return FeatureLevel::OWNERSHIP;
+        }
         let is_azure = |to: &str| matches!(Destination::parse(to), Ok(Destination::Bucket { bucket, .. }) if bucket.api == StorageApi::Azure);
         match !self.unpack.is_none()
             || is_azure(&self.to)
@@ -266,7 +293,7 @@ impl Definition {
         let parsed = self.parse_unnamed()?;
         let is_service = parsed.destination.is_service();
         let is_table = self.format == Layout::Parquet;
-        let has_columns = is_table || DestinationKind::of(&self.to).is_table();
+        let has_columns = self.makes_rows();
         let is_divided = !is_service && parsed.names.records.partition_keys().next().is_some();
         let for_objects = "on a service or a table: deliver to s3:// or file://";
         let ignored = [
@@ -298,7 +325,7 @@ impl Definition {
             return Ok(self);
         }
         let changed = Definition { aws: before.aws.clone(), ..self };
-        match changed == (Definition { hold_ms: changed.hold_ms, ..before }) {
+        match changed == (Definition { hold_ms: changed.hold_ms, mapping: changed.mapping.clone(), ..before }) {
             true => Ok(changed),
             false => Err(DefinitionError::OfAws(delivery.to_owned())),
         }
@@ -377,7 +404,7 @@ mod tests {
     #[test]
     fn a_refusal_repeats_no_password() {
         let error = to("htps://user:hush@logs.example/in?token=hush").check().unwrap_err().to_string();
-        assert!(error.starts_with("`htps://logs.example/in` is no destination"), "{error}");
+        assert!(error.starts_with("`htps://logs.example/in` is not a valid destination"), "{error}");
     }
 
     #[test]
@@ -394,6 +421,6 @@ mod tests {
         assert!(error.to_string().contains("`customer`"), "{error}");
         assert!(matches!(to("s3://lake/!{nonsense:x}/").check(), Err(DefinitionError::Prefix(_))));
         let small = Definition { size_bytes: 3, ..to("s3://lake") };
-        assert_eq!(small.check().unwrap_err().to_string(), "`size_bytes` is 3; it may be 1024 to 134217728");
+        assert_eq!(small.check().unwrap_err().to_string(), "`size_bytes` is 3; it must be between 1024 and 134217728");
     }
 }

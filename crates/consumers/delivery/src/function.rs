@@ -10,26 +10,24 @@
 mod exchange;
 pub(crate) mod kept;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use serde::{Deserialize, Serialize};
 use thalweg_client::functions::Outcome;
 use thalweg_client::{Position, UserRecord};
 use thalweg_lambda::{Dispatcher, error_text};
 use thalweg_sink::compute;
 use thalweg_types::{ShardId, StreamName};
 
-use crate::commit::CommitError;
 use crate::contents::Contents;
 use crate::definition::Definition;
+use crate::error::{CommitError, TargetError};
 use crate::failed::Cause;
-use crate::naming::Values;
 use crate::read::{ReadPart, Reader, Until};
+use crate::record_id::record_id;
 use crate::sending::ledger::RequestLimits;
-use crate::target::TargetError;
+use crate::verdict::{Verdict, Verdicts};
 use exchange::Source;
 
 /// Calls after the first failure, unless the settings say otherwise.
@@ -38,32 +36,8 @@ const RETRIES_DEFAULT: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Most records of a call, and most bytes of them. The answer may be four times as large.
 const CALL_LIMITS: RequestLimits = RequestLimits { records: 500, bytes: 1024 * 1024 };
-
-/// What the function has made of a record.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Verdict {
-    Ok {
-        #[serde(with = "kept::base64")]
-        data: Bytes,
-        #[serde(default, skip_serializing_if = "Values::is_empty")]
-        keys: Values,
-    },
-    Dropped,
-    Failed {
-        cause: Cause,
-        message: String,
-        attempts: u32,
-    },
-}
-
-/// By the ids of their records.
-pub(crate) type Verdicts = BTreeMap<String, Verdict>;
-
-/// Unique in the stream. Records that were packed together share their sequence number.
-pub(crate) fn record_id(record: &UserRecord) -> String {
-    format!("{}.{}", record.sequence_number, record.sub_sequence_number.unwrap_or_default())
-}
+/// With a mapping, fewer bytes are read between two checks of the memory, because decoding multiplies their size.
+const MAPPED_PIECE_BYTES: u64 = 128 * 1024;
 
 type Call = Box<dyn Fn(Bytes) -> BoxFuture<'static, Outcome> + Send + Sync>;
 
@@ -105,14 +79,15 @@ impl Transformer {
         mut contents: Contents,
     ) -> Result<(Contents, ReadPart), CommitError> {
         let mut last = None;
+        let piece_max = if contents.is_mapped() { MAPPED_PIECE_BYTES } else { CALL_LIMITS.bytes as u64 };
         loop {
-            let piece = bytes_max.saturating_sub(contents.bytes()).clamp(1, CALL_LIMITS.bytes as u64);
+            let piece = bytes_max.saturating_sub(contents.bytes()).clamp(1, piece_max);
             let (mut read, part) = reader.read(shard, position, Until::Full(piece), contents.for_function()).await?;
             let has_more = read.is_full(piece) && !part.is_end;
             let records = contents.take_for_function(read);
             let mut verdicts = Verdicts::new();
             contents.loan().during(self.judge(&records, &mut verdicts)).await??;
-            contents = compute(move || contents.with_judged(records, &verdicts)).await;
+            contents = compute(move || contents.with_judged(records, &verdicts)).await.decoded().await?;
             last = part.last.or(last);
             match part.last.filter(|_| has_more && !contents.is_full(bytes_max)) {
                 Some(last) => position = Position::After(last),

@@ -9,12 +9,13 @@ use serde::{Deserialize, Serialize};
 use thalweg_client::UserRecord;
 use thalweg_formats::{
     ChoiceError, Column, Compression, Format, Inference, KeptColumns, Matching, ObjectRecord, ParquetCompression,
-    ParquetOptions, ParquetWriter, RecordColumn, Schema, SchemaError,
+    ParquetOptions, ParquetWriter, RecordColumn, Schema, SchemaError, Unmapped,
 };
 
-use crate::definition::{Definition, SIZE_BYTES_MAX};
 use crate::failed::{Cause, Failed};
 
+/// The most bytes of records in an object.
+pub(crate) const SIZE_BYTES_MAX: u64 = 128 * 1024 * 1024;
 /// The least bytes of a page and of a row group. Each of them has a header, and a file has at most 32,767 row groups.
 const PAGE_BYTES_MIN: u64 = 64 * 1024;
 const ROW_GROUP_BYTES_MIN: u64 = 1024 * 1024;
@@ -149,7 +150,7 @@ impl TableOptions {
         if self.only_columns { &[] } else { &RecordColumn::ALL }
     }
 
-    fn parquet(&self, compression: Compression) -> ParquetOptions {
+    pub(crate) fn parquet(&self, compression: Compression) -> ParquetOptions {
         let given = |bytes: u64, min| (bytes > 0).then(|| bytes.clamp(min, SIZE_BYTES_MAX) as usize);
         ParquetOptions {
             cut_times: true,
@@ -163,6 +164,7 @@ impl TableOptions {
             version_2: self.version_2,
             page_bytes: given(self.page_bytes, PAGE_BYTES_MIN),
             row_group_bytes: given(self.row_group_bytes, ROW_GROUP_BYTES_MIN),
+            ..ParquetOptions::default()
         }
     }
 }
@@ -199,17 +201,17 @@ impl TableColumns {
     }
 }
 
-/// Makes a table of records. Returns those that do not fit too.
+/// Makes a table of records. Also returns the records that do not fit, and the fields that have no column.
 pub(crate) fn table(
     records: Vec<UserRecord>,
     columns: &TableColumns,
-    definition: &Definition,
-) -> (Vec<Bytes>, Vec<Failed>) {
-    let mut schema = columns.schema(&records, definition.table.record_columns());
-    if !definition.table.only_columns {
+    table: &TableOptions,
+    options: ParquetOptions,
+) -> (Vec<Bytes>, Vec<Failed>, Unmapped) {
+    let mut schema = columns.schema(&records, table.record_columns());
+    if !table.only_columns {
         schema = schema.with_attributes_of(records.iter().map(|record| record.attributes.view()));
     }
-    let options = definition.table.parquet(definition.compression);
     let (mut writer, mut failed) = (ParquetWriter::new(&schema, options), Vec::new());
     for record in records {
         let added = writer.add(&ObjectRecord {
@@ -225,8 +227,9 @@ pub(crate) fn table(
             failed.push(Failed::new(record, Cause::Format, unfit.to_string()));
         }
     }
+    let unmapped = writer.unmapped().clone();
     let content = if writer.records() > 0 { writer.finish() } else { Vec::new() };
-    (content, failed)
+    (content, failed, unmapped)
 }
 
 #[cfg(test)]

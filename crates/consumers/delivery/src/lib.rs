@@ -10,25 +10,31 @@
 //!
 //! Read in this order: [`definition`], [`plan`], [`read`], [`contents`], [`naming`], [`commit`], [`work`], [`service`].
 //! [`function`] lets a Lambda function change the records on their way, [`sending`] brings them to services, and [`table`] into
-//! tables.
+//! tables. [`mapping`] decodes records into rows, and [`findings`] reports the fields that fit no column.
 
 mod columns;
 mod commit;
 mod contents;
 mod counts;
 mod definition;
+mod epoch;
+mod error;
+mod error_object;
 mod failed;
+mod findings;
 mod function;
-mod http_endpoint;
 mod layout;
+mod mapping;
 mod meaning;
 mod naming;
 mod note;
+mod outside;
 mod place;
 mod plan;
+mod predecessor;
 mod read;
+mod record_id;
 mod retry;
-mod search;
 mod sending;
 mod service;
 mod silence;
@@ -39,17 +45,17 @@ mod target;
 mod testing;
 mod unfinished;
 mod uploads;
+mod verdict;
 mod work;
 
 pub use commit::completion;
 pub use counts::{Delivered, DeliveryCounts};
-pub use definition::{Definition, DefinitionError, Destination};
-pub use http_endpoint::RequestOptions;
+pub use definition::{Definition, DefinitionError, Destination, RequestOptions};
+pub use epoch::TableHistory;
 pub use layout::{Accepts, Layout, TableOptions};
+pub use outside::{Outside, PlacelessBuckets};
 pub use place::NodeKeys;
 pub use service::{DeliveryApi, delivery_service};
 pub use storage::{Existing, Object, Storage, open_bucket};
-pub use table::epoch::TableHistory;
-pub use target::{Outside, PlacelessBuckets};
 pub use thalweg_egress::PlaceError;
 pub use work::Deliver;

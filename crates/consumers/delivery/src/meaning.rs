@@ -1,5 +1,7 @@
 //! What the addresses of a delivery mean in this cluster, and opening what they lead to.
 
+mod files;
+
 use std::sync::Arc;
 
 use thalweg_catalog::{Catalog, OutgoingSettings, Place};
@@ -7,12 +9,13 @@ use thalweg_egress::{BucketName, Outgoing, S3Access, origin};
 use thalweg_sink::{Login, Settings, Sink};
 
 use crate::definition::{Destination, Parsed};
-use crate::http_endpoint::HttpEndpoint;
-use crate::search::Search;
+use crate::error::TargetError;
+use crate::outside::{Outside, PlacelessBuckets};
+use crate::sending::http_endpoint::HttpEndpoint;
+use crate::sending::search::Search;
 use crate::sending::{Protocol, Service};
 use crate::storage::{self, Storage};
-use crate::table::files::TableFiles;
-use crate::target::{Outside, PlacelessBuckets, TargetError};
+use files::TableFiles;
 
 /// What a destination means in this cluster. If it is the same as before, connections are kept.
 #[derive(Clone, Debug, PartialEq, Eq)]

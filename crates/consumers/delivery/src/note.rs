@@ -103,7 +103,7 @@ impl Note {
             return None;
         }
         let note = serde_json::from_slice(text);
-        note.inspect_err(|error| tracing::error!(%error, "the note of a delivery cannot be read")).ok()
+        note.inspect_err(|error| tracing::error!(%error, "cannot read the checkpoint metadata of a delivery")).ok()
     }
 }
 

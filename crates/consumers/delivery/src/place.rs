@@ -23,7 +23,7 @@ impl NodeKeys {
     pub(crate) fn source(&self, place: &Place) -> Result<Option<KeySource>, PlaceError> {
         let file = |file: &Option<PathBuf>, setting: &str| {
             let text = format!(
-                "the connection `{}` takes its key from the nodes: give them the setting `{setting}`",
+                "the connection `{}` gets its credentials from the nodes: set `{setting}` on all nodes",
                 place.name
             );
             file.clone().ok_or(PlaceError::Storage(text))

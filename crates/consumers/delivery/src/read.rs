@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use thalweg_catalog::Stream;
-use thalweg_client::{Client, HashRange, Position, ReadError, ReadOptions};
+use thalweg_client::{Client, HashRange, Position, ReadOptions, UserRecord};
 use thalweg_sink::compute;
 use thalweg_types::{SequenceNumber, ShardId};
 
 use crate::contents::Contents;
+use crate::error::{CommitError, TargetError};
 
 /// Bytes of batches in one read.
 const PAGE_BYTES: std::ops::RangeInclusive<u64> = 64 * 1024..=2 * 1024 * 1024;
@@ -45,7 +46,7 @@ impl Reader<'_> {
         position: Position,
         until: Until,
         mut contents: Contents,
-    ) -> Result<(Contents, ReadPart), ReadError> {
+    ) -> Result<(Contents, ReadPart), CommitError> {
         let range = self.stream.visible_shard(shard).map_or(HashRange::FULL, |shard| shard.range);
         let (last, bytes_max) = match until {
             Until::Record(last) => (Some(last), None),
@@ -65,7 +66,7 @@ impl Reader<'_> {
                 Some(last) => page.next_index <= last.raft_index(),
                 None => left > 0 && newest.is_some() && page.millis_behind_latest > 0,
             };
-            let adding = compute(move || (contents.add(records, &range, bytes_max), contents));
+            let adding = add_page(contents, records, range, bytes_max);
             let wait = if newest.is_none() { PAGE_WAIT } else { Duration::ZERO };
             let (position, options) = (Position::Index(page.next_index), self.options(left, wait));
             let next = async {
@@ -78,7 +79,8 @@ impl Reader<'_> {
                     false => Ok(None),
                 }
             };
-            let ((added, filled), next) = tokio::join!(adding, next);
+            let (added, next) = tokio::join!(adding, next);
+            let (added, filled) = added?;
             contents = filled;
             part = ReadPart { last: added.or(part.last), is_end: page.end.is_some() && added == newest };
             let Some(next) = next?.filter(|_| added == newest) else { return Ok((contents, part)) };
@@ -89,5 +91,24 @@ impl Reader<'_> {
     fn options(&self, bytes: u64, wait: Duration) -> ReadOptions {
         let max_bytes = bytes.clamp(*PAGE_BYTES.start(), *PAGE_BYTES.end()) as u32;
         ReadOptions { incarnation: Some(self.stream.id), max_bytes, wait }
+    }
+}
+
+/// [Adds](Contents::add) the records of one page, and fetches the schemas that they need.
+async fn add_page(
+    mut contents: Contents,
+    records: Vec<UserRecord>,
+    range: HashRange,
+    bytes_max: Option<u64>,
+) -> Result<(Option<SequenceNumber>, Contents), TargetError> {
+    let mut records = records.into_iter();
+    let mut last = None;
+    loop {
+        (last, records, contents) =
+            compute(move || (contents.add(&mut records, &range, bytes_max).or(last), records, contents)).await;
+        if !contents.awaits_schema() {
+            return Ok((last, contents));
+        }
+        contents = contents.decoded().await?;
     }
 }

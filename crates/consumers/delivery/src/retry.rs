@@ -12,20 +12,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::TryStreamExt;
-use thalweg_client::{ConsumedRecord, SequenceNumber, UserRecord};
+use thalweg_client::{SequenceNumber, UserRecord};
 use thalweg_formats::FailedRecord;
 use thalweg_sink::compute;
-use thalweg_types::{HashKey, ShardId, UnixMillis};
+use thalweg_types::{HashKey, UnixMillis};
 
-use crate::contents::Contents;
 use crate::definition::Parsed;
+use crate::error::TargetError;
+use crate::error_object::{failed_records, number_of, record};
 use crate::failed::{Cause, Failed};
+use crate::function::Transformer;
 use crate::function::kept::KeptVerdicts;
-use crate::function::{Transformer, Verdicts, record_id};
 use crate::naming::{Naming, is_error_of};
+use crate::record_id::hash_of_ids;
 use crate::storage::{Existing, Object, Storage};
 use crate::table::retry::{Fate, Standing};
-use crate::target::{Target, TargetError};
+use crate::target::Target;
+use crate::verdict::Verdicts;
 pub(crate) use source::Source;
 
 /// Objects of the error output that one call reads, and the bytes after which it reads no further one.
@@ -114,7 +117,7 @@ impl Retry<'_> {
             return Ok(errors.delete(&name).await?);
         }
         let number = if self.parsed.definition.unpack.is_none() { number } else { number ^ hash_of_ids(&records) };
-        let mut contents = Contents::new(self.parsed);
+        let mut contents = self.target.contents(self.parsed).indivisible();
         let (records, mut contents) = compute(move || (contents.unpack_retried(records, causes), contents)).await;
         let kept = KeptVerdicts::of(self.target, self.delivery, number);
         let contents = match self.function {
@@ -136,6 +139,7 @@ impl Retry<'_> {
                 .await
             }
         };
+        let contents = contents.decoded().await?;
         retried.records += contents.records();
         let refused = match self.target.table() {
             Some(table) => table.retry(number, pass, contents).await?,
@@ -246,17 +250,6 @@ fn error_object(name: String, lines: Bytes, mut all: Vec<FailedRecord>, fates: &
     }
 }
 
-pub(crate) fn failed_records(name: &str, lines: &[u8]) -> Result<Vec<FailedRecord>, TargetError> {
-    let lines = lines.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
-    let records: Result<_, _> = lines.map(FailedRecord::from_line).collect();
-    records.map_err(|error| TargetError::Damaged(name.to_owned(), error.to_string()))
-}
-
-/// A record may leave one of its parts behind, so the count of an object's records does not show each change.
-pub(crate) fn hash_of_ids<'r>(records: impl IntoIterator<Item = &'r UserRecord>) -> u64 {
-    records.into_iter().fold(0, |hash, record| hash ^ HashKey::of_partition_key(&record_id(record)).0 as u64)
-}
-
 async fn keep_only(
     errors: &dyn Storage,
     name: String,
@@ -268,26 +261,6 @@ async fn keep_only(
     }
     let lines: String = refused.iter().map(|failed| failed.line(pass)).collect();
     Ok(errors.put(Object::plain(name, lines), Existing::Replace).await?)
-}
-
-pub(crate) fn number_of(failed: &FailedRecord) -> Option<SequenceNumber> {
-    failed.sequence_number.as_ref()?.parse().ok()
-}
-
-pub(crate) fn record(failed: FailedRecord) -> UserRecord {
-    let number = number_of(&failed).unwrap_or_else(|| SequenceNumber::shard_start(UnixMillis(0), ShardId(0)));
-    let whole = ConsumedRecord {
-        shard: number.shard(),
-        sequence_number: number,
-        arrived: failed.arrived,
-        partition_key: failed.partition_key.unwrap_or_default(),
-        explicit_hash_key: None,
-        data: failed.data,
-    };
-    let mut record = UserRecord::from(whole);
-    record.sub_sequence_number = failed.sub_sequence_number;
-    record.attributes = failed.attributes;
-    record
 }
 
 #[cfg(test)]

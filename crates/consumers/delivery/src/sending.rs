@@ -2,7 +2,9 @@
 //!
 //! Holds: an attempt goes on where the last one of this node has ended. Another node begins anew, with the same ids.
 
+pub(crate) mod http_endpoint;
 pub(crate) mod ledger;
+pub(crate) mod search;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
@@ -13,14 +15,14 @@ use thalweg_memory::Loan;
 use thalweg_types::Backoff;
 use tokio::time::Instant;
 
+use crate::error::TargetError;
 use crate::failed::{Cause, Failed};
-use crate::http_endpoint::HttpEndpoint;
 use crate::naming::Naming;
-use crate::search::Search;
 use crate::silence::Silence;
-use crate::target::TargetError;
 use crate::unfinished::Unfinished;
+use http_endpoint::HttpEndpoint;
 use ledger::{Blame, Fate, GiveUp, Halt, Ledger};
+use search::Search;
 
 /// How long a service may take for a request.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(180);

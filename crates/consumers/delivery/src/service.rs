@@ -2,8 +2,10 @@
 //!
 //! [`places`] and [`schemas`] keep what deliveries refer to, and [`messages`] converts their settings.
 
+mod continuing;
 mod messages;
 mod places;
+mod preview;
 mod refused;
 mod schemas;
 mod tables;
@@ -12,10 +14,8 @@ use std::sync::Arc;
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use thalweg_catalog::{
-    Catalog, CatalogOperation, DestinationKind, Distribution, FeatureLevel, JobChange, JobKind, Stream,
-};
-use thalweg_client::{Client, Position};
+use thalweg_catalog::{Catalog, CatalogOperation, Distribution, FeatureLevel, Job, JobChange, JobKind, Stream};
+use thalweg_client::Client;
 use thalweg_jobs::JobAdmin;
 use thalweg_lambda::Dispatcher;
 use thalweg_node_handles::{ChangeCatalog, NodeHandles};
@@ -26,23 +26,14 @@ use thalweg_proto::v1::delivery_service_server::{DeliveryService, DeliveryServic
 use thalweg_proto::v1::*;
 use thalweg_proto::wire;
 use thalweg_types::Clock;
-use thalweg_types::secrets::{masked_address, unmasked_address};
+use thalweg_types::secrets::unmasked_address;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use crate::contents::Contents;
-use crate::definition::{Definition, Destination};
-use crate::naming::Naming;
-use crate::read::{Reader, Until};
-use crate::target::{Outside, Target};
+use crate::definition::{Definition, Parsed};
+use crate::outside::Outside;
+use crate::target::Target;
 use messages::{from_message, to_json, to_message};
-
-/// Records from which a preview is made: of how long ago, from how many shards, and how many bytes of each.
-const PREVIEWED_MS: u64 = 600_000;
-const PREVIEWED_SHARDS: usize = 4;
-const PREVIEWED_BYTES: u64 = 256 * 1024;
-/// Most reasons in a preview.
-const PROBLEMS_MAX: usize = 10;
 
 /// Answers clients.
 #[derive(Clone)]
@@ -92,18 +83,24 @@ impl DeliveryApi {
         definition.check().map_err(|error| invalid(error.to_string()))?;
         let level = definition.feature_level();
         if level > FeatureLevel::JOBS && !self.node.has_level(level).await {
-            return Err(not_upgraded(
-                Reason::InUse,
-                "deliveries that unpack records, or write to Azure or into tables",
-            ));
+            let what = match level {
+                FeatureLevel::MANAGED_JOBS => "deliveries that unpack records, or write to Azure or into tables",
+                _ => "deliveries with mapping options or with these partition transforms",
+            };
+            return Err(not_upgraded(Reason::InUse, what));
         }
         if !definition.function.is_empty() {
             self.functions.find(&definition.function).await?;
         }
         let parsed = definition.parse_unnamed().map_err(|error| invalid(error.to_string()))?;
-        let target = Target::of(&parsed, &self.catalog.borrow().clone(), &self.outside, None);
-        target.map_err(|error| invalid(error.to_string()))?;
+        self.target(&parsed)?;
         Ok(definition)
+    }
+
+    /// Opens the destination of settings that are not stored yet.
+    fn target(&self, parsed: &Parsed) -> Result<Target, WireError> {
+        let catalog = self.catalog.borrow().clone();
+        Target::of(parsed, &catalog, &self.outside, None).map_err(|error| invalid(error.to_string()))
     }
 
     async fn create(&self, request: CreateDeliveryRequest) -> Result<Delivery, WireError> {
@@ -115,6 +112,10 @@ impl DeliveryApi {
         if !definition.rows.key.is_empty() {
             check_order(&definition, &*self.jobs.stream(&stream).await?)?;
         }
+        let definition = match request.continue_from.as_str() {
+            "" => definition,
+            from => self.continuing(&request.name, definition, from, start).await?,
+        };
         let defined = (to_json(&definition)?, definition.hold_ms);
         let created = self.jobs.create_in_state(&stream, &request.name, defined, start, request.paused);
         Ok(to_message(&created.await?))
@@ -123,11 +124,14 @@ impl DeliveryApi {
     async fn update(&self, request: UpdateDeliveryRequest) -> Result<Delivery, WireError> {
         let mut found = self.jobs.find(&request.name).await?;
         if let Some(mut settings) = request.settings {
-            let before: Definition = serde_json::from_str(&found.job.definition).unwrap_or_default();
+            let before = stored(&found.job);
+            // Clients of earlier releases and of Amazon's APIs do not know the mapping.
+            settings.mapping.get_or_insert_with(|| before.mapping.clone());
             settings.to = unmasked_address(settings.to, &before.to).map_err(|error| invalid(error.to_string()))?;
             let definition = self.definition(Some(settings)).await?;
             check_order(&definition, &found.stream)?;
-            let definition = Definition { history: definition.history_after(&before, self.clock.now()), ..definition };
+            let history = definition.history_after(&before, self.clock.now());
+            let definition = Definition { history, writer: before.writer.clone(), ..definition };
             let definition = definition.after(before, &request.name).map_err(|error| invalid(error.to_string()))?;
             definition.check_effects().map_err(|error| invalid(error.to_string()))?;
             let (hold_ms, definition) = (definition.hold_ms, to_json(&definition)?);
@@ -164,54 +168,6 @@ impl DeliveryApi {
         let flushed = self.jobs.change(&self.jobs.find(name).await?, JobChange::Flush).await?;
         Ok(flushed.job.flush_until.map_or(0, |until| until.0))
     }
-
-    async fn preview(&self, request: PreviewDeliveryRequest) -> Result<PreviewDeliveryResponse, WireError> {
-        let (definition, name) = (self.definition(request.settings).await?, stream_name(&request.stream_name)?);
-        let definition = definition.for_plan(self.catalog.borrow().feature_level());
-        let stream = self.jobs.stream(&name).await?;
-        let unread = |error: thalweg_client::ReadError| WireError::new(Reason::Unavailable, error.to_string());
-        let (reader, now) = (Reader { client: &self.client, stream: &stream }, self.clock.now());
-        let parsed = definition.parse(&request.name).map_err(|error| invalid(error.to_string()))?;
-        if DestinationKind::of(&definition.to).is_table() {
-            let problems = self.check_table(&parsed, &stream).await?;
-            return Ok(PreviewDeliveryResponse { objects: vec![masked_address(&definition.to)], problems });
-        }
-        let mut contents = Contents::new(&parsed);
-        for position in [Position::AtTime(now.minus_ms(PREVIEWED_MS)), Position::TrimHorizon] {
-            for shard in stream.visible_shards().filter(|shard| shard.is_open()).take(PREVIEWED_SHARDS) {
-                let read =
-                    reader.read(shard.id, position, Until::Full(contents.bytes() + PREVIEWED_BYTES), contents).await;
-                contents = read.map_err(unread)?.0;
-            }
-            if contents.records() > 0 {
-                break;
-            }
-        }
-        let naming = Naming {
-            names: parsed.names,
-            delivery: request.name,
-            version: 1,
-            number: now.0,
-            time: contents.oldest().unwrap_or(now),
-        };
-        let mut problems = Vec::new();
-        let objects = match parsed.destination {
-            Destination::Endpoint { url } => vec![masked_address(&url)],
-            Destination::Search { url, .. } => {
-                vec![format!("{}/{}", masked_address(&url), naming.names.index(naming.time))]
-            }
-            _ => {
-                let (objects, failed) = contents.into_objects(&naming);
-                problems = failed.into_iter().map(|failed| failed.message).collect();
-                objects.into_iter().map(|object| object.name).collect()
-            }
-        };
-        // A preview does not call the function, which may mend the records.
-        problems.retain(|_| definition.function.is_empty());
-        problems.dedup();
-        problems.truncate(PROBLEMS_MAX);
-        Ok(PreviewDeliveryResponse { objects, problems })
-    }
 }
 
 /// Refuses upserts from a stream in which the records of a key have no order.
@@ -219,11 +175,15 @@ fn check_order(Definition { rows, .. }: &Definition, stream: &Stream) -> Result<
     let scatters = stream.settings.distribution == Distribution::Auto || stream.name.as_str().starts_with("firehose.");
     if scatters && !rows.key.is_empty() && rows.newer.is_empty() {
         return Err(invalid(format!(
-            "`{}` places records at random: with `key`, set `newer` to a column that rises with each change",
+            "`{}` distributes records at random: with `key`, set `newer` to a column that increases with each change",
             stream.name
         )));
     }
     Ok(())
+}
+
+fn stored(job: &Job) -> Definition {
+    serde_json::from_str(&job.definition).unwrap_or_default()
 }
 
 fn invalid(text: String) -> WireError {

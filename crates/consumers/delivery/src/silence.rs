@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// After this time without an answer, a delivery counts as failing. The call goes on.
 const OVERDUE_AFTER: Duration = Duration::from_secs(30);
@@ -24,13 +24,24 @@ impl Drop for Overdue<'_> {
 impl Silence {
     /// Awaits one call of the destination.
     pub(crate) async fn watch<T>(&self, call: impl Future<Output = T>) -> T {
+        self.watch_steps(call, &Notify::new()).await
+    }
+
+    /// Awaits a call with many steps. Its time starts again whenever `progress` is notified.
+    pub(crate) async fn watch_steps<T>(&self, call: impl Future<Output = T>, progress: &Notify) -> T {
         let mut call = std::pin::pin!(call);
-        if let Ok(answer) = tokio::time::timeout(OVERDUE_AFTER, &mut call).await {
-            return answer;
+        let mut overdue = None;
+        loop {
+            tokio::select! {
+                biased;
+                answer = &mut call => return answer,
+                () = progress.notified() => overdue = None,
+                () = tokio::time::sleep(OVERDUE_AFTER), if overdue.is_none() => {
+                    self.0.send_modify(|calls| *calls += 1);
+                    overdue = Some(Overdue(&self.0));
+                }
+            }
         }
-        self.0.send_modify(|calls| *calls += 1);
-        let _overdue = Overdue(&self.0);
-        call.await
     }
 
     /// Reports a problem when a call becomes overdue, and an empty one when none is any more.
@@ -40,7 +51,8 @@ impl Silence {
             // Waiting cannot fail, because `self` is a sender.
             let _ = overdue.wait_for(|calls| *calls > 0).await;
             set_problem(format!(
-                "the destination has not answered for more than {OVERDUE_AFTER:?}: check it, and the network to it"
+                "the destination has not responded for more than {OVERDUE_AFTER:?}: check the destination and the \
+                 network"
             ));
             let _ = overdue.wait_for(|calls| *calls == 0).await;
             set_problem(String::new());
@@ -66,7 +78,8 @@ mod tests {
                 silence.watch(sleep(Duration::from_secs(secs))).await;
             }
         };
-        let note = |text: String| reports.borrow_mut().push((began.elapsed().as_secs(), text.contains("not answered")));
+        let note =
+            |text: String| reports.borrow_mut().push((began.elapsed().as_secs(), text.contains("not responded")));
         tokio::select! {
             () = calls => {}
             never = silence.report(note) => match never {},

@@ -147,7 +147,7 @@ impl Storage for Store {
         };
         if found.meta.size > bytes_max {
             return Err(PlaceError::Storage(format!(
-                "`{}` has {} bytes, and may have {bytes_max}",
+                "`{}` has {} bytes, which exceeds the maximum of {bytes_max}",
                 found.meta.location, found.meta.size
             )));
         }

@@ -1,13 +1,10 @@
 //! Brings the records of a plan into a table, behind [`Sink`].
 //!
-//! [`epoch`] says what the table must have already, [`retry`] brings it the error output, and [`files`] gives Iceberg its
-//! storage.
+//! [`TableHistory`] says what the table must have already, and [`retry`] brings it the error output.
 //!
 //! Holds: refused records are in the error output before the table commits, because a repeated plan that the table has cannot
 //! tell what was refused. Their object is named by their ids, so an attempt that refuses others replaces none.
 
-pub(crate) mod epoch;
-pub(crate) mod files;
 pub(crate) mod retry;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,21 +14,23 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_catalog::{ConsumerGroup, Stream};
 use thalweg_client::{ConsumedRecord, UserRecord};
-use thalweg_consumer_groups::{MemberError, NodeMember};
+use thalweg_consumer_groups::{HeldShard, MemberError, NodeMember};
 use thalweg_sink::positions::{Doubt, LogPosition, Span};
-use thalweg_sink::{Batch, ErrorOutput, Pending, Record, Refusal, Sink, SinkError, compute};
+use thalweg_sink::{Batch, ErrorOutput, Pending, Record, Refusal, Report, Sink, SinkError, compute};
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
+use tokio::sync::Notify;
 
-use crate::commit::Held;
 use crate::contents::Contents;
 use crate::counts::Written;
+use crate::definition::Definition;
+use crate::epoch::TableHistory;
+use crate::error::TargetError;
 use crate::failed::{Cause, Failed};
-use crate::function::record_id;
 use crate::naming::Naming;
-use crate::retry::hash_of_ids;
+use crate::record_id::{hash_of_ids, record_id};
 use crate::silence::Silence;
 use crate::storage::{Existing, Storage};
-use crate::target::TargetError;
+use crate::unfinished::Unfinished;
 
 /// Most bytes of the reason for a refusal. It may quote a value.
 const REASON_BYTES_MAX: usize = 400;
@@ -49,6 +48,14 @@ pub(crate) struct Attempt {
 /// cursors do not tell what the table must have.
 pub(crate) type Committed = Mutex<BTreeMap<ShardId, LogPosition>>;
 
+/// What all commits and attempts of one plan have written to the error output.
+#[derive(Default)]
+pub(crate) struct Refused {
+    /// The number of records in each call of [`ErrorOutput::keep`], by the hash of their ids.
+    counts: BTreeMap<u64, u64>,
+    reason: Option<String>,
+}
+
 /// A table with what an attempt needs.
 pub(crate) struct Table<'a> {
     pub(crate) sink: &'a dyn Sink,
@@ -56,6 +63,7 @@ pub(crate) struct Table<'a> {
     pub(crate) attempt: &'a Attempt,
     pub(crate) silence: &'a Silence,
     pub(crate) committed: &'a Committed,
+    pub(crate) refused: &'a Unfinished<Refused>,
 }
 
 /// Where the records of a plan are in the stream. The members are those of [`Batch`].
@@ -72,7 +80,7 @@ pub(crate) struct Extent {
 #[derive(Default)]
 struct Rows {
     records: Arc<[Record]>,
-    /// What the function has changed, by id.
+    /// What the function or the mapping has changed, by id.
     originals: BTreeMap<String, Bytes>,
     /// The records that have failed before they came to the table.
     failed: Vec<Failed>,
@@ -84,15 +92,14 @@ struct PlanErrors<'a> {
     rows: Rows,
     pass: u64,
     output: Option<(&'a dyn Storage, &'a Naming)>,
-    /// What the last call has kept.
-    written: Mutex<Written>,
+    refused: Mutex<Refused>,
+    progress: Notify,
 }
 
 impl Attempt {
-    /// The time of a delivery's creation tells it from others of its name, and stays in a restore.
-    pub(crate) fn new(group: &ConsumerGroup, now: UnixMillis, random: u64) -> Attempt {
+    pub(crate) fn new(group: &ConsumerGroup, definition: &Definition, now: UnixMillis, random: u64) -> Attempt {
         let delivery = group.job_name().unwrap_or_default().to_owned();
-        Attempt { writer: format!("{delivery}.{}", group.created_at.0), delivery, now, random }
+        Attempt { writer: definition.writer_of(group), delivery, now, random }
     }
 }
 
@@ -102,8 +109,8 @@ impl Extent {
     pub(crate) async fn of(
         member: &NodeMember,
         stream: &Stream,
-        history: epoch::TableHistory,
-        held: &Held,
+        history: TableHistory,
+        held: &BTreeMap<ShardId, HeldShard>,
         lasts: BTreeMap<ShardId, Option<SequenceNumber>>,
     ) -> Result<Extent, MemberError> {
         let group = member.group();
@@ -145,36 +152,41 @@ impl Table<'_> {
     ) -> Result<Written, TargetError> {
         let loan = contents.loan();
         let records = contents.records();
+        let kept = contents.kept();
         let errors = PlanErrors {
             rows: Rows::of(contents),
             pass: extent.pass,
             output: self.errors.zip(Some(naming)),
-            written: Mutex::default(),
+            refused: self.refused.take(naming).unwrap_or_default().into(),
+            progress: Notify::new(),
         };
         for (shard, span) in &mut extent.spans {
             span.after = span.after.max(self.committed.lock().get(shard).copied().filter(|last| *last < span.last));
         }
         let lasts: Vec<_> = extent.spans.iter().map(|(shard, span)| (*shard, span.last)).collect();
-        loan.during(self.send(extent, &errors)).await??;
+        let sent = loan.during(self.send(extent, &errors)).await.unwrap_or_else(|recalled| Err(recalled.into()));
+        let so_far = errors.refused.into_inner();
+        let (refused, reason) = (so_far.counts.values().sum(), so_far.reason.clone());
+        let Report { unmapped, .. } = sent.inspect_err(|_| self.refused.keep(naming, so_far))?;
         self.committed.lock().extend(lasts);
-        Ok(Written { records, ..errors.written.into_inner() })
+        Ok(Written { records, refused, reason, rows: kept.saturating_sub(refused), unmapped })
     }
 
-    /// Fails unless the table has the records before these spans.
-    pub(crate) async fn verify(&self, mut extent: Extent) -> Result<(), TargetError> {
+    /// Fails unless the table has the records before these spans. Returns the warnings about the table.
+    pub(crate) async fn verify(&self, mut extent: Extent) -> Result<Vec<String>, TargetError> {
         self.committed.lock().retain(|shard, _| extent.shards.contains(shard));
         let committed = self.committed.lock().clone();
         for (shard, last) in committed {
             extent.spans.entry(shard).or_insert(Span { after: Some(last), last });
         }
-        self.send(extent, &PlanErrors::default()).await
+        Ok(self.send(extent, &PlanErrors::default()).await?.warnings)
     }
 
     async fn send(
         &self,
         Extent { epoch, only_missing, pass, spans, shards, retention_ms }: Extent,
         errors: &PlanErrors<'_>,
-    ) -> Result<(), TargetError> {
+    ) -> Result<Report, TargetError> {
         let Attempt { writer, now, random, .. } = self.attempt.clone();
         let batch = Batch {
             writer,
@@ -189,19 +201,30 @@ impl Table<'_> {
             now,
             random,
         };
-        self.silence.watch(self.sink.write(&batch, errors)).await.map_err(|error| self.with_remedy(error))
+        let written = self.silence.watch_steps(self.sink.write(&batch, errors), &errors.progress).await;
+        written.map_err(|error| self.with_remedy(error))
     }
 
     /// What the table lacks for such records.
     pub(crate) async fn check(&self, sample: Contents) -> Vec<String> {
-        self.sink.check(&Rows::of(sample).records).await.unwrap_or_else(|error| vec![error.to_string()])
+        let Rows { records, failed, .. } = Rows::of(sample);
+        let mut problems = self.sink.check(&records).await.unwrap_or_else(|error| vec![error.to_string()]);
+        if let Some(Failed { message, .. }) = failed.first() {
+            let sampled = failed.len() + records.len();
+            problems.push(format!("{} of {sampled} sampled records would be refused: {message}", failed.len()));
+        }
+        problems
     }
 
     fn with_remedy(&self, error: SinkError) -> TargetError {
         let seek = format!("thalweg deliver seek {}", self.attempt.delivery);
         TargetError::Service(match error {
             SinkError::Failed(reason) => reason,
-            SinkError::Behind(_) => format!("{error}: deliver them again with `{seek} --to oldest --only-missing`"),
+            SinkError::Waiting(reason) => return TargetError::NotYet(reason),
+            SinkError::Behind(_) => format!(
+                "{error}: deliver them again with `{seek} --to oldest --only-missing`. If the table was replaced by a \
+                 complete copy, add --keep-positions"
+            ),
             SinkError::Superseded => format!("{error}: set the resume position with `{seek} --to TIME`"),
             SinkError::Uncertain(_, Doubt::ArrivedLater) => format!(
                 "{error}: records at or below its position arrived after that position was written. If the cluster was \
@@ -217,9 +240,11 @@ impl Table<'_> {
 
 impl Rows {
     fn of(mut contents: Contents) -> Rows {
+        let mut facts = contents.take_facts().into_iter();
         let record =
             |UserRecord { sequence_number, sub_sequence_number, arrived, partition_key, attributes, data, .. }| {
-                Record { sequence_number, sub_sequence_number, arrived, partition_key, attributes, data }
+                let facts = facts.next().unwrap_or_default();
+                Record { sequence_number, sub_sequence_number, arrived, partition_key, attributes, data, facts }
             };
         let records = contents.take_records().unwrap_or_default().into_iter().map(record).collect();
         Rows { records, originals: contents.take_originals(), failed: contents.into_failed() }
@@ -230,7 +255,7 @@ impl Rows {
         let reasons: BTreeMap<usize, String> =
             refusals.into_iter().map(|refusal| (refusal.index, refusal.reason)).collect();
         let failed = |(index, mut reason): (usize, String)| {
-            let Record { sequence_number, sub_sequence_number, arrived, partition_key, attributes, data } =
+            let Record { sequence_number, sub_sequence_number, arrived, partition_key, attributes, data, .. } =
                 self.records.get(index)?.clone();
             let shard = sequence_number.shard();
             let mut record = UserRecord::from(ConsumedRecord {
@@ -259,20 +284,29 @@ impl ErrorOutput for PlanErrors<'_> {
         let mut failed = self.rows.refused(refused);
         failed.extend(self.rows.failed.iter().filter(|failed| pending.has(failed.record.sequence_number)).cloned());
         let reason = failed.first().map(|first| first.message.clone());
-        *self.written.lock() = Written { records: 0, refused: failed.len() as u64, reason: reason.clone() };
         let Some(reason) = reason else { return Ok(()) };
         let (storage, plan) =
-            self.output.ok_or_else(|| SinkError::Failed(TargetError::NoErrors(reason).to_string()))?;
+            self.output.ok_or_else(|| SinkError::Failed(TargetError::NoErrors(reason.clone()).to_string()))?;
         let mut naming = plan.clone();
         let pass = self.pass;
-        let objects = compute(move || {
-            naming.number ^= hash_of_ids(failed.iter().map(|failed| &failed.record));
-            naming.errors(failed, Some(pass))
-        });
-        for object in objects.await {
+        let count = failed.len() as u64;
+        let (hash, objects) = compute(move || {
+            let hash = hash_of_ids(failed.iter().map(|failed| &failed.record));
+            naming.number ^= hash;
+            (hash, naming.errors(failed, Some(pass)))
+        })
+        .await;
+        for object in objects {
             let put = storage.put(object, Existing::Replace).await;
             put.map_err(|error| SinkError::Failed(format!("cannot write to the error output: {error}")))?;
         }
+        let mut refused = self.refused.lock();
+        refused.counts.insert(hash, count);
+        refused.reason.get_or_insert(reason);
         Ok(())
+    }
+
+    fn progressed(&self) {
+        self.progress.notify_one();
     }
 }

@@ -1,23 +1,24 @@
 //! The destination of a delivery: storage, a service, or a table.
 
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use thalweg_catalog::{Catalog, OutgoingSettings};
-use thalweg_egress::{CallerError, Outgoing, PlaceError};
+use thalweg_egress::Outgoing;
+use thalweg_formats::Unmapped;
 use thalweg_memory::{Loan, Recalled};
 use thalweg_sink::{Sink, compute};
 
-use crate::columns::{ColumnStore, ColumnsError};
+use crate::columns::ColumnStore;
 use crate::contents::Contents;
 use crate::counts::Written;
-use crate::definition::{DefinitionError, Parsed};
+use crate::definition::Parsed;
+use crate::error::TargetError;
 use crate::failed::Failed;
-use crate::function::record_id;
+use crate::mapping::Mapping;
 use crate::meaning::Meaning;
 use crate::naming::Naming;
-use crate::place::NodeKeys;
+use crate::outside::{Outside, PlacelessBuckets};
+use crate::record_id::record_id;
 use crate::sending::ledger::GiveUp;
 use crate::sending::{Attempt, Service};
 use crate::silence::Silence;
@@ -25,72 +26,6 @@ use crate::storage::{Existing, Object, Storage};
 use crate::table::{self, Table};
 use crate::unfinished::Unfinished;
 use crate::uploads::Uploaded;
-
-/// What a node may use outside the cluster.
-#[derive(Clone, Debug, Default)]
-pub struct Outside {
-    /// The hosts that it may call.
-    pub outgoing: Outgoing,
-    /// The folder for deliveries to `file:///`.
-    pub folder: Option<PathBuf>,
-    /// What a bucket is as long as the cluster has no default place.
-    pub placeless: PlacelessBuckets,
-    /// Its keys for places that store none.
-    pub keys: NodeKeys,
-}
-
-/// What a bucket is without a place.
-#[derive(Clone, Debug, Default)]
-pub enum PlacelessBuckets {
-    /// An error. A delivery waits for the place.
-    #[default]
-    Refused,
-    /// A folder of its name in the folder for deliveries.
-    Folders,
-    /// This storage, for all of them.
-    Given(Arc<dyn Storage>),
-}
-
-/// Why a delivery does not reach its destination.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum TargetError {
-    #[error(transparent)]
-    Definition(#[from] DefinitionError),
-    #[error(transparent)]
-    Place(#[from] PlaceError),
-    #[error(transparent)]
-    Recalled(#[from] Recalled),
-    #[error(transparent)]
-    Columns(#[from] ColumnsError),
-    #[error("the cluster has no connection `{0}`: create it with `thalweg connection create {0}`")]
-    NoPlace(String),
-    #[error(
-        "the role or the profile of the connection `{0}` is only for S3: give the service a connection with its own key"
-    )]
-    OnlyForStorage(String),
-    #[error(
-        "the connection `{place}` is not for {origin}, and its secret goes to no other address: create one with \
-         `thalweg connection create NAME --url {origin}`"
-    )]
-    OtherAddress { place: String, origin: String },
-    #[error("{0}")]
-    Caller(#[from] CallerError),
-    /// A service has not taken all records. It may have asked for a pause, and may have taken some in this attempt.
-    #[error("{reason}")]
-    Waits { reason: Arc<str>, pause: Duration, has_advanced: bool },
-    #[error("{0}")]
-    Service(String),
-    #[error("records are refused, and there is no place for them: set `errors` to s3://BUCKET/PREFIX. {0}")]
-    NoErrors(String),
-    #[error("`{0}` in the error output cannot be read: {1}; mend it or delete it")]
-    Damaged(String, String),
-    #[error("this node has no folder for deliveries: set `outgoing_dir`")]
-    NoFolder,
-    #[error("this version cannot read the settings of the delivery: {0}; upgrade the node")]
-    Unreadable(String),
-    #[error("this version cannot read what another one has begun in {0}; upgrade the node")]
-    UnknownNote(thalweg_types::ShardId),
-}
 
 /// An open destination. Cheap to clone.
 #[derive(Clone)]
@@ -100,7 +35,9 @@ pub(crate) struct Target {
     pub(crate) storage: Option<Arc<dyn Storage>>,
     service: Option<Arc<Service>>,
     sink: Option<Arc<dyn Sink>>,
+    mapping: Option<Arc<Mapping>>,
     attempt: table::Attempt,
+    refused: Arc<Unfinished<table::Refused>>,
     committed: Arc<table::Committed>,
     /// For records that cannot be delivered.
     pub(crate) errors: Option<Arc<dyn Storage>>,
@@ -111,9 +48,13 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Whether a node with these settings may reach the destination and the error output. It opens neither.
+    /// Whether a node with these settings may reach the destination, the error output and the registry. It opens none.
     pub(crate) fn is_allowed(parsed: &Parsed, catalog: &Catalog, settings: &OutgoingSettings) -> bool {
         let outside = Outside { placeless: PlacelessBuckets::Folders, ..Outside::default() };
+        let registry = catalog.place(&parsed.definition.mapping.registry).and_then(|place| place.endpoint.as_ref());
+        if registry.is_some_and(|url| !Outgoing::lists(&settings.hosts, url)) {
+            return false;
+        }
         Meaning::of_both(parsed, catalog, &outside).is_ok_and(|(records, errors)| {
             records.is_allowed(settings) && errors.is_none_or(|errors| errors.is_allowed(settings))
         })
@@ -127,8 +68,10 @@ impl Target {
         open: Option<Target>,
     ) -> Result<Target, TargetError> {
         let meanings = Meaning::of_both(parsed, catalog, outside)?;
+        let mapping = open.as_ref().and_then(|open| open.mapping.clone());
+        let mapping = Mapping::of(&parsed.definition, catalog, &outside.outgoing, mapping)?;
         if let Some(open) = open.filter(|open| open.meanings == meanings) {
-            return Ok(open);
+            return Ok(Target { mapping, ..open });
         }
         let (storage, service) = (meanings.0.storage(outside)?, meanings.0.service(outside)?);
         let errors = match &meanings.1 {
@@ -140,6 +83,8 @@ impl Target {
             sink: meanings.0.sink(outside)?,
             attempt: table::Attempt::default(),
             committed: Arc::default(),
+            refused: Arc::default(),
+            mapping,
             meanings,
             storage,
             service,
@@ -148,6 +93,11 @@ impl Target {
             silence: Silence::default(),
             columns: None,
         })
+    }
+
+    /// Empty contents that map their records for this destination.
+    pub(crate) fn contents(&self, parsed: &Parsed) -> Contents {
+        Contents::new(parsed).mapped_by(self.mapping.clone())
     }
 
     /// Lets `silence` count its overdue calls.
@@ -172,6 +122,7 @@ impl Target {
             errors: self.errors.as_deref(),
             attempt: &self.attempt,
             committed: &self.committed,
+            refused: &self.refused,
             silence: &self.silence,
         })
     }
@@ -195,10 +146,12 @@ impl Target {
     ) -> Result<Written, TargetError> {
         let loan = contents.loan();
         let records = contents.records();
+        let kept = contents.kept();
         let give_up = if self.errors.is_some() { GiveUp::ByEvidence } else { GiveUp::Never };
-        let failed = self.send(naming.clone(), contents, existing, give_up).await?;
+        let (failed, unmapped) = self.send(naming.clone(), contents, existing, give_up).await?;
         let reason = failed.first().map(|first| first.message.clone());
-        let written = Written { records, refused: failed.len() as u64, reason };
+        let refused = failed.len() as u64;
+        let written = Written { records, refused, reason, rows: kept.saturating_sub(refused), unmapped };
         if let Some(reason) = &written.reason {
             let errors = self.errors.as_deref().ok_or_else(|| TargetError::NoErrors(reason.clone()))?;
             let names = naming.clone();
@@ -211,9 +164,9 @@ impl Target {
 
     /// Delivers records of the error output to storage or a service, and returns those that are refused again.
     pub(crate) async fn send_again(&self, naming: Arc<Naming>, contents: Contents) -> Result<Vec<Failed>, TargetError> {
-        let failed = self.send(naming.clone(), contents, Existing::Replace, GiveUp::AtOnce).await;
+        let sent = self.send(naming.clone(), contents, Existing::Replace, GiveUp::AtOnce).await;
         self.forget(&naming);
-        failed
+        sent.map(|(failed, _)| failed)
     }
 
     fn forget(&self, plan: &Naming) {
@@ -223,23 +176,23 @@ impl Target {
         }
     }
 
-    /// Delivers records, and returns those that cannot be delivered.
+    /// Delivers records. Returns those that cannot be delivered, and the fields that have no column.
     async fn send(
         &self,
         naming: Arc<Naming>,
         mut contents: Contents,
         existing: Existing,
         give_up: GiveUp,
-    ) -> Result<Vec<Failed>, TargetError> {
+    ) -> Result<(Vec<Failed>, Unmapped), TargetError> {
         let originals = contents.take_originals();
-        let mut failed = self.send_changed(naming, contents, existing, give_up).await?;
+        let (mut failed, unmapped) = self.send_changed(naming, contents, existing, give_up).await?;
         // The error output has records as they came, so that a retry passes them through the function once.
         for failed in failed.iter_mut().filter(|_| !originals.is_empty()) {
             if let Some(original) = originals.get(&record_id(&failed.record)) {
                 failed.record.data = original.clone();
             }
         }
-        Ok(failed)
+        Ok((failed, unmapped))
     }
 
     async fn send_changed(
@@ -248,22 +201,22 @@ impl Target {
         mut contents: Contents,
         existing: Existing,
         give_up: GiveUp,
-    ) -> Result<Vec<Failed>, TargetError> {
+    ) -> Result<(Vec<Failed>, Unmapped), TargetError> {
         let loan = contents.loan();
         let Some(service) = &self.service else {
             if let Some(store) = &self.columns {
                 contents = contents.with_kept_columns(store, &naming.delivery).await?;
             }
             let names = naming.clone();
-            let (objects, failed) = compute(move || contents.into_objects(&names)).await;
+            let (objects, failed, unmapped) = compute(move || contents.into_objects(&names)).await;
             let storage = self.storage.as_deref().ok_or(TargetError::NoFolder)?;
             self.upload(storage, objects, existing, &naming, &loan).await?;
-            return Ok(failed);
+            return Ok((failed, unmapped));
         };
         let attempt = Attempt { naming: &naming, give_up, loan: &loan, silence: &self.silence };
         let mut failed = service.send(contents.take_records().unwrap_or_default(), attempt).await?;
         failed.extend(contents.into_failed());
-        Ok(failed)
+        Ok((failed, Unmapped::default()))
     }
 
     async fn upload(

@@ -22,17 +22,20 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::columns::ColumnStore;
-use crate::commit::{CommitError, Committer};
+use crate::commit::Committer;
 use crate::contents::{COMPRESSOR_BYTES, Contents};
 use crate::counts::DeliveryCounts;
 use crate::definition::{Definition, Destination, Parsed};
+use crate::error::{CommitError, TargetError};
+use crate::findings::Reporter;
 use crate::function::Transformer;
 use crate::note::{Note, ObjectPlan, Part};
+use crate::outside::Outside;
 use crate::plan::{self, Due, Noticed, Rules};
 use crate::read::{Reader, Until};
 use crate::silence::Silence;
 use crate::table::{Attempt, Extent};
-use crate::target::{Outside, Target, TargetError};
+use crate::target::Target;
 
 /// Objects of one delivery that are made at the same time.
 const OBJECTS_MAX: usize = 4;
@@ -117,6 +120,7 @@ impl Work for Deliver {
         let parts = self.0.clone();
         let memory = parts.memory.borrower();
         let delivering = Delivering {
+            reporter: Reporter::new(parts.catalog.clone(), parts.columns.change.clone()),
             parts,
             member,
             memory,
@@ -124,7 +128,14 @@ impl Work for Deliver {
             fails_since: Mutex::default(),
             silence: Silence::default(),
         };
-        Box::pin(async move { delivering.run().await })
+        Box::pin(async move {
+            let name = delivering.member.job_name();
+            tokio::select! {
+                biased;
+                () = delivering.run() => {}
+                never = delivering.reporter.run(&name) => match never {},
+            }
+        })
     }
 }
 
@@ -136,6 +147,7 @@ struct Delivering {
     /// When the destination began to refuse everything.
     fails_since: Mutex<Option<Instant>>,
     silence: Silence,
+    reporter: Reporter,
 }
 
 /// What to do in one round.
@@ -208,7 +220,7 @@ impl Delivering {
             }
             self.member.set_problem(outcome.failure.as_ref().map(ToString::to_string).unwrap_or_default());
             if let Some(error) = outcome.failure {
-                tracing::warn!(delivery = self.member.job_name(), %error, "a delivery waits");
+                tracing::warn!(delivery = self.member.job_name(), %error, "delivery attempt failed; retrying");
                 self.parts.counts.count(&self.member.job_name(), |delivered| delivered.failures += 1);
                 pause = SHARD_PAUSE;
                 if error.is_of_destination() {
@@ -284,15 +296,20 @@ impl Delivering {
 
     async fn verify_table(&self, round: &Round, verified: &mut Option<Instant>) -> Result<(), CommitError> {
         let definition = &round.parsed.definition;
-        if !DestinationKind::of(&definition.to).is_table() || verified.is_some_and(|at| at.elapsed() < VERIFY_INTERVAL)
-        {
+        if !DestinationKind::of(&definition.to).is_table() {
+            if !round.job.findings.warnings.is_empty() {
+                self.reporter.set_warnings(Vec::new());
+            }
+            return Ok(());
+        }
+        if verified.is_some_and(|at| at.elapsed() < VERIFY_INTERVAL) {
             return Ok(());
         }
         let held = self.member.held();
         let lasts = held.keys().map(|shard| (*shard, None)).collect();
         let extent = Extent::of(&self.member, &round.stream, definition.history, &held, lasts).await?;
         if let Some(table) = self.target_of(&round.parsed)?.table() {
-            table.verify(extent).await?;
+            self.reporter.set_warnings(table.verify(extent).await?);
             if definition.history.receipts > 0 {
                 table.state_with(definition.history.receipts).await?;
             }
@@ -333,7 +350,12 @@ impl Delivering {
     fn target_of(&self, parsed: &Parsed) -> Result<Target, TargetError> {
         let (catalog, open) = (self.parts.catalog.borrow().clone(), self.target.lock().take());
         let target = Target::of(parsed, &catalog, &self.parts.outside, open)?.watched_by(&self.silence);
-        let attempt = Attempt::new(&self.member.group(), self.parts.clock.now(), self.parts.random.lock().random());
+        let attempt = Attempt::new(
+            &self.member.group(),
+            &parsed.definition,
+            self.parts.clock.now(),
+            self.parts.random.lock().random(),
+        );
         let target = target.with_columns_of(self.parts.columns.clone()).for_attempt(attempt);
         *self.target.lock() = Some(target.clone());
         Ok(target)
@@ -348,6 +370,7 @@ impl Delivering {
             stream: &round.stream,
             newest,
             counts: &self.parts.counts,
+            reporter: &self.reporter,
             memory: &self.memory,
             functions: &self.parts.functions,
             gives_up,
@@ -396,7 +419,7 @@ impl Delivering {
         let target = self.target_of(&round.parsed)?;
         let loan = self.memory.borrow((due.bytes.min(size_bytes) + COMPRESSOR_BYTES) as usize).await;
         let (committer, held) = (self.committer(round), self.member.held());
-        let (mut contents, mut parts) = (Contents::new(&round.parsed).within(loan), Vec::new());
+        let (mut contents, mut parts) = (target.contents(&round.parsed).within(loan), Vec::new());
         let function =
             Transformer::of(&round.parsed.definition, (&round.name, &round.stream.name), &self.parts.functions);
         for shard in due.shards {
@@ -425,7 +448,7 @@ impl Delivering {
             parts,
         };
         committer.write(plan, &round.parsed, &held, contents, &target).await?;
-        tracing::debug!(delivery = round.name, records, bytes, "an object is written");
+        tracing::debug!(delivery = round.name, records, bytes, "wrote an object");
         Ok(true)
     }
 }

@@ -9,8 +9,12 @@ use thalweg_proto::permit::PROBLEM_HIDDEN;
 use thalweg_proto::v1::{ReaderCondition, ReaderHealth, ReaderKind, ReaderState};
 use thalweg_types::{ReaderCounts, ReaderError, Tally, UnixMillis, visible};
 
+use crate::unmapped::UnmappedFields;
+
 /// An hour before the critical alert.
 const EXPIRING_WITHIN_MS: u64 = 2 * 3_600_000;
+/// Most unmapped fields that a reason names.
+const FIELDS_NAMED_MAX: usize = 5;
 
 /// All that is known of a reader.
 #[derive(Clone, Debug, Default)]
@@ -47,12 +51,14 @@ pub(crate) struct Observation {
     /// The streams of a schedule, and the beginning of its next window.
     pub(crate) read_streams: Vec<String>,
     pub(crate) oldest_needed: UnixMillis,
+    pub(crate) unmapped: UnmappedFields,
+    pub(crate) table_warnings: Vec<String>,
 }
 
 type Rule = fn(&Observation, UnixMillis) -> Option<String>;
 
 /// The most urgent first. Each returns its reason if it applies.
-const RULES: [(ReaderState, Rule); 11] = [
+const RULES: [(ReaderState, Rule); 13] = [
     (ReaderState::LostRecords, lost_records),
     (ReaderState::Expiring, expiring),
     (ReaderState::Held, held),
@@ -61,9 +67,11 @@ const RULES: [(ReaderState, Rule); 11] = [
     (ReaderState::Full, full),
     (ReaderState::NoWorkers, no_workers),
     (ReaderState::Refusing, refusing),
+    (ReaderState::UnmappedFields, unmapped_fields),
     (ReaderState::Unknown, |seen, _| seen.unknown.clone()),
     (ReaderState::Late, late),
     (ReaderState::DeadLetters, dead_letters),
+    (ReaderState::TableWarning, |seen, _| Some(seen.table_warnings.join("; ")).filter(|text| !text.is_empty())),
 ];
 
 pub(crate) fn assess(seen: Observation, now: UnixMillis) -> ReaderHealth {
@@ -94,6 +102,8 @@ pub(crate) fn assess(seen: Observation, now: UnixMillis) -> ReaderHealth {
         partial_counts: seen.has_partial_counts || seen.unknown.is_some(),
         read_streams: seen.read_streams,
         oldest_needed_ms: seen.oldest_needed.0,
+        records_unmapped: seen.unmapped.records,
+        unmapped_fields: seen.unmapped.fields,
     }
 }
 
@@ -102,6 +112,7 @@ impl Observation {
     pub(crate) fn without_error_text(mut self) -> Observation {
         self.counts.error = self.counts.error.map(|error| ReaderError::new("", error.at()));
         self.problem = self.problem.map(|_| PROBLEM_HIDDEN.to_owned());
+        self.unmapped = self.unmapped.without_names();
         self
     }
 
@@ -122,13 +133,14 @@ impl Observation {
 fn lost_records(seen: &Observation, now: UnixMillis) -> Option<String> {
     let expired = seen.counts.expired;
     let what = counted(expired.records, if seen.kind == ReaderKind::Schedule { "window" } else { "record" });
-    seen.is_current(expired, now)
-        .then(|| format!("{what} expired or trimmed unhandled: check the retention and the size limit of the stream"))
+    seen.is_current(expired, now).then(|| {
+        format!("{what} expired or got trimmed before processing: check the retention and the size limit of the stream")
+    })
 }
 
 fn expiring(seen: &Observation, _: UnixMillis) -> Option<String> {
     let left = about(seen.millis_to_loss.filter(|left| *left < EXPIRING_WITHIN_MS)?);
-    Some(format!("unhandled records expire in {left}: raise the retention of the stream"))
+    Some(format!("unprocessed records expire in {left}: raise the retention of the stream"))
 }
 
 fn held(seen: &Observation, _: UnixMillis) -> Option<String> {
@@ -142,7 +154,7 @@ fn paused(seen: &Observation, _: UnixMillis) -> Option<String> {
         ReaderKind::Schedule => "sql schedule",
         kind => kind.name(),
     };
-    let remedy = || format!("`thalweg {command} resume {}` lets it go on", seen.name);
+    let remedy = || format!("resume it with `thalweg {command} resume {}`", seen.name);
     seen.is_paused.then(|| seen.obstacle.clone().unwrap_or_else(remedy))
 }
 
@@ -155,12 +167,13 @@ fn no_workers(seen: &Observation, _: UnixMillis) -> Option<String> {
     let is_due = seen.should_work() && seen.millis_behind > LATE_AFTER_MS;
     let reason = match seen.kind {
         ReaderKind::Delivery | ReaderKind::Trigger | ReaderKind::Queue if !seen.is_late() => return None,
-        ReaderKind::Delivery | ReaderKind::Trigger => "no node works on it: see `thalweg admin nodes`",
-        ReaderKind::Queue => "no worker receives its records",
+        ReaderKind::Delivery | ReaderKind::Trigger => "no node is running it: see `thalweg admin nodes`",
+        ReaderKind::Queue => "no worker is receiving its records",
         ReaderKind::Kcl => "no worker has reported for a minute",
         ReaderKind::Schedule => "a window is due, and needs a free `thalweg sql worker`",
         ReaderKind::Group if seen.is_kafka => {
-            "no client of Kafka is a member or commits: start a consumer with this `group.id`, or delete the group"
+            "no Kafka client is connected or committing offsets: start a consumer with this `group.id`, or delete the \
+             group"
         }
         ReaderKind::Group | ReaderKind::Unspecified => "no worker is connected",
     };
@@ -171,9 +184,25 @@ fn refusing(seen: &Observation, now: UnixMillis) -> Option<String> {
     let ReaderCounts { done, refused, retried, .. } = seen.counts;
     let is_mended = retried.last >= refused.last && retried.records >= refused.records;
     let all = counted(done.records.saturating_add(refused.records), "record");
-    let remedy = format!("mend the cause, then run `thalweg deliver retry {}`", seen.name);
+    let remedy = format!("fix the cause, then run `thalweg deliver retry {}`", seen.name);
     let reason = format!("{} of {all} went to the error output: {remedy}", refused.records);
     (seen.is_current(refused, now) && !is_mended).then_some(reason)
+}
+
+fn unmapped_fields(seen: &Observation, _: UnixMillis) -> Option<String> {
+    let fields = seen.unmapped.alarming.as_ref()?;
+    let named = fields.iter().take(FIELDS_NAMED_MAX);
+    let mut names: Vec<_> =
+        named.map(|field| format!("`{}` ({})", field.name, counted(field.records, "record"))).collect();
+    if fields.len() > FIELDS_NAMED_MAX {
+        names.push(format!("and {} more", fields.len() - FIELDS_NAMED_MAX));
+    }
+    let names = if names.is_empty() { "some fields".to_owned() } else { names.join(", ") };
+    Some(format!(
+        "no column fits {names}: fix the table, or run `thalweg deliver change {}` with --map COLUMN=FIELD or \
+         --ignore-fields FIELDS",
+        seen.name
+    ))
 }
 
 fn late(seen: &Observation, _: UnixMillis) -> Option<String> {
@@ -182,7 +211,7 @@ fn late(seen: &Observation, _: UnixMillis) -> Option<String> {
         ReaderKind::Schedule => format!("its next window has been due for {behind}"),
         _ if seen.is_kafka => format!("its oldest record has waited for {behind} to be read and committed"),
         _ if seen.oldest_unacked_ms > LATE_AFTER_MS => {
-            format!("a worker does not acknowledge its records, and the oldest has waited for {behind}")
+            format!("a worker is not acknowledging its records, and the oldest has waited for {behind}")
         }
         _ => format!("its oldest record has waited for {behind}"),
     })
@@ -190,7 +219,7 @@ fn late(seen: &Observation, _: UnixMillis) -> Option<String> {
 
 fn dead_letters(seen: &Observation, _: UnixMillis) -> Option<String> {
     let command = seen.dead_letters_command.as_ref()?;
-    Some(format!("records could not be handled, and wait: `{command}` says why"))
+    Some(format!("some records could not be processed: `{command}` shows why"))
 }
 
 pub(crate) fn counted(count: u64, noun: &str) -> String {

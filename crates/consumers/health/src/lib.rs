@@ -16,6 +16,7 @@ mod observe;
 mod parts;
 mod schedules;
 mod service;
+mod unmapped;
 
 pub use monitor::HealthMonitor;
 pub use observe::{kind_of, name_of};

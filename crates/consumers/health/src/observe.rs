@@ -11,6 +11,7 @@ use thalweg_types::{ReaderCounts, ReaderError, StreamName, Tally, UnixMillis};
 
 use crate::Health;
 use crate::assess::{Observation, counted};
+use crate::unmapped::UnmappedFields;
 
 /// Workers of the KCL report every ten seconds, and a queue hands out a failed record again within a minute.
 const SILENT_AFTER_MS: u64 = 60_000;
@@ -58,8 +59,10 @@ impl Health {
         let has_counts = catalog.feature_level() >= FeatureLevel::MANAGED_JOBS;
         let unknown = match measured.missing.len() as u64 {
             0 => None,
-            _ if !has_counts => Some("not all nodes are upgraded, or a leader does not answer".to_owned()),
-            shards => Some(format!("no leader answers for {}: see `thalweg admin nodes`", counted(shards, "shard"))),
+            _ if !has_counts => Some("not all nodes are upgraded, or a leader is not responding".to_owned()),
+            shards => {
+                Some(format!("no leader is responding for {}: see `thalweg admin nodes`", counted(shards, "shard")))
+            }
         };
         let mut all = Vec::with_capacity(groups.len());
         for (group, facts) in groups.into_iter().zip(measured.facts) {
@@ -139,6 +142,10 @@ fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFacts, now: Uni
         oldest_unacked_ms: facts.oldest_unacked_ms,
         ..Observation::default()
     };
+    if let Some(job) = &group.job {
+        seen.unmapped = UnmappedFields::of(job, seen.counts.done.last, now);
+        seen.table_warnings.clone_from(&job.findings.warnings);
+    }
     if group.is_queue() {
         seen = of_queue(seen, &facts, now);
     }
@@ -167,7 +174,7 @@ fn of_queue(mut seen: Observation, facts: &ReaderFacts, now: UnixMillis) -> Obse
     let done_at = seen.counts.done.last;
     seen.lacks_workers = facts.in_flight == 0 && failed_at.max(done_at) < now.minus_ms(SILENT_AFTER_MS);
     if failed_at > done_at && facts.oldest_undone_ms > 0 && !seen.lacks_workers {
-        seen.problem = Some("its workers reject their records".to_owned());
+        seen.problem = Some("its workers are rejecting their records".to_owned());
     }
     seen.full_shards = facts.full_shards;
     seen.counts.dead = Tally::new(facts.dead_letters, now);

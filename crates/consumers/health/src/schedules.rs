@@ -23,8 +23,8 @@ impl Health {
             return Ok(Vec::new());
         }
         match tokio::time::timeout(READ_TIMEOUT, self.read_schedules(catalog)).await {
-            Ok(read) => read.map_err(|error| format!("schedules are not listed: {error}")),
-            Err(_) => Err("schedules are not listed: the leader of the lease tables does not answer".to_owned()),
+            Ok(read) => read.map_err(|error| format!("cannot list the schedules: {error}")),
+            Err(_) => Err("cannot list the schedules: the leader of the lease tables is not responding".to_owned()),
         }
     }
 
@@ -34,7 +34,7 @@ impl Health {
         let observe = |stored| match stored {
             Ok(stored) => Ok(of_schedule(stored, catalog, now)),
             Err(ScheduleError::Unreadable { name, .. }) => {
-                let unknown = Some("it is damaged, or of a newer version".to_owned());
+                let unknown = Some("it is damaged, or was created by a newer version".to_owned());
                 Ok(Observation { kind: ReaderKind::Schedule, name, unknown, ..Observation::default() })
             }
             Err(error) => Err(error),

@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use thalweg_formats::Unmapped;
+use thalweg_mapping::RowFacts;
 use thalweg_types::{Attributes, SequenceNumber, ShardId, UnixMillis};
 
 use crate::SinkError;
 use crate::coverage::{Coverage, Covered};
 use crate::positions::{Decision, Doubt, Last, LogPosition, Offset, Position, Span, decide};
 
-/// A record, after unpacking and after the delivery's function.
+/// A record, after unpacking, the delivery's function and its mapping.
 #[derive(Clone, Debug)]
 pub struct Record {
     /// Its position, which also tells its shard. Records that were packed together share it.
@@ -25,6 +27,8 @@ pub struct Record {
     pub attributes: Attributes,
     /// Its content.
     pub data: Bytes,
+    /// What the mapping knows beyond the JSON in `data`. The default stands for plain JSON.
+    pub facts: RowFacts,
 }
 
 /// The records of one plan. Without records, it may only ask whether the table still has its positions.
@@ -38,7 +42,7 @@ pub struct Batch {
     pub only_missing: bool,
     /// See [`Coverage`].
     pub pass: u64,
-    /// A span may end after its last record here, if a function has dropped some.
+    /// A span may end after its last record here, if a function or a filter has dropped some.
     pub spans: BTreeMap<ShardId, Span>,
     /// The shards that the stream has.
     pub shards: Arc<BTreeSet<ShardId>>,
@@ -52,6 +56,16 @@ pub struct Batch {
     pub now: UnixMillis,
     /// Differs in each call.
     pub random: u64,
+}
+
+/// What a table noticed while it wrote a [`Batch`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// The fields that fit no column, in the records that this call has committed.
+    pub unmapped: Unmapped,
+    /// For a batch without records: everything about the table that needs an operator's attention, each with its remedy.
+    /// The catalog stores these texts, so they must not change while their cause stays the same.
+    pub warnings: Vec<String>,
 }
 
 /// Records of the error output.
@@ -143,6 +157,23 @@ impl Batch {
         Ok(pending)
     }
 
+    /// As [`Batch::pending`], but each shard in `stops` ends before that record.
+    pub fn pending_before(
+        &self,
+        stored: &BTreeMap<ShardId, Position>,
+        stops: &BTreeMap<ShardId, SequenceNumber>,
+    ) -> Result<Pending, SinkError> {
+        let mut pending = self.pending(stored)?;
+        for (shard, stop) in stops {
+            let Some(advance) = pending.shards.remove(shard) else { continue };
+            let before = self.numbers().filter(|number| number.shard() == *shard && number < stop);
+            if let Some(last) = before.filter(|number| advance.includes(*number)).max() {
+                pending.shards.insert(*shard, Advance { last: LogPosition::of_record(last), ..advance });
+            }
+        }
+        Ok(pending)
+    }
+
     /// A stored position, if the batch must respect it.
     fn applicable(&self, stored: Position) -> Option<Position> {
         (self.only_missing || stored.epoch == self.epoch).then_some(Position { epoch: self.epoch, ..stored })
@@ -202,7 +233,8 @@ impl Pending {
 
 impl Advance {
     fn includes(&self, record: SequenceNumber) -> bool {
-        self.after.is_none_or(|after| !after.covers(LogPosition::of_record(record)))
+        Offset::from(record) <= self.last.offset
+            && self.after.is_none_or(|after| !after.covers(LogPosition::of_record(record)))
     }
 }
 

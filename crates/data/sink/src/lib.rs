@@ -13,24 +13,27 @@ mod batch;
 mod compute;
 mod coverage;
 pub mod positions;
+mod survey;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use thalweg_formats::{Column, Matching, ParquetCompression};
+use thalweg_formats::{Column, Matching, ParquetCompression, TimeUnit};
 use thalweg_types::ShardId;
 
-pub use batch::{Advance, Batch, Pending, Record, Refusal, Retried, Retry, WriterState};
+pub use batch::{Advance, Batch, Pending, Record, Refusal, Report, Retried, Retry, WriterState};
 pub use compute::compute;
 pub use coverage::Coverage;
 use positions::Doubt;
+pub use survey::{KnownWriter, Survey};
 
 /// A table. Calls may run at the same time, and may be cancelled at any point. Each ends within a time limit.
 #[async_trait]
 pub trait Sink: Send + Sync {
     /// Writes the [pending](Batch::pending) records of a batch, and moves the positions with them. Before that commit it
-    /// calls `errors`, also if it refuses no record. If no position has to move, it does neither.
-    async fn write(&self, batch: &Batch, errors: &dyn ErrorOutput) -> Result<(), SinkError>;
+    /// calls `errors`, also if it refuses no record. If no position has to move, it does neither. A batch may take several
+    /// commits.
+    async fn write(&self, batch: &Batch, errors: &dyn ErrorOutput) -> Result<Report, SinkError>;
 
     /// Writes records of the error output. If it takes any, it commits a receipt with them: a repeated call with this id
     /// writes nothing, and has the same result.
@@ -38,6 +41,14 @@ pub trait Sink: Send + Sync {
 
     /// What the table knows of a [writer](Batch::writer). A missing table knows nothing.
     async fn state(&self, writer: &str) -> Result<WriterState, SinkError>;
+
+    /// Reports whether the table has rows, and which writers it knows. Changes nothing.
+    async fn survey(&self) -> Result<Survey, SinkError>;
+
+    /// Makes the [detached](KnownWriter::is_detached) positions and receipts of a writer count for the present table.
+    async fn attach(&self, _writer: &str) -> Result<(), SinkError> {
+        Ok(())
+    }
 
     /// Says what the table lacks for such records, with the statements that mend it. Changes nothing.
     async fn check(&self, sample: &[Record]) -> Result<Vec<String>, SinkError>;
@@ -48,6 +59,9 @@ pub trait Sink: Send + Sync {
 pub trait ErrorOutput: Send + Sync {
     /// They are durable when this returns. After an error, the table must not commit.
     async fn keep(&self, pending: &Pending, refused: Vec<Refusal>) -> Result<(), SinkError>;
+
+    /// Reports that a long write has made progress, so that the delivery does not count as failing.
+    fn progressed(&self) {}
 }
 
 /// Storage for a table that consists of files. A location is a whole address, such as `s3://BUCKET/NAME`.
@@ -69,6 +83,10 @@ pub enum SinkError {
     /// The cause and the remedy, without secrets.
     #[error("{0}")]
     Failed(String),
+    /// The batch is likely to succeed in a moment, for example when parent rows have arrived. The delivery repeats it
+    /// without backoff.
+    #[error("{0}")]
+    Waiting(String),
     /// The table has lost commits.
     #[error("the table is missing records of {0} that were already delivered, for example after a database restore")]
     Behind(ShardId),
@@ -111,6 +129,18 @@ pub struct Settings {
     pub only_columns: bool,
     /// The compression of the files of a new table; `None` for that of its catalog.
     pub compression: Option<ParquetCompression>,
+    /// The unit of numbers that become times.
+    pub time_unit: Option<TimeUnit>,
+    /// Whether a record is refused if one of its fields fits no column.
+    pub refuse_unmapped: bool,
+    /// The dotted paths of fields that need no column. They are neither counted nor refused.
+    pub ignored_fields: Vec<String>,
+    /// Whether the records come from the mapping stage, which writes bytes as `\x` and hexadecimal digits.
+    pub is_mapped: bool,
+    /// Whether the mapping stage may delete rows, for change events or tombstones.
+    pub has_deletes: bool,
+    /// How long a row waits for the row that its foreign key refers to; `None` for the default.
+    pub foreign_key_wait_ms: Option<u64>,
 }
 
 /// The connection that a delivery names. Its secret must go to no other host and port than those of `url`.

@@ -147,7 +147,8 @@ impl SetUp {
     }
 
     async fn carry_out(&self, plan: &Plan, client: Client, on_done: impl FnMut(&Step)) -> anyhow::Result<()> {
-        let cluster = Cluster { client, now: SystemClock.now(), complete_schedule: engine::complete };
+        let warn = |text: &str| tell(&format!("warning: {text}"));
+        let cluster = Cluster { client, now: SystemClock.now(), complete_schedule: engine::complete, warn };
         plan.apply(&cluster, on_done)
             .await
             .map_err(|StepError { step, error }| with_exit(error).context(self.position(step)))

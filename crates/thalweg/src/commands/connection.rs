@@ -26,7 +26,7 @@ const LOOK: &str = "thalweg connection ls";
 /// What to do with connections.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConnectionCommand {
-    /// Create a connection; the secret of its key is read from standard input
+    /// Create a connection; its secret is read from standard input
     Create(PutArgs),
     /// List the connections, without their secrets
     #[command(visible_alias = "list")]
@@ -57,19 +57,19 @@ pub(crate) struct PutArgs {
     /// Its name; deliveries without one use `default`
     #[arg(value_parser = names::plain)]
     name: String,
-    /// The address of the storage or the service, such as http://minio:9000; without it, that of S3 at AWS
+    /// The address of the storage or the service, such as http://minio:9000; omit it for Amazon S3
     #[arg(long, value_name = "URL")]
     url: Option<String>,
-    /// The region that requests name [default: us-east-1]
+    /// The region for signing requests [default: us-east-1]
     #[arg(long)]
     region: Option<String>,
-    /// The id of the access key, a user, or a storage account of Azure; a service may have a secret without one
+    /// The access key id, user name or Azure storage account; a service may have a secret without one
     #[arg(long, value_name = "ID")]
     key_id: Option<String>,
-    /// In place of a key: a role that the nodes assume with the token in their `outgoing_token_file`
+    /// Instead of an access key: a role that the nodes assume with the token in their `outgoing_token_file`
     #[arg(long, value_name = "ARN", conflicts_with_all = ["key_id", "profile"])]
     role: Option<String>,
-    /// In place of a key: a section in the `outgoing_credentials_file` of the nodes
+    /// Instead of an access key: a section in the `outgoing_credentials_file` of the nodes
     #[arg(long, value_name = "NAME", conflicts_with = "key_id")]
     profile: Option<String>,
     /// Upload without the checksum header, which Google's storage and some others refuse
@@ -135,7 +135,7 @@ pub(super) async fn run(command: ConnectionCommand) -> anyhow::Result<()> {
             cluster
                 .change(format!("deleting the connection `{}`", args.name), LOOK, deliveries.delete_place(&args.name))
                 .await?;
-            tell(&format!("the connection `{}` is deleted", args.name));
+            tell(&format!("deleted the connection `{}`", args.name));
             for delivery in deliveries.list(None).await.unwrap_or_default() {
                 if delivery.settings.is_some_and(|settings| is_used(&args.name, &settings)) {
                     tell(&format!(
@@ -150,11 +150,11 @@ pub(super) async fn run(command: ConnectionCommand) -> anyhow::Result<()> {
 }
 
 fn is_used(name: &str, settings: &DeliverySettings) -> bool {
-    let DeliverySettings { to, place, errors, errors_place, rows, .. } = settings;
+    let DeliverySettings { to, place, errors, errors_place, rows, mapping, .. } = settings;
     let rows = rows.as_ref().map(|rows| json!({"storage_place": rows.storage_place}));
     JobResource::is_place_used(
         name,
-        &json!({"to": to, "place": place, "errors": errors, "errors_place": errors_place, "rows": rows}),
+        &json!({"to": to, "place": place, "errors": errors, "errors_place": errors_place, "rows": rows, "mapping": mapping}),
     )
 }
 

@@ -1,7 +1,9 @@
 //! `thalweg deliver`: creating, describing, moving and deleting deliveries to storage outside the cluster.
 //!
-//! [`show`] prints results, and [`table`] has what is only for PostgreSQL and Iceberg.
+//! [`show`] prints results, [`mapping`] has the options that turn records into rows, and [`table`] has what is only for
+//! PostgreSQL and Iceberg.
 
+mod mapping;
 mod show;
 mod table;
 
@@ -37,12 +39,12 @@ const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
 /// What to do with deliveries.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DeliverCommand {
-    /// Let the cluster write the records of a stream to a bucket, a folder, a table or a service
+    /// Create a delivery, which writes the records of a stream to a bucket, a folder, a table or a service
     Create(Box<CreateArgs>),
     /// List the deliveries of all streams, or of one
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Show a delivery: what it waits for, and how far it is behind
+    /// Show a delivery's settings, state and lag
     #[command(visible_alias = "show")]
     Describe(NameArgs),
     /// Show the names that objects would get, or what a table lacks; nothing is written
@@ -54,19 +56,22 @@ pub(crate) enum DeliverCommand {
     Flush(NameArgs),
     /// Stop a delivery until it is resumed; it keeps its position
     Pause(NameArgs),
-    /// Let a paused delivery go on
+    /// Resume a paused delivery
     Resume(NameArgs),
     /// Move a delivery to another position; records after it are written again
     Seek {
-        /// For a table: write only the records after the last ones that it has, as after a restore of its database
+        /// For a table: skip the records that it already contains, for example after a database restore
         #[arg(long)]
         only_missing: bool,
+        /// With --only-missing: the table was replaced by a complete copy, so skip the records that the old table had
+        #[arg(long, requires = "only_missing")]
+        keep_positions: bool,
         #[command(flatten)]
         args: SeekArgs,
     },
-    /// Deliver records again that are in the error output
+    /// Retry the records in the error output
     Retry(NameArgs),
-    /// Deliver what has arrived, and delete the delivery; its objects stay
+    /// Deliver what has arrived, and delete the delivery; what it has written is kept
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
@@ -74,13 +79,13 @@ pub(crate) enum DeliverCommand {
 /// How a delivery writes.
 #[derive(Args, Debug)]
 pub(crate) struct SettingsArgs {
-    /// How long a record may wait for others of its object; for PostgreSQL it is 1s unless given [default: 5min]
+    /// The longest time that records are buffered; for PostgreSQL the default is 1s [default: 5min]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     every: Option<Duration>,
-    /// Bytes of records in an object, before compression [default: 64MiB]
+    /// The target size of an object, before compression [default: 64MiB]
     #[arg(long)]
     size: Option<Size>,
-    /// The output format: lines, json-lines (with key, time and number), raw (nothing), or parquet
+    /// The output format: lines, json-lines (with partition key, time and sequence number), raw (no separator), or parquet
     /// [default: lines]
     #[arg(long)]
     format: Option<String>,
@@ -93,20 +98,20 @@ pub(crate) struct SettingsArgs {
     /// none, gzip, zstd, snappy, hadoop-snappy or zip [default: none]
     #[arg(long, value_name = "KIND")]
     compress: Option<String>,
-    /// The connection with the address and the key of the storage: see `thalweg connection` [default: default]
+    /// The connection with the address and credentials of the destination: see `thalweg connection` [default: default]
     #[arg(long = "connection", value_name = "NAME", value_parser = names::plain)]
     place: Option<String>,
     /// The same as --connection [default: default]
     #[arg(long = "place", value_name = "NAME", value_parser = names::plain, conflicts_with = "place")]
     place_synonym: Option<String>,
-    /// Where records go that cannot be delivered as they should; a service or a table needs a whole address
+    /// The error output, for records that cannot be delivered; a service or a table needs a full URL
     /// [default: errors/NAME/]
     #[arg(long, value_name = "PREFIX")]
     errors: Option<String>,
     /// For a service or a table: the connection of the bucket in --errors [default: default]
     #[arg(long = "errors-connection", visible_alias = "errors-place", value_name = "NAME", value_parser = names::plain)]
     errors_place: Option<String>,
-    /// The time zone of names, such as Europe/Berlin [default: UTC]
+    /// The time zone for object names, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
     /// A value in JSON records for the prefix, such as customer=.customer.id for !{partitionKeyFromQuery:customer}
@@ -118,21 +123,23 @@ pub(crate) struct SettingsArgs {
     /// With cloudwatch-logs, each message in a decompressed record becomes a record; "" for none
     #[arg(long, value_name = "KIND")]
     extract: Option<String>,
-    /// Divide records: json (between values), lines, or base64:DELIMITER; "" for none
+    /// Split records: json (between values), lines, or base64:DELIMITER; "" for none
     #[arg(long, value_name = "KIND")]
     split: Option<String>,
     /// A Lambda function that transforms, drops and routes the records as in Firehose: see `thalweg function`; "" for none
     #[arg(long, value_name = "NAME")]
     function: Option<String>,
-    /// How often a failed call of it is repeated before its records go to the error output [default: 3]
+    /// How many times a failed function call is retried before its records go to the error output [default: 3]
     #[arg(long, value_name = "N")]
     function_retries: Option<u32>,
-    /// How much longer than retention records stay if the delivery is behind, such as 7d [default: no longer]
+    /// How long undelivered records are kept beyond the retention period, such as 7d [default: no longer]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     hold: Option<Duration>,
-    /// The ending of the names of objects, such as .jsonl.gz
+    /// The file extension of objects, such as .jsonl.gz
     #[arg(long, value_name = "TEXT")]
     extension: Option<String>,
+    #[command(flatten)]
+    mapping: mapping::MappingArgs,
     #[command(flatten)]
     rows: table::RowArgs,
 }
@@ -163,7 +170,7 @@ impl SettingsArgs {
             (&self.format, is_service, "--format has no effect on a service or a table"),
             (&self.extension, is_service, "--extension has no effect on a service or a table"),
             (&self.errors_place, !is_service, "--errors-connection has an effect only on a service or a table"),
-            (&self.place(), is_folder, "--connection has no effect on the folder of the nodes"),
+            (&self.place(), is_folder, "--connection has no effect on a file:// destination"),
         ] {
             if is_unused && given.as_ref().is_some_and(|given| !given.is_empty()) {
                 tell(&format!("warning: {text}"));
@@ -202,6 +209,7 @@ impl SettingsArgs {
                 .function_retries
                 .or(settings.function_retries.filter(|_| self.function.as_deref() != Some(""))),
             rows: self.rows.applied_to(settings.rows),
+            mapping: self.mapping.applied_to(settings.mapping),
             hold_ms: self.hold.map_or(settings.hold_ms, |hold| hold.as_millis() as u64),
             ..settings
         }
@@ -219,11 +227,14 @@ Examples:
 pub(crate) struct CreateArgs {
     #[command(flatten)]
     source: SourceArgs,
-    /// Where the records go: s3://BUCKET/PREFIX, file:///PREFIX for the folder of the nodes, https://HOST/PATH for a
-    /// service that takes the requests of Firehose, opensearch+https://HOST/INDEX, postgres://HOST/DATABASE/SCHEMA.TABLE, or
+    /// Where the records go: s3://BUCKET/PREFIX, file:///PREFIX for the nodes' `outgoing_dir`, https://HOST/PATH for a
+    /// Firehose HTTP endpoint, opensearch+https://HOST/INDEX, postgres://HOST/DATABASE/SCHEMA.TABLE, or
     /// iceberg+https://CATALOG/NAMESPACE.TABLE
     #[arg(long, value_name = "URL")]
     to: String,
+    /// For a table: skip the records that the deleted delivery of this name has written to it
+    #[arg(long, value_name = "NAME", value_parser = names::plain)]
+    continue_from: Option<String>,
     #[command(flatten)]
     settings: SettingsArgs,
     #[command(flatten)]
@@ -265,7 +276,7 @@ pub(crate) struct ChangeArgs {
 /// Arguments of `thalweg deliver delete`.
 #[derive(Args, Debug)]
 pub(crate) struct DeleteArgs {
-    /// Do not deliver what still waits
+    /// Do not deliver the pending records first
     #[arg(long)]
     now: bool,
     #[command(flatten)]
@@ -279,8 +290,8 @@ impl Job for Delivery {
     const NOUN: &str = "delivery";
     const LOOK: &str = LOOK;
     const SEEK_EFFECT: &str =
-        "records after the new position are written again, those before it are not written any more";
-    const DELETE_EFFECT: &str = "its position is lost, its objects stay";
+        "records after the new position will be written again, and undelivered records before it will be skipped";
+    const DELETE_EFFECT: &str = "its position is lost; what it has written is kept";
     const LOSS: fn(String) -> LossSubject = LossSubject::Delivery;
     const PRINT_LIST: job::PrintList<Self> = show::deliveries;
     const PRINT_DESCRIPTION: job::PrintDescription<DeliveryDescription> = show::delivery;
@@ -309,18 +320,7 @@ impl Job for Delivery {
 /// Runs the command.
 pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
     match command {
-        DeliverCommand::Create(args) => {
-            let CreateArgs { source: SourceArgs { stream, from }, to, settings: options, job } = *args;
-            let NameArgs { name, connect, output } = job;
-            let cluster = connect.open_for(&stream).await?;
-            let settings = options.applied_to(DeliverySettings { to, ..DeliverySettings::default() });
-            options.warn_of_unused(&settings);
-            let deliveries = cluster.client().deliveries();
-            let creating = deliveries.create(&name, &stream, settings, group_start(from));
-            let created = cluster.change(format!("creating the delivery `{name}`"), LOOK, creating).await?;
-            table::check(&cluster, &created).await?;
-            show::deliveries(&[created], None, output.format())
-        }
+        DeliverCommand::Create(args) => create(*args).await,
         DeliverCommand::Preview(args) => preview(*args).await,
         DeliverCommand::Retry(args) => retry(args).await,
         DeliverCommand::Change(args) => change(*args).await,
@@ -334,8 +334,8 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
         DeliverCommand::Describe(args) => job::describe::<Delivery>(args).await,
         DeliverCommand::Pause(args) => job::pause::<Delivery>(args, true).await,
         DeliverCommand::Resume(args) => job::pause::<Delivery>(args, false).await,
-        DeliverCommand::Seek { only_missing: false, args } => job::seek::<Delivery>(args).await,
-        DeliverCommand::Seek { only_missing: true, args } => seek_missing(args).await,
+        DeliverCommand::Seek { only_missing: false, args, .. } => job::seek::<Delivery>(args).await,
+        DeliverCommand::Seek { only_missing: true, keep_positions, args } => seek_missing(args, keep_positions).await,
         DeliverCommand::Delete(DeleteArgs { now: true, confirmed }) => {
             job::delete::<Delivery>(&confirmed, async |_| Ok(())).await
         }
@@ -353,6 +353,25 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
             job::delete::<Delivery>(&confirmed, deliver_rest).await
         }
     }
+}
+
+async fn create(args: CreateArgs) -> anyhow::Result<()> {
+    let CreateArgs { source: SourceArgs { stream, from }, to, continue_from, settings: options, job } = args;
+    let NameArgs { name, connect, output } = job;
+    let cluster = connect.open_for(&stream).await?;
+    let settings = options.applied_to(DeliverySettings { to, ..DeliverySettings::default() });
+    options.warn_of_unused(&settings);
+    // The check comes first, because the delivery starts to write rows at once.
+    let checked = table::check(&cluster, &name, &stream, &settings).await;
+    let deliveries = cluster.client().deliveries();
+    let (start, predecessor) = (group_start(from), continue_from.unwrap_or_default());
+    let creating = deliveries.create_continuing(&name, &stream, settings, start, false, &predecessor);
+    let created = cluster.change(format!("creating the delivery `{name}`"), LOOK, creating).await?;
+    table::tell_problems(&checked.problems);
+    if predecessor.is_empty() && start != GroupStart::Latest {
+        table::tell_existing_rows(&checked);
+    }
+    show::deliveries(&[created], None, output.format())
 }
 
 async fn preview(PreviewArgs { name, stream, to, settings, connect, output }: PreviewArgs) -> anyhow::Result<()> {
@@ -374,7 +393,7 @@ async fn preview(PreviewArgs { name, stream, to, settings, connect, output }: Pr
 
 async fn change(args: ChangeArgs) -> anyhow::Result<()> {
     if args.to.is_none() && args.settings.is_empty() {
-        return Err(Failure::usage("say what to change, such as --every or --to").into());
+        return Err(Failure::usage("specify what to change, such as --every or --to").into());
     }
     let cluster = args.job.connect.open()?;
     let deliveries = cluster.client().deliveries();
@@ -396,26 +415,31 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
         let old = before.errors;
         table::tell_problems(&[format!("`retry` no longer reads `{old}`: move its objects to the new error output")]);
     }
-    table::check(&cluster, &changed).await?;
+    table::tell_problems(&table::check_delivery(&cluster, &changed).await?.problems);
     show::deliveries(&[changed], None, args.job.output.format())
 }
 
-async fn seek_missing(SeekArgs { to, confirmed: ConfirmedArgs { yes, job } }: SeekArgs) -> anyhow::Result<()> {
+async fn seek_missing(args: SeekArgs, keep_positions: bool) -> anyhow::Result<()> {
+    let SeekArgs { to, confirmed: ConfirmedArgs { yes, job } } = args;
     let to = group_start(to);
-    confirm::by_typing(
-        "move the delivery",
-        &job.name,
-        "its table gets the records after the last ones that this delivery has written there",
-        yes,
-    )?;
     let cluster = job.connect.open()?;
+    // A key that may seek but not describe gets no warning.
+    if !keep_positions && let Ok(described) = job::description::<Delivery>(&cluster, &job.name).await {
+        table::tell_existing_rows(&table::check_delivery(&cluster, &described.delivery.unwrap_or_default()).await?);
+    }
+    let effect = "it resumes after the last records that it has written to the table";
+    confirm::by_typing("move the delivery", &job.name, effect, yes)?;
     let deliveries = cluster.client().deliveries();
-    let moved =
-        cluster.change(format!("moving `{}`", job.name), LOOK, deliveries.seek_with(&job.name, to, true)).await?;
+    let seeking = async {
+        match keep_positions {
+            true => deliveries.seek_keeping_positions(&job.name, to).await,
+            false => deliveries.seek_with(&job.name, to, true).await,
+        }
+    };
+    let moved = cluster.change(format!("moving `{}`", job.name), LOOK, seeking).await?;
     tell(
-        "the table gets the records after the last ones that this delivery has written there: rows of a deleted \
-         delivery do not count, and no earlier gap is filled. If the table has lost rows that \
-         `retry` wrote, their records are in the error output again: run `flush`, then `retry`",
+        "the delivery resumes after the last records that it has written to the table; earlier gaps are not filled. If \
+         the table has lost rows that `retry` wrote, their records are back in the error output: run `flush`, then `retry`",
     );
     show::deliveries(&[moved], None, job.output.format())
 }
@@ -442,16 +466,17 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
     }
     if skipped > 0 {
         tell(&format!(
-            "objects left alone: {skipped}. They may be those of a former delivery of this name. They are \
-             delivered only if a key for all streams has created the delivery, and asks for the retry"
+            "objects skipped: {skipped}. They may belong to a deleted delivery of this name. To retry them, both your \
+             access key and the one that created the delivery must cover all streams"
         ));
     }
     if superseded > 0 {
-        tell(&format!("records removed unwritten: {superseded}. The delivery has handled them again since"));
+        tell(&format!("obsolete entries removed: {superseded}. The delivery has processed their records again since"));
     }
     if waiting > 0 {
         tell(&format!(
-            "warning: records left alone: {waiting}. The table is not past them yet: run `flush`, then `retry`"
+            "warning: records postponed: {waiting}. The delivery has not reached them again yet: run `flush`, then \
+             `retry`"
         ));
     }
     let object = serde_json::json!({

@@ -50,7 +50,7 @@ pub(crate) struct PutArgs {
     /// Its name
     #[arg(value_name = "DB/TABLE", value_parser = name)]
     name: String,
-    /// Columns with the types of Hive, a CREATE TABLE statement, or the JSON of a table of Glue; `-` for standard input
+    /// A file with columns and their Hive types, a CREATE TABLE statement, or the JSON of a Glue table; `-` for standard input
     file: PathBuf,
     #[command(flatten)]
     connect: ConnectArgs,
@@ -114,7 +114,7 @@ pub(super) async fn run(command: SchemaCommand) -> anyhow::Result<()> {
             let (deliveries, doing) = (cluster.client().deliveries(), format!("deleting the schema `{}`", args.name));
             find(&cluster.wait("listing the schemas", deliveries.schemas()).await?, &args.name)?;
             cluster.change(doing, LOOK, deliveries.delete_schema(&args.name)).await?;
-            tell(&format!("the schema `{}` is deleted", args.name));
+            tell(&format!("deleted the schema `{}`", args.name));
             Ok(())
         }
     }
@@ -128,7 +128,10 @@ async fn store(args: PutArgs, storing: Storing) -> anyhow::Result<()> {
     let schema = cluster.change(doing, LOOK, deliveries.put_schema(&args.name, &text)).await?;
     show(&schema, args.output.format())?;
     if !schema.deliveries.is_empty() {
-        tell(&format!("the next objects of these deliveries have the columns: {}", schema.deliveries.join(", ")));
+        tell(&format!(
+            "these deliveries use the new columns from their next object on: {}",
+            schema.deliveries.join(", ")
+        ));
     }
     Ok(())
 }

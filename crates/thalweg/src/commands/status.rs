@@ -52,7 +52,7 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
         report.inspect_err(|error| problems.push(format!("cannot list the readers: {error}"))).unwrap_or_default();
     problems.extend(report.problems);
     let mut readers = report.readers;
-    readers.sort_by_key(|reader| (is_well(reader), std::cmp::Reverse(reader.state)));
+    readers.sort_by_key(|reader| (is_well(reader), is_only_warned(reader), std::cmp::Reverse(reader.state)));
     // Only administrators may ask. The problems of all three are among those of the cluster.
     let (sites, owner) = (connection.client().standby(), connection.client().ownership());
     let (schedule, standby, ownership) =
@@ -73,6 +73,11 @@ async fn optional<T>(question: impl Future<Output = Result<Option<T>, CallError>
 
 fn is_well(reader: &ReaderHealth) -> bool {
     reader.state() == ReaderState::Active
+}
+
+/// The numbers of all other states rise with their urgency.
+fn is_only_warned(reader: &ReaderHealth) -> bool {
+    matches!(reader.state(), ReaderState::UnmappedFields | ReaderState::TableWarning)
 }
 
 struct Status {
@@ -134,6 +139,10 @@ impl Status {
             facts.extend(standby::stale_facts(described.stale.as_ref()));
             object["standby"] = standby::object(described);
         }
+        // The table below gives only the most urgent reason, and omits healthy readers.
+        let others = self.readers.iter().filter(|reader| reader.state() != ReaderState::UnmappedFields);
+        let unmapped = others.filter_map(|reader| Some(format!("{}: {}", reader.name, reader.unmapped_summary()?)));
+        facts.extend(unmapped.take(READERS_SHOWN).map(|text| ("unmapped fields", text)));
         facts.extend(self.problems.iter().map(|problem| ("problem", visible(problem).to_string())));
         print_facts(format, &facts, &object)?;
         if format == Format::Json || listed.is_empty() {

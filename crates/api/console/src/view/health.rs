@@ -11,7 +11,7 @@ pub(crate) fn tone(state: ReaderState) -> Tone {
     use ReaderState::*;
     match state {
         Active => Tone::Good,
-        Unknown | Late | DeadLetters | NoWorkers | Paused | Held => Tone::Warn,
+        Unknown | Late | DeadLetters | NoWorkers | Paused | Held | UnmappedFields | TableWarning => Tone::Warn,
         Refusing | Full | Failing | Expiring | LostRecords => Tone::Bad,
     }
 }
@@ -55,6 +55,7 @@ pub(crate) fn section(health: &ReaderHealth) -> Markup {
             @if !health.name.is_empty() {
                 dl.facts {
                     (fact(if health.kind() == ReaderKind::Schedule { "Windows" } else { "Records" }, html! { @if health.partial_counts { "at least " } (counts.join(", ")) }))
+                    @if let Some(fields) = health.unmapped_summary() { (fact("Unmapped fields", text::line(&fields))) }
                     @if health.last_success_ms > 0 { (fact("Last success", units::instant(UnixMillis(health.last_success_ms)))) }
                     @if health.last_error_ms > 0 {
                         (fact("Last error", html! { (units::instant(UnixMillis(health.last_error_ms))) " " (text::line(&health.last_error)) }))

@@ -18,7 +18,7 @@ const SYNONYMS: [(&str, &str); 6] = [
     ("filter", "filters"),
 ];
 
-const NO_EXPANSION: &str = "`${…}` is not replaced: write {env: VARIABLE} for the whole value";
+const NO_EXPANSION: &str = "`${…}` is not expanded: write {env: VARIABLE} for the whole value";
 
 struct Reader<'s> {
     sources: &'s dyn Sources,
@@ -33,8 +33,10 @@ impl Definitions {
         let mut reader = Reader { sources, mistakes: Vec::new(), entry: Entry::default() };
         let mut all = Definitions::default();
         for document in tree::parse(text.trim_end_matches('\u{1a}')).map_err(|mistake| vec![mistake])? {
-            let sections =
-                reader.members(&document, "a file has sections, such as `streams:`; `thalweg export` prints one");
+            let sections = reader.members(
+                &document,
+                "the file must consist of sections, such as `streams:`; `thalweg export` prints an example",
+            );
             // As in Compose, sections with `x-` hold anchors.
             for (name, section) in sections.iter().filter(|(name, _)| !name.starts_with("x-")) {
                 match find(name, "section", &Kind::ALL, |kind| kind.table().section) {
@@ -59,9 +61,13 @@ fn find<'k, T>(given: &str, what: &str, known: &'k [T], name: impl Fn(&T) -> &'s
             _ if given.contains(':') => {
                 format!("`{}` needs a space after the colon", visible(given.split(':').next().unwrap_or_default()))
             }
-            Some((_, similar)) => format!("`{}` is no {what}: did you mean `{similar}`?", visible(&given)),
+            Some((_, similar)) => format!("`{}` is not a valid {what}: did you mean `{similar}`?", visible(&given)),
             None => {
-                format!("`{}` is no {what}: check its indentation, or use one of {}", visible(&given), names.join(", "))
+                format!(
+                    "`{}` is not a valid {what}: check its indentation, or use one of {}",
+                    visible(&given),
+                    names.join(", ")
+                )
             }
         }
     })
@@ -92,7 +98,7 @@ impl Reader<'_> {
                 Ok(name) => all
                     .entries
                     .insert((kind, name.clone()), std::mem::take(&mut self.entry))
-                    .map(|first| format!("{kind} `{name}` is defined in line {} already", first.line)),
+                    .map(|first| format!("{kind} `{name}` is already defined in line {}", first.line)),
                 Err(why) => Some(why),
             };
             self.mistakes.extend(mistake.map(|text| Mistake::at(node.line, text)));
@@ -106,7 +112,7 @@ impl Reader<'_> {
         {
             match find(name, "setting here", settings, |setting| setting.name) {
                 Ok(Setting { name, .. }) if values.get(name).is_some() => {
-                    self.mistakes.push(Mistake::at(member.line, format!("`{name}` stands here a second time")));
+                    self.mistakes.push(Mistake::at(member.line, format!("`{name}` is specified twice")));
                 }
                 Ok(Setting { name, form, .. }) => {
                     self.entry.lines.extend(path.is_empty().then_some((*name, member.line)));

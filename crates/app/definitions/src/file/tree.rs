@@ -58,7 +58,7 @@ impl Builder<'_> {
         while let Some(event) = self.parser.next() {
             let (event, span) = event.map_err(|error| {
                 let remedy = "indent with spaces, and put a value with `: `, `#`, `{` or `!` in quotes";
-                Mistake::at(error.marker().line(), format!("this is no YAML ({}): {remedy}", visible(error.info())))
+                Mistake::at(error.marker().line(), format!("invalid YAML ({}): {remedy}", visible(error.info())))
             })?;
             let line = span.start.line();
             self.count(line, 0, depth)?;
@@ -99,7 +99,10 @@ impl Builder<'_> {
     fn count(&mut self, line: usize, text_bytes: usize, depth: usize) -> Result<(), Mistake> {
         self.bytes += 2 * size_of::<Node>() + text_bytes;
         if self.bytes > BYTES_MAX || depth > DEPTH_MAX {
-            return Err(Mistake::at(line, "the file is too large or too deep here, with what its aliases stand for"));
+            return Err(Mistake::at(
+                line,
+                "the file is too large or too deeply nested here, after expanding its aliases",
+            ));
         }
         Ok(())
     }
@@ -132,7 +135,10 @@ fn mapping(nodes: Vec<Node>) -> Result<Vec<(String, Node)>, Mistake> {
             Content::Map(others) if is_plain && name == "<<" => merged.extend(others),
             content if names.insert(name.clone()) => members.push((name, Node { line, content })),
             _ => {
-                return Err(Mistake::at(line, format!("`{}` stands here a second time: join the two", visible(&name))));
+                return Err(Mistake::at(
+                    line,
+                    format!("`{}` is specified twice: merge the two entries", visible(&name)),
+                ));
             }
         }
     }

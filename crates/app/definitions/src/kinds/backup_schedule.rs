@@ -24,7 +24,7 @@ pub(super) const TABLE: Table = Table {
     defaults,
     settle,
     implied: storage::implied,
-    lost_with_it: "all later backups, so that a standby falls behind; those that were made stay",
+    lost_with_it: "all future backups, so a standby will fall behind; existing backups are kept",
     ..Table::new("backup schedule", "backup_schedule", SETTINGS)
 };
 
@@ -39,8 +39,12 @@ fn defaults(_: &Values) -> Values {
 fn settle(_: &Values, after: &mut Values) -> Settled {
     let is_interval = after["every"].as_u64().is_some_and(|millis| is_duration(millis) && millis <= DAY_MS);
     refuse(&[
-        (!is_interval, "every", "`every` may be 1s to 24h, in whole seconds"),
-        (!after["keep"].as_u64().is_some_and(is_duration), "keep", "`keep` may be 1s to 365d, in whole seconds"),
+        (!is_interval, "every", "`every` must be between 1s and 24h, in whole seconds"),
+        (
+            !after["keep"].as_u64().is_some_and(is_duration),
+            "keep",
+            "`keep` must be between 1s and 365d, in whole seconds",
+        ),
     ])
 }
 

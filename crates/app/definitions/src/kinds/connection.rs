@@ -33,7 +33,7 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
             "key_id",
             "a key needs `secret: {env: VARIABLE}` or `secret: {file: PATH}`",
         ),
-        (changes && after["secret"] == MASK, "secret", "it changes only together with its secret: set that variable"),
+        (changes && after["secret"] == MASK, "secret", "changing it requires its secret: set that variable"),
         (
             ["secret", "role", "profile"].into_iter().filter(|setting| has(setting)).count() > 1,
             "role",

@@ -2,19 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use thalweg_client::backup::{JobKind, JobResource};
 use thalweg_client::deliveries::{
-    Delivery, DeliverySettings, DestinationKind, RequestSettings, RowSettings, TableSettings,
+    Delivery, DeliverySettings, DestinationKind, MappingSettings, RequestSettings, TableSettings,
 };
 use thalweg_client::{Client, Reason, wire};
-use thalweg_formats::Split;
+use thalweg_formats::{Split, TimeUnit};
 use thalweg_types::secrets::masked_address;
 
-use super::forms::{self, FROM, PAUSED, STREAM};
+use super::forms::{self, FROM, PAUSED, STREAM, WHERE};
 use super::{Listed, Needed, Settled, Table, refuse};
 use crate::setting::{Form, Rule, Setting, setting};
-use crate::values::{Typed, Values, fill};
+use crate::values::{Typed, Values, fill, normal};
 use crate::{Action, ApplyError, Cluster, Kind, Step};
 
 const PARQUET: &[Setting] = &[
@@ -35,6 +36,7 @@ const SETTINGS: &[Setting] = &[
     setting("to", Form::Address).required(),
     setting("connection", Form::Name(Kind::Connection)),
     FROM,
+    setting("continue_from", Form::Parsed(forms::name)).with(Rule::Initial),
     setting("every", Form::Time),
     setting("size", Form::Size),
     setting("format", Form::Choice(&["lines", "json-lines", "parquet", "raw"])),
@@ -51,6 +53,18 @@ const SETTINGS: &[Setting] = &[
     setting("split", Form::Parsed(split)),
     setting("function", Form::Name(Kind::Function)),
     setting("function_retries", Form::Number(0, 300)),
+    setting("input_format", Form::Choice(&["json", "avro", "protobuf"])),
+    setting("input_schema", Form::Text),
+    setting("input_message", Form::Text),
+    setting("registry", Form::Name(Kind::Connection)),
+    setting("change_events", Form::Choice(&["debezium", "dms"])),
+    setting("tombstones", Form::Choice(&["delete"])),
+    WHERE,
+    setting("map", Form::List(&Form::Text)),
+    setting("time_unit", Form::Parsed(time_unit)),
+    setting("unmapped", Form::Choice(&["warn", "refuse", "ignore"])),
+    setting("ignore_fields", Form::List(&Form::Text)),
+    setting("foreign_key_wait", Form::Time),
     setting("key", Form::List(&Form::Text)),
     setting("delete_where", Form::Parsed(forms::condition)),
     setting("newer", Form::Text),
@@ -75,7 +89,7 @@ pub(super) const TABLE: Table = Table {
     defaults,
     settle,
     implied,
-    lost_with_it: "its positions; records that wait are not delivered",
+    lost_with_it: "its positions; pending records will not be delivered",
     ..Table::new("delivery", "deliveries", SETTINGS)
 };
 
@@ -83,8 +97,12 @@ fn split(given: &str) -> Result<String, String> {
     given.parse::<Split>().map(|split| split.to_string()).map_err(|error| error.to_string())
 }
 
+fn time_unit(given: &str) -> Result<String, String> {
+    given.parse::<TimeUnit>().map(|unit| unit.to_string()).map_err(|error| error.to_string())
+}
+
 fn compact_json(given: &str) -> Result<String, String> {
-    serde_json::from_str::<Value>(given).map(|json| json.to_string()).map_err(|error| format!("it is no JSON: {error}"))
+    serde_json::from_str::<Value>(given).map(|json| json.to_string()).map_err(|error| format!("invalid JSON: {error}"))
 }
 
 fn defaults(values: &Values) -> Values {
@@ -94,7 +112,7 @@ fn defaults(values: &Values) -> Values {
 
 fn settle(_: &Values, after: &mut Values) -> Settled {
     refuse(&[
-        (!after["to"].text().contains("://"), "to", "`to` is an address, such as s3://BUCKET/PREFIX"),
+        (!after["to"].text().contains("://"), "to", "`to` must be a URL, such as s3://BUCKET/PREFIX"),
         (!after["columns"].is_null() && !after["schema"].is_null(), "schema", "give either `columns` or `schema`"),
     ])
 }
@@ -172,6 +190,7 @@ fn entry(aws: Option<String>, delivery: Delivery) -> Result<(String, Values), Ap
         "split": settings.split,
         "function": settings.function,
         "function_retries": settings.function_retries,
+        "foreign_key_wait": settings.mapping.as_ref().and_then(|mapping| mapping.foreign_key_wait_ms),
         "hold": settings.hold_ms,
         "accepts": settings.accepts,
         "short_names": settings.short_names,
@@ -180,24 +199,14 @@ fn entry(aws: Option<String>, delivery: Delivery) -> Result<(String, Values), Ap
         "paused": delivery.paused,
         "aws": aws,
     });
-    fill(&mut values, &row_values(&settings.rows.unwrap_or_default()));
+    fill(&mut values, &json!(settings.rows.unwrap_or_default()));
+    fill(&mut values, &json!(MappingSettings { foreign_key_wait_ms: None, ..settings.mapping.unwrap_or_default() }));
     Ok((delivery.name, values))
 }
 
-fn row_values(rows: &RowSettings) -> Values {
-    json!({
-        "key": rows.key,
-        "delete_where": rows.delete_where,
-        "newer": rows.newer,
-        "fill": rows.fill,
-        "evolve": rows.evolve,
-        "partitions": rows.partitions,
-        "storage_connection": rows.storage_place,
-        "location": rows.location,
-        "must_exist": rows.must_exist,
-        "cut_times": rows.cut_times,
-        "warehouse": rows.warehouse,
-    })
+/// The settings in `values` that are fields of this message.
+fn part<Message: DeserializeOwned>(values: &Values) -> Message {
+    serde_json::from_value(normal(values.clone())).expect("each setting has the form of its field")
 }
 
 fn settings(step @ Step { after: values, .. }: &Step) -> DeliverySettings {
@@ -241,19 +250,8 @@ fn settings(step @ Step { after: values, .. }: &Step) -> DeliverySettings {
             attributes: request["attributes"].pairs(),
             gzip: request["gzip"] == true,
         }),
-        rows: Some(RowSettings {
-            key: values["key"].texts(),
-            delete_where: values["delete_where"].text(),
-            newer: values["newer"].text(),
-            fill: values["fill"].texts(),
-            evolve: values["evolve"] == true,
-            partitions: values["partitions"].texts(),
-            storage_place: values["storage_connection"].text(),
-            location: values["location"].text(),
-            must_exist: values["must_exist"] == true,
-            cut_times: values["cut_times"] == true,
-            warehouse: values["warehouse"].text(),
-        }),
+        rows: Some(part(values)),
+        mapping: Some(MappingSettings { foreign_key_wait_ms: values["foreign_key_wait"].as_u64(), ..part(values) }),
         accepts: values["accepts"].text(),
         short_names: values["short_names"] == true,
         function: values["function"].text(),
@@ -271,7 +269,16 @@ pub(super) async fn apply(cluster: &Cluster, step @ Step { name, after, .. }: &S
         Action::Delete => deliveries.delete(name).await?,
         Action::Create => {
             let stream = forms::stream(&after["stream"].text())?;
-            deliveries.create_in_state(name, &stream, settings(step), forms::start(cluster, step), paused).await?;
+            let predecessor = after["continue_from"].text();
+            if predecessor.is_empty()
+                && DestinationKind::of(&after["to"].text()).is_table()
+                && let Ok(preview) = deliveries.preview(name, &stream, settings(step)).await
+                && !preview.existing_rows.is_empty()
+            {
+                (cluster.warn)(&format!("delivery `{name}`: {}", preview.existing_rows));
+            }
+            let start = forms::start(cluster, step);
+            deliveries.create_continuing(name, &stream, settings(step), start, paused, &predecessor).await?;
         }
         _ => {
             if step.sends_beside(&["paused"]) {
@@ -283,4 +290,27 @@ pub(super) async fn apply(cluster: &Cluster, step @ Step { name, after, .. }: &S
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_client::deliveries::RowSettings;
+
+    use super::*;
+    use crate::values::members;
+
+    #[test]
+    fn each_row_and_mapping_option_is_a_setting_of_the_same_type() {
+        let options = [json!(RowSettings::default()), json!(MappingSettings::default())];
+        for (name, default) in options.iter().flat_map(members) {
+            let expected =
+                match SETTINGS.iter().find(|setting| setting.name == name.trim_end_matches("_ms")).expect(name).form {
+                    Form::Flag => json!(false),
+                    Form::List(_) => json!([]),
+                    Form::Time => Value::Null,
+                    _ => json!(""),
+                };
+            assert_eq!(*default, expected, "{name}");
+        }
+    }
 }

@@ -24,7 +24,9 @@ pub(super) fn name(given: &str) -> Result<String, String> {
         && given.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte))
     {
         true => Ok(given.to_owned()),
-        false => Err(format!("`{}` is no name: use up to 128 letters, digits, `_`, `-` and `.`", visible(given))),
+        false => {
+            Err(format!("`{}` is not a valid name: use up to 128 letters, digits, `_`, `-` and `.`", visible(given)))
+        }
     }
 }
 
@@ -83,5 +85,5 @@ pub(super) fn edit<T: PartialEq>(before: Option<T>, after: Option<T>) -> Edit<T>
 
 /// For a job whose settings the node that answers cannot read.
 pub(super) fn too_new(kind: Kind, name: &str) -> ApplyError {
-    ApplyError::Conflict(format!("{kind} `{name}` is of a newer version: finish the upgrade first"))
+    ApplyError::Conflict(format!("{kind} `{name}` was created by a newer version: finish the upgrade first"))
 }

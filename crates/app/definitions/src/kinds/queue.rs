@@ -23,7 +23,7 @@ const SETTINGS: &[Setting] = &[
 
 pub(super) const TABLE: Table = Table {
     defaults: |_| json!({"visibility": 30_000, "max_receives": 6, "delay": 0, "time_limit": 0}),
-    lost_with_it: "which records are done, and its dead letters",
+    lost_with_it: "its acknowledgements and its dead letters",
     ..Table::new("queue", "queues", SETTINGS)
 };
 

@@ -42,7 +42,7 @@ pub(super) const TABLE: Table = Table {
     implied: |_, values| {
         members(&values["tables"]).map(|(stream, _)| ("tables", Kind::Stream, stream.clone())).collect()
     },
-    lost_with_it: "how far it is",
+    lost_with_it: "its progress",
     ..Table::new("schedule", "schedules", SETTINGS)
 };
 
@@ -130,7 +130,7 @@ async fn completed(cluster: &Cluster, Step { name, after, .. }: &Step) -> Result
     let answer =
         answer.map_err(|why| ApplyError::Invalid(why.replace("--columns", "`tables: {STREAM: {columns: …}}`")))?;
     serde_json::from_slice(&answer)
-        .map_err(|error| ApplyError::Conflict(format!("the answer of the query engine is malformed: {error}")))
+        .map_err(|error| ApplyError::Conflict(format!("the response of the query engine is malformed: {error}")))
 }
 
 pub(super) async fn apply(cluster: &Cluster, step @ Step { name, before, after, .. }: &Step) -> Result<(), ApplyError> {
@@ -154,7 +154,9 @@ pub(super) async fn apply(cluster: &Cluster, step @ Step { name, before, after, 
                 schedules.redefine(schedule).await?
             }
             _ => {
-                return Err(ApplyError::Invalid("it cannot read other streams than before: use a new name".to_owned()));
+                return Err(ApplyError::Invalid(
+                    "the streams that it reads cannot be changed: use a new name".to_owned(),
+                ));
             }
         }
     }

@@ -7,7 +7,11 @@ pub(super) const NAME: &str = "default";
 pub(super) const DAY_MS: u64 = 24 * 3_600_000;
 
 pub(super) fn name(given: &str) -> Result<String, String> {
-    if given == NAME { Ok(NAME.to_owned()) } else { Err(format!("a cluster has one: call it `{NAME}`")) }
+    if given == NAME {
+        Ok(NAME.to_owned())
+    } else {
+        Err(format!("a cluster can have only one, which must be named `{NAME}`"))
+    }
 }
 
 pub(super) fn location(given: &str) -> Result<String, String> {

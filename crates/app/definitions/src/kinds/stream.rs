@@ -95,25 +95,29 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
             "asked_retention_hours",
             "`asked_retention_hours` is only for a video stream with a `retention` of 24h",
         ),
-        (is_video && after["shards"].count() > Some(1), "shards", "a video stream has one shard"),
-        (is_video && !after["partitions"].is_null(), "partitions", "a video stream has no partitions"),
+        (is_video && after["shards"].count() > Some(1), "shards", "a video stream must have exactly one shard"),
+        (is_video && !after["partitions"].is_null(), "partitions", "a video stream cannot have partitions"),
         (
             after["partitions"].count().is_some_and(|partitions| Some(partitions) < after["shards"].count()),
             "shards",
-            "a topic has at most as many shards as `partitions`",
+            "a topic cannot have more shards than `partitions`",
         ),
-        (is_video && after["mode"] == "on-demand", "mode", "a video stream is provisioned"),
-        (is_video && has_small_records, "max_record_size", "a video stream has records of up to 1MiB"),
+        (is_video && after["mode"] == "on-demand", "mode", "a video stream must use the provisioned mode"),
+        (
+            is_video && has_small_records,
+            "max_record_size",
+            "the maximum record size of a video stream is fixed at 1MiB",
+        ),
         (
             is_video && settings(after).limits != LimitsProfile::Unlimited,
             "video",
-            "a video stream has no limits on throughput: give `max_size` instead",
+            "a video stream cannot have throughput limits: use `max_size` instead",
         ),
-        (!is_retention, "retention", "`retention` may be 24h to 365d, in whole hours"),
+        (!is_retention, "retention", "`retention` must be between 24h and 365d, in whole hours"),
         (
             after["keep_local"].as_u64().is_some_and(|millis| !storage::is_duration(millis)),
             "keep_local",
-            "`keep_local` may be 1s to 365d, in whole seconds",
+            "`keep_local` must be between 1s and 365d, in whole seconds",
         ),
         (
             !after["keep_local"].is_null() && after["when_full"] != "refuse",
@@ -304,6 +308,6 @@ async fn active(streams: &Streams, name: &StreamName, shards: Option<u32>) -> Re
         tokio::time::sleep(ACTIVE_INTERVAL).await;
     }
     Err(ApplyError::Conflict(format!(
-        "its shards are not ready yet; `thalweg stream describe {name}` shows how far they are"
+        "its shards are not ready yet; `thalweg stream describe {name}` shows their progress"
     )))
 }

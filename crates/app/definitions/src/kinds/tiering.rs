@@ -26,7 +26,7 @@ pub(super) const TABLE: Table = Table {
 
 fn settle(_: &Values, after: &mut Values) -> Settled {
     let is_allowed = after["delete_after"].as_u64().is_some_and(is_duration);
-    refuse(&[(!is_allowed, "delete_after", "`delete_after` may be 1s to 365d, in whole seconds")])
+    refuse(&[(!is_allowed, "delete_after", "`delete_after` must be between 1s and 365d, in whole seconds")])
 }
 
 pub(super) async fn list(client: &Client) -> Result<Listed, ApplyError> {

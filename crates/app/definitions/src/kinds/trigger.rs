@@ -78,12 +78,12 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         (
             has("function") && (has("secret") || has("headers")),
             "function",
-            "a function has no `secret` and no `headers`",
+            "`secret` and `headers` do not apply to a function",
         ),
         (
             !secret.is_empty() && !secret.starts_with("whsec_"),
             "secret",
-            "make its secret with `echo whsec_$(openssl rand -base64 32)`",
+            "generate its secret with `echo whsec_$(openssl rand -base64 32)`",
         ),
         (
             !has("dead_letters") && (has("retries") || has("max_age")),
@@ -93,7 +93,7 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         (
             moves_headers(before, after) && keeps_header,
             "headers",
-            "another host needs the headers again: set their variables",
+            "changing the host requires the headers again: set their variables",
         ),
     ])
 }

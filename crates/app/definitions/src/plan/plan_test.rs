@@ -68,7 +68,7 @@ fn a_variable_is_needed_only_where_the_cluster_cannot_keep_its_secret() {
     assert_eq!(actions(set, set, false), [(Kind::Connection, Action::SetSecrets)]);
     assert_eq!(actions(set, &unset, false), [(Kind::Connection, Action::Keep)]);
     assert!(refusal("", &unset, false).contains("UNSET is not set"));
-    assert!(refusal(set, &unset.replace("//a", "//b"), false).contains("together with its secret"));
+    assert!(refusal(set, &unset.replace("//a", "//b"), false).contains("requires its secret"));
     assert!(!format!("{:?}", plan("", set, false).unwrap().steps[0].changes).contains("hush"));
 }
 
@@ -83,7 +83,7 @@ fn a_plan_has_no_step_that_the_key_of_a_team_cannot_take() {
 
 #[test]
 fn an_indented_section_gets_a_warning() {
-    assert!(plan("", "streams:\n  queues:", false).unwrap().remarks[0].contains("no indentation"));
+    assert!(plan("", "streams:\n  queues:", false).unwrap().remarks[0].contains("remove the indentation"));
 }
 
 #[test]
@@ -117,5 +117,5 @@ fn the_partitions_of_a_topic_are_fixed() {
         let text = refusal(before, after, false);
         assert!(text.contains("`partitions` is ") && text.contains("cannot be changed"), "{text}");
     }
-    assert!(refusal("", "streams: {a: {partitions: 4, shards: 5}}", false).contains("at most as many shards"));
+    assert!(refusal("", "streams: {a: {partitions: 4, shards: 5}}", false).contains("cannot have more shards"));
 }

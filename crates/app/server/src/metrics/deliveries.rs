@@ -29,10 +29,11 @@ impl Collector for DeliveryMetrics {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> Encoded {
         let catalog = self.image.borrow().catalog.clone();
         let all = self.counts.all(|name| catalog.find_job(JobKind::Deliver, name).is_some());
-        let counts: [(&str, &str, Count); 4] = [
+        let counts: [(&str, &str, Count); 5] = [
             ("records", "Records that this node has delivered", |delivered| delivered.records),
             ("bytes", "Bytes of records that this node has delivered, before compression", |delivered| delivered.bytes),
             ("refused_records", "Records written to the error output", |delivered| delivered.refused),
+            ("unmapped_records", "Delivered records with fields that fit no column", |delivered| delivered.unmapped),
             ("failures", "Failed attempts after which the delivery backed off", |delivered| delivered.failures),
         ];
         for (name, help, count) in counts {

@@ -44,6 +44,15 @@ impl Collector for ReaderMetrics {
         });
         let help = "The reader's records by outcome, in the shards that have not expired";
         gauges(&mut to, "records", help, None, counts)?;
+        let unmapped = readers.iter().flat_map(|reader| {
+            reader.unmapped_fields.iter().map(|field| {
+                // The name comes from a record, and must not be able to end its label.
+                let name = field.name.replace(['\\', '"'], "_");
+                (labels(reader, Some(("field", &name))), field.records as i64)
+            })
+        });
+        let help = "A delivery's records in which a field fitted no column";
+        gauges(&mut to, "unmapped_field_records", help, None, unmapped)?;
         TIMES.into_iter().try_for_each(|(name, help, millis)| {
             let values = readers.iter().map(|reader| (labels(reader, None), (millis(reader) / 1_000) as i64));
             gauges(&mut to, name, help, Some(&Unit::Seconds), values)
@@ -51,7 +60,7 @@ impl Collector for ReaderMetrics {
     }
 }
 
-fn labels(reader: &ReaderHealth, more: Option<(&'static str, &'static str)>) -> Vec<(&'static str, String)> {
+fn labels(reader: &ReaderHealth, more: Option<(&'static str, &str)>) -> Vec<(&'static str, String)> {
     let own = [("kind", reader.kind().name()), ("stream", &reader.stream_name), ("reader", &reader.name)];
     own.into_iter().chain(more).map(|(label, value)| (label, value.to_owned())).collect()
 }

@@ -11,8 +11,17 @@ use super::world::Names;
 const SUBJECTS: [&str; 9] =
     ["name", "stream_name", "stream", "stream_id", "queue", "group", "function", "place", "not_started"];
 /// Fields in which a name of B is enough for a refusal.
-const REFERENCES: [&str; 8] =
-    ["delivery", "trigger", "stream_name", "function", "place", "errors_place", "dead_letters", "not_started"];
+const REFERENCES: [&str; 9] = [
+    "delivery",
+    "trigger",
+    "stream_name",
+    "function",
+    "place",
+    "errors_place",
+    "registry",
+    "dead_letters",
+    "not_started",
+];
 /// Methods that list what all streams have if their request is empty.
 const LISTS: [&str; 6] =
     ["ListReaders", "ListStreams", "ListDeliveries", "ListTriggers", "ListQueues", "ListFunctions"];
@@ -46,8 +55,9 @@ pub(super) fn attempts(a: &Names, b: &Names) -> Vec<Attempt> {
                 add("none", Vec::new(), Expected::OwnEntries);
             }
             for leaf in &leaves {
-                // A preview uses neither a place nor a function.
-                let is_used = REFERENCES.contains(&&*leaf.name) && (name != "PreviewDelivery" || leaf.path.len() == 1);
+                // A preview of objects uses no function, and no place other than the registry.
+                let is_used = REFERENCES.contains(&&*leaf.name)
+                    && (name != "PreviewDelivery" || leaf.path.len() == 1 || leaf.name == "registry");
                 // A later value of a field replaces an earlier one, and messages are merged.
                 add(
                     &leaf.name,

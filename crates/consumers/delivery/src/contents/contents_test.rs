@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use thalweg_catalog::FeatureLevel;
+use thalweg_catalog::{Catalog, FeatureLevel};
+use thalweg_egress::Outgoing;
 use thalweg_egress::bucket::as_typed;
 use thalweg_memory::{Lender, Share};
 
 use super::*;
+use crate::mapping::Mapping;
 use crate::testing::{naming, parsed, record};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -25,7 +27,7 @@ fn json(a: &str, b: &str) -> String {
 fn stored(definition: &Definition, records: Vec<UserRecord>) -> (BTreeMap<String, String>, usize) {
     let mut contents = Contents::new(&parsed(definition));
     contents.add(records, &HashRange::FULL, None);
-    let (objects, failed) = contents.into_objects(&naming(definition));
+    let (objects, failed, _) = contents.into_objects(&naming(definition));
     let text =
         |object: Object| (as_typed(&object.name).to_string(), String::from_utf8(object.content.concat()).unwrap());
     (objects.into_iter().map(text).collect(), failed.len())
@@ -72,7 +74,7 @@ fn a_value_that_no_storage_takes_as_a_folder_sends_only_its_record_to_the_error_
 
 #[test]
 fn a_plan_ends_at_the_record_that_reaches_its_size() {
-    let records = || (1..=9).map(|index| record(index, 0, "ten bytes.")).collect();
+    let records = || (1..=9).map(|index| record(index, 0, "ten bytes."));
     let definition = Definition { to: "s3://lake".to_owned(), ..Definition::default() };
     let last = |bytes_max| {
         Contents::new(&parsed(&definition)).add(records(), &HashRange::FULL, bytes_max).unwrap().raft_index()
@@ -82,7 +84,7 @@ fn a_plan_ends_at_the_record_that_reaches_its_size() {
 
 #[test]
 fn too_many_folders_end_the_plan_and_fail_no_record() {
-    let records = (0..OBJECTS_MAX as u64 + 9).map(|index| record(index, 0, &json(&index.to_string(), "1"))).collect();
+    let records = (0..OBJECTS_MAX as u64 + 9).map(|index| record(index, 0, &json(&index.to_string(), "1")));
     let mut contents = Contents::new(&parsed(&to("s3://lake/!{partitionKeyFromQuery:a}/")));
     contents.add(records, &HashRange::FULL, Some(u64::MAX));
     assert_eq!((contents.records(), contents.failed.len()), (OBJECTS_MAX as u64, 0));
@@ -93,7 +95,7 @@ async fn empty_records_fill_the_memory_too() {
     let definition = Definition { to: "https://logs.example".to_owned(), ..Definition::default() };
     let loan = Lender::new(Share::new(3 << 20)).borrower().borrow(0).await;
     let mut contents = Contents::new(&parsed(&definition)).within(loan);
-    contents.add((0..10_000).map(|index| record(index, 0, "")).collect(), &HashRange::FULL, Some(u64::MAX));
+    contents.add((0..10_000).map(|index| record(index, 0, "")), &HashRange::FULL, Some(u64::MAX));
     assert!((1_000..3_000).contains(&contents.records()), "{}", contents.records());
 }
 
@@ -134,5 +136,31 @@ fn headers_reach_json_lines_and_come_back_from_the_error_output() {
     let has_header = |line: &str| line.contains(r#""headers":[{"name":"tenant","value":"7"}]"#);
     assert_eq!(Vec::from_iter(objects.values().flat_map(|object| object.lines()).map(has_header)), [true, false]);
     let line = Failed::new(tagged.clone(), Cause::Format, String::new()).line(None);
-    assert_eq!(crate::retry::record(thalweg_formats::FailedRecord::from_line(line.as_bytes()).unwrap()), tagged);
+    assert_eq!(crate::error_object::record(thalweg_formats::FailedRecord::from_line(line.as_bytes()).unwrap()), tagged);
+}
+
+/// Contents for a table, whose mapping makes a row of a hundred copies of the field `a`.
+fn inflating() -> Contents {
+    let mut definition = Definition { to: "postgres://db/shop/public.orders".to_owned(), ..Definition::default() };
+    definition.mapping.map = (0..100).map(|number| format!("copy{number}=a")).collect();
+    let parsed = parsed(&definition);
+    let mapping = Mapping::of(&parsed.definition, &Catalog::default(), &Outgoing::default(), None).unwrap();
+    Contents::new(&parsed).mapped_by(mapping)
+}
+
+#[tokio::test]
+async fn the_decoded_size_of_records_fills_the_memory() {
+    let mut contents = inflating().within(Lender::new(Share::new(3 << 20)).borrower().borrow(0).await);
+    let data = json(&"x".repeat(1_000), "");
+    contents.add((0..100).map(|index| record(index, 0, &data)), &HashRange::FULL, Some(u64::MAX));
+    assert!((2..10).contains(&contents.records()), "{}", contents.records());
+}
+
+#[test]
+fn an_error_object_that_outgrows_the_memory_is_retried_in_parts() {
+    let mut contents = inflating().indivisible();
+    let records: Vec<_> = (0..5).map(|index| record(index, 0, &json(&"x".repeat(60_000), ""))).collect();
+    records.iter().for_each(|record| contents.add_one(record.clone()));
+    assert_eq!(contents.take_records().unwrap().len(), 3);
+    assert_eq!(Vec::from_iter(contents.into_failed().into_iter().map(|failed| failed.record)), records[3..]);
 }

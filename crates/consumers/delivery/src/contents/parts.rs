@@ -16,7 +16,7 @@ use crate::failed::{Cause, Failed};
 const FIRST_NESTED: u32 = 10_000_000;
 /// When parts have added so much memory, the following records are refused. They fit into a later retry.
 const GROWTH_BYTES_MAX: usize = RECORD_BYTES_MAX;
-const NO_MEMORY: &str = "the records before it take all the memory for unpacking: run `thalweg deliver retry`";
+const NO_MEMORY: &str = "the preceding records used up the memory for unpacking: run `thalweg deliver retry`";
 
 /// What has become of some records.
 #[derive(Default)]
@@ -74,7 +74,7 @@ fn numbered(record: &UserRecord, unpack: &Unpack) -> Result<Vec<UserRecord>, (Ca
         Some(part)
     };
     let parts: Option<Vec<UserRecord>> = (0..).zip(parts).map(part).collect();
-    parts.ok_or_else(|| (Cause::Split, "the record is a part of a part, and cannot be split again".to_owned()))
+    parts.ok_or_else(|| (Cause::Split, "the record has already been split twice, and cannot be split again".to_owned()))
 }
 
 fn number(of_record: Option<u32>, index: u32) -> Option<u32> {

@@ -21,7 +21,10 @@ impl Contents {
     }
 
     fn inference(&self) -> Inference {
-        Inference::of(self.fillings().flat_map(|filling| &filling.kept).map(|record| record.data.as_ref()))
+        let mut inference =
+            Inference::of(self.fillings().flat_map(|filling| &filling.kept).map(|record| record.data.as_ref()));
+        self.declared.iter().for_each(|columns| inference.declare(columns));
+        inference
     }
 
     fn fillings(&self) -> impl Iterator<Item = &Filling> {

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
-use thalweg_formats::{Column, ParquetWriter, Prefix, PrefixKind, Selector};
+use thalweg_formats::{Column, ParquetWriter, Prefix, PrefixKind, Selector, TimeUnit};
 
-use super::{Definition, DefinitionError, Destination};
-use crate::http_endpoint::RequestOptions;
+use super::{Definition, DefinitionError, Destination, RequestOptions};
 use crate::layout::Layout;
 
 /// What a delivery does, in types that cannot be malformed.
@@ -21,6 +20,7 @@ pub(crate) struct Parsed {
     pub(crate) selector: Option<Selector>,
     /// The columns of tables; none if the records tell them.
     pub(crate) columns: Vec<Column>,
+    pub(crate) time_unit: Option<TimeUnit>,
 }
 
 /// How the objects of a delivery are called, and how its requests name their source.
@@ -43,6 +43,7 @@ impl Definition {
         let errors = self.error_output(&destination, delivery)?;
         Ok(Parsed {
             columns: thalweg_formats::parse_columns(&self.columns)?,
+            time_unit: self.time_unit()?,
             selector: self.selector()?,
             names: Arc::new(self.names(destination.template(), errors.as_ref().map_or("", Destination::template))?),
             definition: Arc::new(self.clone()),
@@ -77,7 +78,7 @@ impl Definition {
         }
         let queries: Vec<(&str, &str)> =
             self.partition_by.iter().map(|(name, path)| (name.as_str(), path.as_str())).collect();
-        Ok(Some(Selector::from_queries(&queries)?))
+        Ok(Some(Selector::from_queries(&queries)?.with_time_unit(self.time_unit()?)))
     }
 
     /// The templates for names, and their time zone.

@@ -1,12 +1,12 @@
 //! The rules of a definition whose destination is a table.
 
-use thalweg_catalog::DestinationKind;
-use thalweg_formats::{Compression, ParquetCompression};
+use thalweg_catalog::{ConsumerGroup, DestinationKind};
+use thalweg_formats::{Compression, ParquetCompression, ParquetOptions};
 use thalweg_sink::Settings;
 use thalweg_types::UnixMillis;
 
 use super::{Definition, DefinitionError, Destination, Parsed};
-use crate::table::epoch::TableHistory;
+use crate::epoch::TableHistory;
 
 impl Definition {
     /// Refuses settings of rows that this destination would ignore.
@@ -16,7 +16,7 @@ impl Definition {
         let postgres = (kind == DestinationKind::Postgres, "unless the destination is postgres://");
         let iceberg = (kind == DestinationKind::Iceberg, "unless the destination is iceberg+https://");
         let key = (!rows.key.is_empty(), "without `key`: name the columns that identify a row");
-        let given = [
+        DefinitionError::unless_effective([
             (!rows.key.is_empty(), "key", postgres),
             (!rows.fill.is_empty(), "fill", postgres),
             (!rows.delete_where.is_empty(), "delete_where", key),
@@ -28,11 +28,7 @@ impl Definition {
             (!rows.storage_place.is_empty(), "storage_connection", iceberg),
             (!rows.location.is_empty(), "location", iceberg),
             (!rows.warehouse.is_empty(), "warehouse", iceberg),
-        ];
-        match given.into_iter().find(|(is_given, _, (has_effect, _))| *is_given && !has_effect) {
-            Some((_, setting, (_, unless))) => Err(DefinitionError::NoEffect { setting, unless }),
-            None => Ok(()),
-        }
+        ])
     }
 
     /// Names its table whatever the host is, because a pooler or a standby leads to the same one.
@@ -55,6 +51,15 @@ impl Definition {
         self.table_name().is_some_and(|table| Some(table) == other.table_name())
     }
 
+    /// The name under which the table stores the positions. The creation time tells a delivery from others of its name, and
+    /// survives a restore.
+    pub(crate) fn writer_of(&self, group: &ConsumerGroup) -> String {
+        match self.writer.as_str() {
+            "" => format!("{}.{}", group.job_name().unwrap_or_default(), group.created_at.0),
+            inherited => inherited.to_owned(),
+        }
+    }
+
     /// Its history, as a change of the settings `before`.
     pub(crate) fn history_after(&self, before: &Definition, now: UnixMillis) -> TableHistory {
         if self.table_name().is_some() && !self.has_table_of(before) {
@@ -66,13 +71,25 @@ impl Definition {
 }
 
 impl Parsed {
+    pub(crate) fn parquet_options(&self) -> ParquetOptions {
+        let Settings { time_unit, refuse_unmapped, ignored_fields, is_mapped, .. } = self.table_settings();
+        let options = self.definition.table.parquet(self.definition.compression);
+        ParquetOptions { time_unit, refuse_unmapped, ignored_fields, hex_bytes: is_mapped, ..options }
+    }
+
     pub(crate) fn table_settings(&self) -> Settings {
-        let Definition { rows, table, .. } = &*self.definition;
+        let Definition { rows, table, mapping, .. } = &*self.definition;
         Settings {
             rows: rows.clone(),
             matching: table.matching.clone(),
             columns: self.columns.clone(),
             only_columns: table.only_columns,
+            time_unit: self.time_unit,
+            refuse_unmapped: self.definition.refuses_unmapped(),
+            ignored_fields: self.definition.ignored_fields(),
+            is_mapped: !self.definition.stage_options().is_empty(),
+            has_deletes: !rows.key.is_empty() && (!mapping.change_events.is_empty() || !mapping.tombstones.is_empty()),
+            foreign_key_wait_ms: mapping.foreign_key_wait_ms,
             compression: match self.definition.compression {
                 Compression::Zstd => Some(ParquetCompression::Zstd),
                 Compression::Snappy => Some(ParquetCompression::Snappy),

@@ -13,9 +13,10 @@ use thalweg_formats::{Json, partition_value};
 use thalweg_lambda::Account;
 use thalweg_types::{HashKey, StreamName};
 
-use super::{Verdict, record_id};
 use crate::failed::Cause;
-use crate::http_endpoint::request_id;
+use crate::record_id::record_id;
+use crate::sending::http_endpoint::request_id;
+use crate::verdict::Verdict;
 
 /// How the streams begin that belong to a delivery stream.
 const OWN_STREAM: &str = "firehose.";
@@ -98,8 +99,8 @@ pub(super) fn verdicts(
                 Err((Cause::InvalidReturnFormat, "`otfMetadata` may only ask for an insert into the delivery's table"))
             }
             Some([returned]) => verdict(returned),
-            Some([_, ..]) => Err((Cause::DuplicatedRecordId, "the answer has the `recordId` more than once")),
-            _ => Err((Cause::MissingRecordId, "the answer has no member of `records` with this `recordId`")),
+            Some([_, ..]) => Err((Cause::DuplicatedRecordId, "the response contains this `recordId` more than once")),
+            _ => Err((Cause::MissingRecordId, "the response has no entry in `records` with this `recordId`")),
         };
         judged.unwrap_or_else(|(cause, message)| Verdict::Failed { cause, message: message.to_owned(), attempts })
     };
@@ -125,15 +126,16 @@ fn verdict(returned: &Returned<'_>) -> Result<Verdict, (Cause, &'static str)> {
     match text(returned, "result").as_deref() {
         Some("Ok") => {
             let data = text(returned, "data").and_then(|data| BASE64.decode_to_vec(&*data).ok());
-            let data = data.ok_or((Cause::InvalidReturnFormat, "the result is `Ok`, and `data` is no Base64"))?;
+            let data =
+                data.ok_or((Cause::InvalidReturnFormat, "the result is `Ok`, but `data` is not valid Base64"))?;
             let keys = returned.get("metadata").and_then(|metadata| metadata.get("partitionKeys")?.members());
             let keys = keys.into_iter().flatten().take(KEYS_MAX);
             let keys = keys.filter_map(|(name, value)| Some((name.into_owned(), partition_value(value)?))).collect();
             Ok(Verdict::Ok { data: data.into(), keys })
         }
         Some("Dropped") => Ok(Verdict::Dropped),
-        Some("ProcessingFailed") => Err((Cause::ProcessingFailed, "the function has answered `ProcessingFailed`")),
-        _ => Err((Cause::InvalidReturnFormat, "`result` is none of `Ok`, `Dropped` and `ProcessingFailed`")),
+        Some("ProcessingFailed") => Err((Cause::ProcessingFailed, "the function returned `ProcessingFailed`")),
+        _ => Err((Cause::InvalidReturnFormat, "`result` must be `Ok`, `Dropped` or `ProcessingFailed`")),
     }
 }
 

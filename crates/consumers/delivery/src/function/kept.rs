@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use thalweg_sink::compute;
 
-use super::Verdicts;
+use crate::error::TargetError;
 use crate::storage::{Existing, Object, Storage};
-use crate::target::{Target, TargetError};
+use crate::target::Target;
+use crate::verdict::Verdicts;
 
 /// The verdicts of one plan.
 pub(crate) struct KeptVerdicts {
@@ -42,35 +43,7 @@ impl KeptVerdicts {
         if let Some(storage) = &self.storage
             && let Err(error) = storage.delete(&self.name).await
         {
-            tracing::warn!(object = self.name, %error, "the answers of a function stay in the storage");
+            tracing::warn!(object = self.name, %error, "cannot delete the stored results of a function");
         }
-    }
-}
-
-/// Bytes as a text.
-pub(super) mod base64 {
-    use base64_simd::STANDARD;
-    use bytes::Bytes;
-    use serde::de::Error;
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    pub(crate) fn serialize<S: Serializer>(data: &Bytes, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&STANDARD.encode_to_string(data))
-    }
-
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
-        STANDARD.decode_to_vec(String::deserialize(deserializer)?).map(Bytes::from).map_err(D::Error::custom)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_stored_form_stays() {
-        let stored = r#"{"1.0":{"ok":{"data":"aGk=","keys":{"c":"7"}}},"2.0":"dropped","3.0":{"failed":{"cause":"function_error","message":"no","attempts":4}}}"#;
-        let verdicts: Verdicts = serde_json::from_str(stored).unwrap();
-        assert_eq!(serde_json::to_string(&verdicts).unwrap(), stored);
     }
 }

@@ -12,10 +12,11 @@ use thalweg_formats::FailedRecord;
 use thalweg_proto::v1::{ListRefusedRecordsResponse, RefusedRecord};
 use thalweg_sink::compute;
 
-use super::{BYTES_MAX, Source, folders, record};
+use super::{BYTES_MAX, Source, folders};
+use crate::error::TargetError;
+use crate::error_object::record;
 use crate::naming::is_error_of;
 use crate::storage::Storage;
-use crate::target::TargetError;
 
 const OBJECTS_MAX: usize = 20;
 const RECORDS_MAX: usize = 100;
@@ -40,7 +41,7 @@ pub(crate) async fn newest(
         let Some(lines) = errors.get(&name).await? else { continue };
         bytes += lines.len();
         let Some(failed) = compute(move || last_records(&lines)).await else {
-            listed.problems.push(format!("`{name}` is left out, because it has lines that no delivery has written"));
+            listed.problems.push(format!("skipped `{name}`, because it contains lines that no delivery wrote"));
             continue;
         };
         let records: Vec<_> = failed.iter().cloned().map(record).collect();
@@ -48,7 +49,9 @@ pub(crate) async fn newest(
             && !source.has_produced(&records).await?
         {
             listed.problems.push(
-                "objects that may be of a former delivery of this name need a key that may read all streams".to_owned(),
+                "some objects may belong to a deleted delivery of this name; listing them needs an access key that \
+                 may read all streams"
+                    .to_owned(),
             );
             continue;
         }

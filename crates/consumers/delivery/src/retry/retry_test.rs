@@ -4,8 +4,9 @@ use thalweg_catalog::Catalog;
 use thalweg_client::HashRange;
 
 use super::*;
+use crate::contents::Contents;
 use crate::definition::Definition;
-use crate::target::Outside;
+use crate::outside::Outside;
 use crate::testing::{naming, parsed, record};
 
 struct Lake {
@@ -32,7 +33,7 @@ impl Lake {
 
     async fn deliver(&self, delivery: &str, number: u64, texts: &[&str]) {
         let mut contents = Contents::new(&parsed(&by(".a")));
-        contents.add(texts.iter().map(|text| record(1, 0, text)).collect(), &HashRange::FULL, None);
+        contents.add(texts.iter().map(|text| record(1, 0, text)), &HashRange::FULL, None);
         let naming = Naming { delivery: delivery.to_owned(), number, ..naming(&by(".a")) };
         self.target.put(Arc::new(naming), contents, Existing::Replace).await.unwrap();
     }

@@ -9,7 +9,7 @@ use thalweg_catalog::Stream;
 use thalweg_client::{Client, ConsumedRecord, Position, ReadError, ReadOptions, Reason, UserRecord};
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
-use crate::target::TargetError;
+use crate::error::TargetError;
 
 /// Where the records of a delivery come from.
 pub(crate) struct Source<'a> {

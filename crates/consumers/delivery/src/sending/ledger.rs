@@ -171,7 +171,8 @@ impl Ledger {
 
     /// Frees memory for the time between two attempts.
     pub(crate) fn shrink(&mut self) {
-        let general: Arc<str> = "the service refuses the record; `thalweg deliver retry` writes its reason here".into();
+        let general: Arc<str> =
+            "the service rejected the record; run `thalweg deliver retry` to record its reason here".into();
         self.given_up.iter_mut().skip(KEPT_REASONS_MAX).for_each(|(_, reason)| *reason = general.clone());
     }
 

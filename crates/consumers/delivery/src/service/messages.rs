@@ -4,17 +4,16 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use thalweg_catalog::DestinationKind;
-use thalweg_formats::{ChoiceError, Matching, Unpack};
+use thalweg_formats::{ChoiceError, Matching, TimeUnit, Unpack};
 use thalweg_jobs::FoundJob;
 use thalweg_proto::errors::{Reason, WireError};
-use thalweg_proto::v1::{Delivery, DeliverySettings, RequestSettings, RowSettings, TableSettings};
+use thalweg_proto::v1::{Delivery, DeliverySettings, MappingSettings, RequestSettings, RowSettings, TableSettings};
 use thalweg_proto::wire;
 use thalweg_sink::RowOptions;
 use thalweg_types::secrets::masked_address;
 
 use super::{invalid, schemas};
-use crate::definition::Definition;
-use crate::http_endpoint::RequestOptions;
+use crate::definition::{Definition, RequestOptions};
 use crate::layout::{Accepts, TableOptions};
 
 /// How long a row for PostgreSQL waits for others by default.
@@ -41,6 +40,8 @@ pub(super) fn from_message(settings: DeliverySettings) -> Result<Definition, Wir
         columns: settings.columns,
         table: from_table(settings.table.unwrap_or_default()),
         rows: from_rows(settings.rows.unwrap_or_default()),
+        mapping: normalized(settings.mapping.unwrap_or_default()),
+        writer: default.writer,
         history: default.history,
         request: from_request(settings.request.unwrap_or_default()),
         accepts: Accepts::parse(&settings.accepts).map_err(choice)?,
@@ -65,7 +66,7 @@ pub(super) fn from_message(settings: DeliverySettings) -> Result<Definition, Wir
         folders: default.folders,
         extension: settings.extension,
         hold_ms: settings.hold_ms,
-        aws: aws.map_err(|error| invalid(format!("`aws` is no JSON: {error}")))?,
+        aws: aws.map_err(|error| invalid(format!("`aws` is not valid JSON: {error}")))?,
     })
 }
 
@@ -84,6 +85,7 @@ fn to_settings(definition: Definition) -> DeliverySettings {
         schema: definition.schema,
         table: (definition.table != TableOptions::default()).then(|| to_table(definition.table)),
         rows: (definition.rows != RowOptions::default()).then(|| to_rows(definition.rows)),
+        mapping: Some(definition.mapping).filter(|mapping| *mapping != MappingSettings::default()),
         request: (definition.request != RequestOptions::default()).then(|| to_request(definition.request)),
         accepts: definition.accepts.name().to_owned(),
         short_names: definition.short_names,
@@ -152,34 +154,29 @@ fn to_request(RequestOptions { source_arn, attributes, gzip }: RequestOptions) -
     RequestSettings { source_arn, attributes: attributes.into_iter().collect(), gzip }
 }
 
-fn from_rows(rows: RowSettings) -> RowOptions {
-    RowOptions {
-        key: rows.key,
-        delete_where: rows.delete_where,
-        newer: rows.newer,
-        fill: rows.fill,
-        evolve: rows.evolve,
-        partitions: rows.partitions,
-        storage_place: rows.storage_place,
-        location: rows.location,
-        must_exist: rows.must_exist,
-        cut_times: rows.cut_times,
-        warehouse: rows.warehouse,
-    }
+/// Defines both conversions from one list of fields. A field that is missing from the list does not compile.
+macro_rules! row_conversions {
+    ($($field:ident)*) => {
+        fn from_rows(RowSettings { $($field),* }: RowSettings) -> RowOptions {
+            RowOptions { $($field),* }
+        }
+
+        fn to_rows(RowOptions { $($field),* }: RowOptions) -> RowSettings {
+            RowSettings { $($field),* }
+        }
+    };
 }
 
-fn to_rows(rows: RowOptions) -> RowSettings {
-    RowSettings {
-        key: rows.key,
-        delete_where: rows.delete_where,
-        newer: rows.newer,
-        fill: rows.fill,
-        evolve: rows.evolve,
-        partitions: rows.partitions,
-        storage_place: rows.storage_place,
-        location: rows.location,
-        must_exist: rows.must_exist,
-        cut_times: rows.cut_times,
-        warehouse: rows.warehouse,
+row_conversions!(key delete_where newer fill evolve partitions storage_place location must_exist cut_times warehouse);
+
+/// Gives each choice the one spelling that `export` prints and `apply` compares.
+fn normalized(mut mapping: MappingSettings) -> MappingSettings {
+    for word in [&mut mapping.input_format, &mut mapping.change_events, &mut mapping.tombstones, &mut mapping.unmapped]
+    {
+        *word = word.trim().to_ascii_lowercase();
     }
+    if let Ok(unit) = mapping.time_unit.parse::<TimeUnit>() {
+        mapping.time_unit = unit.to_string();
+    }
+    mapping
 }

@@ -10,10 +10,11 @@ use thalweg_types::{ReaderCounts, Tally};
 use super::DeliveryApi;
 use crate::columns::ColumnStore;
 use crate::definition::{Definition, Parsed};
+use crate::error::TargetError;
 use crate::function::Transformer;
 use crate::retry::{Retried, Retry, Source, listing};
 use crate::table::Attempt;
-use crate::target::{Target, TargetError};
+use crate::target::Target;
 
 impl From<TargetError> for WireError {
     fn from(error: TargetError) -> WireError {
@@ -32,7 +33,7 @@ impl DeliveryApi {
         let parsed = definition.for_plan(catalog.feature_level()).parse(name).map_err(TargetError::from)?;
         let target = Target::of(&parsed, &catalog, &self.outside, None)?
             .with_columns_of(ColumnStore { catalog: self.catalog.clone(), change: self.change.clone() })
-            .for_attempt(Attempt::new(&found.group, self.clock.now(), self.random.lock().random()));
+            .for_attempt(Attempt::new(&found.group, &parsed.definition, self.clock.now(), self.random.lock().random()));
         Ok((parsed, target))
     }
 

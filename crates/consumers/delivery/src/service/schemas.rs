@@ -58,7 +58,10 @@ fn outdated(catalog: &Catalog, schema: &TableSchema) -> Result<Vec<Dependent>, W
 
 fn columns(text: &str) -> Result<String, WireError> {
     if text.len() > TEXT_BYTES_MAX {
-        return Err(invalid(format!("the text has {} bytes; it may have {TEXT_BYTES_MAX}", text.len())));
+        return Err(invalid(format!(
+            "the schema has {} bytes, which exceeds the maximum of {TEXT_BYTES_MAX}",
+            text.len()
+        )));
     }
     let checked = parse_columns(text).and_then(|columns| thalweg_formats::Schema::new(columns, &[]));
     checked.map(|schema| format_columns(schema.columns())).map_err(|error| invalid(error.to_string()))

@@ -13,11 +13,12 @@ use thalweg_types::{ShardId, UnixMillis};
 
 use super::{Attempt, Rows, Table};
 use crate::contents::Contents;
+use crate::error::TargetError;
+use crate::error_object::{failed_records, number_of, record};
 use crate::failed::{Cause, Failed};
 use crate::naming::Naming;
-use crate::retry::{failed_records, hash_of_ids, number_of, record};
+use crate::record_id::hash_of_ids;
 use crate::storage::{Existing, Object};
-use crate::target::TargetError;
 
 /// Copies of one delivery.
 const COPIES_MAX: u64 = 1_000;

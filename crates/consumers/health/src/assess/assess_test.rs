@@ -45,7 +45,7 @@ fn a_paused_job_neither_fails_nor_is_late_and_yet_warns_before_its_records_expir
     let problem = Some("refused".to_owned());
     let paused =
         Observation { is_paused: true, problem, lacks_workers: true, millis_behind: 600 * MINUTE, ..delivery() };
-    assert_eq!(assess(paused.clone(), NOW).reason(), "`thalweg deliver resume lake` lets it go on");
+    assert_eq!(assess(paused.clone(), NOW).reason(), "resume it with `thalweg deliver resume lake`");
     assert_eq!(states(Observation { millis_to_loss: Some(119 * MINUTE), ..paused }), [Expiring, Paused]);
 }
 

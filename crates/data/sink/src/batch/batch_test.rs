@@ -31,6 +31,7 @@ fn batch(after: Option<SequenceNumber>, numbers: &[SequenceNumber]) -> Batch {
         partition_key: String::new(),
         attributes: Attributes::default(),
         data: Bytes::new(),
+        facts: RowFacts::default(),
     };
     let last = LogPosition::of_record(numbers.last().copied().or(after).unwrap());
     Batch {

@@ -8,7 +8,7 @@ use thalweg_client::deliveries::{
 use thalweg_client::readers::{ReaderHealth, ReaderState};
 use thalweg_types::UnixMillis;
 
-use super::table;
+use super::{mapping, table};
 use crate::cli::Format;
 use crate::human;
 use crate::output::{Listing, print_facts, print_text, tell};
@@ -45,7 +45,8 @@ fn object(delivery: &Delivery) -> Value {
         "split": settings.split,
         "function": settings.function,
         "function_retries": settings.function_retries,
-        "rows": settings.rows.as_ref().map(table::object),
+        "rows": settings.rows,
+        "mapping": settings.mapping,
         "version": delivery.version,
         "paused": delivery.paused,
         "created_by": Some(&delivery.created_by).filter(|key| !key.is_empty()),
@@ -87,6 +88,7 @@ pub(super) fn preview(preview: &DeliveryPreview, format: Format) -> anyhow::Resu
     for object in &preview.objects {
         listing.push(vec![object.clone()], json!({"object": object}));
     }
+    table::tell_existing_rows(preview);
     match preview.objects.iter().any(|object| DestinationKind::of(object).is_table()) {
         true => table::tell_problems(&preview.problems),
         false => preview.problems.iter().for_each(|problem| tell(&format!("to the error output: {problem}"))),
@@ -128,6 +130,7 @@ pub(super) fn delivery(
     facts.extend(
         table.into_iter().chain(settings.rows.iter().flat_map(table::facts)).filter(|(_, text)| !text.is_empty()),
     );
+    facts.extend(settings.mapping.iter().flat_map(mapping::facts).filter(|(_, text)| !text.is_empty()));
     facts.extend((!delivery.created_by.is_empty()).then(|| ("created by", delivery.created_by.clone())));
     facts.extend(health::facts(health, delivery.paused));
     facts.push(("waits", waits));

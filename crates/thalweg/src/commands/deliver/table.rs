@@ -1,15 +1,15 @@
 //! The options of deliveries into tables, and the check of their table.
 
 use clap::Args;
-use serde_json::{Value, json};
-use thalweg_client::deliveries::{Delivery, DestinationKind, RowSettings};
+use thalweg_client::StreamName;
+use thalweg_client::deliveries::{Delivery, DeliveryPreview, DeliverySettings, DestinationKind, RowSettings};
 use thalweg_types::visible;
 
 use crate::connection::Connection;
 use crate::names;
 use crate::output::tell;
 
-const POSTGRES: &str = "For PostgreSQL";
+pub(super) const POSTGRES: &str = "For PostgreSQL";
 const ICEBERG: &str = "For Iceberg";
 
 /// How records become rows.
@@ -24,16 +24,17 @@ pub(super) struct RowArgs {
     /// With --key: a record that meets this condition deletes its row, such as "op = 'delete'"
     #[arg(long, value_name = "CONDITION", help_heading = POSTGRES)]
     delete_where: Option<String>,
-    /// With --key: a row changes only if the value of this column does not fall
+    /// With --key: a row changes only if the value of this column does not decrease
     #[arg(long, value_name = "COLUMN", help_heading = POSTGRES)]
     newer: Option<String>,
-    /// The only columns that are filled [default: all]
+    /// Fill only these columns [default: all]
     #[arg(long, value_name = "COLUMNS", value_delimiter = ',', help_heading = POSTGRES)]
     fill: Option<Vec<String>>,
-    /// Add a column for each new member of the records
+    /// Add a column for each new field in the records
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = ICEBERG)]
     evolve: Option<bool>,
-    /// The partitions of a new table, such as 'day(_time),region'; also hour(COLUMN)
+    /// The partitions of a new table, such as 'day(_time),region'; also year, month, hour, bucket(N, COLUMN) and
+    /// truncate(WIDTH, COLUMN)
     #[arg(long, value_name = "LIST", value_delimiter = ',', help_heading = ICEBERG)]
     partitions: Option<Vec<String>>,
     /// The connection of the table's bucket [default: default]
@@ -53,10 +54,6 @@ pub(super) struct RowArgs {
 impl RowArgs {
     pub(super) fn applied_to(&self, present: Option<RowSettings>) -> Option<RowSettings> {
         let present = present.unwrap_or_default();
-        let list = |given: &Option<Vec<String>>, present| match given {
-            Some(names) => names.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect(),
-            None => present,
-        };
         let rows = RowSettings {
             key: list(&self.key, present.key),
             delete_where: self.delete_where.clone().unwrap_or(present.delete_where),
@@ -74,22 +71,47 @@ impl RowArgs {
     }
 }
 
-/// Prints what the table of a delivery lacks, if it has one.
-pub(super) async fn check(cluster: &Connection, delivery: &Delivery) -> anyhow::Result<()> {
-    let Some(settings) = delivery.settings.clone().filter(|settings| DestinationKind::of(&settings.to).is_table())
-    else {
-        return Ok(());
-    };
-    if settings.errors.is_empty() {
-        tell("warning: without --errors, one record that the table refuses stops the delivery");
+/// The entries of a list option, or the present ones if it is not given.
+pub(super) fn list(given: &Option<Vec<String>>, present: Vec<String>) -> Vec<String> {
+    match given {
+        Some(names) => names.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect(),
+        None => present,
+    }
+}
+
+/// The warnings about the table of a delivery, if it has one. The delivery need not exist yet.
+pub(super) async fn check(
+    cluster: &Connection,
+    name: &str,
+    stream: &StreamName,
+    settings: &DeliverySettings,
+) -> DeliveryPreview {
+    if !DestinationKind::of(&settings.to).is_table() {
+        return DeliveryPreview::default();
     }
     let deliveries = cluster.client().deliveries();
-    let stream = delivery.stream_name.parse()?;
-    match cluster.wait("checking the table", deliveries.preview(&delivery.name, &stream, settings)).await {
-        Ok(preview) => tell_problems(&preview.problems),
-        Err(error) => tell(&format!("warning: the table is not checked: {error}")),
+    let checked = cluster.wait("checking the table", deliveries.preview(name, stream, settings.clone())).await;
+    let mut preview = checked.unwrap_or_else(|error| DeliveryPreview {
+        problems: vec![format!("the table was not checked: {error}")],
+        ..DeliveryPreview::default()
+    });
+    if settings.errors.is_empty() {
+        preview.problems.insert(0, "without --errors, one record that the table refuses stops the delivery".to_owned());
     }
-    Ok(())
+    preview
+}
+
+/// As [`check`], for a delivery that exists.
+pub(super) async fn check_delivery(cluster: &Connection, delivery: &Delivery) -> anyhow::Result<DeliveryPreview> {
+    let settings = delivery.settings.clone().unwrap_or_default();
+    Ok(check(cluster, &delivery.name, &delivery.stream_name.parse()?, &settings).await)
+}
+
+/// Warns if the delivery may duplicate the rows of its table.
+pub(super) fn tell_existing_rows(preview: &DeliveryPreview) {
+    if !preview.existing_rows.is_empty() {
+        tell_problems(std::slice::from_ref(&preview.existing_rows));
+    }
 }
 
 /// Statements keep their lines, so that they can be pasted.
@@ -99,22 +121,6 @@ pub(super) fn tell_problems(problems: &[String]) {
     }
 }
 
-pub(super) fn object(rows: &RowSettings) -> Value {
-    json!({
-        "key": rows.key,
-        "delete_where": rows.delete_where,
-        "newer": rows.newer,
-        "fill": rows.fill,
-        "evolve": rows.evolve,
-        "partitions": rows.partitions,
-        "storage_connection": rows.storage_place,
-        "location": rows.location,
-        "must_exist": rows.must_exist,
-        "cut_times": rows.cut_times,
-        "warehouse": rows.warehouse,
-    })
-}
-
 /// Empty texts for what is not set.
 pub(super) fn facts(rows: &RowSettings) -> [(&'static str, String); 7] {
     [
@@ -122,8 +128,8 @@ pub(super) fn facts(rows: &RowSettings) -> [(&'static str, String); 7] {
         ("deletes where", rows.delete_where.clone()),
         ("newer", rows.newer.clone()),
         ("fills", rows.fill.join(", ")),
-        ("new members", if rows.evolve { "get columns" } else { "" }.to_owned()),
-        ("times", if rows.cut_times { "are cut to their columns" } else { "" }.to_owned()),
+        ("new fields", if rows.evolve { "get columns" } else { "" }.to_owned()),
+        ("times", if rows.cut_times { "truncated to the precision of their columns" } else { "" }.to_owned()),
         ("partitions", rows.partitions.join(", ")),
     ]
 }

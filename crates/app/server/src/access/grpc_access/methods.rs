@@ -308,16 +308,19 @@ const METHODS: &[Method] = &[
         "thalweg.v1.DeliveryService/PreviewDelivery",
         Rule::Message(|message| {
             let PreviewDeliveryRequest { stream_name, settings, .. } = decode(message)?;
-            // A table is checked with the credentials of its place.
-            let of_table = settings.filter(|settings| thalweg_catalog::DestinationKind::of(&settings.to).is_table());
+            // A table is checked, and schemas are fetched, with the credentials of their connections.
+            let connecting = settings.filter(|settings| {
+                thalweg_catalog::DestinationKind::of(&settings.to).is_table()
+                    || settings.mapping.as_ref().is_some_and(|mapping| !mapping.registry.is_empty())
+            });
             // The names of objects and the problems show values from the records.
             let actions = [&["CreateDelivery"] as OneOf]
                 .iter()
                 .chain(READ_RECORDS)
                 .copied()
-                .chain(of_table.as_ref().map(|_| USE_PLACE))
+                .chain(connecting.as_ref().map(|_| USE_PLACE))
                 .collect();
-            Ok(RequiredPermission::of_stream(actions, stream_name).delivering(of_table))
+            Ok(RequiredPermission::of_stream(actions, stream_name).delivering(connecting))
         }),
     ),
     question("thalweg.v1.DeliveryService/ListRefusedRecords", Rule::Message(refused_records)),

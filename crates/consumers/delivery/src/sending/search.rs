@@ -138,7 +138,7 @@ impl Search {
             result.as_ref().is_ok_and(|reply| reply.status == 400 && reply.shown().contains(ONLY_CREATE));
         let posted = successful(Api::Bulk, &self.caller, result).and_then(|reply| {
             read(action, &reply, documents.len())
-                .ok_or_else(|| not_understood(&self.caller, &reply, "no answer of the bulk API"))
+                .ok_or_else(|| not_understood(&self.caller, &reply, "not a bulk API response"))
         });
         posted.unwrap_or_else(|fate| Posted { response: Response::Whole(fate), refuses_action })
     }
@@ -177,7 +177,7 @@ impl Outcome<'_> {
 
     fn fate(&self, action: Action, reply: &Reply) -> Fate {
         let api = if action == Action::Create { Api::BulkCreate } else { Api::BulkIndex };
-        let reason = || format!("the index answers {}: {}", self.status, reply.quote(self.error())).into();
+        let reason = || format!("the index returned {}: {}", self.status, reply.quote(self.error())).into();
         match api.meaning(CallOutcome::Status(self.status)) {
             Meaning::Done => Fate::Taken,
             Meaning::TooLarge => Fate::Refused(Blame::Named, reason()),
@@ -188,9 +188,10 @@ impl Outcome<'_> {
 }
 
 fn check_document(data: &[u8]) -> Result<(), String> {
-    let text = std::str::from_utf8(data).map_err(|_| "the record is no text".to_owned())?;
-    let json: &RawValue = serde_json::from_str(text).map_err(|error| format!("the record is no JSON: {error}"))?;
-    if json.get().starts_with('{') { Ok(()) } else { Err("the record is no JSON object".to_owned()) }
+    let text = std::str::from_utf8(data).map_err(|_| "the record is not UTF-8".to_owned())?;
+    let json: &RawValue =
+        serde_json::from_str(text).map_err(|error| format!("the record is not valid JSON: {error}"))?;
+    if json.get().starts_with('{') { Ok(()) } else { Err("the record is not a JSON object".to_owned()) }
 }
 
 /// Two lines for each document.
@@ -233,7 +234,7 @@ mod tests {
     #[test]
     fn a_blocked_or_missing_index_holds_the_position_and_a_wrong_document_does_not() {
         for status in [403, 404, 429, 503] {
-            assert_eq!(meaning(Action::Index, status, "why"), format!("the index answers {status}: \"why\""));
+            assert_eq!(meaning(Action::Index, status, "why"), format!("the index returned {status}: \"why\""));
         }
         for (status, error, expected) in [
             (201, "", "taken"),

@@ -21,10 +21,10 @@ const CHANGE_SECS: u64 = 60;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TableHistory {
-    pub(super) epoch: u64,
+    pub(crate) epoch: u64,
     pass: u64,
     /// Whether the last seek was for the missing records.
-    pub(super) only_missing: bool,
+    pub(crate) only_missing: bool,
     /// How many receipts of retries the table has had.
     pub(crate) receipts: u64,
     seeking: Option<Seeking>,
@@ -40,6 +40,11 @@ struct Seeking {
 }
 
 impl TableHistory {
+    /// For a delivery that continues from a predecessor, whose newest position has this epoch.
+    pub(crate) fn continuing(epoch: u64) -> TableHistory {
+        TableHistory { epoch, pass: epoch, only_missing: true, ..TableHistory::default() }
+    }
+
     /// With the epoch and the pass that hold in this generation.
     pub(crate) fn settled(self, generation: u64) -> TableHistory {
         match self.seeking.filter(|seeking| seeking.generation != generation) {
@@ -69,7 +74,7 @@ impl TableHistory {
     }
 
     /// The span of the records after a cursor.
-    pub(super) fn span(self, group: &ConsumerGroup, done: Option<SequenceNumber>, last: SequenceNumber) -> Span {
+    pub(crate) fn span(self, group: &ConsumerGroup, done: Option<SequenceNumber>, last: SequenceNumber) -> Span {
         let is_in_table = |done: &SequenceNumber| {
             group.shard_starts.get(&done.shard()).is_none_or(|start| start.after < *done)
                 && self.since.is_none_or(|since| done.record_secs() > since.0 / 1_000 + CHANGE_SECS)

@@ -12,9 +12,10 @@ use thalweg_egress::StorageApi;
 use thalweg_sink::{Files, SinkError};
 use thalweg_types::visible;
 
+use crate::error::TargetError;
 use crate::meaning::Meaning;
+use crate::outside::Outside;
 use crate::storage::{Existing, Object, Storage};
-use crate::target::{Outside, TargetError};
 
 pub(crate) struct TableFiles {
     /// `None` if the cluster has no default place.
@@ -33,7 +34,7 @@ impl TableFiles {
     fn locate<'l>(&self, location: &'l str) -> Result<(Meaning, &'l str), TargetError> {
         let elsewhere = || {
             TargetError::Service(format!(
-                "the catalog has the table's files at `{}`: keep them in s3://, or below `outgoing_dir`",
+                "the catalog locates the table's files at `{}`, but they must be in s3:// or under `outgoing_dir`",
                 visible(location)
             ))
         };

@@ -3,14 +3,13 @@
 //! Holds: a request has the same id whenever it is repeated, so that a receiver that remembers ids takes its records once.
 //! No error has the access key, or more of the address than its host.
 
-use std::collections::BTreeMap;
-
 use base64_simd::STANDARD;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use thalweg_client::UserRecord;
 use thalweg_egress::{Api, CallLimits, Caller, CallerError, Outgoing, Request, SentSecrets};
 use thalweg_sink::compute;
 
+use crate::definition::RequestOptions;
 use crate::naming::Naming;
 use crate::sending::ledger::{Fate, RequestLimits, Response};
 use crate::sending::{REQUEST_TIMEOUT, not_understood, successful};
@@ -18,18 +17,6 @@ use crate::sending::{REQUEST_TIMEOUT, not_understood, successful};
 const REQUEST_LIMITS: RequestLimits = RequestLimits { records: 10_000, bytes: 4 * 1024 * 1024 };
 /// The protocol limits the reply.
 const CALL_LIMITS: CallLimits = CallLimits { timeout: REQUEST_TIMEOUT, reply_bytes: 1024 * 1024 };
-
-/// What requests have beside their records.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct RequestOptions {
-    /// The ARN of the delivery stream; empty for other deliveries.
-    pub source_arn: String,
-    /// The same for all records.
-    pub attributes: BTreeMap<String, String>,
-    /// Whether the body is compressed.
-    pub gzip: bool,
-}
 
 impl RequestOptions {
     /// Receivers take region, account and name from the ARN, so every delivery has one of this form.
@@ -83,7 +70,7 @@ impl HttpEndpoint {
         Response::Whole(match successful(Api::Firehose, &self.caller, result) {
             Ok(reply) if reply.is_cut => not_understood(&self.caller, &reply, "longer than 1 MiB"),
             Ok(reply) if confirms(&reply.body) => Fate::Taken,
-            Ok(reply) => not_understood(&self.caller, &reply, "not the answer of this protocol"),
+            Ok(reply) => not_understood(&self.caller, &reply, "not a valid Firehose HTTP endpoint response"),
             Err(fate) => fate,
         })
     }
@@ -125,6 +112,8 @@ fn body(id: &str, time_ms: u64, records: &[&UserRecord]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use proptest::prelude::*;
 
     use super::*;

@@ -1,0 +1,179 @@
+//! Passes the records of a plan through the delivery's [`Mapping`].
+//!
+//! Decoding is synchronous, but fetching a schema is not. So a record with an unknown schema id waits in a queue, together
+//! with all records after it, until [`Contents::decoded`] has fetched the schema.
+//!
+//! Holds: records keep their order, and the result does not depend on which schemas were cached.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use thalweg_client::{SequenceNumber, UserRecord};
+use thalweg_formats::Column;
+use thalweg_mapping::{Mapped, RowFacts, Schemas};
+use thalweg_sink::compute;
+use thalweg_types::RecordView;
+
+use super::{Contents, RECORD_BYTES, kept_bytes};
+use crate::error::TargetError;
+use crate::failed::{Cause, Failed};
+use crate::layout::TableColumns;
+use crate::mapping::Mapping;
+use crate::naming::Values;
+use crate::record_id::record_id;
+
+/// How much decoding may add to records that cannot be divided among plans: the parts of one stream record, or the records
+/// of one error object. The remaining ones are left for a retry.
+const GROWTH_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// A record's declared columns are compared with so many earlier lists. A duplicate costs only memory.
+const COMPARED_MAX: usize = 16;
+const NO_MEMORY: &str = "the preceding records used up the memory for decoding: run `thalweg deliver retry`";
+
+/// The state of the mapping in one plan.
+pub(super) struct Decoding {
+    mapping: Arc<Mapping>,
+    schemas: Schemas,
+    /// Each record with the partition keys that a function has given it.
+    queue: VecDeque<(UserRecord, Values)>,
+    /// Whether all records count as one for [`GROWTH_BYTES_MAX`].
+    is_indivisible: bool,
+    last: Option<SequenceNumber>,
+    growth_bytes: usize,
+}
+
+impl Decoding {
+    /// The id of a schema that the first record in the queue is waiting for.
+    fn missing_schema(&self) -> Option<u32> {
+        self.mapping.stage.schema_ids(view(&self.queue.front()?.0)).find(|id| !self.schemas.contains_key(id))
+    }
+
+    fn apply(&mut self, record: &UserRecord, columns: &TableColumns) -> Result<Option<Mapped>, String> {
+        if self.last.replace(record.sequence_number) != Some(record.sequence_number) && !self.is_indivisible {
+            self.growth_bytes = 0;
+        }
+        if self.growth_bytes >= GROWTH_BYTES_MAX {
+            return Err(NO_MEMORY.to_owned());
+        }
+        let Some(mut mapped) = self.mapping.stage.apply(view(record), &self.schemas)? else { return Ok(None) };
+        if let TableColumns::Same(schema) = columns
+            && let Some(data) = mapped.facts.conform(&mapped.data, schema.columns())?
+        {
+            mapped.data = data;
+        }
+        self.growth_bytes += mapped.data.len().saturating_sub(record.data.len());
+        Ok(Some(mapped))
+    }
+}
+
+fn view(record: &UserRecord) -> RecordView<'_> {
+    RecordView {
+        shard: record.shard,
+        arrived: record.arrived,
+        partition_key: &record.partition_key,
+        attributes: record.attributes.view(),
+        data: &record.data,
+    }
+}
+
+impl Contents {
+    /// Passes all records that are added from now on through this mapping.
+    pub(crate) fn mapped_by(self, mapping: Option<Arc<Mapping>>) -> Contents {
+        let decoding = mapping.map(|mapping| Decoding {
+            mapping,
+            schemas: Schemas::new(),
+            queue: VecDeque::new(),
+            is_indivisible: false,
+            last: None,
+            growth_bytes: 0,
+        });
+        Contents { decoding, ..self }
+    }
+
+    /// For the records of an error object, which are added without asking whether the contents are full.
+    pub(crate) fn indivisible(self) -> Contents {
+        Contents { decoding: self.decoding.map(|decoding| Decoding { is_indivisible: true, ..decoding }), ..self }
+    }
+
+    pub(crate) fn is_mapped(&self) -> bool {
+        self.decoding.is_some()
+    }
+
+    /// Whether [`Contents::decoded`] has work to do.
+    pub(crate) fn awaits_schema(&self) -> bool {
+        self.decoding.as_ref().is_some_and(|decoding| !decoding.queue.is_empty())
+    }
+
+    /// Fetches the schemas that records are waiting for, and decodes those records.
+    pub(crate) async fn decoded(mut self) -> Result<Contents, TargetError> {
+        while let Some(decoding) = &mut self.decoding
+            && let Some(id) = decoding.missing_schema()
+        {
+            let registry = decoding.mapping.registry.as_ref().expect("only a stage with a registry names schema ids");
+            let schema = self.loan.during(registry.schema(id)).await??;
+            self.memory_bytes += schema.as_ref().map_or(RECORD_BYTES, |schema| schema.bytes() as u64);
+            decoding.schemas.insert(id, schema);
+            self = compute(move || {
+                self.decode_queue();
+                self
+            })
+            .await;
+        }
+        Ok(self)
+    }
+
+    /// Maps a record, and sorts the result in. `keys` are the partition keys that a function has given.
+    pub(super) fn map_in(&mut self, record: UserRecord, keys: &Values) {
+        let Some(decoding) = &mut self.decoding else { return self.sort_in(record, keys) };
+        decoding.queue.push_back((record, keys.clone()));
+        self.decode_queue();
+    }
+
+    fn decode_queue(&mut self) {
+        while let Some(decoding) = self.decoding.as_mut().filter(|decoding| decoding.missing_schema().is_none())
+            && let Some((mut record, keys)) = decoding.queue.pop_front()
+        {
+            match decoding.apply(&record, &self.columns) {
+                Ok(None) => self.dropped += 1,
+                Ok(Some(Mapped { data, facts })) => {
+                    self.bytes += data.len().saturating_sub(record.data.len()) as u64;
+                    self.memory_bytes += RECORD_BYTES + record.data.len() as u64;
+                    let original = std::mem::replace(&mut record.data, data);
+                    self.originals.entry(record_id(&record)).or_insert(original);
+                    self.keep_facts(facts);
+                    self.sort_in(record, &keys);
+                }
+                Err(reason) => {
+                    // The error output gets the record as it was before the function.
+                    if let Some(original) = self.originals.remove(&record_id(&record)) {
+                        record.data = original;
+                    }
+                    self.memory_bytes += kept_bytes(&record);
+                    self.failed.push(Failed::new(record, Cause::Format, reason));
+                }
+            }
+        }
+    }
+
+    fn keep_facts(&mut self, facts: RowFacts) {
+        if let Some(columns) = &facts.columns
+            && !self
+                .declared
+                .iter()
+                .rev()
+                .take(COMPARED_MAX)
+                .any(|known| Arc::ptr_eq(known, columns) || known == columns)
+        {
+            let bytes = |column: &Column| (size_of::<Column>() + column.name.len()) as u64;
+            self.memory_bytes += columns.iter().map(bytes).sum::<u64>();
+            self.declared.push(columns.clone());
+        }
+        if self.makes_rows {
+            self.facts.push(facts);
+        }
+    }
+
+    /// The facts of the records for a table, in the same order; none without a mapping.
+    pub(crate) fn take_facts(&mut self) -> Vec<RowFacts> {
+        std::mem::take(&mut self.facts)
+    }
+}

@@ -1,0 +1,91 @@
+//! Decides what a delivery can take over from a table that already has rows. Pure.
+//!
+//! A successor writes under its predecessor's writer name. So the table's positions keep out the records that the predecessor
+//! wrote, even those of a commit that was still in flight when it was deleted.
+
+use std::collections::BTreeSet;
+
+use thalweg_sink::{KnownWriter, Survey};
+use thalweg_types::visible;
+
+/// The name and the creation time of the delivery that first used this writer.
+fn origin(writer: &KnownWriter) -> Option<(&str, u64)> {
+    let (delivery, created_ms) = writer.name.rsplit_once('.').filter(|_| !writer.positions.is_empty())?;
+    Some((delivery, created_ms.parse().ok()?))
+}
+
+/// The option that continues from the newest deleted delivery, if the table knows one.
+fn suggestion(survey: &Survey, in_use: &BTreeSet<String>) -> Option<String> {
+    let deleted = survey.writers.iter().filter(|writer| !in_use.contains(&writer.name)).filter_map(origin);
+    deleted.max_by_key(|(_, created_ms)| *created_ms).map(|(name, _)| format!("--continue-from {}", visible(name)))
+}
+
+/// The writer of the newest delivery with this name; `None` if the table is new, so that there is nothing to skip. `in_use`
+/// are the writers of the deliveries that still exist.
+pub(crate) fn find<'s>(
+    survey: &'s Survey,
+    delivery: &str,
+    in_use: &BTreeSet<String>,
+) -> Result<Option<&'s KnownWriter>, String> {
+    let named = survey.writers.iter().filter(|writer| origin(writer).is_some_and(|(name, _)| name == delivery));
+    let newest = named.max_by_key(|writer| origin(writer)).filter(|writer| survey.has_rows || !writer.is_detached);
+    let delivery = visible(delivery);
+    match newest {
+        Some(writer) if in_use.contains(&writer.name) => {
+            Err(format!("a delivery still uses the positions of `{delivery}`: delete that delivery first"))
+        }
+        None if survey.has_rows => Err(format!(
+            "the table has rows, but no positions of a delivery `{delivery}`: use {} instead",
+            suggestion(survey, in_use).unwrap_or_else(|| "--from TIME".to_owned())
+        )),
+        newest => Ok(newest),
+    }
+}
+
+/// A warning if a delivery may duplicate the rows of the table. `own` is its writer, unless it is about to be created.
+pub(crate) fn warning(survey: &Survey, own: Option<&str>, in_use: &BTreeSet<String>) -> Option<String> {
+    let known = survey.writers.iter().find(|writer| Some(writer.name.as_str()) == own && origin(writer).is_some());
+    let remedy = match (known, suggestion(survey, in_use)) {
+        _ if !survey.has_rows => return None,
+        (Some(known), _) if !known.is_detached => return None,
+        (Some(_), _) => {
+            "If it is a complete copy of the previous table, seek with --only-missing --keep-positions".to_owned()
+        }
+        (None, Some(option)) => format!("To skip what a deleted delivery wrote, create this one with {option}"),
+        (None, None) => "To avoid that, start at a later time".to_owned(),
+    };
+    Some(format!(
+        "the table already has rows, but no positions of this delivery, so records that it already contains are written \
+         again. {remedy}"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_sink::positions::{Last, Offset, Position};
+    use thalweg_types::ShardId;
+
+    use super::*;
+
+    fn survey(has_rows: bool, is_detached: bool, names: &[&str]) -> Survey {
+        let positions =
+            [(ShardId(0), Position { epoch: 0, last: Last::Legacy { offset: Offset(1), written_secs: 0 } })];
+        let writer = |name: &&str| KnownWriter { name: (*name).to_owned(), positions: positions.into(), is_detached };
+        Survey { has_rows, writers: names.iter().map(writer).collect() }
+    }
+
+    #[test]
+    fn the_predecessor_is_the_newest_deleted_delivery_of_exactly_that_name() {
+        let survey = survey(true, false, &["a.10", "a.9", "a.b.11"]);
+        assert_eq!(find(&survey, "a", &BTreeSet::new()).unwrap().unwrap().name, "a.10");
+        assert!(find(&survey, "a", &["a.10".to_owned()].into()).unwrap_err().contains("still uses"));
+        assert!(find(&survey, "b", &BTreeSet::new()).unwrap_err().contains("--continue-from a.b "));
+    }
+
+    #[test]
+    fn a_table_that_was_recreated_empty_gets_all_records() {
+        let survey = survey(false, true, &["a.1"]);
+        assert_eq!(find(&survey, "a", &BTreeSet::new()), Ok(None));
+        assert_eq!(warning(&survey, Some("a.1"), &BTreeSet::new()), None);
+    }
+}

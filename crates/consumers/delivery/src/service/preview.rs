@@ -1,0 +1,139 @@
+//! Tries settings on a sample of the stream: which objects they would write, or what their table lacks. Writes nothing.
+
+use std::time::Duration;
+
+use thalweg_catalog::Stream;
+use thalweg_client::Position;
+use thalweg_proto::convert::stream_name;
+use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::v1::{PreviewDeliveryRequest, PreviewDeliveryResponse};
+use thalweg_types::secrets::masked_address;
+use tokio::time::timeout;
+
+use super::{DeliveryApi, invalid};
+use crate::contents::Contents;
+use crate::definition::{Destination, Parsed};
+use crate::error::CommitError;
+use crate::naming::Naming;
+use crate::read::{Reader, Until};
+use crate::table::Table;
+use crate::target::Target;
+
+/// Records from which a preview is made: of how long ago, from how many shards, and how many bytes of each.
+const PREVIEWED_MS: u64 = 600_000;
+const PREVIEWED_SHARDS: usize = 4;
+const PREVIEWED_BYTES: u64 = 256 * 1024;
+/// Most reasons in a preview.
+const PROBLEMS_MAX: usize = 10;
+/// A sample has the records of the shortest of these times in which there are enough.
+const SAMPLE_AGES_MS: [u64; 6] = [5_000, 60_000, 600_000, 3_600_000, 86_400_000, u64::MAX];
+const SAMPLE_RECORDS: u64 = 100;
+/// Shards in which a sample is looked for.
+const SAMPLE_SHARDS: usize = 32;
+/// Less than a command waits.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(7);
+
+/// How long the sample for a table may take, because the schema registry may hang.
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(8);
+
+impl DeliveryApi {
+    pub(super) async fn preview(&self, request: PreviewDeliveryRequest) -> Result<PreviewDeliveryResponse, WireError> {
+        let (definition, name) = (self.definition(request.settings).await?, stream_name(&request.stream_name)?);
+        let definition = definition.for_plan(self.catalog.borrow().feature_level());
+        let stream = self.jobs.stream(&name).await?;
+        let parsed = definition.parse(&request.name).map_err(|error| invalid(error.to_string()))?;
+        let target = self.target(&parsed)?;
+        let Some(table) = target.table() else {
+            let previewed = self.preview_objects(request.name, parsed, &target, &stream).await;
+            return previewed.map_err(|error| WireError::new(Reason::Unavailable, error.to_string()));
+        };
+        self.jobs.must_not_be_held()?;
+        let (problems, existing_rows) = tokio::join!(
+            self.check_table(&parsed, &target, &table, &stream),
+            timeout(CHECK_TIMEOUT, self.existing_rows(&request.name, table.sink)),
+        );
+        let existing_rows = existing_rows.ok().flatten().unwrap_or_default();
+        Ok(PreviewDeliveryResponse { objects: vec![masked_address(&definition.to)], problems, existing_rows })
+    }
+
+    async fn preview_objects(
+        &self,
+        delivery: String,
+        parsed: Parsed,
+        target: &Target,
+        stream: &Stream,
+    ) -> Result<PreviewDeliveryResponse, CommitError> {
+        let (reader, now) = (Reader { client: &self.client, stream }, self.clock.now());
+        let mut contents = target.contents(&parsed);
+        for position in [Position::AtTime(now.minus_ms(PREVIEWED_MS)), Position::TrimHorizon] {
+            for shard in stream.visible_shards().filter(|shard| shard.is_open()).take(PREVIEWED_SHARDS) {
+                let read =
+                    reader.read(shard.id, position, Until::Full(contents.bytes() + PREVIEWED_BYTES), contents).await;
+                contents = read?.0;
+            }
+            if contents.records() > 0 {
+                break;
+            }
+        }
+        let naming =
+            Naming { names: parsed.names, delivery, version: 1, number: now.0, time: contents.oldest().unwrap_or(now) };
+        let mut problems = Vec::new();
+        let objects = match parsed.destination {
+            Destination::Endpoint { url } => vec![masked_address(&url)],
+            Destination::Search { url, .. } => {
+                vec![format!("{}/{}", masked_address(&url), naming.names.index(naming.time))]
+            }
+            _ => {
+                let (objects, failed, _) = contents.into_objects(&naming);
+                problems = failed.into_iter().map(|failed| failed.message).collect();
+                objects.into_iter().map(|object| object.name).collect()
+            }
+        };
+        // A preview does not call the function, which may mend the records.
+        problems.retain(|_| parsed.definition.function.is_empty());
+        problems.dedup();
+        problems.truncate(PROBLEMS_MAX);
+        Ok(PreviewDeliveryResponse { objects, problems, existing_rows: String::new() })
+    }
+
+    /// What the table lacks for the newest records.
+    async fn check_table(&self, parsed: &Parsed, target: &Target, table: &Table<'_>, stream: &Stream) -> Vec<String> {
+        let mut problems = Vec::new();
+        let sample = match timeout(SAMPLE_TIMEOUT, self.sample(parsed, target, stream)).await {
+            Ok(sample) => sample.map_err(|error| error.to_string()),
+            Err(_) => Err(format!("they could not be read and decoded within {SAMPLE_TIMEOUT:?}")),
+        };
+        let sample = sample.unwrap_or_else(|reason| {
+            problems.push(format!("the records were not checked: {reason}"));
+            Contents::new(parsed)
+        });
+        match timeout(CHECK_TIMEOUT, table.check(sample)).await {
+            Ok(found) => problems.extend(found),
+            Err(_) => problems.push(format!("the table was not checked: it did not respond within {CHECK_TIMEOUT:?}")),
+        }
+        problems
+    }
+
+    async fn sample(&self, parsed: &Parsed, target: &Target, stream: &Stream) -> Result<Contents, CommitError> {
+        let mut contents = Contents::new(parsed);
+        // A preview does not call the function, which may make other rows.
+        if !parsed.definition.function.is_empty() {
+            return Ok(contents);
+        }
+        let reader = Reader { client: &self.client, stream };
+        let shards: Vec<_> = stream.visible_shards().map(|shard| shard.id).collect();
+        let bytes_max = PREVIEWED_BYTES * PREVIEWED_SHARDS as u64;
+        for age_ms in SAMPLE_AGES_MS {
+            let position = Position::AtTime(self.clock.now().minus_ms(age_ms));
+            contents = target.contents(parsed);
+            for shard in shards.iter().rev().take(SAMPLE_SHARDS) {
+                let until = Until::Full(bytes_max.min(contents.bytes() + PREVIEWED_BYTES));
+                contents = reader.read(*shard, position, until, contents).await?.0;
+            }
+            if contents.kept() >= SAMPLE_RECORDS {
+                break;
+            }
+        }
+        Ok(contents)
+    }
+}
