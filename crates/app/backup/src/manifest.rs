@@ -34,8 +34,10 @@ const SECOND_FORMAT: u32 = 2;
 const THIRD_FORMAT: u32 = 3;
 /// That of [patches](patch), and of backups that name one. Earlier versions would delete the bases.
 const PATCH_FORMAT: u32 = 4;
+/// That of streams whose deliveries have a mapping or a predecessor. Earlier versions would run them without either.
+const MAPPING_FORMAT: u32 = 5;
 /// The newest one that this program reads.
-const NEWEST_FORMAT: u32 = PATCH_FORMAT;
+const NEWEST_FORMAT: u32 = MAPPING_FORMAT;
 /// Backup objects that are read at the same time.
 const READS_MAX: usize = 16;
 
@@ -543,11 +545,13 @@ impl StreamContent {
         content
     }
 
-    /// Chooses the format again, after the shards have changed.
+    /// Chooses the format again, after the shards or the jobs have changed.
     pub(crate) fn set_format(&mut self) {
         let StreamContent { shards, definition, .. } = &*self;
         let mut objects = shards.iter().flat_map(|shard| &shard.objects).flat_map(|name| name.parse::<RecordObject>());
+        let mut jobs = self.jobs.iter().flatten().filter_map(|saved| Some(saved.group.job.as_ref()?.settings()));
         self.format = match definition.settings.partitions {
+            _ if jobs.any(|job| job["mapping"].is_object() || job["writer"].is_string()) => MAPPING_FORMAT,
             Some(_) => THIRD_FORMAT,
             None if objects.any(|object| object.keeps_headers) => THIRD_FORMAT,
             None if shards.iter().any(|shard| shard.tiered.is_some()) => SECOND_FORMAT,
