@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use thalweg_client::Position;
-use thalweg_types::SequenceNumber;
+use thalweg_types::{SequenceNumber, ShardId};
 
 use crate::log::Records;
 use crate::record::{Entry, Fragment, PART_BYTES};
@@ -33,11 +33,18 @@ pub struct Cursor {
     selection: Option<Selection>,
     /// Fragments in a row that were after the selection.
     later: u32,
+    /// A later log index at which the selection may continue.
+    second_start: Option<(ShardId, u64)>,
 }
 
 impl Cursor {
     pub(crate) fn new(reader: Reader, records: Records) -> Cursor {
-        Cursor { reader, records, page_bytes: ONE_BATCH, begun: None, selection: None, later: 0 }
+        Cursor { reader, records, page_bytes: ONE_BATCH, begun: None, selection: None, later: 0, second_start: None }
+    }
+
+    /// Continues at this log index if the selection ends before it.
+    pub(crate) fn then_at(self, shard: ShardId, index: u64) -> Cursor {
+        Cursor { second_start: Some((shard, index)), ..self }
     }
 
     /// Leaves out the fragments that are not selected, and ends after the selection.
@@ -57,6 +64,13 @@ impl Cursor {
             let Some(fragment) = self.next_stored(wait).await? else { break };
             let is_later = self.selection.is_some_and(|selection| selection.is_before(&fragment));
             self.later = if is_later { self.later + 1 } else { 0 };
+            if self.has_ended()
+                && let Some((shard, index)) = self.second_start
+                && fragment.is_before(shard, index)
+            {
+                self.records = Records::new(self.reader.log.clone(), shard, Position::Index(index));
+                self.later = 0;
+            }
             if self.selection.is_none_or(|selection| selection.has(&fragment)) {
                 return Ok(Some(fragment));
             }

@@ -23,6 +23,8 @@ use crate::*;
 struct MemoryLog {
     records: Vec<ConsumedRecord>,
     open_shard: u32,
+    /// How long before its arrival the next fragment was recorded.
+    delay_ms: u64,
     read_bytes: AtomicUsize,
 }
 
@@ -48,7 +50,7 @@ impl MemoryLog {
         let fragment = Fragment {
             number: begin.sequence_number,
             server_time: begin.arrived,
-            producer_time: begin.arrived,
+            producer_time: begin.arrived.minus_ms(self.delay_ms),
             bytes: bytes as u32,
             configuration: 7,
             facts: Facts { origin_ticks: -1, duration_ticks: 270_000, starts_with_key_frame: true, frame_bytes: 9 },
@@ -200,6 +202,23 @@ async fn a_minute_is_found_without_reading_the_video_around_it() {
         Selection { source: TimeSource::Producer, from, until: Some(UnixMillis(from.0 + 60_000)), overlapping: true };
     assert_eq!(all(reader.select(minute).await).await, written[3_000..=3_020]);
     assert!(log.read_bytes.load(Ordering::Relaxed) < 150_000);
+}
+
+#[tokio::test]
+async fn a_late_upload_of_old_footage_does_not_hide_live_footage() {
+    let mut log = MemoryLog::default();
+    let mut written = Vec::new();
+    for id in 0..2_000 {
+        log.delay_ms = if (900..1_500).contains(&id) { 2_700_000 } else { 0 };
+        written.push(log.write(id, 10));
+    }
+    let reader = Reader { log: Arc::new(log), memory: Share::new(1) };
+    for (live, count) in [(400, 2), (700, 1), (890, 1), (1_700, 1)] {
+        let from = written[live].producer_time;
+        let selection = Selection { source: TimeSource::Producer, from, until: Some(from), overlapping: false };
+        let found = all(reader.select(selection).await).await;
+        assert_eq!((found.first(), found.len()), (Some(&written[live]), count));
+    }
 }
 
 #[test]

@@ -11,7 +11,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use thalweg_client::ConsumedRecord;
 use thalweg_media::{CONTENT_BYTES_MAX, Facts, TICKS_PER_SECOND};
-use thalweg_types::{SequenceNumber, UnixMillis};
+use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
 const MAGIC_AND_VERSION: &[u8] = b"TWVF\x01";
 const BEGIN: u8 = 1;
@@ -46,6 +46,11 @@ impl Fragment {
     pub fn duration_ms(&self) -> u64 {
         let per_ms = u64::from(TICKS_PER_SECOND / 1_000);
         (u64::from(self.facts.duration_ticks) + per_ms / 2) / per_ms
+    }
+
+    /// Whether it is stored before this log index.
+    pub(crate) fn is_before(&self, shard: ShardId, index: u64) -> bool {
+        (self.number.shard(), self.number.raft_index()) < (shard, index)
     }
 
     /// When it began by the server's clock, if it was sent as it was filmed.

@@ -1,7 +1,7 @@
 //! Finds where to begin in a stream.
 //!
 //! Holds: the reads grow with the logarithm of the fragments. Producer times need not rise, so a search by them looks at a
-//! margin on both sides, and misses what is further out of order.
+//! margin on both sides, and at what arrived at that time. It misses what is further out of order.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -92,7 +92,7 @@ impl Reader {
     pub async fn select(&self, selection: Selection) -> Result<Cursor, VideoError> {
         let cursor = match selection.source {
             TimeSource::Server => self.at(self.oldest_shard().await?, Position::AtTime(selection.from)),
-            TimeSource::Producer => self.before_producer_time(selection.from.minus_ms(MARGIN_MS)).await?,
+            TimeSource::Producer => self.near_producer_time(selection.from).await?,
         };
         Ok(cursor.within(selection))
     }
@@ -129,8 +129,23 @@ impl Reader {
         Ok(newest.into())
     }
 
+    /// Old footage that was uploaded late can lead the bisection past live footage, which arrives as it is recorded. The
+    /// fragment that arrived at `from` reveals that, and the cursor then visits both positions.
+    async fn near_producer_time(&self, from: UnixMillis) -> Result<Cursor, VideoError> {
+        let early = from.minus_ms(MARGIN_MS);
+        let Some((shard, index)) = self.before_producer_time(early).await? else {
+            return self.cursor(Start::Oldest).await;
+        };
+        let oldest = self.oldest_shard().await?;
+        let arrived = self.at(oldest, Position::AtTime(from)).next(Duration::ZERO).await?;
+        Ok(match arrived.is_some_and(|one| one.producer_time >= early && one.is_before(shard, index)) {
+            true => self.at(oldest, Position::AtTime(early)).then_at(shard, index),
+            false => self.at(shard, Position::Index(index)),
+        })
+    }
+
     /// Bisects the last shard that begins before this time.
-    async fn before_producer_time(&self, time: UnixMillis) -> Result<Cursor, VideoError> {
+    async fn before_producer_time(&self, time: UnixMillis) -> Result<Option<(ShardId, u64)>, VideoError> {
         for shard in self.log.shards().await?.into_iter().rev() {
             let Some(mut low) = self.index_if_before(shard, Position::TrimHorizon, time).await? else { continue };
             let mut high = self.end_index(shard).await?;
@@ -141,9 +156,9 @@ impl Reader {
                     None => high = middle,
                 }
             }
-            return Ok(self.at(shard, Position::Index(low)));
+            return Ok(Some((shard, low)));
         }
-        self.cursor(Start::Oldest).await
+        Ok(None)
     }
 
     /// The index of the next fragment of a shard, if its producer time is before this one.
