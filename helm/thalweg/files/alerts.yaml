@@ -218,6 +218,22 @@ groups:
           summary: "The delivery {{ $labels.reader }} is writing records to its error output"
           description: "`thalweg deliver describe {{ $labels.reader }}` shows the cause."
           runbook_url: docs/operations.md#thalwegdeliveryrefusesrecords
+      - alert: ThalwegDeliveryHasUnmappedFields
+        expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{state="unmapped-fields"}[2m])) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Records of the delivery {{ $labels.reader }} have fields that fit no column"
+          description: "`thalweg deliver describe {{ $labels.reader }}` shows the details."
+          runbook_url: docs/operations.md#thalwegdeliveryhasunmappedfields
+      - alert: ThalwegTableNeedsMaintenance
+        expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{state="table-warning"}[2m])) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The table of the delivery {{ $labels.reader }} needs maintenance"
+          description: "`thalweg deliver describe {{ $labels.reader }}` shows the details."
+          runbook_url: docs/operations.md#thalwegtableneedsmaintenance
       - alert: ThalwegTriggerHasDeadLetters
         expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{kind="trigger",state="dead-letters"}[2m])) == 1
         for: 5m

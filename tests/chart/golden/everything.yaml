@@ -352,6 +352,27 @@ spec:
           for: 1m
           labels:
             severity: warning
+        - alert: ThalwegDeliveryHasUnmappedFields
+          annotations:
+            description: '`thalweg deliver describe {{ $labels.reader }}` shows the details.'
+            runbook_url: https://handbook.example/thalweg#thalwegdeliveryhasunmappedfields
+            summary: Records of the delivery {{ $labels.reader }} have fields that fit no
+              column
+          expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",state="unmapped-fields"}[2m]))
+            == 1
+          for: 1m
+          labels:
+            severity: warning
+        - alert: ThalwegTableNeedsMaintenance
+          annotations:
+            description: '`thalweg deliver describe {{ $labels.reader }}` shows the details.'
+            runbook_url: https://handbook.example/thalweg#thalwegtableneedsmaintenance
+            summary: The table of the delivery {{ $labels.reader }} needs maintenance
+          expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",state="table-warning"}[2m]))
+            == 1
+          for: 5m
+          labels:
+            severity: warning
         - alert: ThalwegTriggerHasDeadLetters
           annotations:
             description: '`thalweg trigger describe {{ $labels.reader }}` shows its dead-letter

@@ -109,6 +109,8 @@ TROUBLE = {
     "ThalwegJobPaused": ('thalweg_reader_state kind="queue",state="paused"', "1x90", 60),
     "ThalwegOwnershipDisputed": ("thalweg_ownership_disputed", "1x90", 3),
     "ThalwegJobsHeld": ('thalweg_reader_state kind="delivery",state="held"', "1x90", 5),
+    "ThalwegDeliveryHasUnmappedFields": ('thalweg_reader_state kind="delivery",state="unmapped-fields"', "1x90", 1),
+    "ThalwegTableNeedsMaintenance": ('thalweg_reader_state kind="delivery",state="table-warning"', "1x90", 5),
     "ThalwegDeliveryRefusesRecords": ('thalweg_reader_state kind="delivery",state="refusing"', "1x90", 1),
     "ThalwegTriggerHasDeadLetters": ('thalweg_reader_state kind="trigger",state="dead-letters"', "1x90", 5),
     "ThalwegQueueWithoutWorkers": ('thalweg_reader_state kind="queue",state="no-workers"', "1x90", 10),
@@ -169,6 +171,10 @@ def use_every_part(node: Pod) -> Any:
     wait_until("the group is measured", lambda: "consumer_group_lag_seconds{" in node.metrics())
     node.run("deliver", "create", "archive", "--stream", "orders", "--to", "file:///orders/", "--every", "0s")
     wait_until("the record is delivered", lambda: "delivery_records_total{" in node.metrics())
+    node.run("put", "orders", '{"id": 1, "note": "has no column"}')
+    parquet = ["--to", "file:///rows/", "--format", "parquet", "--columns", "id int", "--every", "0s"]
+    node.run("deliver", "create", "rows", "--stream", "orders", *parquet)
+    wait_until("the field is reported", lambda: "reader_unmapped_field_records{" in node.metrics())
     # No record follows, so the trigger makes no call.
     with socket.create_server(("127.0.0.1", 0)) as receiver:
         url = f"http://127.0.0.1:{receiver.getsockname()[1]}"
