@@ -14,7 +14,7 @@ impl RecordFormat {
         let folder = file.parent().unwrap_or(file).to_owned();
         let read = move |name: &str| {
             let bytes = std::fs::read(folder.join(name)).ok()?;
-            Some(thalweg_input::text::decode(&bytes).map(|text| text.to_string()).map_err(|error| error.to_string()))
+            Some(thalweg_input::text::decode(&bytes).map_err(|error| error.to_string()))
         };
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         let file = ProtoFile::compile(&name, read).map_err(SqlError::Invalid)?;
