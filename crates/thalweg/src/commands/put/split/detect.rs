@@ -20,7 +20,7 @@ pub(crate) fn detect(path: &Path, head: &[u8], is_whole: bool, saved_as: SavedAs
         "jsonl" | "ndjson" => Split::Lines,
         "csv" => Split::Csv,
         _ if is_json_document(text.trim_ascii(), is_whole, extension.ends_with("json")) => Split::Json,
-        "tsv" | "txt" | "" if has_quoted_line_break(&text, is_whole) => Split::Csv,
+        "tsv" | "txt" | "" if !is_rectangular(&text, is_whole) && has_quoted_line_break(&text, is_whole) => Split::Csv,
         _ => Split::Lines,
     }
 }
@@ -43,6 +43,16 @@ fn is_json_document(text: &[u8], is_whole: bool, is_named_json: bool) -> bool {
             value.contains(&b'\n') || (is_array && after.is_empty())
         }
     }
+}
+
+/// Whether each line has as many separators as the first. The lines are then rows, and their quotes are ordinary text.
+fn is_rectangular(text: &[u8], is_whole: bool) -> bool {
+    let lines = text.split_inclusive(|byte| *byte == b'\n').filter(|line| is_whole || line.ends_with(b"\n"));
+    SEPARATORS.iter().any(|separator| {
+        let values = |line: &[u8]| line.split(|byte| byte == separator).count();
+        let width = values(first_line(text));
+        width > 1 && lines.clone().all(|line| values(line) == width || line.trim_ascii().is_empty())
+    })
 }
 
 fn has_quoted_line_break(text: &[u8], is_whole: bool) -> bool {

@@ -67,6 +67,7 @@ fn json_lines_and_logs_stay_lines() {
         ("a.json", "{\"a\":\n{\"a\": 1}\n"),
         ("a.txt", "[INFO] up\n[2026] down\n"),
         ("a.log", "a,\"b\nc\"\n"),
+        ("a.tsv", "1\t\"Weird\n2\tx\n3\t12\"\n"),
         ("a.tsv", "1\t\"Weird\n2\tx\n"),
     ] {
         assert_eq!(detect(Path::new(name), file.as_bytes(), true, SavedAs::Marked), Split::Lines, "{file}");
