@@ -65,6 +65,8 @@ pub(crate) enum Misfit {
     TimeDigits,
     #[error("is a number whose time unit is ambiguous: set --time-unit")]
     TimeUnit,
+    #[error("is not a valid time for this column in the unit of --time-unit")]
+    TimeRange,
     #[error("contains a NUL character")]
     Nul,
     #[error("{0}")]
@@ -204,8 +206,10 @@ impl Kind {
             Kind::Date(unit) => value.exact_days(unit).map(|days| days.saturating_mul(DAY_MICROS)),
             _ => Err(TimeMisfit::Spelling),
         };
+        let has_unit = matches!(self, Kind::Date(Some(_)) | Kind::Timestamp(TimeColumn { unit: Some(_), .. }));
         let micros = micros.map_err(|misfit| match misfit {
             TimeMisfit::Spelling => Misfit::Type,
+            TimeMisfit::Unit if has_unit => Misfit::TimeRange,
             TimeMisfit::Unit => Misfit::TimeUnit,
             TimeMisfit::Digits => Misfit::TimeDigits,
             TimeMisfit::Zone | TimeMisfit::TimeOfDay => Misfit::Inexact,
@@ -305,6 +309,13 @@ mod tests {
 
     fn fits(kind: Kind, json: &str) -> bool {
         kind.scalar(Json::parse(json).unwrap()).is_ok()
+    }
+
+    #[test]
+    fn a_number_beyond_the_given_unit_is_not_called_ambiguous() {
+        let mut kind = Kind::of(Type::TIMESTAMPTZ.oid(), -1);
+        kind.configure_times(&Settings { time_unit: Some(TimeUnit::Milliseconds), ..Settings::default() });
+        assert_eq!(kind.scalar(Json::parse("1767225600000000").unwrap()), Err(Misfit::TimeRange));
     }
 
     proptest! {
