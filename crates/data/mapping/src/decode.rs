@@ -66,9 +66,17 @@ impl Decoder {
     /// The record as JSON. A schema registry's prefix is skipped without looking at its id.
     pub fn decode(&self, record: &[u8]) -> Result<String, String> {
         let unprefixed = split_prefix(record).map(|(_, rest)| rest);
-        if let Format::Protobuf(_) = self.format {
+        if let Format::Protobuf(message) = &self.format {
             // No message begins with a zero, because no field has that number.
-            return self.decode_bare(unprefixed.and_then(protobuf::split_indexes).map_or(record, |(_, rest)| rest));
+            let (indexes, bare) = unprefixed.and_then(protobuf::split_indexes).unwrap_or((Vec::new(), record));
+            return match ProtoFile(message.parent_file()).message_at(&indexes) {
+                Some(other) if other != *message && self.types.purpose == Purpose::Delivery => Err(format!(
+                    "the record's prefix identifies the message `{0}`, not `{1}`: use --input-schema FILE#{0} or --registry",
+                    other.name(),
+                    message.name()
+                )),
+                _ => self.decode_bare(bare),
+            };
         }
         // A bare Avro datum may begin like a prefix, so use the reading that consumes the whole record.
         let unprefixed = unprefixed.or_else(|| record.strip_prefix(&SINGLE_OBJECT_MARKER)?.get(FINGERPRINT_BYTES..));

@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 mod changes_test;
+mod checks;
 mod columns;
 mod conversion;
 mod effect;
@@ -35,6 +36,7 @@ pub struct Stage {
     feed: Option<Feed>,
     rules: Vec<Rule>,
     filter: Option<Filter>,
+    delete_where: Option<Filter>,
     /// A change feed's tombstones follow its delete events, so this is never set together with `feed`.
     tombstones_delete: bool,
     key: Vec<String>,
@@ -67,6 +69,7 @@ impl Stage {
             feed,
             rules: rule::parse_all(&options.map)?,
             filter,
+            delete_where: None,
             tombstones_delete: options.tombstones && feed.is_none(),
             key: key.to_vec(),
             has_time_unit: false,
@@ -74,10 +77,23 @@ impl Stage {
         })
     }
 
+    /// Sets the condition by which the table deletes rows, because such records may lack the fields that the filter reads.
+    /// The table reports a condition that is not valid.
+    #[must_use]
+    pub fn with_delete_where(self, condition: &str) -> Stage {
+        Stage { delete_where: condition.parse().ok(), ..self }
+    }
+
     /// Sets the unit in which the delivery reads numbers as times.
     #[must_use]
     pub fn with_time_unit(self, unit: Option<TimeUnit>) -> Stage {
-        Stage { filter: self.filter.map(|filter| filter.with_time_unit(unit)), has_time_unit: unit.is_some(), ..self }
+        let with_unit = |filter: Filter| filter.with_time_unit(unit);
+        Stage {
+            filter: self.filter.map(with_unit),
+            delete_where: self.delete_where.map(with_unit),
+            has_time_unit: unit.is_some(),
+            ..self
+        }
     }
 
     /// The ids that [`apply`](Self::apply) looks up for this record.
@@ -103,11 +119,9 @@ impl Stage {
             Some(Err(why)) => (Err(why.as_str()), None),
             None => (Ok(Json::NULL), None),
         };
-        let context = Context { record, key, has_placeholders: self.feed == Some(Feed::Debezium) };
+        let context = Context { record, key };
         let (effect, decoder) = if is_tombstone {
-            let row = key.ok().filter(|key| key.is_object());
-            let event = Event { change: Change::Delete, row, before: None, origin: None };
-            (self.effect(&event, context)?, key_decoder.cloned())
+            (self.effect(&Event::tombstone(key.ok()), context)?, key_decoder.cloned())
         } else {
             let value = self.reader.value(record.data, schemas)?;
             (self.effect_of_value(&value, context)?, value.decoder)
@@ -132,13 +146,16 @@ impl Stage {
             return Err("the record is empty".to_owned());
         }
         let upsert = |row| Event { change: Change::Upsert, row: Some(row), before: None, origin: None };
-        if let Some(decoder) = &value.decoder {
-            let context = Context { has_placeholders: decoder.is_from_connect, ..context };
-            return self.effect(&upsert(Json::parse(&value.json).map_err(not_json)?), context);
+        if let Ok(row) = Json::parse(&value.json) {
+            return self.effect(&upsert(row), context);
         }
         let mut json = String::new();
         for object in serde_json::Deserializer::from_str(&value.json).into_iter() {
-            json.extend(self.effect(&upsert(object.map_err(not_json)?), context)?.map(|effect| effect.json));
+            let Some(effect) = self.effect(&upsert(object.map_err(not_json)?), context)? else { continue };
+            if !effect.unchanged.is_empty() {
+                return Err("a row with Debezium's placeholder for an unchanged value must be its own record".into());
+            }
+            json.push_str(&effect.json);
             row::check_size(json.len())?;
         }
         Ok((!json.is_empty()).then(|| Effect { json, ..Effect::default() }))
@@ -148,8 +165,8 @@ impl Stage {
     fn key_to_decode<'r>(&self, record: RecordView<'r>) -> Option<&'r [u8]> {
         let is_raw = || self.rules.iter().any(|rule| rule.source == Source::RawKey);
         let is_needed = self.rules.iter().any(|rule| matches!(rule.source, Source::Key(_)))
-            || (self.feed == Some(Feed::Debezium) && self.filter.is_some())
-            || (self.tombstones_delete && record.attributes.marks().is_tombstone && !is_raw());
+            || (self.feed == Some(Feed::Debezium) && (self.filter.is_some() || !self.key.is_empty()))
+            || (self.tombstones_delete && !is_raw());
         key_bytes(record.partition_key, record.attributes).filter(|_| is_needed)
     }
 

@@ -109,6 +109,12 @@ fn message_indexes_select_a_nested_message() {
 }
 
 #[test]
+fn a_stored_schema_refuses_another_message_of_its_file() {
+    let stage = stage(json!({"schema": "message A {} message B {}"}), &[]);
+    assert!(apply(&stage, None, Some(&[0, 0, 0, 0, 9, 2, 2]), &Schemas::new()).unwrap_err().contains("FILE#B"));
+}
+
+#[test]
 fn an_endless_chain_of_references_ends() {
     let mut fetch = SchemaFetch::new(1);
     assert!(fetch.accept(b"<html>").is_err());

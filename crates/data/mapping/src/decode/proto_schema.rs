@@ -8,7 +8,7 @@ use crate::value::spelling::shown;
 
 /// A compiled `.proto` file.
 #[derive(Debug)]
-pub struct ProtoFile(FileDescriptor);
+pub struct ProtoFile(pub(super) FileDescriptor);
 
 impl ProtoFile {
     /// Compiles the file `name`. `read` returns the text of that file or of an import, or `None` if it does not exist.

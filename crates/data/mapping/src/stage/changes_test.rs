@@ -142,6 +142,18 @@ fn a_change_log_has_typed_columns_and_hides_no_field() {
 }
 
 #[test]
+fn options_that_do_not_fit_the_source_neither_keep_nor_delete_rows_silently() {
+    let filtered = stage(json!({"changes": "debezium", "filter": "v < 10"}), &["id"]);
+    assert!(run(&filtered, event("u", Value::Null, json!({"id": 1, "vv": 1}))).unwrap_err().contains("reads `v`"));
+    assert_eq!(text(run(&filtered, event("r", Value::Null, json!({"id": 1, "v": 50})))), r#"Delete {"id":1}"#);
+    let record = event("d", json!({"id": 0, "email": ""}), Value::Null).to_string();
+    let delete = |key: &str| apply(&debezium(&[key]), Some(br#"{"id":0}"#), Some(record.as_bytes()), &Schemas::new());
+    assert!(delete("id").is_ok() && delete("email").unwrap_err().contains("primary key"));
+    let flattened = run(&stage(json!({"decode": "json"}), &["id"]), json!({"t": "__debezium_unavailable_value"}));
+    assert_eq!(flattened.unwrap().unwrap().facts.unchanged, ["t"]);
+}
+
+#[test]
 fn dms_events_are_applied_and_its_control_records_are_skipped() {
     let stage = stage(json!({"changes": "dms", "filter": "_source_table = 't'"}), &["id"]);
     for (kind, operation, table, expected) in [

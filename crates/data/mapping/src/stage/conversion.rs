@@ -89,7 +89,7 @@ impl Conversion {
         Json::parse(json).ok().and_then(|value| self.convert(value)).ok_or_else(|| {
             let expected = match self {
                 Conversion::Logical(Logical::Decimal { .. }) => "a decimal in base64",
-                Conversion::Logical(_) => "a number of that unit",
+                Conversion::Logical(_) => "a number of that unit, within the years 0 to 9999",
                 Conversion::Number => "a number",
                 Conversion::Text => "valid Unicode",
                 Conversion::Base64 => "base64",
@@ -113,7 +113,9 @@ impl Conversion {
                 Logical::VariableDecimal.convert(value)?
             }
             _ if value.is_object() => return None,
-            Conversion::Logical(logical) => convert_logical(logical, value)?,
+            Conversion::Logical(logical) => {
+                convert_logical(logical, value).filter(|json| !is_distant(logical, json))?
+            }
             Conversion::Number => match &*value.to_text()? {
                 // Debezium's `decimal.handling.mode=string`.
                 "NAN" | "NaN" => spelling::float(f64::NAN),
@@ -153,6 +155,12 @@ fn convert_logical(logical: Logical, value: Json<'_>) -> Option<String> {
         _ => return logical.convert(value),
     };
     Some(spelling::string(&text))
+}
+
+/// Whether the year has a sign, which almost always means that the unit is wrong.
+fn is_distant(logical: Logical, json: &str) -> bool {
+    matches!(logical, Logical::Date | Logical::Timestamp { .. })
+        && matches!(json.as_bytes(), [b'"', b'+' | b'-', b'0'..=b'9', ..])
 }
 
 fn exact_nanos(number: &str, unit: TimeUnit) -> Option<i128> {

@@ -1,6 +1,6 @@
 //! Decides what an event does to the table: nothing, a row in a change log, an upsert or a delete.
 //!
-//! Holds: with a key and a filter, the table contains exactly those rows of the source that match the filter.
+//! Holds: with change events, a key and a filter, the table contains exactly those rows of the source that match the filter.
 
 use thalweg_formats::{Json, RecordColumn};
 
@@ -32,11 +32,15 @@ impl Stage {
         let may_concern_table = || self.passes(&row, context, |field| field.is_some_and(is_reliable)) != Some(false);
         let passes = match event.change {
             Change::Delete | Change::Truncate => may_concern_table(),
+            _ if self.matches_delete_where(&row, context) => {
+                self.passes(&row, context, |it| it.is_some()) != Some(false)
+            }
             _ => match self.passes(&row, context, |_| true) {
                 Some(passes) => passes,
                 None => return Err(row.to_json(|_| true).err().unwrap_or_else(|| UNDECIDED.to_owned())),
             },
         };
+        self.check(event.change, passes, &row, context)?;
         if self.key.is_empty() {
             return passes.then(|| log_entry(row)).transpose();
         }
@@ -45,8 +49,8 @@ impl Stage {
             Change::Truncate if passes => Err(TRUNCATED.to_owned()),
             Change::Delete if passes => self.delete(&row).map(Some),
             _ if passes => self.upsert(&row, former.as_ref()).map(Some),
-            // The row may have matched the filter before this update.
-            Change::Update => match former {
+            // The row may have matched the filter before this update, or before a repeated snapshot.
+            Change::Update | Change::Snapshot => match former {
                 Some(former) if self.passes(&former, context, |it| it.is_some_and(is_reliable)) != Some(false) => {
                     self.delete(&former).map(Some)
                 }
@@ -56,8 +60,14 @@ impl Stage {
         }
     }
 
-    fn row<'r>(&'r self, event: &Event<'r>, image: Option<Json<'r>>, context: Context<'r>) -> Result<Row<'r>, String> {
-        let has_placeholders = context.has_placeholders && event.change != Change::Snapshot;
+    pub(super) fn row<'r>(
+        &'r self,
+        event: &Event<'r>,
+        image: Option<Json<'r>>,
+        context: Context<'r>,
+    ) -> Result<Row<'r>, String> {
+        // An ordinary record may be an event that a transform has flattened.
+        let has_placeholders = event.change != Change::Snapshot;
         let mut row = Row::new(image, |value| has_placeholders && is_unavailable(value))?;
         let is_hidden = !self.key.is_empty();
         if self.has_deletes() {
@@ -93,7 +103,7 @@ impl Stage {
     }
 
     /// `None` if the result depends on a field that is not known.
-    fn passes(
+    pub(super) fn passes(
         &self,
         row: &Row<'_>,
         context: Context<'_>,
@@ -103,6 +113,12 @@ impl Stage {
         let fields = filter.fields().iter().filter_map(|name| Some((name.as_str(), row.get(name)?.json()?)));
         let is_unknown = |name: &str| !is_known(row.get(name)) || row.get(name).is_some_and(|it| it.json().is_none());
         filter.decide(context.record, spelling::object(fields).as_bytes(), is_unknown)
+    }
+
+    fn matches_delete_where(&self, row: &Row<'_>, context: Context<'_>) -> bool {
+        let (Some(condition), Some(_)) = (&self.delete_where, &self.filter) else { return false };
+        row.to_json(|_| true)
+            .is_ok_and(|json| condition.decide(context.record, json.as_bytes(), |_| false) == Some(true))
     }
 
     /// The row before an update that changed its key.
@@ -123,7 +139,7 @@ impl Stage {
     }
 
     /// The key columns that the table does not fill itself.
-    fn key_fields(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn key_fields(&self) -> impl Iterator<Item = &str> {
         self.key.iter().map(String::as_str).filter(|column| RecordColumn::named(column).is_none())
     }
 

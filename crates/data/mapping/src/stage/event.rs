@@ -55,6 +55,12 @@ pub(super) struct Event<'e> {
     pub(super) origin: Option<Origin<'e>>,
 }
 
+impl<'e> Event<'e> {
+    pub(super) fn tombstone(key: Option<Json<'e>>) -> Event<'e> {
+        Event { change: Change::Delete, row: key.filter(|key| key.is_object()), before: None, origin: None }
+    }
+}
+
 /// Where a change event comes from.
 pub(super) struct Origin<'e> {
     pub(super) envelope: Json<'e>,

@@ -87,7 +87,7 @@ impl Reader {
         if self.unwraps_connect { self.unwrap(json) } else { Ok(Document { json: json.into(), decoder: None }) }
     }
 
-    /// A key that is neither registered nor a JSON object becomes a string.
+    /// A key that is neither registered nor a JSON object or string becomes a string.
     pub(super) fn key<'r>(&self, key: &'r [u8], schemas: &Schemas) -> Result<Document<'r>, String> {
         if let Some((id, rest)) = self.registered(key) {
             return decode_registered(id, rest, schemas).map_err(|why| {
@@ -95,7 +95,7 @@ impl Reader {
             });
         }
         match serde_json::from_slice::<Json<'_>>(split_prefix(key).map_or(key, |(_, rest)| rest)) {
-            Ok(json) if json.is_object() => self.unwrap(json.as_written()),
+            Ok(json) if json.is_object() || json.text().is_some() => self.unwrap(json.as_written()),
             _ => Ok(Document { json: spelling::string(&data_text(key)).into(), decoder: None }),
         }
     }

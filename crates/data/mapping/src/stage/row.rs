@@ -60,8 +60,6 @@ pub(super) struct Context<'r> {
     pub(super) record: RecordView<'r>,
     /// Null if the record has none, or if nothing needs it decoded.
     pub(super) key: Result<Json<'r>, &'r str>,
-    /// Whether the value may come from Debezium, also after a transform has flattened it.
-    pub(super) has_placeholders: bool,
 }
 
 pub(super) struct Row<'r>(pub(super) Vec<Field<'r>>);
@@ -102,7 +100,7 @@ impl<'r> Row<'r> {
     pub(super) fn apply(&mut self, rules: &'r [Rule], context: Context<'r>) -> Result<(), String> {
         let (mut mapped, mut replaced, mut bytes) = (Vec::new(), Vec::new(), 0);
         for rule in rules {
-            let field = self.evaluate(rule, context);
+            let field = self.evaluate(rule, rules, context).or_else(|| self.lost_source(rule, rules));
             bytes += field.as_ref().and_then(Field::json).map_or(0, str::len);
             check_size(bytes)?;
             // If the source is missing, a field that already has the column's name still fills it.
@@ -119,17 +117,34 @@ impl<'r> Row<'r> {
         Ok(())
     }
 
-    fn evaluate(&self, rule: &'r Rule, Context { record, key, .. }: Context<'r>) -> Option<Field<'r>> {
+    /// An error for a missing nested field whose parent is dropped. Nothing else would reveal that it was renamed.
+    fn lost_source(&self, rule: &'r Rule, rules: &[Rule]) -> Option<Field<'r>> {
+        let Source::Field(name, path) = &rule.source else { return None };
+        let is_dropped = rules.iter().any(|other| other.source == Source::Nothing && is_same_name(&other.column, name));
+        let has_content = !matches!(self.get(name)?.json()?, "{}" | "[]");
+        (is_dropped && has_content && !rule.is_optional && self.get(&rule.column).is_none()).then(|| {
+            let (name, path) = (shown(name), shown(&path.join(".")));
+            let why =
+                format!("`{name}` has no `{path}`: correct the rule, or write {name}.{path}? if the field is optional");
+            Field { name: rule.column.as_str().into(), value: Value::Invalid(why), is_content: true, is_hidden: false }
+        })
+    }
+
+    fn evaluate(&self, rule: &'r Rule, rules: &[Rule], Context { record, key, .. }: Context<'r>) -> Option<Field<'r>> {
         let raw = |bytes: &[u8]| match rule.conversion.is_some_and(Conversion::reads_bytes) {
             true => Value::from(spelling::bytes(bytes)),
             false => Value::from(spelling::string(&data_text(bytes))),
         };
         let timestamp = |millis| spelling::string(&time::timestamp(time::nanos(millis, TimeUnit::Milliseconds))).into();
+        let is_moved = |column: &str| rules.iter().filter_map(Rule::renamed).any(|name| is_same_name(name, column));
         let mut is_content = false;
         let value = match &rule.source {
             Source::Nothing => return None,
             Source::Field(name, path) => {
                 let field = self.get(name)?;
+                // During a rename, a schema may have both names, one of them null.
+                let namesake = self.get(&rule.column).filter(|_| path.is_empty() && field.json() == Some("null"));
+                let field = namesake.filter(|_| !is_moved(&rule.column)).unwrap_or(field);
                 is_content = field.is_content;
                 match &field.value {
                     Value::Json(json) if !path.is_empty() => at(Json::parse(json).ok()?, path)?.into(),

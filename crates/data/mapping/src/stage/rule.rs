@@ -15,6 +15,8 @@ pub(super) struct Rule {
     pub(super) column: String,
     pub(super) source: Source,
     pub(super) conversion: Option<Conversion>,
+    /// Whether the source ends with `?`, so that its absence is never an error.
+    pub(super) is_optional: bool,
 }
 
 impl Rule {
@@ -67,12 +69,13 @@ fn parse(text: &str) -> Result<Rule, &'static str> {
     let mut rest = Cursor(text);
     let column = rest.name().filter(|_| rest.skip("=")).ok_or(SYNTAX)?;
     if rest.0.is_empty() {
-        return Ok(Rule { column, source: Source::Nothing, conversion: None });
+        return Ok(Rule { column, source: Source::Nothing, conversion: None, is_optional: false });
     }
     if RecordColumn::named(&column).is_some() {
         return Err("the delivery fills this column itself: choose another name");
     }
     let mut source = rest.source().ok_or(SYNTAX)?;
+    let is_optional = rest.skip("?");
     let conversion = match rest.skip("::") {
         true => Some(rest.0.parse::<Conversion>()?),
         false if rest.0.is_empty() => None,
@@ -81,7 +84,7 @@ fn parse(text: &str) -> Result<Rule, &'static str> {
     if source == Source::Key(Vec::new()) && conversion.is_some_and(Conversion::reads_raw_key) {
         source = Source::RawKey;
     }
-    Ok(Rule { column, source, conversion })
+    Ok(Rule { column, source, conversion, is_optional })
 }
 
 struct Cursor<'t>(&'t str);

@@ -51,6 +51,8 @@ fn rules_rename_copy_and_drop_fields() {
         (&["a=b", "b=a"], r#"{"a":1,"b":2}"#, r#"{"a":2,"b":1}"#),
         (&["total=amount"], r#"{"amount":1} {"total":2}"#, r#"{"total":1}{"total":2}"#),
         (&["n=doc.n", "doc="], r#"{"doc":"{\"n\": 1}"}"#, r#"{"n":1}"#),
+        (&["total=amount"], r#"{"total":9,"amount":null}"#, r#"{"total":9}"#),
+        (&["a=b", "b=a"], r#"{"a":1,"b":null}"#, r#"{"a":null,"b":1}"#),
         (&["secret="], r#"{"secret":1,"Secret":2,"a":3}"#, r#"{"a":3}"#),
         (&["t=header('tenant')", "u=header(other)", "k=_key"], "{}", r#"{"t":"0007","k":null}"#),
         (&["at=_producer_time"], "{}", r#"{"at":"1970-01-01T00:00:01.500Z"}"#),
@@ -65,6 +67,7 @@ fn conversions_are_exact_or_refuse_the_record() {
         ("ms", "253402214400000", Some(r#""9999-12-31T00:00:00Z""#)),
         ("s", "-1.25", Some(r#""1969-12-31T23:59:58.750Z""#)),
         ("s", "1e999999999", None),
+        ("s", "1767225600000", None),
         ("ns", "0.5", None),
         ("days", "-1", Some(r#""1969-12-31""#)),
         ("days", "1.5", None),
@@ -109,6 +112,28 @@ fn a_tombstone_deletes_the_row_of_its_key() {
     for key in [None, Some(&7_i64.to_be_bytes()[..]), Some(b"{}")] {
         assert!(delete(&[], &["id"], key).unwrap_err().contains("--map id=_key"));
     }
+}
+
+#[test]
+fn a_row_that_its_tombstone_would_miss_is_refused() {
+    let stage = stage(serde_json::json!({"tombstones": true}), &["id"]);
+    let put = |key: &str| apply(&stage, Some(key.as_bytes()), Some(br#"{"id":"a"}"#), &Schemas::new());
+    assert!(put("a").is_ok() && put(r#""a""#).is_ok());
+    assert!(put("Struct{id=a}").unwrap_err().contains("--key _key"));
+}
+
+#[test]
+fn the_filter_keeps_a_delete_that_lacks_its_fields() {
+    let stage = stage(serde_json::json!({"filter": "kind = 'a'"}), &["id"]).with_delete_where("op = 'd'");
+    assert_eq!(text(run(&stage, r#"{"id":1,"op":"d"}"#)), r#"{"id":1,"op":"d"}"#);
+    assert_eq!(text(run(&stage, r#"{"id":1,"op":"d","kind":"b"}"#)), "skipped");
+}
+
+#[test]
+fn a_renamed_field_in_a_dropped_object_is_refused_unless_it_is_optional() {
+    let record = r#"{"a":{"town":"B"}}"#;
+    assert!(run(&mapping(&["city=a.city", "a="]), record).unwrap_err().contains("a.city?"));
+    assert_eq!(text(run(&mapping(&["city=a.city?", "a="]), record)), "{}");
 }
 
 #[test]
