@@ -212,6 +212,19 @@ def test_change_events_become_a_typed_change_log(lake, columns):
     assert (task.file.partition[0], task.file.partition[1]) == (0, b"\xff")
 
 
+def test_evolve_widens_columns_with_the_schema_of_the_records(lake):
+    lake.create("--change-events", "debezium", "--evolve", "--partitions", "bucket(4,id)")
+    versions = [("int32", "float", 1, 0.5), ("int64", "double", 2**40, 0.1 + 0.2), ("int32", "float", 2, 0.25)]
+    for integer, real, number, ratio in versions:
+        fields = [{"field": "id", "type": integer}, {"field": "ratio", "type": real}]
+        envelope = [{"field": "after", "type": "struct", "fields": fields}, {"field": "op", "type": "string"}]
+        event = {"op": "c", "after": {"id": number, "ratio": ratio}}
+        lake.put([{"schema": {"type": "struct", "fields": envelope}, "payload": event}], key="k")
+        lake.flush()
+    assert [(row["id"], row["ratio"]) for row in lake.rows()] == [(1, 0.5), (2, 0.25), (2**40, 0.1 + 0.2)]
+    assert [str(schema.find_type("id")) for schema in lake.table().metadata.schemas] == ["int", "long"]
+
+
 def test_an_inferred_table_outlasts_a_bad_first_record_and_loses_no_later_member(lake):
     lake.create()
     for record in ["text", {"id": 1, "user": {"age": 3}}, {"id": 2, "user": {"new": 1}, "more": [1]}]:

@@ -1,13 +1,11 @@
 //! What a table lacks for some records, with the Spark SQL statements that add it. Pure.
 
-use std::sync::Arc;
-
 use thalweg_sink::{Record, Settings};
 use thalweg_types::visible;
 
 use crate::layout::Layout;
 use crate::metadata::Metadata;
-use crate::part::{Part, Selection};
+use crate::part::Part;
 use crate::partition::Wanted;
 use crate::properties::DELETES_METADATA;
 use crate::schema::growth::{Growth, NewColumns};
@@ -23,10 +21,10 @@ pub(crate) fn findings(
     sample: &[Record],
 ) -> Result<Vec<String>> {
     let name = quoted(address.namespace.iter().chain([&address.name]));
-    let records = creation::infer(sample);
+    let records = creation::Observed::of(sample);
     let mut findings = Vec::new();
     let layout = match table {
-        None => creation::new_layout(settings, &records)?,
+        None => creation::new_layout(settings, &records.inference)?,
         Some(table) => match creation::grown(table, settings, &records)?.filter(|_| settings.rows.evolve) {
             Some(grown) => Layout::new(grown.schema, table.spec(table.default_spec_id)?, settings, table)?,
             None => Layout::current(table, settings)?,
@@ -49,7 +47,7 @@ pub(crate) fn findings(
         findings.push(format!("the table {name} keeps its own partitioning: `partitions` applies only to a new table"));
     }
     let mut growth = Growth::new(0, &settings.matching);
-    growth.add_inferred(&mut layout.schema.clone(), &records, NewColumns::Own)?;
+    growth.add_inferred(&mut layout.schema.clone(), &records.inference, NewColumns::Own)?;
     growth
         .added
         .retain(|(path, column)| column.name != thalweg_formats::REST && !is_ignored(settings, path, &column.name));
@@ -66,7 +64,7 @@ pub(crate) fn findings(
             listed(columns)
         ));
     }
-    let refused = Part::whole(Arc::new(layout), Selection::all(sample.into())).refused();
+    let refused = Part::refusals(layout, sample.into());
     if let Some(first) = refused.first() {
         findings.push(format!(
             "the table would refuse {} of {} records: {}",

@@ -13,6 +13,7 @@ use crate::metadata::Metadata;
 use crate::partition::{Spec, Wanted};
 use crate::properties::{CODEC, CREATOR, DELETES_METADATA, INFERRED};
 use crate::schema::growth::{Growth, NewColumns};
+use crate::schema::promotion::promote;
 use crate::schema::{Schema, Type};
 use crate::{Result, failed};
 
@@ -21,26 +22,35 @@ const SCHEMAS_BYTES_MAX: usize = 4 << 20;
 /// The fields that the mapping stage adds to a change event.
 const CHANGE_LOG_COLUMNS: [&str; 5] = ["_op", "_source_schema", "_source_table", "_source_time", "_unchanged"];
 
-/// A schema with additional columns.
+/// A schema with additional or wider columns.
 pub(crate) struct Grown {
     pub(crate) schema: Schema,
     /// The ids of the new columns whose types are inferred. The range ends at the highest id of the schema.
     inferred: RangeInclusive<i32>,
 }
 
-/// Collects the types that the records declare, and infers those of their other fields.
-pub(crate) fn infer<'r>(records: impl IntoIterator<Item = &'r Record>) -> Inference {
-    let mut inference = Inference::default();
-    let mut previous = None;
-    for record in records {
-        if let Some(columns) = &record.facts.columns
-            && previous.replace(columns).is_none_or(|previous| !Arc::ptr_eq(previous, columns))
-        {
-            inference.declare(columns);
+/// What some records show about their fields.
+#[derive(Default)]
+pub(crate) struct Observed {
+    pub(crate) inference: Inference,
+    /// The columns of each distinct schema that the records were decoded with.
+    declared: Vec<Arc<[Column]>>,
+}
+
+impl Observed {
+    pub(crate) fn of<'r>(records: impl IntoIterator<Item = &'r Record>) -> Observed {
+        let mut observed = Observed::default();
+        for record in records {
+            if let Some(columns) = &record.facts.columns
+                && !observed.declared.iter().rev().any(|known| Arc::ptr_eq(known, columns) || known == columns)
+            {
+                observed.inference.declare(columns);
+                observed.declared.push(columns.clone());
+            }
+            observed.inference.add(&record.data);
         }
-        inference.add(&record.data);
+        observed
     }
-    inference
 }
 
 /// Refuses settings with which no table can be created.
@@ -130,17 +140,25 @@ pub(crate) fn may_grow(table: &Metadata, settings: &Settings, writer: &str) -> b
     settings.rows.evolve || (is_inferred && !table.has_rows())
 }
 
-/// The schema with the columns that these records lack. `None` if they lack none.
-pub(crate) fn grown(table: &Metadata, settings: &Settings, records: &Inference) -> Result<Option<Grown>> {
+/// The schema with the columns and types that these records need. `None` if the table has them.
+pub(crate) fn grown(table: &Metadata, settings: &Settings, records: &Observed) -> Result<Option<Grown>> {
     let mut schema = table.schema(table.current_schema_id)?;
+    let mut is_promoted = false;
+    for columns in &records.declared {
+        is_promoted |= promote(&mut schema.fields, columns);
+    }
     let is_full = table.schemas.iter().map(|text| text.get().len()).sum::<usize>() > SCHEMAS_BYTES_MAX;
     let mut growth = Growth::new(table.last_column_id, &settings.matching);
     growth.has_inferred_types = table.is_all_inferred(settings) || !table.inferred_columns().is_empty();
     growth.reserved = table.partition_specs.iter().flat_map(Spec::derived_names).collect();
     growth.add_given(&mut schema, &settings.columns);
     let first_inferred = growth.last_id.saturating_add(1);
-    growth.add_inferred(&mut schema, records, if is_full { NewColumns::Rest } else { new_columns(settings) })?;
-    if growth.added.is_empty() {
+    growth.add_inferred(
+        &mut schema,
+        &records.inference,
+        if is_full { NewColumns::Rest } else { new_columns(settings) },
+    )?;
+    if growth.added.is_empty() && !is_promoted {
         return Ok(None);
     }
     schema.schema_id = table.next_schema_id();

@@ -57,6 +57,21 @@ impl Part {
     /// Takes records until they exceed `partitions_max` partitions. Records that share a sequence number stay together,
     /// because a position cannot point between them.
     pub(crate) fn new(layout: Arc<Layout>, selection: Selection, partitions_max: usize) -> Part {
+        let mut part = Part::unvalidated(layout, selection, partitions_max);
+        // Encoding validates too, so only the later groups need a pass of their own.
+        part.encode_group();
+        part.validate_remaining();
+        part
+    }
+
+    /// The records that a table would refuse. Encodes no files.
+    pub(crate) fn refusals(layout: Layout, records: Arc<[Record]>) -> Vec<Refusal> {
+        let mut part = Part::unvalidated(Arc::new(layout), Selection::all(records), usize::MAX);
+        part.validate_remaining();
+        part.refused()
+    }
+
+    fn unvalidated(layout: Arc<Layout>, selection: Selection, partitions_max: usize) -> Part {
         let mut part = Part {
             layout,
             unmapped: Unmapped::default(),
@@ -67,14 +82,7 @@ impl Part {
             files: Vec::new(),
         };
         part.assign_partitions(partitions_max);
-        // Encoding validates too, so only the later groups need a pass of their own.
-        part.encode_group();
-        part.validate_remaining();
         part
-    }
-
-    pub(crate) fn whole(layout: Arc<Layout>, selection: Selection) -> Part {
-        Part::new(layout, selection, usize::MAX)
     }
 
     pub(crate) fn refused(&self) -> Vec<Refusal> {

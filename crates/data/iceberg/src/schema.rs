@@ -3,6 +3,7 @@
 //! Holds: a schema that is written back has lost nothing, such as comments or identifier fields.
 
 pub(crate) mod growth;
+pub(crate) mod promotion;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

@@ -159,7 +159,7 @@ impl Table {
             return Ok(Vec::new());
         }
         let layout = Layout::new(table.schema(receipt.schema)?, table.spec(receipt.spec)?, &self.settings, table)?;
-        let refused = compute(move || Part::whole(Arc::new(layout), Selection::all(records)).refused()).await;
+        let refused = compute(move || Part::refusals(layout, records)).await;
         if refused.len() != receipt.refused {
             return Err(failed(
                 "an interrupted retry wrote some of these records with different settings: restore them and retry",
@@ -199,11 +199,11 @@ impl Table {
             return Ok(table);
         }
         let selection = selection.clone();
-        let inference = Arc::new(compute(move || creation::infer(selection.iter())).await);
+        let observed = Arc::new(compute(move || creation::Observed::of(selection.iter())).await);
         let grown = |table: Arc<Metadata>| {
             let settings = self.settings.clone();
-            let inference = inference.clone();
-            compute(move || creation::grown(&table, &settings, &inference))
+            let observed = observed.clone();
+            compute(move || creation::grown(&table, &settings, &observed))
         };
         if let Some(table) = table
             && grown(table.clone()).await?.is_none()
@@ -216,7 +216,7 @@ impl Table {
             failed("the catalog cannot find or create the table: check whether a view has the same name");
         for _ in 0..ROUNDS_MAX {
             let Some(table) = self.load().await? else {
-                catalog.create(creation::request(&self.settings, &inference, &call.writer)?).await?;
+                catalog.create(creation::request(&self.settings, &observed.inference, &call.writer)?).await?;
                 continue;
             };
             let Some(schema) = grown(table.clone()).await?.filter(|_| may_grow(&table)) else {
