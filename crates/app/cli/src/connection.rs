@@ -141,6 +141,12 @@ impl Connection {
         self.client().cluster()
     }
 
+    /// A client for an optional check, which must leave most of the command's time for the actual work.
+    pub fn advisory_client(&self) -> Client {
+        let share = self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()) / 3);
+        self.client.with_request_timeout(share.unwrap_or(TIMEOUT_DEFAULT))
+    }
+
     /// A client without the deadline of the command, for waits that have their own time limit.
     pub fn watcher(&self) -> &Client {
         &self.client

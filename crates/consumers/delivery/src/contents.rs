@@ -8,6 +8,7 @@
 
 mod decoding;
 mod parts;
+mod suspicions;
 mod table;
 
 use std::collections::BTreeMap;
@@ -104,7 +105,7 @@ impl Contents {
         });
         let makes_rows = DestinationKind::of(&parsed.definition.to).is_table();
         // A table may have other columns than those that were declared for its creation.
-        let declared = if makes_rows { Vec::new() } else { parsed.columns.clone() };
+        let declared = if makes_rows { Vec::new() } else { parsed.parquet_columns() };
         let columns = TableColumns::given(declared, &parsed.definition.table);
         let parquet = parsed.parquet_options();
         Contents { folders, columns, parquet, makes_rows, ..Contents::without_objects(parsed.definition.clone()) }

@@ -199,7 +199,7 @@ fn unmapped_fields(seen: &Observation, _: UnixMillis) -> Option<String> {
     }
     let names = if names.is_empty() { "some fields".to_owned() } else { names.join(", ") };
     Some(format!(
-        "no column fits {names}: fix the table, or run `thalweg deliver change {}` with --map COLUMN=FIELD or \
+        "no column fits {names}: add a column or fix its type, or run `thalweg deliver change {}` with --map COLUMN=FIELD or \
          --ignore-fields FIELDS",
         seen.name
     ))

@@ -36,13 +36,18 @@ impl UnmappedFields {
         };
         let open: Vec<_> = known.iter().filter(|(name, _)| !is_accepted(name)).collect();
         let is_projection = open.iter().any(|(_, field)| field.is_initial);
-        let is_alarming = |field: &FieldSightings| {
+        // Without its operation, a delete looks like an insert.
+        let is_change_log = ["change_events", "tombstones"]
+            .iter()
+            .any(|option| mapping[option].as_str().is_some_and(|word| !word.is_empty()));
+        let is_alarming = |name: &str, field: &FieldSightings| {
             let is_current = Tally::new(field.records, field.last).is_recent(now)
                 || last_success.minus_ms(SAME_BATCH_MS) <= field.last;
             let is_deliberate = field.is_initial || (is_projection && field.first < now.minus_ms(PROJECTION_NOTICE_MS));
-            is_current && field.last >= job.changed_at && (mapping["unmapped"] == "warn" || !is_deliberate)
+            let is_strict = mapping["unmapped"] == "warn" || (is_change_log && name == "_op");
+            is_current && field.last >= job.changed_at && (is_strict || !is_deliberate)
         };
-        let alarming: Vec<_> = open.iter().filter(|(_, field)| is_alarming(field)).map(message).collect();
+        let alarming: Vec<_> = open.iter().filter(|(name, field)| is_alarming(name, field)).map(message).collect();
         UnmappedFields {
             records: job.findings.unmapped_records,
             fields: open.iter().map(message).collect(),
@@ -111,6 +116,11 @@ mod tests {
         let seen = [("note", 0), ("rare", 1), ("note", 30), ("rare", 30), ("new", 30)];
         assert_eq!(alarming(&job(json!({}), &seen), 30, 30), ["new"]);
         assert_eq!(alarming(&job(json!({"unmapped": "warn"}), &seen), 30, 30), ["new", "note", "rare"]);
+    }
+
+    #[test]
+    fn a_change_log_without_its_operation_needs_attention_from_the_start() {
+        assert_eq!(alarming(&job(json!({"change_events": "dms"}), &[("_op", 0)]), 0, 0), ["_op"]);
     }
 
     #[test]

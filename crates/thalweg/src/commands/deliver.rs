@@ -387,8 +387,10 @@ async fn preview(PreviewArgs { name, stream, to, settings, connect, output }: Pr
         }
     };
     let deliveries = cluster.client().deliveries();
-    let previewing = deliveries.preview(&name, &stream, settings.applied_to(present));
-    show::preview(&cluster.wait("reading records", previewing).await?, output.format())
+    let settings = settings.applied_to(present);
+    let is_mapped = settings.mapping.is_some();
+    let previewing = deliveries.preview(&name, &stream, settings);
+    show::preview(&cluster.wait("reading records", previewing).await?, is_mapped, output.format())
 }
 
 async fn change(args: ChangeArgs) -> anyhow::Result<()> {
@@ -427,8 +429,10 @@ async fn seek_missing(args: SeekArgs, keep_positions: bool) -> anyhow::Result<()
     if !keep_positions && let Ok(described) = job::description::<Delivery>(&cluster, &job.name).await {
         table::tell_existing_rows(&table::check_delivery(&cluster, &described.delivery.unwrap_or_default()).await?);
     }
-    let effect = "it resumes after the last records that it has written to the table";
+    let effect = "it skips only the records that the table's positions cover";
     confirm::by_typing("move the delivery", &job.name, effect, yes)?;
+    // The time that the user takes to confirm does not count towards --timeout.
+    let cluster = if yes { cluster } else { job.connect.open()? };
     let deliveries = cluster.client().deliveries();
     let seeking = async {
         match keep_positions {
@@ -438,7 +442,7 @@ async fn seek_missing(args: SeekArgs, keep_positions: bool) -> anyhow::Result<()
     };
     let moved = cluster.change(format!("moving `{}`", job.name), LOOK, seeking).await?;
     tell(
-        "the delivery resumes after the last records that it has written to the table; earlier gaps are not filled. If \
+        "the delivery skips only the records that the table's positions cover, if it has any; earlier gaps are not filled. If \
          the table has lost rows that `retry` wrote, their records are back in the error output: run `flush`, then `retry`",
     );
     show::deliveries(&[moved], None, job.output.format())
@@ -498,8 +502,15 @@ async fn flush(cluster: &Connection, name: &str, timeout: Option<Duration>) -> a
     let began = tokio::time::Instant::now();
     let deadline = began + timeout.unwrap_or(FLUSH_TIMEOUT);
     let mut has_warned = false;
+    let mut last_problem: Option<String> = None;
     loop {
-        let described = job::description::<Delivery>(cluster, name).await?;
+        let described = match (job::description::<Delivery>(cluster, name).await, &last_problem) {
+            // The command's deadline has cut the call short, which is not the reason why records are waiting.
+            (Err(_), Some(problem)) if tokio::time::Instant::now() + FLUSH_SILENCE >= deadline => {
+                return Err(unfinished(name, problem));
+            }
+            (described, _) => described?,
+        };
         if described.delivery.as_ref().is_some_and(|delivery| delivery.paused) {
             return Err(Failure::usage(format!("`{name}` is paused: resume it first")).into());
         }
@@ -510,15 +521,17 @@ async fn flush(cluster: &Connection, name: &str, timeout: Option<Duration>) -> a
         }
         let problem = described.nodes.into_iter().map(|node| node.problem).find(|problem| !problem.is_empty());
         if tokio::time::Instant::now() >= deadline {
-            let problem = problem.unwrap_or_else(|| "it is still working".to_owned());
-            return Err(
-                Failure::new(Exit::Unavailable, format!("`{name}` has not delivered everything: {problem}")).into()
-            );
+            return Err(unfinished(name, problem.as_deref().unwrap_or("it is still working")));
         }
+        last_problem.clone_from(&problem);
         if let Some(problem) = problem.filter(|_| !has_warned && began.elapsed() >= FLUSH_SILENCE) {
             table::tell_problems(&[format!("`{name}` keeps trying: {problem}")]);
             has_warned = true;
         }
         tokio::time::sleep(FLUSH_INTERVAL).await;
     }
+}
+
+fn unfinished(name: &str, problem: &str) -> anyhow::Error {
+    Failure::new(Exit::Unavailable, format!("`{name}` has not delivered everything: {problem}")).into()
 }

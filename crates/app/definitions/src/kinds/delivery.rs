@@ -1,6 +1,7 @@
 //! Deliveries. One that Firehose or Kinesis has made keeps what its client said in `aws`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -11,12 +12,16 @@ use thalweg_client::deliveries::{
 use thalweg_client::{Client, Reason, wire};
 use thalweg_formats::{Split, TimeUnit};
 use thalweg_types::secrets::masked_address;
+use tokio::time::timeout;
 
 use super::forms::{self, FROM, PAUSED, STREAM, WHERE};
 use super::{Listed, Needed, Settled, Table, refuse};
 use crate::setting::{Form, Rule, Setting, setting};
 use crate::values::{Typed, Values, fill, normal};
 use crate::{Action, ApplyError, Cluster, Kind, Step};
+
+/// A table that does not respond must not keep its delivery from being created.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 const PARQUET: &[Setting] = &[
     setting("only_columns", Form::Flag),
@@ -272,7 +277,7 @@ pub(super) async fn apply(cluster: &Cluster, step @ Step { name, after, .. }: &S
             let predecessor = after["continue_from"].text();
             if predecessor.is_empty()
                 && DestinationKind::of(&after["to"].text()).is_table()
-                && let Ok(preview) = deliveries.preview(name, &stream, settings(step)).await
+                && let Ok(Ok(preview)) = timeout(CHECK_TIMEOUT, deliveries.preview(name, &stream, settings(step))).await
                 && !preview.existing_rows.is_empty()
             {
                 (cluster.warn)(&format!("delivery `{name}`: {}", preview.existing_rows));

@@ -32,7 +32,7 @@ const NO_MEMORY: &str = "the preceding records used up the memory for decoding: 
 /// The state of the mapping in one plan.
 pub(super) struct Decoding {
     mapping: Arc<Mapping>,
-    schemas: Schemas,
+    pub(super) schemas: Schemas,
     /// Each record with the partition keys that a function has given it.
     queue: VecDeque<(UserRecord, Values)>,
     /// Whether all records count as one for [`GROWTH_BYTES_MAX`].
@@ -65,7 +65,7 @@ impl Decoding {
     }
 }
 
-fn view(record: &UserRecord) -> RecordView<'_> {
+pub(super) fn view(record: &UserRecord) -> RecordView<'_> {
     RecordView {
         shard: record.shard,
         arrived: record.arrived,

@@ -79,7 +79,8 @@ impl Definition {
         if options.is_empty() {
             return Ok(None);
         }
-        Ok(Some(Stage::new(&options, &self.rows.key).map_err(invalid)?.with_time_unit(self.time_unit()?)))
+        let stage = Stage::new(&options, &self.rows.key).map_err(invalid)?;
+        Ok(Some(stage.with_delete_where(&self.rows.delete_where).with_time_unit(self.time_unit()?)))
     }
 
     /// Rejects mapping options that are invalid, or that this destination would ignore.

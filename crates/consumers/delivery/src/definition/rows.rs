@@ -1,7 +1,7 @@
 //! The rules of a definition whose destination is a table.
 
 use thalweg_catalog::{ConsumerGroup, DestinationKind};
-use thalweg_formats::{Compression, ParquetCompression, ParquetOptions};
+use thalweg_formats::{Column, Compression, ParquetCompression, ParquetOptions, parse_columns};
 use thalweg_sink::Settings;
 use thalweg_types::UnixMillis;
 
@@ -71,6 +71,20 @@ impl Definition {
 }
 
 impl Parsed {
+    /// The declared columns of Parquet files, if any. A change log also gets those that tell a delete from an insert.
+    pub(crate) fn parquet_columns(&self) -> Vec<Column> {
+        let mapping = &self.definition.mapping;
+        let of_log = match mapping.change_events.as_str() {
+            _ if self.columns.is_empty() => "",
+            "" if mapping.tombstones.is_empty() => "",
+            "debezium" => "_op string, _unchanged array<string>",
+            _ => "_op string",
+        };
+        let mut added = parse_columns(of_log).expect("these columns are valid");
+        added.retain(|added| !self.columns.iter().any(|column| column.name.eq_ignore_ascii_case(&added.name)));
+        [self.columns.clone(), added].concat()
+    }
+
     pub(crate) fn parquet_options(&self) -> ParquetOptions {
         let Settings { time_unit, refuse_unmapped, ignored_fields, is_mapped, .. } = self.table_settings();
         let options = self.definition.table.parquet(self.definition.compression);

@@ -6,7 +6,8 @@ use thalweg_catalog::Stream;
 use thalweg_client::Position;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
-use thalweg_proto::v1::{PreviewDeliveryRequest, PreviewDeliveryResponse};
+use thalweg_proto::v1::{MappingSettings, PreviewDeliveryRequest, PreviewDeliveryResponse};
+use thalweg_sink::compute;
 use thalweg_types::secrets::masked_address;
 use tokio::time::timeout;
 
@@ -77,7 +78,7 @@ impl DeliveryApi {
         }
         let naming =
             Naming { names: parsed.names, delivery, version: 1, number: now.0, time: contents.oldest().unwrap_or(now) };
-        let mut problems = Vec::new();
+        let mut problems = contents.suspicions();
         let objects = match parsed.destination {
             Destination::Endpoint { url } => vec![masked_address(&url)],
             Destination::Search { url, .. } => {
@@ -85,7 +86,13 @@ impl DeliveryApi {
             }
             _ => {
                 let (objects, failed, _) = contents.into_objects(&naming);
-                problems = failed.into_iter().map(|failed| failed.message).collect();
+                // With a mapping, the list also has warnings that do not concern the error output.
+                let label = if parsed.definition.mapping == MappingSettings::default() {
+                    ""
+                } else {
+                    "a record would be refused: "
+                };
+                problems.extend(failed.into_iter().map(|failed| format!("{label}{}", failed.message)));
                 objects.into_iter().map(|object| object.name).collect()
             }
         };
@@ -107,6 +114,8 @@ impl DeliveryApi {
             problems.push(format!("the records were not checked: {reason}"));
             Contents::new(parsed)
         });
+        let (suspicions, sample) = compute(move || (sample.suspicions(), sample)).await;
+        problems.extend(suspicions);
         match timeout(CHECK_TIMEOUT, table.check(sample)).await {
             Ok(found) => problems.extend(found),
             Err(_) => problems.push(format!("the table was not checked: it did not respond within {CHECK_TIMEOUT:?}")),

@@ -8,7 +8,7 @@ use thalweg_client::deliveries::MappingSettings;
 use thalweg_input::duration;
 use thalweg_types::visible;
 
-use super::table::{POSTGRES, list};
+use super::table::POSTGRES;
 use crate::text_file;
 
 const MAPPING: &str = "For PostgreSQL, Iceberg and Parquet (\"\" removes an option)";
@@ -34,7 +34,8 @@ pub(super) struct MappingArgs {
     /// Deliver only the records that match this SQL condition, such as "total > 100"
     #[arg(long = "where", value_name = "CONDITION", help_heading = MAPPING)]
     filter: Option<String>,
-    /// Fill a column from a field, a header or the key, such as city=address.city; repeat it for every mapped column
+    /// Fill a column from a field, a header or the key, such as city=address.city; repeatable. `change` keeps the
+    /// rules for other columns
     #[arg(long, value_name = "COLUMN=SOURCE", help_heading = MAPPING)]
     map: Option<Vec<String>>,
     /// The unit of numbers that become times: days, s, ms, us or ns [default: refuse ambiguous numbers]
@@ -43,7 +44,7 @@ pub(super) struct MappingArgs {
     /// What to do about fields that fit no column: warn, refuse or ignore [default: warn about new ones]
     #[arg(long, value_name = "ACTION", help_heading = MAPPING)]
     unmapped: Option<String>,
-    /// All fields that need no column, such as debug,address.floor
+    /// Fields that need no column, such as debug,address.floor; `change` adds to the list
     #[arg(long, value_name = "FIELDS", value_delimiter = ',', help_heading = MAPPING)]
     ignore_fields: Option<Vec<String>>,
     /// How long a row waits for the row that its foreign key refers to, before it is refused [default: 30s]
@@ -101,13 +102,23 @@ impl MappingArgs {
             change_events: self.change_events.clone().unwrap_or(present.change_events),
             tombstones: self.tombstones.clone().unwrap_or(present.tombstones),
             filter: self.filter.clone().unwrap_or(present.filter),
-            map: list(&self.map, present.map),
+            map: merged(&self.map, present.map),
             time_unit: self.time_unit.clone().unwrap_or(present.time_unit),
             unmapped: self.unmapped.clone().unwrap_or(present.unmapped),
-            ignore_fields: list(&self.ignore_fields, present.ignore_fields),
+            ignore_fields: merged(&self.ignore_fields, present.ignore_fields),
             foreign_key_wait_ms: self.foreign_key_wait.unwrap_or(present.foreign_key_wait_ms),
         })
     }
+}
+
+/// Adds entries to a list, so that fixing one column does not erase the rules for the others. An entry replaces a present one
+/// with the same name before its `=`, and an empty entry removes all present ones.
+fn merged(given: &Option<Vec<String>>, mut present: Vec<String>) -> Vec<String> {
+    let name = |entry: &str| entry.split('=').next().unwrap_or_default().trim().to_owned();
+    let given = given.iter().flatten().map(|entry| entry.trim());
+    present.retain(|old| given.clone().all(|new| !new.is_empty() && name(new) != name(old)));
+    present.extend(given.filter(|entry| !entry.is_empty()).map(str::to_owned));
+    present
 }
 
 /// The options for `describe`; empty for those that are not set.

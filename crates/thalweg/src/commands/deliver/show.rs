@@ -83,13 +83,13 @@ pub(super) fn deliveries(
 }
 
 /// The names of objects, one a line.
-pub(super) fn preview(preview: &DeliveryPreview, format: Format) -> anyhow::Result<()> {
+pub(super) fn preview(preview: &DeliveryPreview, is_mapped: bool, format: Format) -> anyhow::Result<()> {
     let mut listing = Listing::new(&["OBJECT"]);
     for object in &preview.objects {
         listing.push(vec![object.clone()], json!({"object": object}));
     }
     table::tell_existing_rows(preview);
-    match preview.objects.iter().any(|object| DestinationKind::of(object).is_table()) {
+    match is_mapped || preview.objects.iter().any(|object| DestinationKind::of(object).is_table()) {
         true => table::tell_problems(&preview.problems),
         false => preview.problems.iter().for_each(|problem| tell(&format!("to the error output: {problem}"))),
     }

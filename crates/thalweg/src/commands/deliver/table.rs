@@ -72,30 +72,31 @@ impl RowArgs {
 }
 
 /// The entries of a list option, or the present ones if it is not given.
-pub(super) fn list(given: &Option<Vec<String>>, present: Vec<String>) -> Vec<String> {
+fn list(given: &Option<Vec<String>>, present: Vec<String>) -> Vec<String> {
     match given {
         Some(names) => names.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect(),
         None => present,
     }
 }
 
-/// The warnings about the table of a delivery, if it has one. The delivery need not exist yet.
+/// The warnings about the table and the mapping of a delivery. The delivery need not exist yet.
 pub(super) async fn check(
     cluster: &Connection,
     name: &str,
     stream: &StreamName,
     settings: &DeliverySettings,
 ) -> DeliveryPreview {
-    if !DestinationKind::of(&settings.to).is_table() {
+    let is_table = DestinationKind::of(&settings.to).is_table();
+    if !is_table && settings.mapping.is_none() {
         return DeliveryPreview::default();
     }
-    let deliveries = cluster.client().deliveries();
+    let deliveries = cluster.advisory_client().deliveries();
     let checked = cluster.wait("checking the table", deliveries.preview(name, stream, settings.clone())).await;
     let mut preview = checked.unwrap_or_else(|error| DeliveryPreview {
         problems: vec![format!("the table was not checked: {error}")],
         ..DeliveryPreview::default()
     });
-    if settings.errors.is_empty() {
+    if is_table && settings.errors.is_empty() {
         preview.problems.insert(0, "without --errors, one record that the table refuses stops the delivery".to_owned());
     }
     preview

@@ -1,0 +1,59 @@
+//! Finds mapping options that are valid but probably wrong, from what they make of a sample. Pure.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use thalweg_client::UserRecord;
+use thalweg_mapping::Stage;
+use thalweg_types::{RecordView, visible};
+
+use super::Contents;
+use super::decoding::view;
+use crate::record_id::record_id;
+
+impl Contents {
+    /// Warnings about a sample whose records are not refused, but may make the wrong rows.
+    pub(crate) fn suspicions(&self) -> Vec<String> {
+        [self.nothing_matches(), self.several_schemas(), self.several_tables()].into_iter().flatten().collect()
+    }
+
+    fn nothing_matches(&self) -> Option<String> {
+        (!self.definition.mapping.filter.is_empty() && self.records > 0 && self.kept() == 0)
+            .then(|| "no sampled record matches --where: check its field names and values".to_owned())
+    }
+
+    fn several_schemas(&self) -> Option<String> {
+        if self.definition.mapping.input_schema.is_empty() {
+            return None;
+        }
+        // A record without a prefix may begin with one zero too, but real ids leave a second one.
+        let ids: Option<BTreeSet<&[u8]>> =
+            self.originals.values().map(|data| data.strip_prefix(&[0, 0])?.get(..3)).collect();
+        (ids?.len() > 1).then(|| {
+            "the sampled records begin with different schema ids, but --input-schema decodes all of them with one schema, \
+             which can mix up their fields: use --registry"
+                .to_owned()
+        })
+    }
+
+    fn several_tables(&self) -> Option<String> {
+        if self.definition.mapping.change_events.is_empty() || self.definition.rows.key.is_empty() {
+            return None;
+        }
+        let schemas = &self.decoding.as_ref()?.schemas;
+        // Without a key, the stage writes a change log, which names the source table.
+        let log = Stage::new(&self.definition.stage_options(), &[]).ok()?;
+        let table = |record: &UserRecord| {
+            let data = self.originals.get(&record_id(record))?;
+            let mapped = log.apply(RecordView { data, ..view(record) }, schemas).ok()??;
+            Some(visible(serde_json::from_slice::<Value>(&mapped.data).ok()?["_source_table"].as_str()?).to_string())
+        };
+        let mut tables = self.unsorted.iter().filter_map(table);
+        let first = tables.next()?;
+        let other = tables.find(|table| *table != first)?;
+        Some(format!(
+            "the stream has changes of both `{first}` and `{other}`, whose rows overwrite each other if their keys are \
+             equal: select one with --where \"_source_table = '{first}'\""
+        ))
+    }
+}
