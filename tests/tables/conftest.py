@@ -50,3 +50,17 @@ def lake(cluster, catalog):
 
     with closing(Lake(cluster, catalog)) as made:
         yield made
+
+
+@pytest.fixture
+def archive(cluster):
+    from destinations import Archive
+
+    with closing(Archive(cluster)) as made:
+        yield made
+
+
+@pytest.fixture(params=["postgres", "iceberg", "parquet"])
+def table(request):
+    """Each destination that has rows."""
+    return request.getfixturevalue({"postgres": "shop", "iceberg": "lake", "parquet": "archive"}[request.param])

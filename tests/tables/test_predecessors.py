@@ -1,0 +1,76 @@
+"""A delivery warns about a table that has rows, and can continue from the positions that the table stores."""
+
+import json
+
+import pytest
+
+from database import succeed
+from destinations import create, delivered
+
+WARNING = "the table already has rows"
+MISSING = ("--to", "oldest", "--only-missing")
+
+
+def start(table):
+    table.put_ids([1, 2])
+    assert WARNING not in create(table, "id int")
+    table.flush()
+
+
+def failure(table, verb, name, *options):
+    ended = table.cluster.attempt("deliver", verb, name, *options)
+    assert ended.returncode != 0
+    return ended.stderr
+
+
+@pytest.mark.parametrize("table", ["postgres", "iceberg"], indirect=True)
+def test_successors_write_each_record_once(table):
+    start(table)
+    assert "still uses" in failure(table, "create", "next", *table.options(), "--continue-from", table.name)
+    # A seek begins a new epoch, which the successor has to take over.
+    table.deliver("seek", "--to", "latest", "--yes")
+    table.put_ids([3])
+    table.flush()
+    for number in (4, 5):
+        table.deliver("delete", "--yes")
+        table.put_ids([number])
+        assert f"--continue-from {table.name}" in table.preview()
+        assert "no positions" in failure(table, "create", "next", *table.options(), "--continue-from", "typo")
+        assert WARNING not in table.create("--continue-from", table.name)
+        table.deliver("change", "--every", "2s")
+        table.flush()
+    assert table.ids() == [1, 2, 3, 4, 5]
+
+
+def test_create_and_apply_warn_and_a_definitions_file_can_continue(cluster, shop):
+    def apply(**more):
+        settings = {"stream": shop.name, "to": shop.options()[3], "connection": shop.name, **more}
+        return succeed(cluster, "apply", "-", given=json.dumps({"deliveries": {shop.name: settings}}))
+
+    start(shop)
+    shop.close()
+    assert WARNING in apply(paused=True)
+    shop.close()
+    shop.put_ids([3])
+    assert WARNING not in apply(continue_from=shop.name) + apply(continue_from=shop.name)
+    assert delivered(shop, "id") == [(1,), (2,), (3,)]
+    shop.close()
+    assert WARNING in shop.create()
+
+
+def test_a_copy_of_the_table_can_keep_its_positions(shop):
+    start(shop)
+    shop.sql("CREATE TABLE copy AS TABLE orders; DROP TABLE orders; ALTER TABLE copy RENAME TO orders")
+    shop.put_ids([3])
+    shop.problem("--keep-positions")
+    assert WARNING in failure(shop, "seek", shop.name, *MISSING), "before it asks for confirmation"
+    shop.deliver("seek", *MISSING, "--keep-positions", "--yes")
+    assert delivered(shop, "id") == [(1,), (2,), (3,)]
+
+
+def test_an_empty_replacement_cannot_keep_the_positions(shop):
+    start(shop)
+    shop.sql("DROP TABLE orders; CREATE TABLE orders (id int)")
+    assert "is empty" in failure(shop, "seek", shop.name, *MISSING, "--keep-positions", "--yes")
+    assert WARNING not in shop.deliver("seek", *MISSING, "--yes")
+    assert delivered(shop, "id") == [(1,), (2,)]
