@@ -57,6 +57,7 @@ enum Node {
 
 /// The columns within a column.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "there is one per column, not per value")]
 enum Inner {
     Array(Box<Node>),
     /// The keys and the values.
