@@ -72,3 +72,19 @@ async fn the_cluster_copies_what_was_tiered_after_the_operators_copy_although_a_
     has_no_problem(&client).await;
     client.deliveries().delete_place("default").await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrupt_copy_of_the_right_size_is_replaced_before_the_move_ends() {
+    let (old, new) = (Bucket::in_memory().await, Bucket::in_memory().await);
+    let (_cluster, client) = one_node(&old, DAY).await;
+    tier(&client, &["a"]).await;
+    tier(&client, &["b"]).await;
+    let storage = copy(&client, &old, &new).await;
+    let name = new.tiered().await.remove(0);
+    let intact = old.get(&name).await;
+    new.put(&name, vec![0; intact.len()].into()).await;
+
+    client.tiering().set(&storage).await.unwrap();
+    move_has_ended(&client).await;
+    assert_eq!(new.get(&name).await, intact);
+}

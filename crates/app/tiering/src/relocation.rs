@@ -1,13 +1,14 @@
 //! Moves the cluster to another location, to which an operator has copied the objects.
 //!
 //! ```text
-//!   check the copy ─► Move: a new generation ─► each shard applies it ─► copy what the shard has cut since ─► EndMove
+//!   check the copy ─► Move: a new generation ─► each shard applies it ─► copy what the shard has cut since ─► verify ─► EndMove
 //! ```
 //! Holds: a shard that has applied the generation rejects every cut for an object at the previous location, however late
 //! it arrives and whichever catalog its node has. So the objects that the shard needs from there are final, and the move
-//! ends only after those of all shards have been copied.
+//! ends only after those of all shards have been copied. It also reads every object once, because the operator
+//! deletes the previous location afterwards.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -69,11 +70,12 @@ impl Tiering {
     }
 }
 
-/// The shards that need nothing more from the previous location.
+/// The progress of a move.
 #[derive(Default)]
 struct Copied {
     generation: u32,
-    shards: BTreeSet<ShardKey>,
+    /// The shards whose objects all exist at the new location, with the log index up to which those are verified.
+    shards: BTreeMap<ShardKey, u64>,
 }
 
 pub(crate) async fn run(tiering: &Tiering) {
@@ -86,7 +88,7 @@ pub(crate) async fn run(tiering: &Tiering) {
         let step = match moving.and_then(|settings| Some((settings, settings.moving_from.as_ref()?))) {
             Some((settings, previous)) => {
                 if copied.generation != settings.generation {
-                    copied = Copied { generation: settings.generation, shards: BTreeSet::new() };
+                    copied = Copied { generation: settings.generation, shards: BTreeMap::new() };
                 }
                 continue_move(tiering, &catalog, previous, &settings.storage, &mut copied).await
             }
@@ -113,7 +115,7 @@ async fn continue_move(
     let generation = copied.generation;
     let storage = &tiering.storages.at(current)?;
     let shards = tiering.survey().await.shards;
-    let ready = shards.iter().filter(|(key, shard)| shard.generation >= generation && !copied.shards.contains(key));
+    let ready = shards.iter().filter(|(key, shard)| shard.generation >= generation && !copied.shards.contains_key(key));
     let copies = Vec::from_iter(ready.map(|(&key, &shard)| async move {
         copy_shard(&Inspection { tiering, storage, key, shard }, previous).await.map(|()| key)
     }));
@@ -121,7 +123,7 @@ async fn continue_move(
         claim::check(tiering, storage).await?;
     }
     let results: Vec<_> = futures::stream::iter(copies).buffer_unordered(SHARDS_MAX).collect().await;
-    copied.shards.extend(results.iter().flatten());
+    copied.shards.extend(results.iter().flatten().map(|key| (*key, 0)));
     results.into_iter().try_for_each(|result| result.map(drop))?;
 
     let has_objects = |shard: &TieredShard| shard.next_index > 0;
@@ -130,9 +132,37 @@ async fn continue_move(
         let may_tier = stream.shards.iter().filter(|shard| shard.is_visible() || stream.loading.is_some());
         needed.extend(may_tier.map(|shard| (stream.id, shard.id)));
     }
-    if needed.is_subset(&copied.shards) {
-        (tiering.node.change)(CatalogOperation::ChangeTiering { change: TieringChange::EndMove { generation } })
-            .await?;
+    if !needed.iter().all(|key| copied.shards.contains_key(key) && shards.contains_key(key)) {
+        return Ok(());
+    }
+    // Verifying comes last, because it is slow and readers wait for the missing objects.
+    let verifications = Vec::from_iter(copied.shards.iter_mut().filter_map(|(&key, verified_until)| {
+        let inspection = Inspection { tiering, storage, key, shard: *shards.get(&key)? };
+        Some(verify_shard(inspection, previous, verified_until))
+    }));
+    futures::stream::iter(verifications).buffer_unordered(SHARDS_MAX).try_collect::<()>().await?;
+    (tiering.node.change)(CatalogOperation::ChangeTiering { change: TieringChange::EndMove { generation } }).await?;
+    Ok(())
+}
+
+/// Reads the objects at the current location, and copies the damaged ones again.
+async fn verify_shard(
+    to: Inspection<'_>,
+    previous: &StorageAddress,
+    verified_until: &mut u64,
+) -> Result<(), TierError> {
+    let from = to.shard.horizon.max(*verified_until);
+    if to.shard.next_index <= from {
+        return Ok(());
+    }
+    let mut objects = pin!(to.storage.objects.objects_after(to.key, from, usize::MAX));
+    while let Some(listed) = objects.try_next().await?.filter(|listed| listed.object.next <= to.shard.next_index) {
+        if listed.problem().is_none() && damage_of(to.tiering, to.storage, to.key, &listed.object, 0).await?.is_some() {
+            claim::check(to.tiering, to.storage).await?;
+            let source = to.tiering.storages.at(previous)?;
+            copy_object(&to, &source, &listed).await?;
+        }
+        *verified_until = listed.object.next;
     }
     Ok(())
 }
@@ -166,8 +196,6 @@ async fn copy_object(to: &Inspection<'_>, from: &Storage, listed: &Listed) -> Re
     if damage_of(tiering, storage, key, object, 0).await?.is_some()
         && damage_of(tiering, from, key, object, 0).await?.is_none()
     {
-        // The next attempt copies only what the listing lacks.
-        storage.objects.delete(key, object).await?;
         return Err(TierError::NotStored(storage.address(&storage.objects.name(key, object))));
     }
     Ok(())
