@@ -1,8 +1,9 @@
 //! A second site with real processes: after `open`, each record up to the last loaded backup is there with its number, and no
 //! number appears twice over both clusters. [`schedule`] is about the backups, [`ownership`] about copies and returning
-//! sites, and [`troubles`] about what else may be lost.
+//! sites, [`rollbacks`] about a source that returns to a snapshot, and [`troubles`] about what else may be lost.
 
 mod ownership;
+mod rollbacks;
 mod schedule;
 mod troubles;
 

@@ -5,19 +5,23 @@
 //! set-backs/<cluster>/<milliseconds>      when a backup has noticed it; standbys stop at it
 //! ```
 //! Holds: objects of another log end after all that both logs share. So it is enough to compare the object that reaches
-//! furthest, and to go on backwards while they differ.
+//! furthest, and to go on backwards while they differ. Whole shards, and records that a backup only refers to, have no
+//! objects to compare, so a schedule compares its previous backup with the cluster instead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use object_store::path::Path;
+use thalweg_client::StreamDefinition;
 use thalweg_client::backup::StoredBatch;
 use thalweg_types::UnixMillis;
 
 use crate::layout::RecordObject;
 use crate::location::{Store, StoreError};
+use crate::manifest::StreamContent;
 use crate::source::ShardSource;
+use crate::tiered::TieredPart;
 use crate::{BackupError, Memory, records};
 
 /// The end of an object, in which the last batch usually begins.
@@ -78,6 +82,34 @@ async fn ends_alike(
     let is_same = found.is_some_and(|found| (found.index, found.arrived) == (last.index, last.arrived));
     let is_alike = is_same || shard.horizon().await?.index > last.index;
     Ok(is_alike && shard.first_in(last.index + 1..object.next).await?.is_none())
+}
+
+/// Whether the tiered records to which an earlier backup refers end with another batch than the shard has at that index.
+/// Lost and expired records prove nothing.
+pub(crate) async fn is_foreign_part(part: &TieredPart, shard: &ShardSource<'_>) -> Result<bool, BackupError> {
+    if shard.end().await?.index < part.next_index {
+        return Ok(true);
+    }
+    let last = part.next_index - 1..part.next_index;
+    if shard.stream.definition().lost_objects.iter().any(|lost| lost.overlaps(shard.shard, &last)) {
+        return Ok(false);
+    }
+    match shard.first_in(last.clone()).await {
+        Ok(Some(batch)) => Ok(batch.arrived > part.last_arrived),
+        Ok(None) => Ok(shard.horizon().await?.index <= last.start),
+        Err(error) if error.is_data_loss() => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Whether an earlier copy of a stream has records in a shard that the stream has neither kept nor expired. When a shard
+/// expires, `trimmed_until` rises to the time at which it was closed.
+pub(crate) fn has_foreign_shard(earlier: &StreamContent, stream: &StreamDefinition) -> bool {
+    let kept = BTreeSet::from_iter(stream.shards.iter().map(|shard| (shard.id, shard.created_at)));
+    earlier.definition.shards.iter().zip(&earlier.shards).any(|(shard, content)| {
+        let last_open = shard.closed.map_or(shard.opened_at, |closed| closed.at);
+        !content.is_empty() && !kept.contains(&(shard.id, shard.created_at)) && last_open > stream.trimmed_until
+    })
 }
 
 fn folder(cluster: &str) -> Path {

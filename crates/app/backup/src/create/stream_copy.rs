@@ -15,7 +15,7 @@ use crate::manifest::{ShardContent, StreamContent};
 use crate::source::{ShardEnd, StreamSource};
 use crate::store::Found;
 use crate::tiered::Coverage;
-use crate::{BackupError, Progress, Stale, jobs, layout};
+use crate::{BackupError, Progress, Stale, jobs, layout, set_back};
 
 /// A stream whose record objects are written.
 pub(super) struct Copied {
@@ -36,6 +36,10 @@ pub(super) struct StreamCopy<'a> {
 impl StreamCopy<'_> {
     /// `Err` inside, with the reason, if a manual backup gets nothing of the stream.
     pub(super) async fn run(&self) -> Result<Result<Copied, String>, BackupError> {
+        let unchecked = self.earlier.filter(|earlier| !earlier.is_trusted);
+        if unchecked.is_some_and(|earlier| set_back::has_foreign_shard(earlier.content, self.source.definition())) {
+            set_back::note(self.store, self.source.cluster(), self.how.now).await?;
+        }
         let copies = Vec::from_iter(self.source.definition().shards.iter().map(|shard| async move {
             let source = self.source.shard(shard.id).await;
             self.how.schedule.inspect(|schedule| source.skip_if_failing(&schedule.probes));

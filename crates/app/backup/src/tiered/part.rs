@@ -35,7 +35,7 @@ pub(crate) struct TieredPart {
     /// What the name of the first object says. It tells how many records a missing object had.
     records_before: u64,
     /// When its last batch arrived. Later objects with its indexes are of a cluster that was set back.
-    last_arrived: UnixMillis,
+    pub(crate) last_arrived: UnixMillis,
     /// Lost objects that an operator has abandoned. Their records are not counted, and readers skip them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     gaps: Vec<Gap>,

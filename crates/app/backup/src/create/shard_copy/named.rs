@@ -8,10 +8,10 @@ use std::ops::Range;
 use thalweg_client::Position;
 
 use super::ShardCopy;
-use crate::BackupError;
 use crate::manifest::FIRST_INDEX;
 use crate::source::ShardEnd;
 use crate::tiered::{Coverage, TieredPart};
+use crate::{BackupError, set_back};
 
 /// The tiered records that a backup names.
 pub(super) struct Named {
@@ -80,6 +80,20 @@ impl ShardCopy<'_> {
         let object = coverage.name_of(self.store, &hole.file);
         self.loss.get_or_init(|| format!("the tiered object {object} {}; {remedy}", hole.problem));
         Ok(Some(Named { part, complete_until_ms }))
+    }
+
+    /// Records a rollback if the earlier entry refers to tiered records of another log. An idle shard needs no read,
+    /// because its `current` part ends with the same batch.
+    pub(super) async fn compare_earlier_part(&self, current: Option<&TieredPart>) -> Result<(), BackupError> {
+        let end = |part: &TieredPart| (part.next_index, part.last_arrived);
+        let unchecked = self.earlier.filter(|entry| self.trusted.is_none() && entry.complete_until_ms.is_none());
+        if let Some(earlier) = unchecked.and_then(|entry| entry.tiered.as_ref())
+            && current.map(end) != Some(end(earlier))
+            && set_back::is_foreign_part(earlier, &self.source).await?
+        {
+            set_back::note(self.store, self.source.stream.cluster(), self.how.now).await?;
+        }
+        Ok(())
     }
 
     /// Whether the record objects of the earlier entry cover any of these log indexes.
