@@ -5,12 +5,16 @@ use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use axum::Router;
 use thalweg_backup::location::Store;
 use thalweg_backup::scheduled::Schedule;
-use thalweg_backup::{Backup, Location, Memory, Progress, S3Access, Stale, create_scheduled, manifest, verify};
+use thalweg_backup::{
+    Backup, Location, Memory, Progress, Restore, S3Access, Stale, create_scheduled, manifest, restore_with_jobs, verify,
+};
 use thalweg_client::standby::BackupLocation;
 use thalweg_client::tiering::TieringStorage;
-use thalweg_client::{Client, CreateStream, Edit, ListShards, NodeId, Record, StreamName, StreamPatch};
+use thalweg_client::triggers::TriggerSettings;
+use thalweg_client::{Client, CreateStream, Edit, GroupStart, ListShards, NodeId, Record, StreamName, StreamPatch};
 use thalweg_sandbox::thalweg_binary;
 use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually};
 use thalweg_types::{Clock, SystemClock};
@@ -18,6 +22,7 @@ use thalweg_types::{Clock, SystemClock};
 use crate::backup::restore;
 use crate::delivery_storage::{KEY, SECRET};
 use crate::tiering::storage::{Bucket, Gate};
+use crate::triggers::{all_done, serve};
 
 const PATIENCE: Duration = Duration::from_secs(180);
 const SECOND: Duration = Duration::from_secs(1);
@@ -149,6 +154,40 @@ async fn after_a_restart_without_the_tiering_bucket_the_last_good_copy_is_carrie
         cold.set(Gate::Open);
     }
     next_backup(&store, "the backups are complete again", |backup| !backup.is_partial()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trigger_keeps_its_earlier_position_while_its_dead_letter_stream_is_stale() {
+    let (cold, backups) = tokio::join!(Bucket::in_memory(), Bucket::in_memory());
+    let (mut cluster, client) = with_cold_clicks(&cold).await;
+    let url = serve(Router::new().fallback(async || ())).await;
+    let settings = TriggerSettings { url, dead_letters: clicks().to_string(), ..TriggerSettings::default() };
+    client.triggers().create("mail", &payments(), settings, "", GroupStart::TrimHorizon).await.unwrap();
+    write(&client, &payments(), 2).await;
+    all_done(&client).await;
+    let store = schedule(&client, &backups).await;
+    next_backup(&store, "a backup is complete", |backup| !backup.is_partial()).await;
+
+    cold.set(Gate::Closed);
+    cluster.node(NodeId(1)).kill().unwrap();
+    cluster.node(NodeId(1)).restart().await.unwrap();
+    next_backup(&store, "`clicks` is stale", |backup| stale(backup).is_some()).await;
+    write(&client, &payments(), 5).await;
+    all_done(&client).await;
+    let backup = next_backup(&store, "`payments` is backed up", |backup| records(backup, &payments()) == 7).await;
+
+    let (_restored, client) = start(1).await;
+    let stream = backup.stream(&payments()).unwrap();
+    let jobs = manifest::read_jobs(&store, stream).await.unwrap();
+    let name = "restored".parse().unwrap();
+    let restore =
+        Restore { backup: &backup, stream, name, retention_hours: None, skip_damaged: false, now: SystemClock.now() };
+    restore_with_jobs(&client, &store, restore, &jobs, &Progress::default()).await.unwrap();
+    let repeats = async || {
+        let shards = client.triggers().describe("mail").await.ok()?.shards;
+        (shards.iter().map(|shard| shard.records_behind).sum::<u64>() == 5).then_some(())
+    };
+    eventually("the trigger is five records behind", PATIENCE, repeats).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -33,7 +33,7 @@ fn of_backup(error: &BackupError) -> Diagnosis {
         BackupError::Read(error) => return of_read(error),
         BackupError::Store(StoreError::NoCredentials { .. }) => (Exit::Usage, None),
         BackupError::Store(StoreError::NoFolder { .. }) => (Exit::NotFound, None),
-        BackupError::Table(_) => (Exit::Conflict, None),
+        BackupError::Table(_) | BackupError::NotOwner => (Exit::Conflict, None),
         BackupError::Store(_) => (Exit::Generic, None),
         BackupError::Manifest(
             ManifestError::None

@@ -1,5 +1,6 @@
 //! Of a cluster and its copies, only the owner runs jobs and writes backups, and `status` names every dispute.
 
+use thalweg_backup::BackupError;
 use thalweg_client::Options;
 use thalweg_client::ownership::OwnershipState;
 use thalweg_client::triggers::TriggerSettings;
@@ -83,10 +84,17 @@ async fn a_copy_whose_move_is_confirmed_leaves_the_backups_to_the_running_origin
     site_a.restart_all().await.unwrap();
     let copy = client_of(&copies);
     let copied = copy.standby().schedule().await.unwrap().unwrap().last_backup;
+    let back_up = async |to: &Bucket| {
+        thalweg_backup::create(&copy, &to.store(), &[], SystemClock.now(), &Progress::default()).await
+    };
+    has_problem(&copy, "confirm-move").await;
+    assert!(matches!(back_up(&bucket).await, Err(BackupError::NotOwner)));
+    back_up(&Bucket::in_memory().await).await.unwrap();
     copy.streams().delete(&orders()).await.unwrap();
     assert!(copy.cluster().confirm_move().await.unwrap());
 
     state_is(&copy, OwnershipState::Displaced).await;
+    assert!(matches!(back_up(&bucket).await, Err(BackupError::NotOwner)));
     has_problem(&copy, "thalweg admin take-over").await;
     assert!(!copy.ownership().describe().await.unwrap().unwrap().jobs_held, "the confirmation has released them");
     write(&a, &orders(), 5..10).await;
@@ -111,7 +119,7 @@ async fn a_standby_keeps_a_stream_that_a_second_writer_lacks_and_the_original_ca
     next_backup(&copy).await;
     has_problem(&b, "a second cluster writes the backups").await;
     let why = b.standby().describe().await.unwrap().unwrap().failure.unwrap().text;
-    assert!(why.contains("without stream orders"), "{why}");
+    assert!(why.contains("lacks the stream orders"), "{why}");
     assert_eq!(stream_names(&b).await, ["orders"]);
 
     site_a.restart_all().await.unwrap();

@@ -16,6 +16,7 @@
 //! topic, the new records begin at a floor that is above any commit.
 
 mod carry;
+mod dead_letters;
 mod shard_copy;
 mod stream_copy;
 
@@ -36,7 +37,7 @@ use crate::scheduled::previous::{Previous, PreviousStream};
 use crate::scheduled::probes::Watched;
 use crate::source::StreamSource;
 use crate::used::Used;
-use crate::{BackupError, Memory, Progress, Stale, TableInBackup, jobs, layout, set_aside, set_back, tables};
+use crate::{BackupError, Memory, Progress, Stale, TableInBackup, jobs, layout, owners, set_aside, set_back, tables};
 use carry::Earlier;
 use stream_copy::{Copied, StreamCopy};
 
@@ -70,6 +71,7 @@ pub async fn create(
     now: UnixMillis,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
+    owners::check_manual_backup(client, store).await?;
     let how = How { without_majority: false, schedule: None, all: None, memory: &Memory::of_command(), now };
     create_from(client, store, streams, how, progress).await
 }
@@ -329,11 +331,20 @@ impl Run<'_> {
     fn earlier(&self, stream: &StreamDefinition) -> Option<Earlier<'_>> {
         let own = self.saved.streams.get(&stream.name);
         let own = own.map(|copied| Earlier { content: &copied.content, began_ms: self.how.now.0, is_trusted: true });
-        let previous = self.previous.as_ref().and_then(|previous| {
-            let content = &previous.streams.get(&stream.id)?.content;
-            Some(Earlier { content, began_ms: previous.backup.created_ms, is_trusted: previous.is_trusted() })
-        });
-        own.into_iter().chain(previous).find(|earlier| earlier.is_of(stream))
+        own.filter(|own| own.is_of(stream)).or_else(|| Earlier::in_previous(self.previous.as_ref(), stream))
+    }
+
+    /// See [`dead_letters`]. A manual backup has no earlier positions; it is reported as partial instead.
+    fn hold_back_triggers(&mut self) {
+        if self.how.schedule.is_none() {
+            return;
+        }
+        let stale = self.saved.streams.iter().filter(|(_, copied)| copied.stale.is_some());
+        let stale = stale.map(|(name, _)| name.clone()).collect();
+        for Copied { content, .. } in self.saved.streams.values_mut() {
+            let previous = Earlier::in_previous(self.previous.as_ref(), &content.definition);
+            dead_letters::hold_back_triggers(content, previous, &stale);
+        }
     }
 
     /// Copies streams again whose objects have vanished, without relying on any earlier listing.
@@ -377,6 +388,7 @@ impl Run<'_> {
         mut looked: Instant,
     ) -> Result<(BTreeMap<StreamName, Described>, Option<Used>), BackupError> {
         loop {
+            self.hold_back_triggers();
             let described = self.describe().await?;
             let has_same_streams = |previous: &Previous| {
                 let is_same = |entry: &StreamInBackup| {

@@ -80,6 +80,12 @@ pub enum BackupError {
         /// What is wrong with it.
         what: String,
     },
+    /// The cluster may be a copy of the one that owns the location.
+    #[error(
+        "this cluster does not own the backup location, so its backup could replace the original's records in a restore or \
+         on a standby. Back up to another location, or resolve the ownership problem that `thalweg status` reports"
+    )]
+    NotOwner,
     /// The cluster refused a call, or did not answer.
     #[error(transparent)]
     Call(#[from] thalweg_client::CallError),

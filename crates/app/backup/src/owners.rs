@@ -14,8 +14,11 @@ use std::time::Duration;
 
 use object_store::path::Path;
 use thalweg_catalog::Claim;
+use thalweg_client::Client;
+use thalweg_client::ownership::OwnershipState;
 use thalweg_types::UnixMillis;
 
+use crate::BackupError;
 use crate::location::{Store, StoreError};
 
 const FOLDER: &str = "owners";
@@ -33,6 +36,23 @@ pub fn silence(interval: Duration) -> Duration {
 /// Whether a cluster that writes at this interval, and has last done so at `written`, is still running.
 pub fn is_recent(written: UnixMillis, interval: Duration, now: UnixMillis) -> bool {
     Duration::from_millis(now.0.saturating_sub(written.0)) <= silence(interval)
+}
+
+/// Refuses a manual backup of a possible copy at the location of the original's schedule. A site whose standby has taken
+/// over may still save its remaining records there.
+pub(crate) async fn check_manual_backup(client: &Client, store: &Store) -> Result<(), BackupError> {
+    let signs = Signs::list(store).await?;
+    if signs.renewals().next().is_none() {
+        return Ok(());
+    }
+    let state = client.ownership().describe().await?.map(|ownership| ownership.state());
+    if !matches!(state, Some(OwnershipState::Held | OwnershipState::Verifying | OwnershipState::Displaced)) {
+        return Ok(());
+    }
+    let id = client.cluster().describe().await?.cluster_id;
+    let is_owned = signs.renewals().any(|(cluster, _)| cluster == id);
+    let is_taken_over = signs.0.iter().any(|sign| matches!(sign, Sign::TakenOver { cluster, .. } if *cluster == id));
+    if is_owned && !is_taken_over { Err(BackupError::NotOwner) } else { Ok(()) }
 }
 
 /// A token in the storage. Tiering locations have the same tokens in a folder of their own.

@@ -106,6 +106,7 @@ impl From<BackupError> for Failure {
         let cause = match error {
             BackupError::Store(_) => TroubleCause::Storage,
             BackupError::Manifest(_) | BackupError::Damaged { .. } => TroubleCause::Damaged,
+            BackupError::NotOwner => TroubleCause::OtherCluster,
             BackupError::Call(_) | BackupError::Table(_) | BackupError::Read(_) => TroubleCause::Cluster,
         };
         Failure::new(cause, error.to_string())

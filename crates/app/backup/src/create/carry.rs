@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use thalweg_client::{ConsumerGroup, ShardId, StreamDefinition};
 
 use crate::manifest::{ShardContent, StreamContent};
+use crate::scheduled::previous::Previous;
 
 /// An earlier copy of a stream.
 #[derive(Clone, Copy)]
@@ -21,6 +22,14 @@ pub(super) struct Earlier<'a> {
 }
 
 impl<'a> Earlier<'a> {
+    /// The copy of a stream in the previous scheduled backup.
+    pub(super) fn in_previous(previous: Option<&'a Previous>, stream: &StreamDefinition) -> Option<Earlier<'a>> {
+        let previous = previous?;
+        let content = &previous.streams.get(&stream.id)?.content;
+        let earlier = Earlier { content, began_ms: previous.backup.created_ms, is_trusted: previous.is_trusted() };
+        earlier.is_of(stream).then_some(earlier)
+    }
+
     /// Whether it is a copy of this stream. After a rollback of the disks, another stream may get the same id.
     pub(super) fn is_of(&self, stream: &StreamDefinition) -> bool {
         let earlier = &self.content.definition;
@@ -63,7 +72,8 @@ pub(super) fn carried(attempt: ShardContent, earlier: Option<Earlier<'_>>, strea
     carried
 }
 
-fn generation(content: &StreamContent, name: &str, shard: ShardId) -> Option<u64> {
+/// The generation that a group or job has in a shard.
+pub(super) fn generation(content: &StreamContent, name: &str, shard: ShardId) -> Option<u64> {
     let jobs = content.jobs.iter().flatten().map(|job| &job.group);
     let group: &ConsumerGroup = content.definition.groups.iter().chain(jobs).find(|group| group.name == name)?;
     Some(group.generation_in(shard))
