@@ -195,8 +195,9 @@ fn tell_missing(restored: &Restored) {
     let Restored { name, records, expired_records, retention_hours, left_out } = restored;
     if *expired_records > 0 {
         tell(&format!(
-            "{expired_records} of {records} records of {name} are older than its retention of {}, and are not readable: \
-             to keep them, delete the stream and restore it with a longer --retention",
+            "{expired_records} of {records} records of {name} are older than its retention of {}, or had expired before \
+             the backup was made, and are not readable. To keep them, delete the stream, and restore it with a longer \
+             --retention or from an earlier backup",
             human::hours(*retention_hours)
         ));
     }
