@@ -64,20 +64,20 @@ def test_kafka_keys_and_tombstones_are_the_same_in_the_log_and_in_parquet(cluste
     def ask(query):
         return [tuple(row.values()) for row in cluster.run("sql", "--archive-dir", str(cluster.delivered), query)]
 
-    cluster.run("stream", "create", "keyed", "--shards", "1")
-    cluster.run("deliver", "create", "keyed", "--stream", "keyed", "--to", "file:///keyed/", "--format", "parquet")
+    cluster.run("stream", "create", "feed", "--shards", "1")
+    cluster.run("deliver", "create", "feed", "--stream", "feed", "--to", "file:///feed/", "--format", "parquet")
     for record in (
         {"partition_key": "p0", "data": '{"id": 1}', "null_key": True},
         {"partition_key": "hash", "data": "", "binary_key_base64": "AP8=", "tombstone": True},
     ):
-        cluster.run("put", "keyed", "--input", "json", given=json.dumps(record))
-        cluster.run("deliver", "flush", "keyed")
-    assert len(list((cluster.delivered / "keyed").rglob("*.parquet"))) == 2
-    for table in ("keyed", "history.keyed"):
+        cluster.run("put", "feed", "--input", "json", given=json.dumps(record))
+        cluster.run("deliver", "flush", "feed")
+    assert len(list((cluster.delivered / "feed").rglob("*.parquet"))) == 2
+    for table in ("feed", "history.feed"):
         rows = ask(f"SELECT id, _key, _tombstone, _error FROM {table} ORDER BY _seq")
         assert rows == [(1, None, False, None), (None, "\\x00ff", True, None)]
         assert ask(f"SELECT _data FROM {table} WHERE _key = '\\x00ff'") == [(None,)]
-    assert "_tombstone" not in [row[0] for row in ask("DESCRIBE keyed")]
+    assert "_tombstone" not in [row[0] for row in ask("DESCRIBE feed")]
 
 
 def test_exported_files_become_one_record_per_row(cluster, tmp_path):
