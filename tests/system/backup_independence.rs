@@ -22,7 +22,7 @@ use thalweg_types::{Clock, SystemClock};
 use crate::backup::restore;
 use crate::delivery_storage::{KEY, SECRET};
 use crate::tiering::storage::{Bucket, Gate};
-use crate::triggers::{all_done, serve};
+use crate::triggers::{self, all_done, serve};
 
 const PATIENCE: Duration = Duration::from_secs(180);
 const SECOND: Duration = Duration::from_secs(1);
@@ -162,7 +162,7 @@ async fn a_trigger_keeps_its_earlier_position_while_its_dead_letter_stream_is_st
     let (mut cluster, client) = with_cold_clicks(&cold).await;
     let url = serve(Router::new().fallback(async || ())).await;
     let settings = TriggerSettings { url, dead_letters: clicks().to_string(), ..TriggerSettings::default() };
-    client.triggers().create("mail", &payments(), settings, "", GroupStart::TrimHorizon).await.unwrap();
+    client.triggers().create("mail", &payments(), settings, triggers::SECRET, GroupStart::TrimHorizon).await.unwrap();
     write(&client, &payments(), 2).await;
     all_done(&client).await;
     let store = schedule(&client, &backups).await;

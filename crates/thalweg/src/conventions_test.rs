@@ -106,7 +106,8 @@ fn deliveries_triggers_and_queues_have_the_same_arguments() {
         let [deliver, trigger, queue] = ["deliver", "trigger", "queue"].map(|noun| {
             let command = root.find_subcommand(noun).unwrap().find_subcommand(verb).unwrap();
             // Only a delivery has a table, which may hold some of the records already.
-            command.get_arguments().map(Arg::get_id).filter(|id| *id != "only_missing").collect::<Vec<_>>()
+            let is_common = |id: &&clap::Id| !["only_missing", "keep_positions"].contains(&id.as_str());
+            command.get_arguments().map(Arg::get_id).filter(is_common).collect::<Vec<_>>()
         });
         assert_eq!((&deliver, &deliver), (&trigger, &queue), "{verb}");
     }

@@ -155,7 +155,7 @@ fn bad_lines_can_be_left_out_and_are_named_up_to_a_bound() {
     let error = text(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{error}");
     for part in [
-        "line 2: no `:`",
+        "line 2: the partition key is missing: no `:`",
         "line 3: partition key must be 1 to 256 characters long, but has 257",
         "line 5: ",
         "3 records written",

@@ -57,7 +57,7 @@ async fn a_key_sets_up_a_trigger_only_if_it_may_read_the_stream_and_write_the_de
     tokio::time::timeout(Duration::from_secs(120), created).await.expect("the feature level rises");
 
     let back = TriggerSettings { dead_letters: orders.to_string(), ..plain.clone() };
-    assert!(writer.create("back", &dead, back, "", start).await.unwrap_err().to_string().contains("without end"));
+    assert!(writer.create("back", &dead, back, "", start).await.unwrap_err().to_string().contains("endless loop"));
 
     let reader = with_key(&["*Trigger", "Get*"]).await;
     assert_denied(reader.create("mine", &orders, with_letters.clone(), "", start).await, "does not allow PutRecords");

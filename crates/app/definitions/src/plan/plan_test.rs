@@ -78,7 +78,7 @@ fn a_plan_has_no_step_that_the_key_of_a_team_cannot_take() {
     let present = Present { entries: entries.into(), hidden: vec![Kind::Connection], is_standby: false };
     let plan = |file| Plan::new(&Definitions::parse(file, &()).unwrap(), &present, true).map(|plan| plan.steps.len());
     assert_eq!(plan("streams: {a: }"), Ok(1));
-    assert!(plan("functions: {g: }").unwrap_err()[0].text.contains("administer"));
+    assert!(plan("functions: {g: }").unwrap_err()[0].text.contains("only an administrator"));
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn a_video_stream_stays_one_and_its_mistakes_are_found_before_any_change() {
         ("video: true", "", "cannot be changed"),
         ("", "device_name: door", "needs `video: true`"),
         ("video: true", "video: true, shards: 2", "one shard"),
-        ("video: true", "video: true, limits: kinesis", "no limits"),
+        ("video: true", "video: true, limits: kinesis", "cannot have throughput limits"),
     ] {
         assert!(refusal(&file(before), &file(after), false).contains(text), "{after}");
     }
