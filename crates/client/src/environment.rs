@@ -150,8 +150,8 @@ mod tests {
     fn what_cannot_be_used_is_named() {
         for (variables, text) in [
             (&[(KEY_FILE, "/nowhere/key")], "THALWEG_CREDENTIALS: /nowhere/key: "),
-            (&[(CERTIFICATE, "c.pem")], "THALWEG_TLS_CERTIFICATE: needs THALWEG_TLS_KEY"),
-            (&[(CERTIFICATE_KEY, "k.pem")], "THALWEG_TLS_KEY: needs THALWEG_TLS_CERTIFICATE"),
+            (&[(CERTIFICATE, "c.pem")], "THALWEG_TLS_CERTIFICATE: requires THALWEG_TLS_KEY"),
+            (&[(CERTIFICATE_KEY, "k.pem")], "THALWEG_TLS_KEY: requires THALWEG_TLS_CERTIFICATE"),
         ] {
             let error = options(variables).unwrap_err().to_string();
             assert!(error.starts_with(text), "{error}");

@@ -56,7 +56,7 @@ mod tests {
     async fn clients_of_every_kind_learn_which_port_is_theirs() {
         let (_, image) = watch::channel(Arc::default());
         let port = OtherPort { purpose: "other nodes", node: NodeId(1), image };
-        let says = "this port is for other nodes: use the public port, 4567";
+        let says = "this port is for other nodes: use the public port (4567 by default)";
         let request = |header, value| Request::post("/").header(header, value).body(Body::empty()).unwrap();
         let grpc = port.refuse(request("content-type", "application/grpc+proto"));
         let status = Status::from_header_map(grpc.headers()).unwrap();
