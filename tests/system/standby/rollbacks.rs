@@ -21,6 +21,8 @@ async fn check_rollback(site_a: &mut TestCluster, a: &Client, b: &Client, snapsh
     site_a.node(NodeId(1)).stop().await.unwrap();
     site_a.node(NodeId(1)).restore_data_from(snapshot).unwrap();
     site_a.restart_all().await.unwrap();
+    // The old client knows shards that the cluster no longer has.
+    let a = &site_a.client().with_request_timeout(PATIENCE);
     write(a, &orders(), 100..120).await;
     eventually("the source takes over", PATIENCE, async || a.ownership().take_over().await.ok()).await.unwrap();
     has_problem(b, "rolled back").await;
