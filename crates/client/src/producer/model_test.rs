@@ -300,3 +300,20 @@ fn a_partial_batch_waits_for_the_one_before_and_takes_all_that_queued_meanwhile(
     let indexes: Vec<_> = ending.written.iter().map(|(at, _, _)| (at.raft_index(), at.record())).collect();
     assert_eq!(indexes, [(0, 0), (1, 0), (1, 1)]);
 }
+
+#[test]
+fn a_shard_that_a_rollback_reopens_does_not_mistake_new_batches_for_retries() {
+    let mut story = Story::begin(1, true, true, LONG);
+    story.step(&Step::Send { key: 1, count: 1 });
+    story.heal();
+    let before_the_split = story.model.image();
+    for step in [Step::Split(0), Step::Send { key: 1, count: 1 }] {
+        story.step(&step);
+    }
+    story.heal();
+    story.state.image(before_the_split, story.now);
+    story.step(&Step::Send { key: 1, count: 1 });
+    let ending = story.finish();
+    ending.check_all_written();
+    ending.check_honest();
+}

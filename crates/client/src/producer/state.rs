@@ -328,6 +328,9 @@ impl ProducerState {
         if shard_queue.is_settled() {
             let shard_queue = self.shard_queues.remove(&shard);
             self.retired.remove(&shard);
+            // A rollback of all disks can reopen the shard. Its next queue counts from 1 again, so under the same
+            // identity the shard would acknowledge new batches as retries without storing them.
+            self.identity = ProducerId(self.random.random());
             return shard_queue
                 .into_iter()
                 .flat_map(ShardQueue::into_records)
