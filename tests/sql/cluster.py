@@ -108,3 +108,8 @@ class Cluster:
         for process in self.processes:
             process.kill()
             process.wait()
+
+
+def padded(record: dict[str, Any]) -> str:
+    """JSON with so much white space that 20,000 records exceed the size up to which a stream is sampled completely."""
+    return "{" + " " * 220 + json.dumps(record)[1:]

@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from cluster import padded
+
 
 def test_a_small_stream_has_columns_for_all_its_fields(cluster):
     cluster.run("stream", "create", "sparse", "--shards", "1")
@@ -16,7 +18,7 @@ def test_a_small_stream_has_columns_for_all_its_fields(cluster):
 def rare(cluster):
     """The eight records that differ are outside the sample."""
     cluster.run("stream", "create", "rare", "--shards", "2")
-    usual = ("k", {"zip": 10115, "place": {"land": "de"}})
+    usual = ("k", padded({"zip": 10115, "place": {"land": "de"}}))
     other = ("k", {"zip": "01067", "place": {"floor": 2}, "Felt": 1.5, "alert": {"level": "red"}})
     cluster.put("rare", [usual] * 1_992 + [other] * 8)
     for _ in range(9):

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from cluster import eventually
+from cluster import eventually, padded
 
 LARGE = 2**64 - 1
 
@@ -14,7 +14,7 @@ LARGE = 2**64 - 1
 def drifting(cluster):
     """20,000 records. The 300 that differ are neither in the first, the middle nor the last page."""
     cluster.run("stream", "create", "drifting")
-    usual = ("k", {"total": 10, "id": 1, "items": [{"n": 1}], "count": 1})
+    usual = ("k", padded({"total": 10, "id": 1, "items": [{"n": 1}], "count": 1}))
     other = ("k", {"total": 99.5, "id": LARGE, "items": [{"n": 0.5}], "count": "many"})
     cluster.put("drifting", [usual] * 1_700 + [other] * 300)
     for _ in range(9):
