@@ -71,7 +71,7 @@ pub(crate) enum DeliverCommand {
     },
     /// Retry the records in the error output
     Retry(NameArgs),
-    /// Deliver what has arrived, and delete the delivery; what it has written is kept
+    /// Deliver what has arrived, and delete the delivery; its output is kept
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }

@@ -33,7 +33,7 @@ pub(crate) enum QueueCommand {
     /// List the queues of all streams, or of one
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Show a queue: how many records are visible, in flight and dead-lettered
+    /// Count a queue's visible, in-flight and dead-lettered records
     #[command(visible_alias = "show")]
     Describe(NameArgs),
     /// Change the settings of a queue; they apply to records received from then on
