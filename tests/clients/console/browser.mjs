@@ -36,6 +36,6 @@ export async function newPage(browser, options = {}, folder = CONSOLE) {
 export async function logIn(page, folder = CONSOLE) {
   const [address] = await thalweg(["console", "--print", "--url", folder]);
   await page.goto(address, { waitUntil: "commit" });
-  await page.getByRole("heading", { name: "Streams" }).waitFor();
+  await page.getByRole("heading", { name: "Streams", exact: true }).waitFor();
   return address;
 }
