@@ -5,7 +5,7 @@
 //! set-backs/<cluster>/<milliseconds>      when a backup has noticed it; standbys stop at it
 //! ```
 //! Holds: objects of another log end after all that both logs share. So it is enough to compare the object that reaches
-//! furthest, and to go on backwards while they differ. Whole shards, and records that a backup only refers to, have no
+//! furthest, and to continue backwards while they differ. Whole shards, and records that a backup only refers to, have no
 //! objects to compare, so a schedule compares its previous backup with the cluster instead.
 
 use std::collections::{BTreeMap, BTreeSet};

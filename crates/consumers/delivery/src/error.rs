@@ -54,7 +54,7 @@ pub(crate) enum TargetError {
     UnknownNote(ShardId),
 }
 
-/// Why an object is not complete. The notes tell how to go on.
+/// Why an object is not complete. The notes in the shard logs record where to resume.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CommitError {
     /// The node has lost a shard, or its leader does not answer.

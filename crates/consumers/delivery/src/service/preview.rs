@@ -96,7 +96,7 @@ impl DeliveryApi {
                 objects.into_iter().map(|object| object.name).collect()
             }
         };
-        // A preview does not call the function, which may mend the records.
+        // A preview does not call the function, which may repair the records.
         problems.retain(|_| parsed.definition.function.is_empty());
         problems.dedup();
         problems.truncate(PROBLEMS_MAX);
