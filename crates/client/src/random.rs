@@ -3,7 +3,6 @@
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use thalweg_types::ProducerId;
 
 /// Random numbers that are repeatable with a seed.
 pub(crate) struct Random(Mutex<StdRng>);
@@ -18,8 +17,8 @@ impl Random {
         self.0.lock().random()
     }
 
-    /// A new producer id.
-    pub(crate) fn producer_id(&self) -> ProducerId {
-        ProducerId(self.0.lock().random())
+    /// An independent generator, with enough entropy for producer ids.
+    pub(crate) fn generator(&self) -> StdRng {
+        StdRng::from_rng(&mut *self.0.lock())
     }
 }

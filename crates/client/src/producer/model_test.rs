@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use thalweg_types::{HashKey, ProducerId, Record};
+use thalweg_types::{HashKey, Record};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -73,7 +73,7 @@ impl Story {
             attempt_timeout: Duration::from_secs(10),
             delivery_deadline: deadline,
         };
-        let state = ProducerState::new(("s".parse().unwrap(), None), limits, ProducerId(1), 7);
+        let state = ProducerState::new(("s".parse().unwrap(), None), limits, rand::SeedableRng::seed_from_u64(7));
         let model = Model::new(shard_count, strict);
         let mut story = Story { state, model, now: Instant::now(), deadline, serial: 0, outcomes: Vec::new() };
         story.see_image();

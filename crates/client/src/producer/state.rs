@@ -11,8 +11,8 @@ mod silence;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
+use rand::Rng;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
 use thalweg_proto::convert::{sequence_number, to_producer_tag, to_shard_ref};
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::append_stream_response::Outcome;
@@ -63,7 +63,6 @@ pub(super) struct ProducerState {
     /// Earlier incarnations of the stream are not written to.
     since: Option<StreamId>,
     limits: ProducerLimits,
-    identity: ProducerId,
     random: StdRng,
     image: Option<Arc<Image>>,
     /// Why the last attempt to learn the routing failed.
@@ -89,15 +88,13 @@ impl ProducerState {
     pub(super) fn new(
         (stream, since): (StreamName, Option<StreamId>),
         limits: ProducerLimits,
-        identity: ProducerId,
-        seed: u64,
+        random: StdRng,
     ) -> ProducerState {
         ProducerState {
             stream,
             since,
             limits,
-            identity,
-            random: StdRng::seed_from_u64(seed),
+            random,
             image: None,
             trouble: None,
             refusal: None,
@@ -157,8 +154,10 @@ impl ProducerState {
         }
         let Some(shard) = image.shard_for(key) else { return self.wait_for_route(pending) };
         self.touched.insert(shard.id);
-        let (identity, random) = (self.identity, &mut self.random);
-        let new = || ShardQueue::new(shard.id, shard.range, identity, random.random(), now);
+        // A rollback of all disks can reopen a shard. Its next queue counts from 1 again, so with the same producer id
+        // the shard would acknowledge new batches as retries without storing them.
+        let random = &mut self.random;
+        let new = || ShardQueue::new(shard.id, shard.range, ProducerId(random.random()), random.random(), now);
         self.shard_queues.entry(shard.id).or_insert_with(new).push(pending);
     }
 
@@ -328,9 +327,6 @@ impl ProducerState {
         if shard_queue.is_settled() {
             let shard_queue = self.shard_queues.remove(&shard);
             self.retired.remove(&shard);
-            // A rollback of all disks can reopen the shard. Its next queue counts from 1 again, so under the same
-            // identity the shard would acknowledge new batches as retries without storing them.
-            self.identity = ProducerId(self.random.random());
             return shard_queue
                 .into_iter()
                 .flat_map(ShardQueue::into_records)

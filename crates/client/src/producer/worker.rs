@@ -46,9 +46,8 @@ pub(super) fn start(
     room: Arc<Semaphore>,
 ) {
     let (events, incoming) = mpsc::unbounded_channel();
-    let (identity, seed) = (client.random().producer_id(), client.random().seed());
     let worker = ProducerTask {
-        state: ProducerState::new((stream.clone(), since), limits, identity, seed),
+        state: ProducerState::new((stream.clone(), since), limits, client.random().generator()),
         client: Some(client.clone()),
         pool: client.pool().clone(),
         routing: client.routing(stream),
