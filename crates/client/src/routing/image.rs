@@ -157,13 +157,22 @@ impl Image {
 
     /// Whether this image, which arrived after `old`, is as new as `old` or newer.
     pub(crate) fn succeeds(&self, old: &Image) -> bool {
-        self.stream.id > old.stream.id || (self.stream.id == old.stream.id && self.revision >= old.revision)
+        if self.stream.id != old.stream.id {
+            return self.stream.id > old.stream.id;
+        }
+        // A rollback of all disks lowers the revision, but the shards that it creates have higher ids than any before.
+        let newest_shards = self.newest_open_shard().zip(old.newest_open_shard());
+        self.revision >= old.revision || newest_shards.is_some_and(|(new, old)| new > old)
+    }
+
+    fn newest_open_shard(&self) -> Option<ShardId> {
+        self.open.iter().map(|(_, id)| *id).max()
     }
 
     /// This image with what is newer in `old`: leaders of later terms, and leaders that refusals named if no
     /// election is known since. The previous leader may be elected again, so terms are compared, not nodes.
     pub(crate) fn with_newer_leaders_of(mut self, old: &Image) -> Image {
-        if self.stream.id == old.stream.id {
+        if self.stream.id == old.stream.id && self.revision >= old.revision {
             for (id, shard) in &mut self.shards {
                 if let Some(old) = old.shards.get(id).filter(|old| old.leader_term > shard.leader_term)
                     && shard.leader.is_some()

@@ -58,3 +58,18 @@ fn an_older_image_never_replaces_a_newer_one() {
     assert!(!image(1, vec![]).succeeds(&image(2, vec![])));
     assert!(image(2, vec![]).succeeds(&image(2, vec![])));
 }
+
+#[test]
+fn the_shards_of_a_rollback_replace_an_image_with_a_higher_revision() {
+    let parent = || shard(0, HashRange::FULL, &[], true);
+    let mut reelected = parent();
+    (reelected.leader, reelected.leader_term) = (Some(NodeId(3)), 9);
+    let abandoned = image(90, vec![reelected, shard(1, HashRange::FULL, &[0], false)]);
+    let lagging = image(10, vec![shard(0, HashRange::FULL, &[], false)]);
+    assert!(!lagging.succeeds(&abandoned));
+    assert!(!lagging.succeeds(&image(90, vec![])));
+
+    let rolled_back = image(12, vec![parent(), shard(125_000_000, HashRange::FULL, &[0], false)]);
+    assert!(rolled_back.succeeds(&abandoned));
+    assert_eq!(rolled_back.with_newer_leaders_of(&abandoned).leader_address(ShardId(0)), Some("n1:1"));
+}

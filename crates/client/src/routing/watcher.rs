@@ -2,7 +2,7 @@
 //! watch fails or the image is reported stale. The watch has its own connection, which notices a halted node
 //! soon. Leaving a node that is merely slow costs nothing here.
 //!
-//! Holds: an image is never replaced by an older revision. A stream counts as deleted only if nodes report it
+//! Holds: an image is never replaced by an earlier image. A stream counts as deleted only if nodes report it
 //! missing for [`CATALOG_DELAY_MAX`], because a node may not know a new stream yet. A client counts as refused if
 //! all reachable nodes refuse it; the watcher continues to ask.
 
