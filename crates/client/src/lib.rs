@@ -50,6 +50,7 @@
 //! | [`shard`] | writing and reading single shards |
 //! | [`admin`] | creating, describing and changing streams, consumer groups and the cluster |
 //! | [`fronts`] | what nodes need to call the cluster for other clients |
+//! | `internal` | the shard reader, and other code that is not part of the released API |
 //! | [`routing`] | where the records of a stream go |
 //! | [`transport`] | connections, and how a call is made and repeated |
 
@@ -59,6 +60,8 @@ pub mod consumer;
 pub mod dead_letters;
 pub mod environment;
 mod fronts;
+#[doc(hidden)]
+pub mod internal;
 pub mod options;
 pub mod plain;
 pub mod producer;
@@ -78,6 +81,7 @@ pub use admin::{
     access_keys, backup, cluster, deliveries, describe, events, fan_out, functions, groups, history, ownership, queues,
     readers, sizes, standby, streams, tiering, traffic, triggers,
 };
+#[doc(hidden)]
 pub use fronts::{cursors, numbered, partitions, producers};
 pub use shard::{raw, read, tail};
 pub use transport::{call, connect, credentials};
@@ -96,11 +100,17 @@ pub use consumer::{
 };
 pub use dead_letters::{DeadLetter, DeadLetters};
 pub use environment::EnvironmentError;
+#[doc(hidden)]
 pub use fronts::charge::{Charge, Charged};
+#[doc(hidden)]
 pub use fronts::cursors::Cursors;
+#[doc(hidden)]
 pub use fronts::numbered::NumberedAppendError;
+#[doc(hidden)]
 pub use fronts::producers::Producers;
+#[doc(hidden)]
 pub use fronts::queue_shards::QueueShards;
+#[doc(hidden)]
 pub use fronts::unopened::UnopenedBatch;
 pub use options::Options;
 pub use producer::append::AppendError;

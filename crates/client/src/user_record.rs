@@ -14,7 +14,7 @@ use thalweg_types::{
     Attributes, HashKey, HashRange, Header, RecordView, SequenceNumber, ShardId, TRACEPARENT, UnixMillis,
 };
 
-use crate::shard::read::ConsumedRecord;
+use crate::shard::record::ConsumedRecord;
 
 /// The partition key under which the Kinesis Producer Library writes the records in which it packs others.
 const LIBRARY_KEY: &str = "a";

@@ -36,6 +36,7 @@ pub struct Charged {
     pub read_refused: bool,
 }
 
+#[doc(hidden)]
 impl Client {
     /// Counts use of a shard against `limits`. Retries for at most `timeout`. If an answer is lost, the charge may be
     /// counted twice.

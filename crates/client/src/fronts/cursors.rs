@@ -27,6 +27,7 @@ pub struct Cursors {
     timeout: Duration,
 }
 
+#[doc(hidden)]
 impl Client {
     /// The cursors of the consumer groups of a stream. Each call is retried for at most `timeout`.
     pub fn cursors(&self, stream: &StreamName, timeout: Duration) -> Cursors {

@@ -29,6 +29,7 @@ pub(crate) struct Home {
     read: Box<Read>,
 }
 
+#[doc(hidden)]
 impl Client {
     /// Lets the client of a node read backlogs from the node's own replicas, without a check of permissions. `address` is the
     /// one that the node advertises. Only the first call counts.

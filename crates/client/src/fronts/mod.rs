@@ -3,6 +3,8 @@
 //! [`producers`] lets concurrent requests to a node share batches. [`charge`] counts the requests of the Kinesis front,
 //! [`numbered`] appends plain records, and [`cursors`] keeps the positions of consumer groups. [`home`] reads from the
 //! node's own replicas, and [`unopened`] leaves batches to clients that open them. [`partitions`] serves Kafka's.
+//!
+//! These calls are released, so they stay, hidden from the documentation. New ones belong in `internal`.
 
 pub(crate) mod charge;
 pub mod cursors;

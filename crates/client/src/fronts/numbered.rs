@@ -46,6 +46,7 @@ impl AppendAttempts {
     }
 }
 
+#[doc(hidden)]
 impl Client {
     /// Appends a batch at the leader of `shard`, and follows the leader for at most `timeout`. `tag` must have gaps.
     ///

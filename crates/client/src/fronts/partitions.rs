@@ -18,6 +18,7 @@ pub struct PartitionCalls {
     timeout: Duration,
 }
 
+#[doc(hidden)]
 impl Client {
     /// The partitions of a stream. Each call tries for `timeout`.
     pub fn partitions(&self, stream: &StreamName, timeout: Duration) -> PartitionCalls {

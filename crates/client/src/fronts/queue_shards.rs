@@ -25,6 +25,7 @@ pub struct QueueShards {
     timeout: Duration,
 }
 
+#[doc(hidden)]
 impl Client {
     /// The queues in the shards of a stream. Each call is retried for at most `timeout`.
     pub fn queue_shards(&self, stream: &StreamName, timeout: Duration) -> QueueShards {

@@ -45,6 +45,7 @@ impl From<UnopenedBatch> for v1::UnopenedBatch {
     }
 }
 
+#[doc(hidden)]
 impl Tail {
     /// The next page, also if it is empty. If all its batches `may_stay` unopened, they come in place of its records.
     pub async fn next_unopened(

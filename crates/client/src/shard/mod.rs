@@ -4,4 +4,5 @@
 
 pub mod raw;
 pub mod read;
+pub(crate) mod record;
 pub mod tail;

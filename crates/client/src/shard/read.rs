@@ -7,16 +7,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use futures::future::BoxFuture;
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_proto::v1::{self, position::At};
 use thalweg_types::compression::uncompressed_len;
-use thalweg_types::{HashKey, RecordBatch, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
+use thalweg_types::{RecordBatch, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
+pub use super::record::ConsumedRecord;
 use crate::client::Client;
 use crate::routing::{Routing, RoutingError};
 use crate::transport::backoff::Backoff;
@@ -57,23 +58,6 @@ impl From<Position> for v1::Position {
         };
         v1::Position { at: Some(at) }
     }
-}
-
-/// A record as it lies in a shard.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConsumedRecord {
-    /// The shard that holds it.
-    pub shard: ShardId,
-    /// Its position.
-    pub sequence_number: SequenceNumber,
-    /// When the shard's leader accepted it.
-    pub arrived: UnixMillis,
-    /// Its partition key.
-    pub partition_key: String,
-    /// The explicit hash key, if the record was written with one.
-    pub explicit_hash_key: Option<HashKey>,
-    /// Its payload.
-    pub data: Bytes,
 }
 
 /// Consecutive committed records of one shard. A page with headers has [`UserRecord`]s, which are not unpacked yet: see
@@ -382,7 +366,12 @@ impl PageRequest<'_> {
     }
 
     /// Asks one replica after another. `None` if the answer is larger than the limit.
-    async fn fetch(&self) -> Result<Option<v1::ReadResponse>, ReadError> {
+    fn fetch(&self) -> BoxFuture<'_, Result<Option<v1::ReadResponse>, ReadError>> {
+        // Boxed, so that the retries are not compiled again in each crate that reads.
+        Box::pin(self.ask_replicas())
+    }
+
+    async fn ask_replicas(&self) -> Result<Option<v1::ReadResponse>, ReadError> {
         let PageRequest { client, routing, shard, options, .. } = *self;
         let timeout = client.request_timeout() + options.wait;
         let deadline = Instant::now() + timeout;
