@@ -9,15 +9,15 @@ mod appender;
 
 use futures::{StreamExt, TryStreamExt};
 use thalweg_client::backup::StoredBatch;
+use thalweg_client::internal::{ReadPlan, ShardReader};
 use thalweg_client::standby::SourceStream;
 use thalweg_client::{
-    Client, CreateStream, Durability, Position, Reason, SequenceNumber, ShardId, StreamDefinition, StreamName,
-    UnixMillis,
+    Client, CreateStream, Durability, Reason, SequenceNumber, ShardId, StreamDefinition, StreamName, UnixMillis,
 };
 use thalweg_types::RecordBatch;
 
 use crate::follow::generations;
-use crate::source::{LAG_PAUSE, StreamSource};
+use crate::source::StreamSource;
 use crate::{BackupError, Progress};
 use appender::Appender;
 
@@ -106,13 +106,11 @@ impl<'a> Remainder<'a> {
         let shard = self.source.shard(id).await;
         let origin = format!("{}/{}/{id}", self.source.cluster(), stream_id.0);
         let mut appender = put.map(|first_shard| Appender::new(self.standby, name, origin, first_shard));
-        let mut next = self.known.and_then(|known| known.ends.get(&id.0).copied());
-        let (end, mut found) = (shard.end().await?.index, None);
-        while next.is_none_or(|next| next < end) {
-            let page = shard.read(next.map_or(Position::TrimHorizon, Position::Index), PAGE_BYTES).await?;
-            if next.replace(page.next_index).is_some_and(|before| before >= page.next_index) {
-                tokio::time::sleep(LAG_PAUSE).await;
-            }
+        let from = self.known.and_then(|known| known.ends.get(&id.0).copied()).unwrap_or(0);
+        let plan = ReadPlan::indexes(from..shard.end().await?.index, shard.wait_for_replicas());
+        let mut reader = ShardReader::new(&shard, id, plan);
+        let mut found = None;
+        while let Some(page) = reader.next(PAGE_BYTES).await?.page() {
             for batches in page.batches.chunks(UNNOTED_MAX) {
                 for stored in batches {
                     let damaged = |error| BackupError::Damaged { object: shard.to_string(), what: format!("{error}") };

@@ -6,12 +6,12 @@
 use std::fmt;
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
 
 use thalweg_client::backup::{
     BackupSource, BatchPage, GroupCommits, GroupPosition, JobPosition, SavedJob, ShardSurvivors, StoredBatch,
     Survivors, TieredRecords,
 };
+use thalweg_client::internal::{Fetch, OnLag, PageSource, ReadPlan, ShardReader};
 use thalweg_client::{
     Client, ConsumerGroup, Position, ReadOptions, Reason, ShardId, StreamDefinition, StreamId, StreamName,
 };
@@ -21,9 +21,6 @@ use crate::manifest::Horizon;
 use crate::missing::unless_outdated;
 use crate::outage::Outage;
 use crate::scheduled::probes::{Probes, Watched};
-
-/// Pause before a replica that has fewer entries than the leader is asked again.
-pub(crate) const LAG_PAUSE: Duration = Duration::from_millis(50);
 
 /// A stream that is backed up.
 pub(crate) struct StreamSource<'a> {
@@ -245,18 +242,15 @@ impl ShardSource<'_> {
     }
 
     /// The first batch with one of these indexes, which a majority has confirmed.
-    pub(crate) async fn first_in(&self, mut indexes: Range<u64>) -> Result<Option<StoredBatch>, BackupError> {
-        while !indexes.is_empty() {
-            let page = self.read(Position::Index(indexes.start), 1).await?;
-            if let Some(first) = page.batches.into_iter().next() {
-                return Ok(Some(first).filter(|first| first.index < indexes.end));
-            }
-            if page.next_index <= indexes.start {
-                tokio::time::sleep(LAG_PAUSE).await;
-            }
-            indexes.start = indexes.start.max(page.next_index);
-        }
-        Ok(None)
+    pub(crate) async fn first_in(&self, indexes: Range<u64>) -> Result<Option<StoredBatch>, BackupError> {
+        let plan = ReadPlan::indexes(indexes, self.wait_for_replicas());
+        let step = ShardReader::new(self, self.shard, plan).next(1).await?;
+        Ok(step.page().and_then(|page| page.batches.into_iter().next()))
+    }
+
+    /// For reads up to a confirmed end: the shard fails if no replica reaches that end in time.
+    pub(crate) fn wait_for_replicas(&self) -> OnLag {
+        OnLag::Wait(self.stream.client.request_timeout())
     }
 
     /// Whether the catalog that a majority confirms still has the shard.
@@ -328,6 +322,16 @@ impl ShardSource<'_> {
             Err(BackupError::Call(error)) if error.reason() == Some(Reason::ShardNotFound) => Ok(Some(Vec::new())),
             read => Ok(self.tolerate(read)?.unwrap_or(Some(Vec::new()))),
         }
+    }
+}
+
+/// A deleted shard is an error here, because the caller has to discard what it has copied of the shard.
+impl PageSource for &ShardSource<'_> {
+    type Page = BatchPage;
+    type Error = BackupError;
+
+    async fn fetch(&self, fetch: Fetch) -> Result<Option<BatchPage>, BackupError> {
+        self.read(fetch.position, fetch.max_bytes).await.map(Some)
     }
 }
 

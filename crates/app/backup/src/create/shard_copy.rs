@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use object_store::path::Path;
 use thalweg_client::backup::{BatchPage, StoredBatch};
+use thalweg_client::internal::{Fetch, OnLag, PageSource, ReadPlan, ShardReader, Step};
 use thalweg_client::{Position, ReadError, Reason};
 use tokio::time::Instant;
 
@@ -20,7 +21,7 @@ use crate::location::Store;
 use crate::manifest::{FIRST_INDEX, Horizon, ShardContent};
 use crate::records::{OBJECT_BYTES_MAX, ObjectWriter};
 use crate::scheduled::merge;
-use crate::source::{LAG_PAUSE, ShardEnd, ShardSource};
+use crate::source::{ShardEnd, ShardSource};
 use crate::store::Found;
 use crate::tiered::Coverage;
 use crate::written::{self, LARGE_GAP, Part, WrittenObjects};
@@ -285,18 +286,22 @@ impl<'a> ShardCopy<'a> {
         object_bytes: usize,
         written: &WrittenObjects,
     ) -> Result<PartEnd, BackupError> {
-        while writer.next() < to {
+        // Without a majority, each read has already tried all surviving replicas.
+        let on_lag = if self.source.is_confirmed() { self.source.wait_for_replicas() } else { OnLag::Report };
+        let plan = ReadPlan::indexes(writer.next()..to, on_lag);
+        let mut reader = ShardReader::new(CopySource { copy: self, written }, self.source.shard, plan);
+        loop {
             let (next, begun) = (writer.next(), Instant::now());
-            let page = self.page(next, written).await?;
-            let pause = pause(begun.elapsed(), page.write_load);
-            if page.next_index <= next {
-                if self.source.is_confirmed() {
-                    // A replica that lags behind the leader has answered.
-                    tokio::time::sleep(LAG_PAUSE).await;
-                    continue;
+            let page = match reader.next(self.how.memory.page_bytes as u32).await? {
+                Step::Page(page) => page,
+                Step::Reached | Step::Closed(_) => return Ok(PartEnd::Complete),
+                Step::Expired => return Ok(PartEnd::Expired),
+                Step::Lagging(empty) => {
+                    writer.continue_at(empty.next_index);
+                    return Ok(PartEnd::OfReplicas);
                 }
-                return Ok(PartEnd::OfReplicas);
-            }
+            };
+            let pause = pause(begun.elapsed(), page.write_load);
             let gap = page.batches.first().map_or(0, |first| first.index.saturating_sub(next));
             if gap > LARGE_GAP && self.source.horizon().await?.index > next {
                 return Ok(PartEnd::Expired);
@@ -310,26 +315,6 @@ impl<'a> ShardCopy<'a> {
                 tokio::time::sleep(pause).await;
             }
         }
-        Ok(PartEnd::Complete)
-    }
-
-    /// The batches from `index` on. Small objects of tiered records are merged from the backup's own copies, so that a merge
-    /// needs neither the tiering storage nor an object that it has lost.
-    async fn page(&self, index: u64, written: &WrittenObjects) -> Result<BatchPage, BackupError> {
-        if let Some(object) = self.small_copy(written, index).filter(|_| self.source.is_cold(index))
-            && let Some(content) = self.store.get(&self.path(object)).await?
-            && let Ok(batches) = records::read(object, &content)
-        {
-            let batches = batches.into_iter().map(|(batch, _)| batch).filter(|batch| batch.index >= index).collect();
-            return Ok(BatchPage {
-                batches,
-                next_index: object.next,
-                write_load: 0.0,
-                tiered: None,
-                first_extended: None,
-            });
-        }
-        self.source.read(Position::Index(index), self.how.memory.page_bytes as u32).await
     }
 
     /// The object with the batch at `index`, if it is small enough to be merged.
@@ -375,6 +360,32 @@ impl<'a> ShardCopy<'a> {
 
     fn path(&self, object: &RecordObject) -> Path {
         self.folder().join(object.to_string())
+    }
+}
+
+/// Where a copy reads its batches. Small objects of tiered records are merged from the backup's own copies, so that a merge
+/// needs neither the tiering storage nor an object that it has lost.
+struct CopySource<'a> {
+    copy: &'a ShardCopy<'a>,
+    written: &'a WrittenObjects,
+}
+
+impl PageSource for CopySource<'_> {
+    type Page = BatchPage;
+    type Error = BackupError;
+
+    async fn fetch(&self, fetch: Fetch) -> Result<Option<BatchPage>, BackupError> {
+        let CopySource { copy, written } = *self;
+        if let Position::Index(index) = fetch.position
+            && let Some(object) = copy.small_copy(written, index).filter(|_| copy.source.is_cold(index))
+            && let Some(content) = copy.store.get(&copy.path(object)).await?
+            && let Ok(batches) = records::read(object, &content)
+        {
+            let batches = batches.into_iter().map(|(batch, _)| batch).filter(|batch| batch.index >= index).collect();
+            let next_index = object.next;
+            return Ok(Some(BatchPage { batches, next_index, write_load: 0.0, tiered: None, first_extended: None }));
+        }
+        copy.source.read(fetch.position, fetch.max_bytes).await.map(Some)
     }
 }
 
