@@ -1,6 +1,6 @@
 //! Compiles the top-level `proto/` folder with protox, so that no `protoc` has to be installed.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use prost::Message;
 
@@ -33,6 +33,14 @@ const FILES: &[&str] = &[
 ];
 /// Derives serde for settings, so that definition files and JSON output need no code for each field.
 const SERDE: &str = "#[derive(serde::Serialize, serde::Deserialize)] #[serde(default)]";
+/// The edits that route unary methods through `src/unary.rs`, for which tonic's generator has no option.
+const UNARY_EDITS: [(&str, &str); 2] = [
+    (
+        "self.inner.unary(req, path, codec).await",
+        "crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)",
+    ),
+    ("grpc.unary(method, req)", "grpc.unary(crate::unary::Handler::new(method), req)"),
+];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Each file by itself, and relative to this package, so that nothing is built again in another clone.
@@ -48,5 +56,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".")
         .codec_path("crate::codec::ReservingCodec")
         .compile_fds(descriptors)?;
+    erase_unary_types(&out.join("thalweg.v1.rs"))?;
+    erase_unary_types(&out.join("thalweg.peer.v1.rs"))?;
     Ok(())
+}
+
+/// If a later tonic generates other text, the code stays correct, and `unary` is reported as unused.
+fn erase_unary_types(generated: &Path) -> std::io::Result<()> {
+    let code = std::fs::read_to_string(generated)?;
+    std::fs::write(generated, UNARY_EDITS.iter().fold(code, |code, (from, to)| code.replace(from, to)))
 }

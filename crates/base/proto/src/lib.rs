@@ -17,6 +17,7 @@ pub mod origin;
 pub mod permit;
 pub mod readers;
 pub mod receipt;
+mod unary;
 pub mod wire;
 
 /// The public API: package `thalweg.v1`.
