@@ -20,6 +20,7 @@ mod queue;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use serde_json::{Value as Json, json};
 pub use thalweg_lease_tables::{Operation, Refusal, RefusalKind, Request, checked_name, limits};
 use thalweg_proto::v1::{ReadTablesRequest, TableAnswer, TableCall, WriteTablesRequest};
@@ -29,7 +30,7 @@ use tokio::time::Instant;
 use crate::client::Client;
 use crate::transport::retry::{CallError, Idempotency};
 use crate::transport::stub;
-use leader::Leader;
+use leader::{Leader, bad_answer};
 use queue::WriteQueue;
 
 /// Calls about lease tables. Made by [`Client::tables`]. Concurrent writes of its clones share entries of the log.
@@ -86,25 +87,39 @@ impl Tables {
         request: Bytes,
         checked: &Request,
     ) -> Result<Bytes, TableError> {
-        if !self.leader.exists().await? {
-            match checked {
-                _ if matches!(operation, Operation::CreateTable | Operation::LoadTable) => self.leader.create().await?,
-                Request::Read(read) => return Ok(thalweg_lease_tables::Tables::default().read(read)?.into()),
-                Request::Write(write) => {
-                    return Ok(thalweg_lease_tables::Tables::default().apply(write, UnixMillis(0))?.into());
+        self.perform(operation, request, checked).await
+    }
+
+    /// Boxed, so that the crates that use lease tables do not each compile it.
+    fn perform<'a>(
+        &'a self,
+        operation: Operation,
+        request: Bytes,
+        checked: &'a Request,
+    ) -> BoxFuture<'a, Result<Bytes, TableError>> {
+        Box::pin(async move {
+            if !self.leader.exists().await? {
+                match checked {
+                    _ if matches!(operation, Operation::CreateTable | Operation::LoadTable) => {
+                        self.leader.create().await?
+                    }
+                    Request::Read(read) => return Ok(thalweg_lease_tables::Tables::default().read(read)?.into()),
+                    Request::Write(write) => {
+                        return Ok(thalweg_lease_tables::Tables::default().apply(write, UnixMillis(0))?.into());
+                    }
                 }
             }
-        }
-        let call = TableCall { operation: operation.name().to_owned(), request };
-        let answer = match checked {
-            Request::Read(_) => self.read(call).await?,
-            Request::Write(_) if operation.changes_table() => self.change(call).await?,
-            Request::Write(_) => self.queue.write(&self.leader, call, operation.writes_item()).await?,
-        };
-        match answer.refused {
-            false => Ok(answer.body),
-            true => Err(Refusal::from_json(&answer.body).ok_or_else(|| bad_answer("an unknown error"))?.into()),
-        }
+            let call = TableCall { operation: operation.name().to_owned(), request };
+            let answer = match checked {
+                Request::Read(_) => self.read(call).await?,
+                Request::Write(_) if operation.changes_table() => self.change(call).await?,
+                Request::Write(_) => self.queue.write(&self.leader, call, operation.writes_item()).await?,
+            };
+            match answer.refused {
+                false => Ok(answer.body),
+                true => Err(Refusal::from_json(&answer.body).ok_or_else(|| bad_answer("an unknown error"))?.into()),
+            }
+        })
     }
 
     /// As [`Tables::call`], with values in place of bytes.
@@ -155,8 +170,4 @@ impl Tables {
         let response = self.leader.ask(Idempotency::Idempotent, Instant::now(), read).await?;
         response.answer.ok_or_else(|| bad_answer("nothing"))
     }
-}
-
-fn bad_answer(what: &str) -> CallError {
-    CallError::BadAnswer(format!("the lease tables returned {what}"))
 }

@@ -90,7 +90,7 @@ pub use reshards::rollback::Rollback;
 pub use reshards::{on_demand, reshard, rollback, scale};
 pub use revisions::changed::changed;
 pub use revisions::changes::{Changes, ChangesError};
-pub use revisions::encoding::{DecodeError, decode_outcome, encode_outcome};
+pub use revisions::encoding::{DecodeError, decode_outcome, decode_refusal, encode_outcome};
 pub use revisions::summary::ShardPlace;
 pub use saved_jobs::{JobResource, SavedJob, with_masked_addresses};
 pub use settings::access::{AccessKey, Secret};

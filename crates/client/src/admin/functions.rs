@@ -12,10 +12,11 @@ pub use thalweg_proto::v1::{
     DescribeFunctionResponse as FunctionDescription, FinishInvocationRequest as Finish, Function, Invocation,
 };
 use tokio::time::Instant;
-use tonic::{Response, Status};
+use tonic::Response;
 
 use crate::client::Client;
 use crate::transport::call::ask_line_at;
+use crate::transport::erased::Rpc;
 use crate::transport::retry::{CallChannel, CallError, Idempotency};
 use crate::transport::stub;
 
@@ -115,15 +116,12 @@ impl Functions {
     }
 
     /// Asks each node at most once. These calls wait by design, so the time of a call says nothing about its node.
-    async fn ask<T, Fut>(
+    async fn ask<T: Send + 'static, Fut: Rpc<T>>(
         &self,
         repeat: Idempotency,
         limit: Duration,
-        call: impl Fn(Stub) -> Fut,
-    ) -> Result<T, WireError>
-    where
-        Fut: Future<Output = Result<Response<T>, Status>>,
-    {
+        call: impl Fn(Stub) -> Fut + Sync,
+    ) -> Result<T, WireError> {
         let (pool, mut last) = (self.client.pool(), WireError::new(Reason::Unavailable, "no node address is known"));
         for address in self.node.clone().map_or_else(|| pool.addresses(), |node| vec![node]) {
             let call = |line| call(stub::functions(line));

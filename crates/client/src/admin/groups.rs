@@ -8,12 +8,12 @@ mod lag;
 use thalweg_catalog::{ConsumerGroup, FeatureLevel, GroupStart};
 use thalweg_proto::convert::sequence_number;
 use thalweg_proto::errors::WireError;
-use thalweg_proto::v1::{self, GroupShardState, MemberState};
+use thalweg_proto::v1::{self, MemberState};
 use thalweg_proto::wire;
 use thalweg_types::{SequenceNumber, ShardId, StreamName, UnixMillis};
 
 pub use self::kafka::KafkaClient;
-pub use self::lag::{Lag, MoveEffect};
+pub use self::lag::{GroupShard, Lag, MoveEffect};
 use crate::client::Client;
 use crate::transport::retry::{CallError, Idempotency};
 use crate::transport::stub;
@@ -48,33 +48,6 @@ pub struct GroupMember {
     pub oldest_unacked_ms: u64,
     /// The node that serves its call.
     pub node_address: String,
-}
-
-/// The position of a consumer group in one shard.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupShard {
-    /// The shard.
-    pub shard: ShardId,
-    /// Whether it is read, and if not, why.
-    pub state: GroupShardState,
-    /// The member that reads it, or was the last to do so; empty if there was none.
-    pub member: String,
-    /// The token of that member.
-    pub token: u64,
-    /// The last record up to which all are done.
-    pub position: Option<SequenceNumber>,
-    /// The parents for which the shard waits.
-    pub waits_for: Vec<ShardId>,
-    /// Number of records that are not done, as far as they were counted.
-    pub records_behind: u64,
-    /// Whether there are more than were counted.
-    pub has_more_records: bool,
-    /// Size of all records that are not done, as they are stored. An estimate if not all were counted.
-    pub bytes_behind: u64,
-    /// Age of the oldest record that is not done, in milliseconds; 0 if there is none.
-    pub millis_behind: u64,
-    /// Time until that record expires, in milliseconds.
-    pub millis_to_loss: Option<u64>,
 }
 
 /// Where a consumer group continues in one shard.

@@ -12,10 +12,10 @@ use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::{v1, wire};
 use thalweg_types::{HashKey, HashRange, ShardId, StreamId, StreamName};
 use tokio::time::Instant;
-use tonic::{Response, Status};
 
-pub use self::advice::Advice;
+pub use self::advice::{Advice, KeyTraffic, ShardTraffic};
 use crate::transport::call::ask_line_at;
+use crate::transport::erased::Rpc;
 use crate::transport::retry::{CallChannel, CallError};
 use crate::transport::stub;
 use crate::{Client, Image, NodeDescription};
@@ -46,36 +46,6 @@ pub struct StreamTraffic {
     pub shards: Vec<ShardTraffic>,
     /// The other open shards.
     pub unknown_shards: Vec<ShardId>,
-}
-
-/// What is written to a shard in a second.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
-pub struct ShardTraffic {
-    /// The shard.
-    pub shard: ShardId,
-    /// Its hash keys.
-    pub range: HashRange,
-    /// All its records.
-    pub traffic: Traffic,
-    /// Why it is hot, if it is.
-    pub heat: Option<Heat>,
-    /// Its heaviest keys, if they were asked for: at most ten, each with at least a hundredth of the shard.
-    pub keys: Vec<KeyTraffic>,
-    /// What would relieve it, if its keys were asked for and it is written to.
-    pub advice: Option<Advice>,
-}
-
-/// What is written under a partition key in a second, estimated from a sample.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
-pub struct KeyTraffic {
-    /// The key.
-    pub partition_key: String,
-    /// Its MD5, or the explicit hash key of its latest record.
-    pub hash_key: HashKey,
-    /// Its records.
-    pub traffic: Traffic,
 }
 
 /// What is written to a stream in a second, without its single shards.
@@ -133,14 +103,11 @@ impl Client {
     }
 
     /// The answers of the nodes that give one. Fails only if a node refuses the caller.
-    pub(super) async fn ask_each<T, Fut>(
+    pub(super) async fn ask_each<T: Send + 'static, Fut: Rpc<T>>(
         &self,
         addresses: impl IntoIterator<Item = &str>,
-        ask: impl Fn(CallChannel) -> Fut,
-    ) -> Result<Vec<T>, CallError>
-    where
-        Fut: Future<Output = Result<Response<T>, Status>>,
-    {
+        ask: impl Fn(CallChannel) -> Fut + Sync,
+    ) -> Result<Vec<T>, CallError> {
         let deadline = Instant::now() + self.request_timeout().min(NODE_TIMEOUT);
         let calls: Vec<_> =
             addresses.into_iter().map(|node| ask_line_at(self, node, "answer", deadline, &ask)).collect();

@@ -7,13 +7,13 @@ use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{DescribeStreamRequest, ShardRef, UpdateAccountRequest};
 use thalweg_types::{ShardId, StreamName};
 use tokio::time::Instant;
-use tonic::{Response, Status};
 
 use crate::admin::streams::CreateStream;
 use crate::client::Client;
 use crate::routing::{Routing, RoutingState};
 use crate::transport::backoff::Backoff;
 use crate::transport::call::ask_line_at;
+use crate::transport::erased::Rpc;
 use crate::transport::retry::{CallChannel, CallError, Idempotency, RetryDecision, may_be_outdated, retry_decision};
 use crate::transport::stub;
 
@@ -65,15 +65,12 @@ impl Leader {
     }
 
     /// Has the leader answer a call. It is tried until the client's timeout has passed since `began`.
-    pub(super) async fn ask<T, Fut>(
+    pub(super) async fn ask<T: Send + 'static, Fut: Rpc<T>>(
         &self,
         idempotency: Idempotency,
         began: Instant,
-        call: impl Fn(ShardRef, CallChannel) -> Fut,
-    ) -> Result<T, CallError>
-    where
-        Fut: Future<Output = Result<Response<T>, Status>>,
-    {
+        call: impl Fn(ShardRef, CallChannel) -> Fut + Sync,
+    ) -> Result<T, CallError> {
         let deadline = began + self.client.request_timeout();
         let mut backoff = Backoff::seeded(self.client.random().seed());
         loop {
@@ -92,15 +89,12 @@ impl Leader {
     }
 
     /// Asks one node, and the leader that it names.
-    async fn attempt<T, Fut>(
+    async fn attempt<T: Send + 'static, Fut: Rpc<T>>(
         &self,
         failures: u32,
         deadline: Instant,
-        call: &impl Fn(ShardRef, CallChannel) -> Fut,
-    ) -> Result<T, WireError>
-    where
-        Fut: Future<Output = Result<Response<T>, Status>>,
-    {
+        call: &(impl Fn(ShardRef, CallChannel) -> Fut + Sync),
+    ) -> Result<T, WireError> {
         let routing = self.client.routing(&self.stream);
         let image = routing.known(deadline.saturating_duration_since(Instant::now())).await;
         let image = image.map_err(|error| WireError::new(Reason::Unavailable, error.to_string()))?;
@@ -150,4 +144,8 @@ fn not_sent(error: CallError) -> CallError {
         true => CallError::Refused(WireError::new(Reason::Unavailable, error.to_string())),
         false => error,
     }
+}
+
+pub(super) fn bad_answer(what: &str) -> CallError {
+    CallError::BadAnswer(format!("the lease tables returned {what}"))
 }

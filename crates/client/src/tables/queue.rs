@@ -13,8 +13,7 @@ use thalweg_proto::v1::{TableAnswer, TableCall, WriteTablesRequest};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::bad_answer;
-use super::leader::Leader;
+use super::leader::{Leader, bad_answer};
 use crate::transport::retry::{CallError, Idempotency};
 use crate::transport::stub;
 

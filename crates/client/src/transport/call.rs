@@ -2,9 +2,9 @@
 //!
 //! Which failures are retried, and where, is decided in [`super::retry`].
 
-use std::future::Future;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use tokio::time::Instant;
@@ -13,6 +13,7 @@ use tonic::{Response, Status};
 
 use crate::client::Client;
 use crate::transport::backoff::Backoff;
+use crate::transport::erased::{AnyAnswer, AnyRpc, Rpc, erase, restore};
 use crate::transport::pool::Connection;
 pub use crate::transport::retry::CallError;
 use crate::transport::retry::{CallChannel, Idempotency, RetryDecision, is_broken_connection, retry_decision};
@@ -39,57 +40,76 @@ pub(crate) fn settle<T>(
 }
 
 /// Asks one node about records, once. `deadline` includes connecting; `what` names the missing answer in the error.
-pub(crate) async fn ask_at<T, Fut>(
-    client: &Client,
-    address: &str,
-    what: &str,
+pub(crate) fn ask_at<'a, T: Send + 'static, Fut: Rpc<T> + 'a>(
+    client: &'a Client,
+    address: &'a str,
+    what: &'a str,
     deadline: Instant,
-    call: impl FnOnce(RecordServiceClient<CallChannel>) -> Fut,
-) -> Result<T, WireError>
-where
-    Fut: Future<Output = Result<Response<T>, Status>>,
-{
-    ask_line_at(client, address, what, deadline, |line| call(stub::records(line))).await
+    call: impl FnOnce(RecordServiceClient<CallChannel>) -> Fut + Send + 'a,
+) -> BoxFuture<'a, Result<T, WireError>> {
+    ask_line_at(client, address, what, deadline, |line| call(stub::records(line)))
 }
 
 /// As [`ask_at`], for any service.
-pub(crate) async fn ask_line_at<T, Fut>(
-    client: &Client,
-    address: &str,
-    what: &str,
+pub(crate) fn ask_line_at<'a, T: Send + 'static, Fut: Rpc<T> + 'a>(
+    client: &'a Client,
+    address: &'a str,
+    what: &'a str,
     deadline: Instant,
-    call: impl FnOnce(CallChannel) -> Fut,
-) -> Result<T, WireError>
-where
-    Fut: Future<Output = Result<Response<T>, Status>>,
-{
-    let connection = client.pool().connection_by(address, deadline).await?;
-    let asking = call(client.pool().call_channel(&connection, None));
-    let outcome = tokio::time::timeout_at(deadline, asking).await;
-    settle(client, &connection, outcome, || format!("{address} sent no {what} in time"))
+    call: impl FnOnce(CallChannel) -> Fut + Send + 'a,
+) -> BoxFuture<'a, Result<T, WireError>> {
+    restore(ask_erased(client, address, what, deadline, Box::new(|line| erase(call(line)))))
 }
+
+pub(super) fn ask_erased<'a>(
+    client: &'a Client,
+    address: &'a str,
+    what: &'a str,
+    deadline: Instant,
+    call: Box<dyn FnOnce(CallChannel) -> AnyRpc<'a> + Send + 'a>,
+) -> BoxFuture<'a, Result<AnyAnswer, WireError>> {
+    Box::pin(async move {
+        let connection = client.pool().connection_by(address, deadline).await?;
+        let asking = call(client.pool().call_channel(&connection, None));
+        let outcome = tokio::time::timeout_at(deadline, asking).await;
+        settle(client, &connection, outcome, || format!("{address} sent no {what} in time"))
+    })
+}
+
+/// Starts an attempt of a call on the given channel.
+type StartRpc<'a> = dyn Fn(CallChannel) -> AnyRpc<'a> + Send + Sync + 'a;
 
 /// After this time without an answer, an idempotent call is tried at another node.
 const IDEMPOTENT_ATTEMPT_MAX: Duration = Duration::from_secs(3);
 
 impl Client {
     /// Runs `call` at one node after another until one answers or `request_timeout` has passed.
-    pub(crate) async fn call<T, F, Fut>(&self, idempotency: Idempotency, call: F) -> Result<T, CallError>
-    where
-        F: Fn(CallChannel) -> Fut,
-        Fut: Future<Output = Result<Response<T>, Status>>,
-    {
-        let mut attempts = Attempts::begin(self);
-        loop {
-            let error = match attempts.connect(self).await {
-                Ok(connection) => match attempts.attempt(self, &connection, idempotency, &call).await {
-                    Ok(answer) => return Ok(answer),
-                    Err(error) => CallError::Refused(error),
-                },
-                Err(error) => error,
-            };
-            attempts.wait_or_give_up(error, idempotency).await?;
-        }
+    pub(crate) fn call<'a, T: Send + 'static, Fut: Rpc<T> + 'a>(
+        &'a self,
+        idempotency: Idempotency,
+        call: impl Fn(CallChannel) -> Fut + Send + Sync + 'a,
+    ) -> BoxFuture<'a, Result<T, CallError>> {
+        restore(self.call_erased(idempotency, Box::new(move |line| erase(call(line)))))
+    }
+
+    fn call_erased<'a>(
+        &'a self,
+        idempotency: Idempotency,
+        call: Box<StartRpc<'a>>,
+    ) -> BoxFuture<'a, Result<AnyAnswer, CallError>> {
+        Box::pin(async move {
+            let mut attempts = Attempts::begin(self);
+            loop {
+                let error = match attempts.connect(self).await {
+                    Ok(connection) => match attempts.attempt(self, &connection, idempotency, &*call).await {
+                        Ok(answer) => return Ok(answer),
+                        Err(error) => CallError::Refused(error),
+                    },
+                    Err(error) => error,
+                };
+                attempts.wait_or_give_up(error, idempotency).await?;
+            }
+        })
     }
 }
 
@@ -141,17 +161,13 @@ impl Attempts {
         })
     }
 
-    async fn attempt<T, F, Fut>(
+    async fn attempt(
         &self,
         client: &Client,
         connection: &Connection,
         idempotency: Idempotency,
-        call: &F,
-    ) -> Result<T, WireError>
-    where
-        F: Fn(CallChannel) -> Fut,
-        Fut: Future<Output = Result<Response<T>, Status>>,
-    {
+        call: &StartRpc<'_>,
+    ) -> Result<AnyAnswer, WireError> {
         let limit = match idempotency {
             Idempotency::Idempotent => self.remaining().min(IDEMPOTENT_ATTEMPT_MAX),
             Idempotency::IdempotentAndSlow | Idempotency::NotIdempotent => self.remaining(),

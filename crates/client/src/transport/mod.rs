@@ -4,13 +4,14 @@
 //! decides, with the pauses of [`backoff`]. The [`pool`] has a connection to each node: [`endpoint`] reads its address,
 //! [`connect`] opens it, and [`inner_domain`] has
 //! other names for it. A [`stub`] sends the messages of one service, with the [`credentials`] of the client.
-//! [`version`] keeps new fields from nodes that would ignore them.
+//! [`version`] keeps new fields from nodes that would ignore them. [`erased`] lets all methods share one copy of this code.
 
 pub(crate) mod backoff;
 pub mod call;
 pub mod connect;
 pub mod credentials;
 pub(crate) mod endpoint;
+pub(crate) mod erased;
 pub(crate) mod inner_domain;
 pub(crate) mod leader_call;
 pub(crate) mod pool;

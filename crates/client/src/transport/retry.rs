@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use thalweg_catalog::Refusal;
+use thalweg_catalog::{Refusal, decode_refusal};
 use thalweg_proto::credentials::{PEER_HEADER, TOKEN_HEADER};
 use thalweg_proto::errors::{META_LEADER_ADDRESS, META_REFUSAL, Reason, WireError};
 use thalweg_proto::grant::Grant;
@@ -57,7 +57,7 @@ impl CallError {
     pub fn refusal(&self) -> Option<Refusal> {
         match self {
             // This version may not know the refusal of a later one. The reason and the message still apply.
-            CallError::Refused(error) => serde_json::from_str(error.metadata.get(META_REFUSAL)?).ok(),
+            CallError::Refused(error) => decode_refusal(error.metadata.get(META_REFUSAL)?.as_bytes()).ok(),
             _ => None,
         }
     }

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::revisions::summary::Summary;
-use crate::{Catalog, CatalogOperation, Changes, Command, EventLog, EventPage, Outcome, scale};
+use crate::{Catalog, CatalogOperation, Changes, Command, EventLog, EventPage, Outcome, Refusal, scale};
 
 /// Format of [`Catalog::encode`].
 const FORMAT: u32 = 1;
@@ -149,6 +149,11 @@ pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
 /// Decodes the result of [`encode_outcome`].
 pub fn decode_outcome(bytes: &[u8]) -> Result<Outcome, DecodeError> {
     from_bytes("catalog outcome", bytes)
+}
+
+/// Decodes the JSON of a refusal. Other crates call this so that its large deserializer is compiled only here.
+pub fn decode_refusal(bytes: &[u8]) -> Result<Refusal, DecodeError> {
+    from_bytes("refusal", bytes)
 }
 
 pub(crate) fn to_bytes(value: &impl Serialize) -> Vec<u8> {

@@ -1,12 +1,38 @@
-//! How far a consumer group is behind in all shards together, and what a seek would change about that. Pure.
+//! How far a consumer group is behind in each shard and in total, and what a seek would change about that. Pure.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use thalweg_input::size;
 use thalweg_proto::v1::GroupShardState;
+use thalweg_types::{SequenceNumber, ShardId};
 
-use super::GroupShard;
+/// The position of a consumer group in one shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupShard {
+    /// The shard.
+    pub shard: ShardId,
+    /// Whether it is read, and if not, why.
+    pub state: GroupShardState,
+    /// The member that reads it, or was the last to do so; empty if there was none.
+    pub member: String,
+    /// The token of that member.
+    pub token: u64,
+    /// The last record up to which all are done.
+    pub position: Option<SequenceNumber>,
+    /// The parents for which the shard waits.
+    pub waits_for: Vec<ShardId>,
+    /// Number of records that are not done, as far as they were counted.
+    pub records_behind: u64,
+    /// Whether there are more than were counted.
+    pub has_more_records: bool,
+    /// Size of all records that are not done, as they are stored. An estimate if not all were counted.
+    pub bytes_behind: u64,
+    /// Age of the oldest record that is not done, in milliseconds; 0 if there is none.
+    pub millis_behind: u64,
+    /// Time until that record expires, in milliseconds.
+    pub millis_to_loss: Option<u64>,
+}
 
 /// The lag of all shards together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -106,8 +132,6 @@ impl Amount {
 
 #[cfg(test)]
 mod tests {
-    use thalweg_types::ShardId;
-
     use super::*;
 
     fn shard(shard: u32, records_behind: u64, has_more_records: bool, bytes_behind: u64) -> GroupShard {

@@ -1,17 +1,45 @@
-//! What would relieve a shard, from its heaviest keys. Pure.
+//! The traffic of one shard and its heaviest keys, and what would relieve the shard. Pure.
 //!
 //! Holds: an advised split leaves hash keys on both sides. The keys that are not among the heaviest are taken to be spread
 //! evenly over the shard's range, as MD5 spreads them.
 
 use std::fmt;
 
-use thalweg_catalog::{Distribution, StreamSettings};
-use thalweg_types::{HashKey, HashRange};
-
-use super::ShardTraffic;
+use thalweg_catalog::{Distribution, Heat, StreamSettings, Traffic};
+use thalweg_types::{HashKey, HashRange, ShardId};
 
 /// No split helps if one key has more than this part of the limits of a shard, or of a shard without limits.
 const ONE_KEY_PART: f64 = 0.5;
+
+/// What is written to a shard in a second.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct ShardTraffic {
+    /// The shard.
+    pub shard: ShardId,
+    /// Its hash keys.
+    pub range: HashRange,
+    /// All its records.
+    pub traffic: Traffic,
+    /// Why it is hot, if it is.
+    pub heat: Option<Heat>,
+    /// Its heaviest keys, if they were asked for: at most ten, each with at least a hundredth of the shard.
+    pub keys: Vec<KeyTraffic>,
+    /// What would relieve it, if its keys were asked for and it is written to.
+    pub advice: Option<Advice>,
+}
+
+/// What is written under a partition key in a second, estimated from a sample.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct KeyTraffic {
+    /// The key.
+    pub partition_key: String,
+    /// Its MD5, or the explicit hash key of its latest record.
+    pub hash_key: HashKey,
+    /// Its records.
+    pub traffic: Traffic,
+}
 
 /// What would relieve a shard.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -104,11 +132,9 @@ impl fmt::Display for Advice {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use thalweg_catalog::{LimitsProfile, Traffic};
-    use thalweg_types::ShardId;
+    use thalweg_catalog::LimitsProfile;
 
     use super::*;
-    use crate::traffic::KeyTraffic;
 
     /// The advice for a shard of the hash keys up to 1,000 that takes 900 records a second.
     fn advice(keys: &[(u128, f64)], settings: &StreamSettings) -> Option<Advice> {
