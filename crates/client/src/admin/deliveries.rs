@@ -187,7 +187,7 @@ impl Deliveries {
         let (stream_name, name) = (stream.to_string(), name.to_owned());
         let needs = needs_of(&settings);
         let request = v1::PreviewDeliveryRequest { stream_name, name, settings: Some(settings) };
-        call!(self, Idempotent, preview_delivery, request, needs)
+        call!(self, IdempotentAndSlow, preview_delivery, request, needs)
     }
 
     /// Deletes a delivery. What it has written stays.
