@@ -9,16 +9,18 @@ use thalweg_proto::v1::Join;
 use thalweg_types::{ShardId, StreamId, StreamName};
 use tokio::sync::{Semaphore, mpsc};
 
+use super::batches::Consumer;
 use super::checkpoint::{Checkpoint, StartPosition};
 use super::coordinator::Coordinator;
 use super::ends::{self, EndPosition, LOOKUPS_MAX, ShardFacts};
+use super::error::ConsumeError;
 use super::lineage::Lineage;
 use super::newest;
-use super::pages::Pages;
 use super::reader::ReaderContext;
 use super::skips::{BatchStart, Skips};
-use super::{ConsumeError, Consumer, UserRecordConsumer};
-use crate::Client;
+use super::user_records::UserRecordConsumer;
+use crate::client::Client;
+use crate::internal::ClusterSource;
 use crate::routing::{Image, Routing};
 use crate::worker::WorkerBuilder;
 
@@ -45,6 +47,13 @@ impl Client {
     /// A builder of a consumer of a stream.
     pub fn consumer(&self, stream: &StreamName) -> ConsumerBuilder {
         ConsumerBuilder::new(self.clone(), stream.clone())
+    }
+}
+
+impl Consumer {
+    /// A builder of a consumer.
+    pub fn builder(client: Client, stream: StreamName) -> ConsumerBuilder {
+        ConsumerBuilder::new(client, stream)
     }
 }
 
@@ -155,21 +164,21 @@ impl ConsumerBuilder {
         let routing = self.client.routing(&self.stream);
         let image = self.image_of_now(&routing, timeout).await?;
         self.check_incarnation(image.stream_id())?;
-        let pages = Pages { client: self.client.clone(), routing, stream: image.stream_id() };
+        let source = ClusterSource::with_routing(&self.client, routing, image.stream_id());
         let only = self.shard;
         let shards = image.shards().filter(|shard| only.is_none_or(|wanted| wanted == shard.id));
         let shards: Vec<ShardFacts> = shards.map(ShardFacts::from).collect();
         let ends = match &self.end {
-            Some(end) => Some(ends::find(&pages, shards.clone(), end).await?),
+            Some(end) => Some(ends::find(&source, shards.clone(), end).await?),
             None => None,
         };
         let (start, skips) = match self.last {
             Some(last) => {
                 let newest = match &ends {
                     Some(ends) => ends.clone(),
-                    None => ends::find(&pages, shards.clone(), &EndPosition::Now).await?,
+                    None => ends::find(&source, shards.clone(), &EndPosition::Now).await?,
                 };
-                let (start, skips) = newest::find(&pages, shards, &newest, last, self.whole_records).await?;
+                let (start, skips) = newest::find(&source, shards, &newest, last, self.whole_records).await?;
                 (StartPosition::Resume(start), skips)
             }
             None => (self.start, self.skips),
@@ -178,12 +187,12 @@ impl ConsumerBuilder {
         if let Some(wanted) = wanted(only, ends.as_ref()) {
             lineage.limit_to(wanted);
         }
-        pin_latest(&pages, &mut lineage).await?;
+        pin_latest(&source, &mut lineage).await?;
         let room_bytes = self.max_buffered_bytes.unwrap_or(READ_AHEAD_BYTES);
         let (sender, queue) = mpsc::unbounded_channel();
         let checkpoint = lineage.checkpoint();
         let context = ReaderContext {
-            pages,
+            source,
             room: Arc::new(Semaphore::new(room_bytes)),
             room_bytes: room_bytes as u32,
             page_bytes: self.page_bytes,
@@ -234,9 +243,11 @@ fn wanted(shard: Option<ShardId>, ends: Option<&Checkpoint>) -> Option<BTreeSet<
 }
 
 /// Replaces "latest" by the current end of each shard.
-async fn pin_latest(pages: &Pages, lineage: &mut Lineage) -> Result<(), ConsumeError> {
+async fn pin_latest(source: &ClusterSource, lineage: &mut Lineage) -> Result<(), ConsumeError> {
     let shards = lineage.starting_at_latest();
-    let pins = shards.into_iter().map(|shard| async move { Ok::<_, ConsumeError>((shard, pages.end(shard).await?)) });
+    let pins = shards
+        .into_iter()
+        .map(|shard| async move { Ok::<_, ConsumeError>((shard, ends::latest(source, shard).await?)) });
     let pinned: Vec<_> = stream::iter(pins).buffer_unordered(LOOKUPS_MAX).try_collect().await?;
     pinned.into_iter().for_each(|(shard, progress)| lineage.pin(shard, progress));
     Ok(())

@@ -9,8 +9,8 @@ use thalweg_types::{HashRange, ShardId};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::ConsumeError;
 use super::checkpoint::{Checkpoint, ShardProgress};
+use super::error::ConsumeError;
 use super::lineage::Lineage;
 use super::reader::{self, ReaderContext, ReaderEnd};
 use crate::routing::{IMAGE_TIMEOUT, RoutingError, RoutingState};
@@ -33,7 +33,7 @@ impl Coordinator {
 
     /// Runs until all that is wanted was read, a shard cannot be read, the stream is deleted or the consumer is dropped.
     pub(super) async fn run(mut self) {
-        let mut routing = self.context.pages.routing.watch();
+        let mut routing = self.context.source.routing.watch();
         routing.mark_changed();
         let error = loop {
             tokio::select! {
@@ -44,7 +44,7 @@ impl Coordinator {
                     Ok((_, Err(error))) => break error,
                     Err(panic) => std::panic::resume_unwind(panic.into_panic()),
                 },
-                () = tokio::time::sleep(IMAGE_TIMEOUT), if self.outdated => self.context.pages.routing.note_stale(),
+                () = tokio::time::sleep(IMAGE_TIMEOUT), if self.outdated => self.context.source.routing.note_stale(),
             }
             match self.begin_ready(&mut routing) {
                 Ok(false) => {}
@@ -59,11 +59,11 @@ impl Coordinator {
     /// Begins to read what may be read now. Returns whether everything that is wanted was read.
     fn begin_ready(&mut self, routing: &mut watch::Receiver<RoutingState>) -> Result<bool, ConsumeError> {
         let image = match &*routing.borrow_and_update() {
-            RoutingState::Known(image) if image.stream_id() == self.context.pages.stream => image.clone(),
+            RoutingState::Known(image) if image.stream_id() == self.context.source.stream => image.clone(),
             RoutingState::Unknown(_) => return Ok(false),
             // A later stream of the same name is another stream.
             RoutingState::Known(_) | RoutingState::Gone => {
-                let stream = self.context.pages.routing.stream().clone();
+                let stream = self.context.source.routing.stream().clone();
                 return Err(RoutingError::StreamNotFound { stream }.into());
             }
         };

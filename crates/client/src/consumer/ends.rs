@@ -3,11 +3,12 @@
 use futures::{StreamExt, TryStreamExt, stream};
 use thalweg_types::{HashRange, ShardId, UnixMillis};
 
-use super::ConsumeError;
 use super::checkpoint::{Checkpoint, ShardProgress};
-use super::pages::{Pages, progress};
+use super::error::ConsumeError;
 use crate::admin::describe::ShardDescription;
-use crate::shard::read::Position;
+use crate::internal::{ClusterSource, Page, Until};
+use crate::shard::read::{Position, ReadPage};
+use crate::user_record::UserRecord;
 
 /// Shards whose ends are looked up at the same time.
 pub(super) const LOOKUPS_MAX: usize = 32;
@@ -40,20 +41,20 @@ impl From<&ShardDescription> for ShardFacts {
 
 /// The end in each of these shards.
 pub(super) async fn find(
-    pages: &Pages,
+    source: &ClusterSource,
     shards: Vec<ShardFacts>,
     end: &EndPosition,
 ) -> Result<Checkpoint, ConsumeError> {
     let mut ends = match end {
         EndPosition::SameAs(ends) => return Ok(ends.clone()),
-        EndPosition::Now | EndPosition::Before(_) => Checkpoint::new(pages.stream, None),
+        EndPosition::Now | EndPosition::Before(_) => Checkpoint::new(source.stream, None),
     };
     let lookups = shards.into_iter().map(|shard| async move {
         let found = match (end, shard.closed) {
             (EndPosition::Before(time), Some(closed)) if closed < *time => ShardProgress::Finished,
-            (EndPosition::Before(time), _) => before(pages, shard.id, *time).await?,
+            (EndPosition::Before(time), _) => before(source, shard.id, *time).await?,
             (_, Some(_)) => ShardProgress::Finished,
-            (_, None) => pages.end(shard.id).await?,
+            (_, None) => latest(source, shard.id).await?,
         };
         Ok::<_, ConsumeError>((shard.id, found))
     });
@@ -63,18 +64,28 @@ pub(super) async fn find(
 }
 
 /// The place before the first record that arrived at `time` or later.
-async fn before(pages: &Pages, shard: ShardId, time: UnixMillis) -> Result<ShardProgress, ConsumeError> {
+async fn before(source: &ClusterSource, shard: ShardId, time: UnixMillis) -> Result<ShardProgress, ConsumeError> {
     // Only this answer is confirmed by a majority. A replica that is behind would end the reading too early.
-    let newest = match pages.end(shard).await? {
+    let newest = match latest(source, shard).await? {
         ShardProgress::ReadTo(index) => index,
         ShardProgress::Finished => u64::MAX,
     };
-    let page = pages.read_up_to(shard, Position::AtTime(time), newest, 1).await?;
-    Ok(match page {
-        None => ShardProgress::Finished,
-        Some(page) => match page.records.first() {
-            Some(first) => ShardProgress::ReadTo(first.sequence_number.raft_index()),
-            None => progress(&page),
-        },
-    })
+    let step = source.reader(shard, Position::AtTime(time), Until::Index(newest)).next(1).await?;
+    Ok(start_of(step.page()))
+}
+
+/// The position after the newest record of a shard.
+pub(super) async fn latest(source: &ClusterSource, shard: ShardId) -> Result<ShardProgress, ConsumeError> {
+    Ok(end_of(source.page(shard, Position::Latest, 1).await?))
+}
+
+fn start_of(page: Option<ReadPage<UserRecord>>) -> ShardProgress {
+    page.as_ref().and_then(Page::first_index).map_or_else(|| end_of(page), ShardProgress::ReadTo)
+}
+
+fn end_of(page: Option<ReadPage<UserRecord>>) -> ShardProgress {
+    match page {
+        Some(page) if page.end.is_none() => ShardProgress::ReadTo(page.next_index),
+        _ => ShardProgress::Finished,
+    }
 }

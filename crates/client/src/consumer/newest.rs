@@ -14,12 +14,12 @@ use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use thalweg_types::{HashRange, ShardId, UnixMillis};
 
-use super::ConsumeError;
 use super::checkpoint::{Checkpoint, ShardProgress};
 use super::ends::{LOOKUPS_MAX, ShardFacts};
-use super::pages::Pages;
+use super::error::ConsumeError;
 use super::skips::{BatchStart, Skips};
-use crate::shard::read::{ConsumedRecord, Position};
+use crate::internal::{ClusterSource, Page, Until};
+use crate::shard::read::Position;
 use crate::user_record::UserRecord;
 
 /// Bytes of records that are read at once.
@@ -65,14 +65,14 @@ impl Newest {
 
 /// Where to start for the newest `wanted` records before `ends`.
 pub(super) async fn find(
-    pages: &Pages,
+    source: &ClusterSource,
     shards: Vec<ShardFacts>,
     ends: &Checkpoint,
     wanted: u32,
     whole_records: bool,
 ) -> Result<(Checkpoint, Skips), ConsumeError> {
     let newest = Mutex::new(Newest { wanted: wanted as usize, places: BinaryHeap::new() });
-    let search = Search { pages, newest: &newest, whole_records };
+    let search = Search { source, newest: &newest, whole_records };
     let (mut closed, open): (Vec<_>, Vec<_>) = shards.iter().copied().partition(|shard| shard.closed.is_some());
     let searches = open.into_iter().map(|shard| search.shard(shard, ends.progress(shard.id)));
     stream::iter(searches).buffer_unordered(LOOKUPS_MAX).try_collect::<()>().await?;
@@ -85,7 +85,7 @@ pub(super) async fn find(
         search.shard(shard, ends.progress(shard.id)).await?;
     }
     let (first, mut start, mut skips) =
-        (newest.into_inner().first_by_shard(), Checkpoint::new(pages.stream, None), Skips::default());
+        (newest.into_inner().first_by_shard(), Checkpoint::new(source.stream, None), Skips::default());
     for shard in shards {
         match first.get(&shard.id) {
             Some(begins) => {
@@ -99,25 +99,23 @@ pub(super) async fn find(
 }
 
 struct Search<'s> {
-    pages: &'s Pages,
+    source: &'s ClusterSource,
     newest: &'s Mutex<Newest>,
     whole_records: bool,
 }
 
 impl Search<'_> {
     async fn shard(&self, shard: ShardFacts, end: Option<ShardProgress>) -> Result<(), ConsumeError> {
-        let Some(oldest) = self.pages.read(shard.id, Position::TrimHorizon, 1).await? else { return Ok(()) };
-        let Some(oldest) = oldest.records.first().map(|first| first.sequence_number.raft_index()) else {
-            return Ok(());
-        };
         let mut above = match end {
             Some(ShardProgress::ReadTo(index)) => index,
-            Some(ShardProgress::Finished) => match self.pages.read(shard.id, Position::Latest, 1).await? {
+            Some(ShardProgress::Finished) => match self.source.page(shard.id, Position::Latest, 1).await? {
                 Some(page) => page.next_index,
                 None => return Ok(()),
             },
             None => return Ok(()),
         };
+        let first = self.source.reader(shard.id, Position::TrimHorizon, Until::Index(above)).next(1).await?;
+        let Some(oldest) = first.page().and_then(|page| page.first_index()) else { return Ok(()) };
         let mut entries = 1;
         while above > oldest {
             let from = above.saturating_sub(entries).max(oldest);
@@ -132,33 +130,27 @@ impl Search<'_> {
 
     /// Offers the records between two indexes, and returns the arrival of the first one.
     async fn range(&self, shard: ShardFacts, from: u64, to: u64) -> Result<Option<UnixMillis>, ConsumeError> {
-        let (mut next, mut earliest) = (from, None);
-        while next < to {
-            let page = self.pages.read_up_to(shard.id, Position::Index(next), to, PAGE_BYTES).await?;
-            let Some(page) = page else { break };
-            let ended = page.end.is_some();
+        let mut reader = self.source.range(shard.id, from..to);
+        let mut earliest = None;
+        while let Some(page) = reader.next(PAGE_BYTES).await?.page() {
             earliest = earliest.or(page.records.first().map(|first| first.arrived));
             let places = places(page.records, &shard.range, self.whole_records);
             let mut newest = self.newest.lock();
-            places.filter(|(_, _, index, _)| *index < to).for_each(|place| newest.offer(place));
-            if ended {
-                break;
-            }
-            next = page.next_index.max(next + 1);
+            places.for_each(|place| newest.offer(place));
         }
         Ok(earliest)
     }
 }
 
 /// The places of the records that a consumer returns for these.
-fn places(records: Vec<ConsumedRecord>, range: &HashRange, whole: bool) -> impl Iterator<Item = Place> {
+fn places(records: Vec<UserRecord>, range: &HashRange, whole: bool) -> impl Iterator<Item = Place> {
     let (mut batch, mut place) = (None, 0);
     records.into_iter().flat_map(move |record| {
         let (index, shard, arrived) = (record.sequence_number.raft_index(), record.shard, record.arrived);
         if batch.replace(index) != Some(index) {
             place = 0;
         }
-        let packed = if whole { None } else { UserRecord::packed_in(&record, range) };
+        let packed = if whole { None } else { record.parts(range) };
         let count = packed.map_or(1, |packed| packed.records.len() as u32);
         let first = place;
         place += count;

@@ -4,20 +4,20 @@
 
 use std::sync::Arc;
 
-use thalweg_proto::errors::{Reason, WireError};
 use thalweg_types::{HashRange, ShardId};
 use tokio::sync::{Semaphore, mpsc};
 
+use super::batches::{Queued, ShardBatch};
 use super::checkpoint::ShardProgress;
-use super::pages::Pages;
-use super::{ConsumeError, Queued, ShardBatch};
+use super::error::ConsumeError;
+use crate::internal::{ClusterSource, Step, Until};
 use crate::shard::read::{Position, ReadPage};
 use crate::shard::tail::{Tail, TailError, TailOptions};
 use crate::user_record::UserRecord;
 
 /// What all readers of a consumer share.
 pub(super) struct ReaderContext {
-    pub(super) pages: Pages,
+    pub(super) source: ClusterSource,
     pub(super) room: Arc<Semaphore>,
     pub(super) room_bytes: u32,
     pub(super) page_bytes: u32,
@@ -40,7 +40,7 @@ pub(super) async fn follow(
     range: HashRange,
     position: Position,
 ) -> Result<ReaderEnd, ConsumeError> {
-    let Pages { client, routing, stream } = context.pages.clone();
+    let ClusterSource { client, routing, stream, .. } = context.source.clone();
     let options = TailOptions { incarnation: Some(stream), max_bytes: context.page_bytes, ..TailOptions::default() };
     let mut tail = Tail::begin(client, routing, shard, position, options);
     while let Some(page) = tail.next_sized().await {
@@ -59,20 +59,23 @@ pub(super) async fn read_up_to(
     context: &ReaderContext,
     shard: ShardId,
     range: HashRange,
-    mut position: Position,
+    position: Position,
     end: u64,
 ) -> Result<ReaderEnd, ConsumeError> {
-    while !matches!(position, Position::Index(next) if next >= end) {
-        let page = context.pages.read_with_headers_up_to(shard, position, end, context.page_bytes).await?;
-        let Some(mut page) = page else { return Ok(ReaderEnd::Finished) };
-        let is_closed = page.end.take().is_some();
-        page.next_index = if is_closed { end } else { page.next_index.min(end) };
-        position = Position::Index(page.next_index);
-        page.records.retain(|record| record.sequence_number.raft_index() < end);
+    let mut reader = context.source.reader(shard, position, Until::Index(end));
+    loop {
+        let mut page = match reader.next(context.page_bytes).await? {
+            Step::Page(page) => page,
+            Step::Expired => return Ok(ReaderEnd::Finished),
+            _ => return Ok(ReaderEnd::Reached),
+        };
+        // The checkpoint stays at the requested end, even if the shard has been closed since.
+        if page.end.take().is_some() {
+            page.next_index = end;
+        }
         let bytes = page.records.iter().map(UserRecord::counted_bytes).sum();
         context.deliver(page, range, bytes).await;
     }
-    Ok(ReaderEnd::Reached)
 }
 
 impl ReaderContext {
@@ -90,22 +93,5 @@ impl ReaderContext {
         let room = room.expect("the semaphore is never closed");
         // The receiver is gone if the consumer was dropped. The coordinator then ends this task.
         let _ = self.sender.send(Ok(Queued { batch, range, _room: room }));
-    }
-}
-
-impl From<TailError> for ConsumeError {
-    fn from(error: TailError) -> ConsumeError {
-        match error {
-            TailError::Routing(error) => ConsumeError::Routing(error),
-            TailError::Damaged { shard, what } => ConsumeError::Damaged { shard, what },
-            TailError::ShardNotFound { shard } => {
-                let error = WireError::new(Reason::ShardNotFound, error.to_string());
-                ConsumeError::Refused { shard, error }
-            }
-            TailError::Refused { shard, error }
-            | TailError::AlreadySubscribed { shard, error }
-            | TailError::TakenOver { shard, error }
-            | TailError::LimitExceeded { shard, error } => ConsumeError::Refused { shard, error },
-        }
     }
 }

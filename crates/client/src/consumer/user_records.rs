@@ -9,7 +9,10 @@ use std::task::{Context, Poll};
 use futures::Stream;
 use thalweg_types::{HashRange, ShardId};
 
-use super::{BatchStart, Checkpoint, ConsumeError, Consumer, ShardBatch, ShardProgress};
+use super::batches::{Consumer, ShardBatch};
+use super::checkpoint::{Checkpoint, ShardProgress};
+use super::error::ConsumeError;
+use super::skips::BatchStart;
 use crate::user_record::{UserRecord, UserRecords};
 
 /// Consecutive user records of one shard.
