@@ -6,6 +6,7 @@
 THALWEG_CACHE ?= $(HOME)/.cache/thalweg
 export CARGO_TARGET_DIR ?= $(THALWEG_CACHE)/target
 CARGO := .ci/cargo
+TESTS := .ci/tests $(if $(AT_ONCE),--at-once $(AT_ONCE))
 # CI builds exactly what Cargo.lock says and reports every failure, not only the first.
 LOCKED := $(if $(CI),--locked)
 KEEP_GOING := $(if $(CI),--no-fail-fast)
@@ -46,15 +47,15 @@ dev: ## build and start a three-node cluster in one process (ARGS="--nodes 1"; S
 
 test: ## test the log and every API of the node (SUITES="go sql" runs those suites instead; ARGS go to `cargo test`)
 ifeq ($(ARGS),)
-	@.ci/tests $(if $(SUITES),suites $(SUITES))
+	@$(TESTS) $(if $(SUITES),suites $(SUITES))
 else ifneq ($(SUITES),)
 	$(error SUITES and ARGS do not go together; for one test, use `.ci/cargo test -p PACKAGE NAME`)
 else
 	$(CARGO) test $(LOCKED) $(KEEP_GOING) $(if $(filter -p --package,$(ARGS)),,$(WITHOUT_SQL)) $(ARGS)
 endif
 
-test-all: ## run `make test`, every suite, and new seeds of the simulation; a missing tool is a failure
-	@.ci/tests all
+test-all: ## run `make test` and every suite; a missing tool or a retry is a failure (RESUME=1 AT_ONCE=3)
+	@$(TESTS) all $(if $(filter-out 0,$(RESUME)),--resume)
 
 test-sql: ## test the command `thalweg sql`, also beside DuckDB and with the clients of Postgres (ARGS="-k schedule")
 	$(CARGO) build $(LOCKED) -p thalweg

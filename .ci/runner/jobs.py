@@ -17,6 +17,13 @@ class Repeat(Enum):
     PYTEST = "the failed tests of a target of make that passes ARGS to pytest"
 
 
+class Interruption(Enum):
+    """Why the runner has stopped a job."""
+
+    HANG = "it hangs"
+    DEADLINE = "the gate is out of time"
+
+
 @dataclass(frozen=True)
 class Job:
     """One process: a test program or a command."""
@@ -49,14 +56,24 @@ class Outcome:
     output: str
     seconds: float = 0.0
     cpu_seconds: float = 0.0
+    interruption: Interruption | None = None
 
     @property
     def passed(self) -> bool:
-        return self.exit_code == 0
+        return self.exit_code == 0 and self.interruption is None
+
+    @property
+    def failed(self) -> bool:
+        """A job that the deadline has interrupted has failed only if one of its tests had failed by then."""
+        if self.interruption is Interruption.DEADLINE:
+            return re.search(r"^FAILED |^ERROR \S+\.py|\.\.\. FAILED$", self.output, re.MULTILINE) is not None
+        return not self.passed
 
 
 def failed_tests(outcome: Outcome) -> tuple[str, ...]:
     """The tests that have failed. Empty if the output does not name all of them, as after a crash."""
+    if outcome.interruption:
+        return ()
     if outcome.job.repeat is Repeat.LIBTEST:
         listed = re.search(r"^failures:\n((?: {4}\S+\n)+)\ntest result: FAILED.*\s*\Z", outcome.output, re.MULTILINE)
         return tuple(listed[1].split()) if listed else ()
@@ -80,12 +97,24 @@ def repetition(outcome: Outcome) -> Job | None:
 
 def what_failed(outcome: Outcome) -> list[str]:
     title = outcome.job.title
-    return [f"{title}: {test}" for test in failed_tests(outcome)] or [f"{title}: exit code {outcome.exit_code}"]
+    ending = (
+        f"stopped because {outcome.interruption.value}" if outcome.interruption else f"exit code {outcome.exit_code}"
+    )
+    return [f"{title}: {test}" for test in failed_tests(outcome)] or [f"{title}: {ending}"]
 
 
 def remarks(outcome: Outcome, kind: str) -> list[str]:
     """What tests have said on lines that begin with `kind`: "repeated" or "not tested"."""
     return [f"{outcome.job.title}: {text}" for text in re.findall(rf"^{kind}: (.*)", outcome.output, re.MULTILINE)]
+
+
+def flaky_tests(first: Outcome, last: Outcome) -> list[str]:
+    """The tests of a job that needed a retry, by the runner or of their own, as the list of flaky tests names them."""
+    title = first.job.title
+    tests = re.findall(r"^repeated: (.*?): ", f"{first.output}\n{last.output}", re.MULTILINE)
+    if first.failed and last.passed:
+        tests += failed_tests(first) or ["*"]
+    return [f"{title}: {test}" for test in dict.fromkeys(tests)]
 
 
 def passed_count(outcome: Outcome) -> int:

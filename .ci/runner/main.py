@@ -1,6 +1,8 @@
 """Runs the tests of `make test`, further suites, or both. docs/internals/testing.md explains the tiers."""
 
 import argparse
+import contextlib
+import math
 import os
 import shutil
 import signal
@@ -8,7 +10,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import cargo
@@ -16,83 +18,150 @@ import conda
 import plan
 import pool
 import report
-from jobs import Job, Outcome, passed_count, remarks, repetition, what_failed
+from jobs import Job, Outcome, flaky_tests, passed_count, remarks, repetition, what_failed
 from memory import Memory, subject_hash
-from suites import SUITES, TOOLS_OF_MAKE_TEST, Suite
+from suites import SUITES, TIMED, TOOLS_OF_MAKE_TEST, Suite
 
 # If more tests fail, something is broken, and repeating them would only take time.
 REPEATED_MAX = 8
+# The gate must end within 90 minutes. It stops the suites that still run after this many, and then the retries.
+GATE_SUITES_MINUTES = 78
+GATE_RETRIES_MINUTES = 86
 BY_NAME = {suite.name: suite for suite in SUITES}
+
+
+@dataclass(frozen=True)
+class Options:
+    """How a run differs from `make test`."""
+
+    at_once: int = pool.AT_ONCE
+    # The Unix time from which the limits of the gate count. Other runs have no limits.
+    gate_began: float = math.inf
+    # In `make test-all`, a retry is a failure, and the run can be resumed.
+    is_test_all: bool = False
+    resume: bool = False
 
 
 class Run:
     """One call of the runner, in the root of a checkout."""
 
-    def __init__(self, cache: Path) -> None:
+    def __init__(self, cache: Path, options: Options) -> None:
+        self.options = options
         self.memory = Memory(cache)
         self.logs = cache / "logs"
         # Before anything runs: a file that changes meanwhile has not been tested.
         self.hashes = {suite.name: subject_hash(Path(), suite.subject) for suite in SUITES}
-        self.left_due: list[Suite] = []
+        self.commit = current_commit() if options.is_test_all else ""
+        # The jobs that have not passed in this run so far.
+        self.pending: list[Job] = []
+        self.left_due: set[str] = set()
 
-    def test(self, with_make_test: bool, suites: Sequence[Suite], gate_began: float | None = None) -> bool:
-        """Returns whether everything has passed, at the latest when it was repeated."""
+    def test(self, with_make_test: bool, suites: Sequence[Suite]) -> bool:
+        """Returns whether the run has passed."""
         if with_make_test:
             install(TOOLS_OF_MAKE_TEST)
-        shutil.rmtree(self.logs, ignore_errors=True)
-        (self.logs / "repeated").mkdir(parents=True)
-        jobs = plan.longest_first(all_jobs(), self.memory.seconds())
-        first = []
-        for outcome in pool.run(self.in_turn(jobs, with_make_test, suites, gate_began), self.logs):
-            print(report.ended(outcome))
-            first.append(outcome)
-            if outcome.passed:
-                self.memory.note_seconds(outcome.job.title, outcome.seconds)
-        again, failed = self.repeat([outcome for outcome in first if not outcome.passed])
-        for name in {outcome.job.suite for outcome in first} - {""}:
-            skipped = any(remarks(one, "not tested") for one in first if one.job.suite == name)
-            if any(outcome.job.suite == name for outcome in failed):
-                self.memory.note_failure(name)
-            # With CI set, a missing tool fails. What tests leave out even then must not keep a suite due for ever.
-            elif not skipped or os.environ.get("CI"):
-                self.memory.note_pass(name, plan.Pass(self.hashes[name], time.time()))
-        print(*report.slowest(first), *report.summary(first, again, failed), sep="\n")
+        earlier = self.begin()
+        self.pending = plan.longest_first(all_jobs(), self.memory.seconds())
+        jobs = [job for job in self.pending if job.title not in earlier]
+        first = self.attempt(self.in_turn(jobs, with_make_test, suites))
+        again = self.repeat([outcome for outcome in first if outcome.failed])
+        last = {outcome.job.title: outcome for outcome in (*first, *again)}
+        failed = [last[one.job.title] for one in first if one.failed and not last[one.job.title].passed]
+        flaky = [test for one in first for test in flaky_tests(one, last[one.job.title])]
+        print(
+            *report.slowest(first),
+            *report.summary(first, again, failed),
+            *report.flakes(flaky, known_flaky()),
+            sep="\n",
+        )
+        if earlier:
+            print(f"{len(earlier)} jobs were not run again. They passed at {', '.join(sorted(set(earlier.values())))}.")
         print(f"The output of each program is in {self.logs}")
+        if flaky and self.options.is_test_all:
+            print("FAILED: `make test-all` accepts no retry.")
+            return False
         return not failed
 
-    def in_turn(
-        self, jobs: Sequence[Job], with_make_test: bool, suites: Sequence[Suite], gate_began: float | None
-    ) -> Iterator[Job]:
+    def begin(self) -> dict[str, str]:
+        """Discards the previous run unless this one resumes it. Returns the progress to resume from."""
+        if not self.options.resume:
+            shutil.rmtree(self.logs, ignore_errors=True)
+            if self.options.is_test_all:
+                self.memory.forget_progress()
+        (self.logs / "repeated").mkdir(parents=True, exist_ok=True)
+        return self.memory.progress() if self.options.resume else {}
+
+    def gate_minute(self, minutes: int) -> float:
+        return self.options.gate_began + minutes * 60
+
+    def in_turn(self, jobs: Sequence[Job], with_make_test: bool, suites: Sequence[Suite]) -> Iterator[Job]:
         """The pool asks for a job when it can start one, so the time is checked when a suite would begin."""
         if with_make_test:
             yield from (job for job in jobs if not job.suite)
         for suite in suites:
-            if gate_began is not None and time.time() - gate_began > suite.start_within_minutes * 60:
-                self.left_due.append(suite)
+            if time.time() > self.gate_minute(suite.start_within_minutes):
+                self.left_due.add(suite.name)
             else:
                 install(suite.tools)
                 yield from (job for job in jobs if job.suite == suite.name)
 
-    def repeat(self, failures: Sequence[Outcome]) -> tuple[list[Outcome], list[Outcome]]:
-        """Returns the repetitions, and what has failed for good."""
+    def attempt(self, jobs: Iterable[Job]) -> list[Outcome]:
+        """Runs each job once, and stores each result immediately, so that an interruption loses none."""
+        outcomes = []
+        deadline = self.gate_minute(GATE_SUITES_MINUTES)
+        with contextlib.closing(pool.run(jobs, self.logs, self.options.at_once, deadline)) as ending:
+            for outcome in ending:
+                print(report.ended(outcome))
+                outcomes.append(outcome)
+                if outcome.passed:
+                    self.memory.note_seconds(outcome.job.title, outcome.seconds)
+                    self.note_pass(outcome, outcome)
+                elif outcome.failed:
+                    self.memory.note_failure(outcome.job.suite)
+                else:
+                    self.left_due.add(outcome.job.suite)
+        return outcomes
+
+    def repeat(self, failures: Sequence[Outcome]) -> list[Outcome]:
+        """Returns the outcomes of the retries."""
         if sum(len(what_failed(outcome)) for outcome in failures) > REPEATED_MAX:
-            return [], list(failures)
-        again, failed = [], []
+            return []
+        again = []
         for failure in failures:
-            job = repetition(failure)
-            if job is None:
-                failed.append(failure)
-                continue
-            print("once more, alone:", ", ".join(what_failed(failure)))
-            [outcome] = pool.run([job], self.logs / "repeated")
-            print(report.ended(outcome))
-            again.append(outcome)
-            if not outcome.passed:
-                failed.append(outcome)
-        return again, failed
+            if job := repetition(failure):
+                print("once more, alone:", ", ".join(what_failed(failure)))
+                [outcome] = pool.run([job], self.logs / "repeated", deadline=self.gate_minute(GATE_RETRIES_MINUTES))
+                print(report.ended(outcome))
+                again.append(outcome)
+                if outcome.passed:
+                    self.note_pass(failure, outcome)
+        return again
+
+    def note_pass(self, first: Outcome, last: Outcome) -> None:
+        """Notes that a job has passed in its last attempt. A suite has passed once all its jobs have, in this run."""
+        job = first.job
+        # With CI set, a missing tool fails. What tests leave out even then must not keep a suite due for ever.
+        if remarks(first, "not tested") and not os.environ.get("CI"):
+            return
+        if self.options.is_test_all:
+            if flaky_tests(first, last):
+                return
+            self.memory.note_progress(job.title, self.commit)
+        self.pending.remove(job)
+        if job.suite and all(other.suite != job.suite for other in self.pending):
+            self.memory.note_pass(job.suite, plan.Pass(self.hashes[job.suite], time.time()))
 
     def due(self) -> dict[str, str]:
         return plan.due(SUITES, self.hashes, self.memory.passes())
+
+
+def current_commit() -> str:
+    return subprocess.getoutput("git describe --always --dirty 2> /dev/null") or "an unknown commit"
+
+
+def known_flaky() -> set[str]:
+    lines = map(str.strip, Path(report.FLAKY_LIST).read_text().splitlines())
+    return {line for line in lines if line and not line.startswith("#")}
 
 
 def install(tools: Sequence[str]) -> None:
@@ -102,7 +171,7 @@ def install(tools: Sequence[str]) -> None:
 
 def all_jobs() -> list[Job]:
     built = cargo.build()
-    named = {program for suite in SUITES for program in suite.tests}
+    named = {*TIMED, *(program for suite in SUITES for program in suite.tests)}
     listed = {program.name: cargo.tests_of(program) for program in built if program.name in named}
     if unknown := plan.names_without_a_test(listed, SUITES):
         sys.exit(f".ci/runner/suites.py names tests that do not exist: {', '.join(unknown)}")
@@ -139,13 +208,20 @@ def print_suites(title: str, suites: Iterable[Suite]) -> None:
 
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog=".ci/tests", description=__doc__)
+    parser.add_argument(
+        "--at-once", type=int, default=pool.AT_ONCE, metavar="JOBS", help="how many jobs run side by side"
+    )
+    parser.set_defaults(gate_began=math.inf, resume=False)
     commands = parser.add_subparsers(dest="command")
     commands.add_parser("test", help="the log and every API of the node (the default)")
-    commands.add_parser("all", help="that and every suite; a missing tool is a failure")
+    everything = commands.add_parser("all", help="that and every suite; a missing tool or a retry is a failure")
+    everything.add_argument("--resume", action="store_true", help="skip the jobs that passed in the previous run")
     commands.add_parser("list", help="list the suites, and say which are due")
     commands.add_parser("suites", help="the named suites").add_argument("names", nargs="+", choices=BY_NAME)
     due = commands.add_parser("due", help="the suites that are due")
-    due.add_argument("--gate-began", type=float, metavar="UNIX_SECONDS", help="start none late in the gate")
+    due.add_argument(
+        "--gate-began", type=float, default=math.inf, metavar="UNIX_SECONDS", help="apply the gate's time limits"
+    )
     unsteady = commands.add_parser("unsteady", help="repeat a test program under load until it fails")
     unsteady.add_argument("--minutes", type=float, default=30)
     unsteady.add_argument("program")
@@ -155,7 +231,8 @@ def arguments() -> argparse.Namespace:
 
 def main(asked: argparse.Namespace) -> bool:
     cache = Path(os.environ["THALWEG_CACHE"]).absolute()
-    run = Run(cache / "tests")
+    options = Options(asked.at_once, asked.gate_began, is_test_all=asked.command == "all", resume=asked.resume)
+    run = Run(cache / "tests", options)
     match asked.command:
         case "list":
             due = run.due()
@@ -165,17 +242,24 @@ def main(asked: argparse.Namespace) -> bool:
         case "unsteady":
             return repeat_under_load(asked.program, asked.filters, asked.minutes, run.logs)
         case "all":
-            os.environ.update(conda.provide(cache / "conda", os.environ), CI="1")
+            os.environ["CI"] = "1"
+            os.environ.update(conda.seaweedfs(cache / "conda", os.environ))
+            os.environ.update(conda.terraform(cache / "conda", os.environ))
+            conda.install(cache / "conda", "kubernetes", os.environ["PATH"])
             return run.test(with_make_test=True, suites=SUITES)
         case "suites":
             return run.test(with_make_test=False, suites=[BY_NAME[name] for name in dict.fromkeys(asked.names)])
         case "due":
             due = run.due()
             print(*(f"{name} is due: {reason}" for name, reason in due.items()), sep="\n")
-            passed = run.test(with_make_test=False, suites=[BY_NAME[name] for name in due], gate_began=asked.gate_began)
-            print_suites("Not started for lack of time, and still due:", run.left_due)
+            passed = run.test(with_make_test=False, suites=[BY_NAME[name] for name in due])
+            print_suites(
+                "Not finished for lack of time, and still due:", (one for one in SUITES if one.name in run.left_due)
+            )
             return passed
         case _:
+            if os.environ.get("CI"):
+                os.environ.update(conda.seaweedfs(cache / "conda", os.environ))
             passed = run.test(with_make_test=True, suites=())
             print_suites("Left out; `make test-all` runs these too, and `make test SUITES=name` one of them:", SUITES)
             return passed

@@ -1,4 +1,4 @@
-"""What this machine remembers between runs, for all its clones: the time of each job, and each suite's last pass."""
+"""What this machine remembers between runs, for all its clones: job times, suite passes, and `test-all` progress."""
 
 import hashlib
 import json
@@ -19,6 +19,7 @@ class Memory:
         folder.mkdir(parents=True, exist_ok=True)
         self.times_file = folder / "times.json"
         self.passes_file = folder / "passes.json"
+        self.progress_file = folder / "progress.json"
 
     def seconds(self) -> dict[str, float]:
         return read(self.times_file)
@@ -35,6 +36,16 @@ class Memory:
     def note_failure(self, suite: str) -> None:
         """The suite is due from now on, even if its subject is as it was at its last pass."""
         write(self.passes_file, {name: last for name, last in read(self.passes_file).items() if name != suite})
+
+    def progress(self) -> dict[str, str]:
+        """The jobs that have passed in the latest `make test-all`, each with the commit that it tested."""
+        return read(self.progress_file)
+
+    def note_progress(self, title: str, commit: str) -> None:
+        write(self.progress_file, {**self.progress(), title: commit})
+
+    def forget_progress(self) -> None:
+        self.progress_file.unlink(missing_ok=True)
 
 
 def read(file: Path) -> dict[str, Any]:

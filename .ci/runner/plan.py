@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from jobs import Job
-from suites import IN_MAKE_TEST, Suite
+from suites import IN_MAKE_TEST, TIMED, Suite
 
 # The longest programs, for a machine that has not timed them yet.
 USUAL_SECONDS = {"system": 450, "crash": 90, "kinesis": 80, "raft": 70, "smoke": 50, "commands": 45, "models": 40}
@@ -34,21 +34,29 @@ def suite_of(program: str, test: str, suites: Iterable[Suite]) -> str:
 
 
 def divide(programs: Iterable[Job], listed: Mapping[str, Sequence[str]], suites: Sequence[Suite]) -> list[Job]:
-    """Puts each test into exactly one job. `listed` has the tests of the programs that suites name."""
+    """Puts each test into exactly one job. `listed` has the tests of the programs that suites.py names."""
     jobs = []
     for program in programs:
         if program.name not in listed:
             jobs.append(program)
-        by_suite: dict[str, list[str]] = {}
+        parts: dict[tuple[str, bool], list[str]] = {}
         for test in listed.get(program.name, ()):
-            by_suite.setdefault(suite_of(program.name, test, suites), []).append(test)
-        jobs += [replace(program, suite=suite, tests=tuple(tests)) for suite, tests in by_suite.items()]
+            is_timed = test.startswith(TIMED.get(program.name, ()))
+            parts.setdefault((suite_of(program.name, test, suites), is_timed), []).append(test)
+        for (suite, is_timed), tests in parts.items():
+            job = replace(program, suite=suite, tests=tuple(tests))
+            jobs.append(undisturbed(job) if is_timed else job)
     return jobs + [replace(command, suite=suite.name) for suite in suites for command in suite.commands]
+
+
+def undisturbed(job: Job) -> Job:
+    """A job whose tests run one at a time, while no other job runs."""
+    return replace(job, name=f"{job.name}:timed", alone=True, environment={**job.environment, "RUST_TEST_THREADS": "1"})
 
 
 def names_without_a_test(listed: Mapping[str, Sequence[str]], suites: Sequence[Suite]) -> list[str]:
     """What the table of suites names in vain, as after a test was renamed."""
-    tables: list[Mapping[str, Sequence[str]]] = [IN_MAKE_TEST, *(suite.tests for suite in suites)]
+    tables: list[Mapping[str, Sequence[str]]] = [IN_MAKE_TEST, TIMED, *(suite.tests for suite in suites)]
     return [
         f"{program}: {beginning}…"
         for tests in tables

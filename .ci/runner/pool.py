@@ -4,20 +4,23 @@ Holds: when the pool ends, also by a signal, no process of a job is left.
 """
 
 import contextlib
+import math
 import os
 import signal
 import subprocess
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from jobs import Job, Outcome
+from jobs import Interruption, Job, Outcome
 
 # Each Rust program runs one test a core already. With more, nodes starve and count as dead.
 AT_ONCE = 2
 # A job that takes longer hangs.
 JOB_SECONDS_MAX = 3600
+# After SIGINT, a job has this long to stop its servers and to remove its network namespaces.
+CLEANUP_SECONDS = 30
 POLL_SECONDS = 0.05
 
 
@@ -29,22 +32,31 @@ class Running:
     began: float
 
 
-def run(jobs: Iterable[Job], logs: Path) -> Iterator[Outcome]:
-    """Yields the jobs as they end. It takes the next one from `jobs` only when another may start."""
+def run(
+    jobs: Iterable[Job], logs: Path, at_once: int = AT_ONCE, deadline: float = math.inf
+) -> Generator[Outcome, None, None]:
+    """Yields the jobs as they end. It takes the next one from `jobs` only when another may start.
+
+    At `deadline`, a Unix time, it stops the running jobs, and yields the remaining ones without starting them.
+    """
     running: list[Running] = []
     try:
         for job in jobs:
             while running and job.alone:
-                yield wait_for_one(running)
+                yield wait_for_one(running, deadline)
+            if time.time() > deadline:
+                yield Outcome(job, 1, "", interruption=Interruption.DEADLINE)
+                continue
             running.append(start(job, logs))
-            while running and (job.alone or len(running) == AT_ONCE):
-                yield wait_for_one(running)
+            while running and (job.alone or len(running) >= at_once):
+                yield wait_for_one(running, deadline)
         while running:
-            yield wait_for_one(running)
+            yield wait_for_one(running, deadline)
     finally:
-        for one in running:
-            kill_group(one)
-            one.process.wait()
+        # The stack stops every job, even if a second signal arrives meanwhile.
+        with contextlib.ExitStack() as stack:
+            for one in running:
+                stack.callback(stop, one)
 
 
 def start(job: Job, logs: Path) -> Running:
@@ -62,24 +74,45 @@ def start(job: Job, logs: Path) -> Running:
     return Running(job, process, log, time.monotonic())
 
 
-def wait_for_one(running: list[Running]) -> Outcome:
+def wait_for_one(running: list[Running], deadline: float) -> Outcome:
     while True:
         for one in running:
-            seconds = time.monotonic() - one.began
-            hangs = seconds > JOB_SECONDS_MAX
-            if hangs:
-                kill_group(one)
-            pid, status, usage = os.wait4(one.process.pid, 0 if hangs else os.WNOHANG)
-            if pid:
+            if outcome := poll(one, deadline):
                 running.remove(one)
-                one.process.returncode = os.waitstatus_to_exitcode(status)
-                # A crashed test leaves its nodes behind.
-                kill_group(one)
-                output = one.log.read_text(errors="replace") + (f"\nkilled after {seconds:.0f} s\n" if hangs else "")
-                return Outcome(one.job, one.process.returncode, output, seconds, usage.ru_utime + usage.ru_stime)
+                return outcome
         time.sleep(POLL_SECONDS)
 
 
-def kill_group(one: Running) -> None:
+def poll(one: Running, deadline: float) -> Outcome | None:
+    """The outcome of a job that has exited or is out of time."""
+    seconds = time.monotonic() - one.began
+    pid, status, usage = os.wait4(one.process.pid, os.WNOHANG)
+    interruption = None
+    if pid:
+        one.process.returncode = os.waitstatus_to_exitcode(status)
+    elif seconds > JOB_SECONDS_MAX:
+        interruption = Interruption.HANG
+    elif time.time() > deadline:
+        interruption = Interruption.DEADLINE
+    else:
+        return None
+    # Also after an exit, because a crashed test leaves its nodes behind.
+    stop(one)
+    cpu_seconds = usage.ru_utime + usage.ru_stime if pid else 0.0
+    output = one.log.read_text(errors="replace")
+    return Outcome(one.job, one.process.returncode, output, seconds, cpu_seconds, interruption)
+
+
+def stop(one: Running) -> None:
+    try:
+        signal_group(one, signal.SIGINT)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            one.process.wait(CLEANUP_SECONDS)
+    finally:
+        signal_group(one, signal.SIGKILL)
+        one.process.wait()
+
+
+def signal_group(one: Running, number: signal.Signals) -> None:
     with contextlib.suppress(ProcessLookupError):
-        os.killpg(one.process.pid, signal.SIGKILL)
+        os.killpg(one.process.pid, number)

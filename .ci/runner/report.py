@@ -1,17 +1,20 @@
 """The lines that a run prints. Pure."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from jobs import Outcome, panics, passed_count, remarks, what_failed
 
 SLOWEST_SHOWN = 10
+FLAKY_LIST = ".ci/flaky-tests.txt"
 
 
 def ended(outcome: Outcome) -> str:
     """One line for a job that has passed, and all its output if it has failed."""
     count = passed_count(outcome)
     line = f"{outcome.job.title:<28} {outcome.seconds:5.0f} s" + (f" {count:5} passed" if count else "")
-    return f"ok     {line}" if outcome.passed else f"{outcome.output}\nFAILED {line}"
+    if outcome.failed:
+        return f"{outcome.output}\nFAILED {line}"
+    return f"ok     {line}" if outcome.passed else f"halted {line}"
 
 
 def slowest(outcomes: Sequence[Outcome]) -> list[str]:
@@ -29,13 +32,22 @@ def summary(first: Sequence[Outcome], again: Sequence[Outcome], failed: Sequence
     repeated += [text for outcome in everything for text in remarks(outcome, "repeated")]
     skipped = [text for outcome in everything for text in remarks(outcome, "not tested")]
     return [
-        *section("Why tests failed:", [line for one in everything if not one.passed for line in panics(one.output)]),
-        *section("Repeated, and so unsteady (`make unsteady NAME=program ARGS=test` looks for the cause):", repeated),
+        *section("Why tests failed:", [line for one in everything if one.failed for line in panics(one.output)]),
+        *section("Repeated:", repeated),
         *section("Not tested:", list(dict.fromkeys(skipped))),
         *section("FAILED:", failures),
         "",
         *([] if repeated else ["No test was repeated."]),
         f"{sum(map(passed_count, everything))} passed, {len(failures)} failed",
+    ]
+
+
+def flakes(flaky: Sequence[str], listed: Collection[str]) -> list[str]:
+    """`flaky` has the tests that needed a retry in this run, and `listed` the entries of the committed list."""
+    new = [test for test in flaky if test not in listed]
+    return [
+        *section(f"FLAKY: these tests needed a retry. Add these lines to {FLAKY_LIST}, and commit it:", new),
+        *section(f"Known flaky tests, which {FLAKY_LIST} lists until they are fixed:", sorted(listed)),
     ]
 
 

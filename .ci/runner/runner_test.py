@@ -13,7 +13,7 @@ import conda
 import main
 import plan
 import pool
-from jobs import Job, Outcome, Repeat, failed_tests, passed_count, repetition
+from jobs import Interruption, Job, Outcome, Repeat, failed_tests, passed_count, repetition
 from memory import Memory, subject_hash
 from suites import SUITES, Suite
 
@@ -49,6 +49,11 @@ class Repetitions(unittest.TestCase):
         crashed = Outcome(PROGRAM, -6, TWO_FAILED + "test c::three ... \nstack overflow\n")
         self.assertEqual(repetition(crashed), PROGRAM)
 
+    def test_the_deadline_hides_no_failure(self):
+        for output, failed in [("test a ... ok\n", False), ("test a ... FAILED\n", True), ("FAILED a.py::b\n", True)]:
+            outcome = Outcome(PROGRAM, 0, output, interruption=Interruption.DEADLINE)
+            self.assertEqual((outcome.passed, outcome.failed), (False, failed))
+
     def test_pytest_repeats_its_failed_tests_unless_a_fixture_has_failed(self):
         job = Job("sql", ("make", "test-sql"), repeat=Repeat.PYTEST)
         output = "FAILED a.py::test_x[1; 2] - no\nFAILED a.py::test_x[3]\n2 failed, 7 passed in 1s\n"
@@ -63,8 +68,14 @@ class Plans(unittest.TestCase):
         jobs = plan.divide([Job("clients", ("clients",)), PROGRAM], {"clients": tests}, SUITES)
         self.assertIn(PROGRAM, jobs)
         self.assertEqual(
-            {job.suite: job.tests for job in jobs if job.name == "clients"},
-            {"": tuple(tests[:2]), "firehose": (tests[2],), "go": (tests[3],), "sdks": (tests[4],)},
+            {job.title: (job.tests, job.alone) for job in jobs if job.tests},
+            {
+                "clients": ((tests[0],), False),
+                "clients:timed": ((tests[1],), True),
+                "firehose/clients": ((tests[2],), False),
+                "go/clients": ((tests[3],), False),
+                "sdks/clients:timed": ((tests[4],), True),
+            },
         )
 
     def test_a_name_without_a_test_is_noticed(self):
@@ -103,12 +114,12 @@ class WithFiles(unittest.TestCase):
         self.addCleanup(os.chdir, Path.cwd())
         os.chdir(ROOT)
 
-    def run_suites(self, jobs, gate_began=None, ci=""):
-        run, said = main.Run(self.folder), io.StringIO()
+    def run_suites(self, jobs, ci="", **options):
+        run, said = main.Run(self.folder, main.Options(**options)), io.StringIO()
         suites = [main.BY_NAME[name] for name in dict.fromkeys(job.suite for job in jobs)]
         patched = mock.patch.multiple(main, all_jobs=lambda: jobs, install=lambda _: None)
         with patched, mock.patch.dict(os.environ, CI=ci), contextlib.redirect_stdout(said):
-            passed = run.test(with_make_test=False, suites=suites, gate_began=gate_began)
+            passed = run.test(with_make_test=False, suites=suites)
         return passed, said.getvalue(), run
 
     def test_a_hash_follows_contents_and_names_and_a_missing_subject_is_an_error(self):
@@ -130,6 +141,33 @@ class WithFiles(unittest.TestCase):
         self.assertTrue(passed)
         self.assertIn("  go/flaky: exit code 1\n  java/inner: a: busy\n", said)
         self.assertNotIn("No test was repeated", said)
+        self.assertEqual({"  go/flaky: *", "  java/inner: a"}, set(said.split("commit it:\n")[1].splitlines()[:2]))
+
+    def test_test_all_fails_on_every_retry_and_resumes_with_that_job(self):
+        for script in (f"test -e {self.folder}/mark || ! touch {self.folder}/mark", "echo repeated: a: busy"):
+            passed, _, run = self.run_suites([shell("flaky", script, suite="go")], is_test_all=True)
+            self.assertEqual((passed, run.memory.progress(), run.memory.passes()), (False, {}, {}))
+
+    def test_an_interrupted_run_keeps_its_results_and_can_be_resumed(self):
+        runs = self.folder / "runs"
+        counted = shell("check", f"echo >> {runs}", suite="go")
+        with self.assertRaises(FileNotFoundError):
+            self.run_suites([counted, Job("check", ("/missing",), suite="java")], is_test_all=True, at_once=1)
+        self.assertEqual(list(Memory(self.folder).passes()), ["go"])
+        jobs = [counted, shell("check", "true", suite="java")]
+        for resume, count in [(True, 1), (False, 2)]:
+            passed, said, _ = self.run_suites(jobs, is_test_all=True, resume=resume)
+            self.assertEqual((passed, len(runs.read_text()), "not run again" in said), (True, count, resume))
+
+    def test_the_gate_stops_a_suite_at_its_deadline_and_leaves_it_due(self):
+        with mock.patch.object(main, "GATE_SUITES_MINUTES", 0.01), mock.patch.object(pool, "CLEANUP_SECONDS", 0):
+            passed, _, run = self.run_suites([Job("slow", ("sleep", "600"), suite="go")], gate_began=time.time())
+        self.assertEqual((passed, run.left_due, run.memory.passes()), (True, {"go"}, {}))
+
+    def test_a_failure_stands_if_no_time_is_left_for_its_retry(self):
+        with mock.patch.object(main, "GATE_RETRIES_MINUTES", 0):
+            passed, _, _ = self.run_suites([shell("check", "false", suite="go")], gate_began=time.time())
+        self.assertFalse(passed)
 
     def test_a_suite_that_fails_or_lacks_a_tool_stays_due(self):
         self.run_suites([shell("check", "true", suite="go")])
@@ -150,21 +188,21 @@ class WithFiles(unittest.TestCase):
         for minutes, left in [(61, ["go", "sql"]), (59, ["sql"])]:
             passed, _, run = self.run_suites(jobs, gate_began=time.time() - minutes * 60)
             self.assertTrue(passed)
-            self.assertEqual([suite.name for suite in run.left_due], left)
+            self.assertEqual(sorted(run.left_due), left)
             self.assertEqual("go" in run.memory.passes(), "go" not in left)
 
     def test_tools_of_conda_forge_are_demanded_and_installed_once(self):
         tools, machine = self.folder / "conda", {"PATH": str(self.folder)}
-        self.assertRaisesRegex(FileNotFoundError, "Install micromamba", conda.provide, tools, machine)
+        self.assertRaisesRegex(FileNotFoundError, "Install micromamba", conda.terraform, tools, machine)
         micromamba = self.folder / "micromamba"
-        micromamba.write_text(f"#!/bin/sh\nmkdir {tools}")
+        micromamba.write_text(f"#!/bin/sh\nmkdir {tools}/terraform")
         micromamba.chmod(0o755)
-        found = {"PATH": f"{self.folder}:{tools}/bin", "TERRAFORM_PROVIDERS": f"{tools}/plugins"}
-        self.assertEqual(conda.provide(tools, machine), found)
+        found = {"PATH": f"{self.folder}:{tools}/terraform/bin", "TERRAFORM_PROVIDERS": f"{tools}/terraform/plugins"}
+        self.assertEqual(conda.terraform(tools, machine), found)
         micromamba.unlink()
-        self.assertEqual(conda.provide(tools, machine), found)
+        self.assertEqual(conda.terraform(tools, machine), found)
 
     def test_a_job_that_hangs_is_killed(self):
-        with mock.patch.object(pool, "JOB_SECONDS_MAX", 0):
+        with mock.patch.multiple(pool, JOB_SECONDS_MAX=0, CLEANUP_SECONDS=0):
             [outcome] = pool.run([shell("hangs", "sleep 60")], self.folder)
-        self.assertEqual((outcome.exit_code, "killed after" in outcome.output), (-9, True))
+        self.assertEqual((outcome.failed, outcome.interruption), (True, Interruption.HANG))

@@ -34,6 +34,29 @@ EVERY_TEST = ("",)
 IN_MAKE_TEST = {
     "clients": ("firehose::boto3_delivers", "lambda::boto3_manages_mappings_and_invokes"),
 }
+# Tests whose result depends on real time, by the beginnings of their names. The runner gives each the whole machine,
+# because a compiler or another cluster can starve their nodes for longer than the limits that they verify.
+TIMED = {
+    # A gateway fails a write after 8 s, and refuses a second subscription only within 5 s of the first.
+    "clients": (
+        "boto3_works_",
+        "the_aws_cli_",
+        "the_go_sdk_",
+        "the_java_sdk_",
+        "the_javascript_sdk_",
+        "the_rust_sdk_",
+        "firehose::boto3_delivers",
+        "firehose::the_",
+    ),
+    "failover": EVERY_TEST,
+    "system": (
+        # A stopping node waits 3 s for its workers.
+        "groups::no_record_comes_again_when_all_nodes_are_restarted",
+        # These measure CPU time and latency.
+        "many_shards::",
+        "small_memory::jobs::",
+    ),
+}
 # What `make test` needs beside Rust and Python: chaos/process makes networks, disks and clocks.
 TOOLS_OF_MAKE_TEST = ("chaos", "openssl")
 
@@ -49,6 +72,7 @@ VIDEO = ("crates/data/media", "crates/data/video")
 CLIENT_TESTS = ("tests/clients/support", "tests/clients/clients.rs")
 LANGUAGES = ("go", "java", "node")
 DRILL_EPISODES = "rollback,returning-site,full-disk"
+KUBERNETES_BEHAVIOURS = "upgrade kill-all lose-volume"
 
 
 def in_client_tests(*names: str) -> tuple[str, ...]:
@@ -298,6 +322,19 @@ SUITES = (
         ),
         commands=(make("simulate-known"),),
         start_within_minutes=50,
+    ),
+    # It runs alone, because the control plane and four kubelets leave little CPU time to other tests.
+    Suite(
+        "kubernetes",
+        "the Helm chart on a real Kubernetes: installation, upgrade, crash and lost volume, under write load",
+        subject=(),
+        commands=(
+            Job(
+                "kubernetes",
+                ("make", "--no-print-directory", "kubernetes", f"ARGS={KUBERNETES_BEHAVIOURS}"),
+                alone=True,
+            ),
+        ),
     ),
     # A new seed may find a fault that has nothing to do with a change, so these stay out of the gate.
     Suite(

@@ -23,8 +23,7 @@ jobs:
         with: {distribution: temurin, java-version: "17"}
       - uses: actions/setup-python@v5
         with: {python-version: "3.11"}
-      # For the tools of `make test-all` that apt lacks.
-      - if: inputs.command
-        uses: mamba-org/setup-micromamba@v2
+      # For the test tools that apt lacks.
+      - uses: mamba-org/setup-micromamba@v2
       # The tests with networks, disks and clocks of their own need root.
       - run: sudo env "PATH=$PATH" "HOME=$HOME" "JAVA_HOME=$JAVA_HOME" CI=true ${{ inputs.command || '.ci/run' }}
