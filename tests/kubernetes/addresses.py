@@ -11,7 +11,7 @@ from typing import Any
 import yaml
 
 import cluster
-from trial import NAME, STREAM, Trial, delete, render
+from trial import NAME, STREAM, Trial, delete
 
 
 def outer_names(trial: Trial) -> None:
@@ -77,7 +77,8 @@ def service(trial: Trial) -> None:
 
 def prometheus(trial: Trial) -> None:
     """Prometheus finds each pod by IPv4 and IPv6 and reads it once, so the alert for missing nodes can count."""
-    monitor = yaml.safe_load(render({"serviceMonitor": {"enabled": True}})["service-monitor.yaml"])["spec"]
+    text = trial.helm.template({"serviceMonitor": {"enabled": True}}, "--show-only=templates/service-monitor.yaml")
+    monitor = yaml.safe_load(text)["spec"]
     (endpoint,) = monitor["endpoints"]
     assert len(_targets(monitor, [])) == 2 * len(cluster.pods()), "the cluster does not have both"
     assert len(_targets(monitor, endpoint["relabelings"])) == len(cluster.pods())

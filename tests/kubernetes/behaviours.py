@@ -15,26 +15,14 @@ import certificates
 import cluster
 import installations
 import upgrades
-from trial import (
-    HELM_SECONDS,
-    NAME,
-    RELEASE,
-    STREAM,
-    HelmError,
-    Trial,
-    Writer,
-    delete,
-    read_all,
-    render,
-    replace,
-    wait_for_new_node,
-)
+from helm import HelmError
+from trial import NAME, RELEASE, STREAM, Trial, Writer, delete, read_all, replace, wait_for_new_node
 
 
 def install(trial: Trial) -> None:
     """Installs the chart with its defaults, and runs the commands of its notes."""
     trial.install()
-    commands = re.findall(rf"^  kubectl .* exec {NAME}-0 -- (thalweg .*)$", render()["NOTES.txt"], re.MULTILINE)
+    commands = re.findall(rf"^  kubectl .* exec {NAME}-0 -- (thalweg .*)$", trial.helm.get("notes"), re.MULTILINE)
     assert len(commands) == 4, commands
     *_, read, login = [cluster.run_in(f"{NAME}-0", *command.split()) for command in commands]
     assert "hello" in read, read
@@ -161,7 +149,7 @@ def lose_machine(trial: Trial) -> None:
 def reinstall(trial: Trial) -> None:
     """Uninstalls the chart and installs it again on the kept volumes, with the same access key."""
     key = trial.key
-    trial.helm.uninstall(RELEASE, timeout=HELM_SECONDS)
+    trial.helm.uninstall()
     cluster.wait_until("all pods are gone", lambda: not cluster.pods())
     trial.install()
     assert trial.key == key, "the access key has changed"

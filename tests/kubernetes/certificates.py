@@ -9,7 +9,8 @@ from typing import Any
 import yaml
 
 import cluster
-from trial import CHART, HELM_SECONDS, IMAGE, NAME, RELEASE, Config, HelmError, Trial
+from helm import HelmError, Release
+from trial import IMAGE, NAME, Trial
 
 EXTENDED_USAGES = {"server auth": "serverAuth", "client auth": "clientAuth"}
 PROGRAM = str(cluster.WORK / "bin" / "thalweg")
@@ -46,7 +47,7 @@ def authority(trial: Trial) -> None:
 def _refuses(trial: Trial, tls: dict[str, str], remedy: str) -> None:
     """The chart refuses these values, because nodes would refuse each other, and names the remedy."""
     try:
-        trial.helm.upgrade(CHART, RELEASE, {**trial.values, "tls": tls}, timeout=HELM_SECONDS)
+        trial.helm.upgrade({**trial.values, "tls": tls})
     except HelmError as refused:
         assert remedy in str(refused), refused
     else:
@@ -59,8 +60,8 @@ def cert_manager(trial: Trial) -> None:
     cluster.kubectl("create", "namespace", namespace)
     cluster.kubectl("apply", "-f", "-", given=yaml.safe_dump(_kind_of_cert_manager()))
     cluster.kubectl("wait", "--for=condition=Established", "--timeout=60s", "crd/certificates.cert-manager.io")
-    helm = Config(kubeconfig_path=cluster.WORK / "run" / "kubeconfig", namespace=namespace)
-    helm.install(CHART, "small", {**IMAGE, "tls": {"issuerRef": {"name": "own"}}}, timeout=HELM_SECONDS)
+    helm = Release("small", namespace)
+    helm.install({**IMAGE, "tls": {"issuerRef": {"name": "own"}}})
     wanted = yaml.safe_load(cluster.kubectl("-n", namespace, "get", "certificate", "small-thalweg", "-o", "yaml"))[
         "spec"
     ]
@@ -75,7 +76,7 @@ def cert_manager(trial: Trial) -> None:
         assert "lacks the extended key usage `client auth`" in checked, checked
         _issue(folder, namespace, wanted)
     cluster.kubectl("-n", namespace, "rollout", "status", "statefulset/small-thalweg", "--timeout=300s")
-    helm.uninstall("small", timeout=HELM_SECONDS)
+    helm.uninstall()
 
 
 def _kind_of_cert_manager() -> dict[str, Any]:

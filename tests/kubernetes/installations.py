@@ -7,7 +7,8 @@ import yaml
 
 import cluster
 from certificates import own_certificate
-from trial import CHART, HELM_SECONDS, IMAGE, RELEASE, Chart, Config, Trial
+from helm import Release
+from trial import IMAGE, Trial
 
 # A cluster of one node, in a namespace of its own.
 SMALL = "small"
@@ -26,14 +27,14 @@ def one_namespace(trial: Trial) -> None:
     token = cluster.kubectl("-n", namespace, "create", "token", "deployer").strip()
     config = cluster.WORK / "run" / namespace
     config.write_text((cluster.WORK / "run" / "kubeconfig").read_text().replace('token: "admin"', f'token: "{token}"'))
-    helm = Config(kubeconfig_path=config, namespace=namespace)
-    helm.install(CHART, SMALL, {**IMAGE, "replicas": 1}, timeout=HELM_SECONDS, wait="watcher")
-    helm.uninstall(SMALL, timeout=HELM_SECONDS)
+    helm = Release(SMALL, namespace, config)
+    helm.install({**IMAGE, "replicas": 1}, "--wait")
+    helm.uninstall()
 
 
 def another_program(trial: Trial) -> None:
     """Another program than Helm may apply the objects of the release, again and again."""
-    objects = list(yaml.safe_load_all(trial.helm.status(RELEASE)["manifest"]))
+    objects = list(yaml.safe_load_all(trial.helm.get("manifest")))
     # Whoever applies an object owns its fields, until it applies the object without them.
     names = [{**found, "metadata": {"name": found["metadata"]["name"]}} for found in objects]
     bare = [{field: found[field] for field in ("apiVersion", "kind", "metadata")} for found in names]
@@ -65,10 +66,7 @@ def kubectl_apply(trial: Trial) -> None:
         "metricsToken": {"secretName": "own-metrics"},
     }
     for node_dead_after in ("6min", "6min", "7min"):
-        with Chart.load(CHART) as chart:
-            given = {**values, "config": {"node_dead_after": node_dead_after}}
-            rendered = chart.render(given, name=SMALL, namespace=namespace)
-        text = "\n---\n".join(text for file, text in rendered.items() if not file.endswith("NOTES.txt"))
+        text = Release(SMALL, namespace).template({**values, "config": {"node_dead_after": node_dead_after}})
         cluster.kubectl("-n", namespace, "apply", "-f", "-", given=text)
         cluster.kubectl("-n", namespace, "rollout", "status", f"statefulset/{SMALL_NAME}", "--timeout=300s")
     cluster.kubectl("-n", namespace, "wait", "--for=condition=Complete", "--timeout=120s", "job", "--all")
@@ -109,8 +107,8 @@ def common_values(trial: Trial) -> None:
             "service": {"spec": {"sessionAffinity": "ClientIP"}},
         },
     }
-    helm = Config(kubeconfig_path=cluster.WORK / "run" / "kubeconfig", namespace=namespace)
-    helm.install(CHART, SMALL, values, timeout=HELM_SECONDS)
+    helm = Release(SMALL, namespace)
+    helm.install(values)
     cluster.kubectl("-n", namespace, "rollout", "status", "statefulset/records", "--timeout=300s")
 
     def found(kind: str, name: str) -> dict[str, Any]:
@@ -132,4 +130,4 @@ def common_values(trial: Trial) -> None:
     assert service["loadBalancerSourceRanges"] == ["10.0.0.0/8"]
     assert found("ingress", "records")["spec"]["rules"][0]["host"] == "kinesis.example"
     assert found("serviceaccount", "records")["metadata"]["annotations"]["example.org/role"] == "backups"
-    helm.uninstall(SMALL, timeout=HELM_SECONDS)
+    helm.uninstall()

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import cluster
+from helm import HelmError, Release
 
 # Before any import that starts threads: they stay in the network in which they were started.
 cluster.enter_network()
@@ -14,21 +15,15 @@ cluster.enter_network()
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests" / "chart" / "helm"))
 
-from chart import render  # noqa: E402
-from helm_python import Config  # noqa: E402
-from helm_python.chart import Chart  # noqa: E402
-from helm_python.errors import HelmError  # noqa: E402
 from records import Writer, read_all  # noqa: E402
 
 # Other modules import these from here, after this one has entered the network.
-__all__ = ["Chart", "Config", "HelmError", "Writer", "read_all", "render"]
+__all__ = ["Writer", "read_all"]
 
 RELEASE = "streams"
 NAME = "streams-thalweg"
 STREAM = "orders"
-CHART = str(ROOT / "helm" / "thalweg")
 IMAGE = {"image": {"repository": "local/thalweg", "tag": "1", "pullPolicy": "Never"}}
-HELM_SECONDS = 300
 
 Pods = dict[str, dict[str, Any]]
 
@@ -37,7 +32,7 @@ class Trial:
     """The installed chart, and the records that are written to it."""
 
     def __init__(self) -> None:
-        self.helm = Config(kubeconfig_path=cluster.WORK / "run" / "kubeconfig", namespace=cluster.NAMESPACE)
+        self.helm = Release(RELEASE)
         self.values: dict[str, Any] = dict(IMAGE)
         self.writer: Writer | None = None
         self.key: dict[str, str] = {}
@@ -45,13 +40,13 @@ class Trial:
     def upgrade(self, **values: Any) -> None:
         """`helm upgrade` with some values changed."""
         wanted = {**self.values, **values}
-        self.helm.upgrade(CHART, RELEASE, wanted, timeout=HELM_SECONDS)
+        self.helm.upgrade(wanted)
         self.values = wanted
 
     def refused(self, job: str, **values: Any) -> str:
         """What the job before an upgrade says that refuses it."""
         try:
-            self.helm.upgrade(CHART, RELEASE, {**self.values, **values}, timeout=HELM_SECONDS)
+            self.helm.upgrade({**self.values, **values})
         except HelmError:
             failed = cluster.pods(f"app.kubernetes.io/component={job}").values()
             (said,) = [pod["status"]["containerStatuses"][0]["state"]["terminated"]["message"] for pod in failed]
@@ -100,7 +95,7 @@ class Trial:
 
     def install(self) -> None:
         """The chart with its defaults; then the commands of its notes."""
-        self.helm.install(CHART, RELEASE, self.values, timeout=HELM_SECONDS, wait="watcher")
+        self.helm.install(self.values, "--wait")
         _, secret = cluster.call("GET", f"/api/v1/namespaces/{cluster.NAMESPACE}/secrets/{NAME}-access-key")
         self.key = {name: _decoded(text) for name, text in secret["data"].items()}
 

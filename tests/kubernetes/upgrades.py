@@ -3,7 +3,8 @@
 import re
 
 import cluster
-from trial import CHART, HELM_SECONDS, NAME, RELEASE, HelmError, Trial, delete, uids
+from helm import HelmError
+from trial import NAME, Trial, delete, uids
 
 
 def upgrade(trial: Trial) -> None:
@@ -21,7 +22,7 @@ def rollback(trial: Trial) -> None:
     trial.upgrade(config={"node_dead_after": "2min"})
     trial.roll(before)
     before = cluster.pods()
-    trial.helm.rollback(RELEASE, timeout=HELM_SECONDS)
+    trial.helm.rollback()
     trial.roll(before)
 
 
@@ -49,12 +50,12 @@ def mistyped_image(trial: Trial) -> None:
     image, before = trial.values["image"], uids(cluster.pods())
     mistyped = {**trial.values, "image": {**image, "tag": "2"}}
     try:
-        trial.helm.upgrade(CHART, RELEASE, mistyped, timeout=20)
+        trial.helm.upgrade(mistyped, "--timeout=20s")
     except HelmError:
         assert uids(cluster.pods()) == before, "a pod was replaced"
     else:
         raise AssertionError("nothing noticed that there is no such image")
-    trial.helm.upgrade(CHART, RELEASE, {**mistyped, "upgradeCheck": {"enabled": False}}, timeout=HELM_SECONDS)
+    trial.helm.upgrade({**mistyped, "upgradeCheck": {"enabled": False}})
 
     def away() -> list[str]:
         return [name for name, pod in cluster.pods().items() if not cluster.is_ready(pod)]
@@ -71,7 +72,7 @@ def storage_class(trial: Trial) -> None:
     before = uids(cluster.pods())
     change = {"size": "20Gi", "storageClass": "local"}
     try:
-        trial.helm.upgrade(CHART, RELEASE, {**trial.values, "persistence": change}, timeout=HELM_SECONDS)
+        trial.helm.upgrade({**trial.values, "persistence": change})
     except HelmError as refused:
         (command,) = re.findall(r"`kubectl -n \w+ (delete statefulset [^`]+)`", str(refused))
     cluster.kubectl(*command.split())

@@ -1,7 +1,7 @@
 """The names of services and pods, from the API server: dns.py API TOKEN ADDRESS.
 
-Answers questions for IPv4 and IPv6 addresses, and those for others with nothing. After SIGUSR1 it does not follow the API
-server, as if all its news were late, and after SIGUSR2 it does so again.
+Answers questions for IPv4 and IPv6 addresses, and those for others with nothing. After SIGUSR1 it does not follow the
+API server, as if all its news were late, and after SIGUSR2 it does so again.
 """
 
 import json
