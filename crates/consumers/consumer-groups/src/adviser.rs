@@ -26,7 +26,7 @@ use tonic::{Request, Response, Status};
 
 use crate::context::{ConsumerGroupImage, Context, Parts, find_stream};
 use crate::kafka;
-use crate::members::{Advice, CallId, Members, Report};
+use crate::members::{Advice, CallId, Members, Report, Shards};
 use crate::monitor::ConsumerGroupMonitor;
 
 /// Cursors that are read at the same time.
@@ -152,7 +152,9 @@ impl AdviserApi {
         let state = request.state();
         let (tenure, image) = self.advised(request.adviser_shard.as_ref(), request.group)?;
         // After a split or merge, one of the two catalogs is older. The member keeps its shards until its next report.
-        if image.adviser_shard() != Some(tenure.shard) {
+        let is_missing = |shard: &u32| image.stream.visible_shard(ShardId(*shard)).is_none();
+        let is_behind = request.revision > image.revision && request.held_shards.iter().any(is_missing);
+        if is_behind || image.adviser_shard() != Some(tenure.shard) {
             return Ok(AdviseResponse { shards: request.held_shards, replaced: false, only_free: true });
         }
         let group = self.group(tenure);
@@ -178,9 +180,14 @@ impl AdviserApi {
             problem: request.problem,
         };
         let mut state = group.state.lock();
-        let ready = &image.stream.readable_shards(&state.finished) & &state.known;
+        let shards = state.shards(&image.stream);
         let now = Instant::now();
-        Ok(match state.members.on_report(report, &ready, now) {
+        for (member, shard) in state.members.expire(now) {
+            // The conformance suite reads this line.
+            let stream = &image.stream.name;
+            tracing::debug!(%stream, group = image.group.name, member, shard = shard.0, "a lease timed out");
+        }
+        Ok(match state.members.on_report(report, &shards, now) {
             Advice::Hold(shards) => AdviseResponse {
                 shards: shards.into_iter().map(|shard| shard.0).collect(),
                 replaced: false,
@@ -252,6 +259,17 @@ impl AdvisedConsumerGroup {
 }
 
 impl State {
+    fn shards(&self, stream: &Stream) -> Shards {
+        let ready = &stream.readable_shards(&self.finished) & &self.known;
+        let is_unknown = |shard: &ShardId| {
+            let waits =
+                || stream.unfinished_parents(*shard, &self.finished).iter().any(|parent| self.known.contains(parent));
+            !ready.contains(shard) && !self.finished.contains(shard) && !waits()
+        };
+        let unknown = stream.visible_shards().map(|shard| shard.id).filter(is_unknown).collect();
+        Shards { ready, unknown }
+    }
+
     fn due(&self, image: &ConsumerGroupImage) -> Vec<ShardId> {
         let is_time = self.read_at.is_none_or(|at| at.elapsed() >= READ_INTERVAL);
         let is_open = |shard: ShardId| image.stream.shards.get(shard).is_some_and(|shard| shard.is_open());

@@ -31,6 +31,7 @@ mod lag_events;
 mod members;
 mod monitor;
 mod node_member;
+mod save;
 mod service;
 mod starts;
 mod work;

@@ -7,7 +7,8 @@
 //! ```
 //! Holds: a member that is silent or disconnected keeps its shards for [`HOLD`], so that a worker that restarts gets
 //! them back, unless its name was made up for a process that has ended. A shard is offered to its next member only when
-//! the former one no longer holds it.
+//! the former one no longer holds it, and has saved its acknowledgements. The adviser never revokes a shard merely
+//! because it has not read a cursor or heard from a member yet.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -22,6 +23,8 @@ use crate::assign::{Assignment, assign};
 pub(crate) const HOLD: Duration = Duration::from_secs(10);
 /// The same if its connection has ended and its name ends with its process. A process that lives connects again sooner.
 const HOLD_PROCESS: Duration = Duration::from_secs(1);
+/// How long after its last regular report a replaced call keeps its shards. A live node reports again within that time.
+const HOLD_REPLACED: Duration = Duration::from_secs(2);
 
 /// How many calls of a member are remembered that a later one has replaced.
 const REPLACED_MAX: usize = 8;
@@ -52,6 +55,22 @@ pub(crate) struct Report {
     pub(crate) problem: String,
 }
 
+/// The shards that members may hold. All others are finished, or wait for a parent.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Shards {
+    /// The shards to divide.
+    pub(crate) ready: BTreeSet<ShardId>,
+    /// Shards whose own cursor, or that of a parent, has not been read. They are neither assigned nor revoked.
+    pub(crate) unknown: BTreeSet<ShardId>,
+}
+
+/// A call that has ended or was replaced, and whose node is still saving the acknowledgements for these shards.
+#[derive(Clone, Debug)]
+struct ClosingCall {
+    held: BTreeSet<ShardId>,
+    until: Instant,
+}
+
 /// What the member should do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Advice {
@@ -70,6 +89,11 @@ struct Member {
 }
 
 impl Member {
+    /// False for a member that is only known from cursors.
+    fn has_reported(&self) -> bool {
+        self.report.call != CallId::default()
+    }
+
     /// Whether its shards still wait for it.
     fn is_expected(&self, now: Instant) -> bool {
         let has_ended = self.report.one_process && self.report.state == MemberState::Disconnected;
@@ -80,7 +104,7 @@ impl Member {
     /// was there first. A new one goes by the clocks of the nodes.
     fn is_replaced(&self, report: &Report, has_heard_all: bool) -> bool {
         let known = self.report.call;
-        if report.call == known || known == CallId::default() {
+        if report.call == known || !self.has_reported() {
             return false;
         }
         // A call that has just begun holds nothing. One that does has been silent, and its member has gone on elsewhere.
@@ -93,6 +117,7 @@ impl Member {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Members {
     members: BTreeMap<String, Member>,
+    closing: BTreeMap<(String, CallId), ClosingCall>,
     /// When the adviser began to hear its members.
     began: Option<Instant>,
     assignment: Assignment,
@@ -118,38 +143,52 @@ impl Members {
             heard: now,
             replaced: VecDeque::new(),
         });
-        if member.report.call == CallId::default() {
+        if !member.has_reported() {
             member.report.held.insert(shard);
+            member.report.order.push(shard);
         }
         self.assignment.entry(shard).or_insert_with(|| owner.to_owned());
     }
 
-    /// Notes a report, and divides the shards that are `ready` anew.
-    pub(crate) fn on_report(&mut self, report: Report, ready: &BTreeSet<ShardId>, now: Instant) -> Advice {
-        self.members.retain(|_, member| member.is_expected(now));
-        let name = report.member.clone();
+    /// Forgets the members and calls that have been silent for too long. Returns the shards that they still held, each
+    /// with the member's name.
+    pub(crate) fn expire(&mut self, now: Instant) -> Vec<(String, ShardId)> {
+        let members = self.members.extract_if(.., |_, member| !member.is_expected(now));
+        let calls = self.closing.extract_if(.., |_, call| call.until <= now);
+        members
+            .map(|(name, member)| (name, member.report.held))
+            .chain(calls.map(|((name, _), call)| (name, call.held)))
+            .flat_map(|(name, held)| held.into_iter().map(move |shard| (name.clone(), shard)))
+            .collect()
+    }
+
+    /// Notes a report, and divides the shards again.
+    pub(crate) fn on_report(&mut self, mut report: Report, shards: &Shards, now: Instant) -> Advice {
+        self.expire(now);
         self.began.get_or_insert(now);
-        let has_heard_all = !self.is_new(now);
-        if self.members.get(&name).is_some_and(|known| known.is_replaced(&report, has_heard_all)) {
+        let is_new = self.is_new(now);
+        let name = report.member.clone();
+        let was_closing = self.closing.remove(&(name.clone(), report.call)).is_some();
+        if was_closing || self.members.get(&name).is_some_and(|known| known.is_replaced(&report, !is_new)) {
+            self.note_closing(&report, now);
             return Advice::Replaced;
         }
-        let former = self.members.remove(&name);
-        if report.state != MemberState::Left {
-            let mut replaced = VecDeque::new();
-            if let Some(former) = former {
-                replaced = former.replaced;
-                if former.report.call != report.call {
-                    replaced.push_front(former.report.call);
-                    replaced.truncate(REPLACED_MAX);
-                }
-            }
-            self.members.insert(name.clone(), Member { report, heard: now, replaced });
+        if report.state != MemberState::Working {
+            self.note_closing(&report, now);
+            report.held.clear();
         }
-        let takes = self.members.iter().map(|(name, member)| (name.clone(), member.report.shards_max)).collect();
-        let order = self.members.values().flat_map(|member| member.report.order.iter().copied().zip(0..)).collect();
-        self.assignment = assign(ready, &takes, &self.assignment, &order);
+        let former = self.members.get(&name).filter(|former| former.has_reported());
+        // A member that returns after its timeout may report shards that others have claimed since.
+        let confirmed = match former {
+            Some(former) => &report.held & &former.report.held,
+            None if is_new => self.adopt(&report),
+            None => BTreeSet::new(),
+        };
+        self.register(report, now);
+        self.divide(shards, is_new);
         let own = self.assignment.iter().filter(|(_, member)| **member == name).map(|(shard, _)| *shard);
-        let advised: BTreeSet<ShardId> = own.filter(|shard| !self.is_held_by_another(*shard, &name)).collect();
+        let advised: BTreeSet<ShardId> =
+            own.filter(|shard| confirmed.contains(shard) || !self.is_held_by_another(*shard, &name, now)).collect();
         if let Some(member) = self.members.get_mut(&name).filter(|member| member.report.state == MemberState::Working) {
             // The member claims them before its next report.
             member.report.held.extend(&advised);
@@ -157,13 +196,67 @@ impl Members {
         Advice::Hold(advised)
     }
 
+    fn note_closing(&mut self, report: &Report, heard: Instant) {
+        if !report.held.is_empty() {
+            let until = heard + if report.state == MemberState::Working { HOLD_REPLACED } else { HOLD };
+            self.closing.insert((report.member.clone(), report.call), ClosingCall { held: report.held.clone(), until });
+        }
+    }
+
+    /// Assigns a member the shards that it holds at its first report, unless a cursor or a report names another owner. The
+    /// member may have claimed them after this adviser read their cursors. Returns those shards.
+    fn adopt(&mut self, report: &Report) -> BTreeSet<ShardId> {
+        let others = self.members.values().filter(|other| other.report.member != report.member);
+        let owned: BTreeSet<ShardId> = others.flat_map(|other| other.report.order.iter().copied()).collect();
+        let adopted = &report.held - &owned;
+        self.assignment.extend(adopted.iter().map(|shard| (*shard, report.member.clone())));
+        adopted
+    }
+
+    /// Stores the newest report of a member, or forgets a member that has left.
+    fn register(&mut self, report: Report, now: Instant) {
+        let mut replaced = VecDeque::new();
+        if let Some(mut former) = self.members.remove(&report.member) {
+            if former.has_reported() && former.report.call != report.call {
+                self.note_closing(&former.report, former.heard);
+                former.replaced.push_front(former.report.call);
+                former.replaced.truncate(REPLACED_MAX);
+            }
+            replaced = former.replaced;
+        }
+        if report.state != MemberState::Left {
+            self.members.insert(report.member.clone(), Member { report, heard: now, replaced });
+        }
+    }
+
+    fn divide(&mut self, shards: &Shards, is_new: bool) {
+        // A division that is based on some of the shards or members would be reversed once the others are known.
+        let is_learning = is_new && (!shards.unknown.is_empty() || !self.members.values().all(Member::has_reported));
+        let mut pinned = Assignment::new();
+        let mut takes = BTreeMap::new();
+        for (name, Member { report, .. }) in &self.members {
+            for shard in &report.held {
+                let is_own = self.assignment.entry(*shard).or_insert_with(|| name.clone()) == name;
+                if is_own && (shards.unknown.contains(shard) || (is_learning && shards.ready.contains(shard))) {
+                    pinned.insert(*shard, name.clone());
+                }
+            }
+            let unknown = report.held.intersection(&shards.unknown).count();
+            takes.insert(name.clone(), report.shards_max.saturating_sub(unknown));
+        }
+        let order = self.members.values().flat_map(|member| member.report.order.iter().copied().zip(0..)).collect();
+        self.assignment = assign(&shards.ready, &takes, &self.assignment, &order);
+        self.assignment.extend(pinned);
+    }
+
     /// Whether the adviser has not had the time to hear all members, and may not know who holds a shard.
     pub(crate) fn is_new(&self, now: Instant) -> bool {
         self.began.is_none_or(|began| now.duration_since(began) < HOLD)
     }
 
-    fn is_held_by_another(&self, shard: ShardId, name: &str) -> bool {
+    fn is_held_by_another(&self, shard: ShardId, name: &str, now: Instant) -> bool {
         self.members.iter().any(|(other, member)| other != name && member.report.held.contains(&shard))
+            || self.closing.values().any(|call| now < call.until && call.held.contains(&shard))
     }
 
     /// The members, for operators.
@@ -184,131 +277,4 @@ impl Members {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn shards(ids: &[u32]) -> BTreeSet<ShardId> {
-        ids.iter().copied().map(ShardId).collect()
-    }
-
-    fn report(member: &str, began_ms: u64, held: &[u32]) -> Report {
-        Report {
-            member: member.to_owned(),
-            call: CallId { began_ms, number: 0 },
-            state: MemberState::Working,
-            shards_max: usize::MAX,
-            held: shards(held),
-            order: held.iter().copied().map(ShardId).collect(),
-            one_process: false,
-            oldest_unacked_ms: 0,
-            node_address: String::new(),
-            problem: String::new(),
-        }
-    }
-
-    fn hold(ids: &[u32]) -> Advice {
-        Advice::Hold(shards(ids))
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_new_member_gets_its_share_when_the_others_have_given_it_back() {
-        let (mut members, ready, now) = (Members::default(), shards(&[0, 1, 2, 3]), Instant::now());
-        assert_eq!(members.on_report(report("a", 1, &[]), &ready, now), hold(&[0, 1, 2, 3]));
-        assert_eq!(members.on_report(report("a", 1, &[0, 1, 2, 3]), &ready, now), hold(&[0, 1, 2, 3]));
-        assert_eq!(members.on_report(report("b", 2, &[]), &ready, now), hold(&[]), "`a` still holds them");
-        assert_eq!(members.on_report(report("a", 1, &[0, 1, 2, 3]), &ready, now), hold(&[0, 1]));
-        assert_eq!(members.on_report(report("a", 1, &[0, 1, 3]), &ready, now), hold(&[0, 1]));
-        assert_eq!(members.on_report(report("b", 2, &[]), &ready, now), hold(&[2]));
-    }
-
-    /// Otherwise both would get the same records.
-    #[tokio::test(start_paused = true)]
-    async fn a_member_that_joins_at_the_same_time_as_another_gets_none_of_its_shards() {
-        let (mut members, ready, now) = (Members::default(), shards(&[0, 1]), Instant::now());
-        assert_eq!(members.on_report(report("a", 1, &[]), &ready, now), hold(&[0, 1]));
-        assert_eq!(members.on_report(report("b", 1, &[]), &ready, now), hold(&[]), "`a` is claiming them");
-        assert_eq!(members.on_report(report("a", 1, &[0, 1]), &ready, now), hold(&[0]));
-        assert_eq!(members.on_report(report("a", 1, &[0]), &ready, now), hold(&[0]));
-        assert_eq!(members.on_report(report("b", 1, &[]), &ready, now), hold(&[1]));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_worker_that_restarts_gets_its_shards_back_and_one_that_stays_away_loses_them() {
-        let (mut members, ready, now) = (Members::default(), shards(&[0, 1]), Instant::now());
-        members.on_report(report("a", 1, &[]), &ready, now);
-        members.on_report(report("b", 1, &[]), &ready, now);
-        members.on_report(report("a", 1, &[0]), &ready, now);
-        members.on_report(report("b", 1, &[1]), &ready, now);
-        let away = Report { state: MemberState::Disconnected, ..report("a", 1, &[]) };
-        members.on_report(away, &ready, now);
-        let soon = now + HOLD / 2;
-        assert_eq!(members.on_report(report("b", 1, &[1]), &ready, soon), hold(&[1]));
-        assert_eq!(members.clone().on_report(report("a", 5, &[]), &ready, soon), hold(&[0]));
-        assert_eq!(members.on_report(report("b", 1, &[1]), &ready, now + HOLD), hold(&[0, 1]));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn nobody_waits_long_for_a_name_that_has_ended_with_its_process() {
-        let (mut members, ready, now) = (Members::default(), shards(&[0, 1]), Instant::now());
-        let made_up = |held| Report { one_process: true, ..report("a", 1, held) };
-        members.on_report(made_up(&[0]), &ready, now);
-        members.on_report(report("b", 1, &[1]), &ready, now);
-        members.on_report(Report { state: MemberState::Disconnected, ..made_up(&[]) }, &ready, now);
-        assert_eq!(members.clone().on_report(report("b", 1, &[1]), &ready, now + HOLD_PROCESS / 2), hold(&[1]));
-        assert_eq!(members.on_report(report("b", 1, &[1]), &ready, now + HOLD_PROCESS), hold(&[0, 1]));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_shard_whose_record_takes_long_stays_when_another_one_can_move() {
-        let (mut members, ready, now) = (Members::default(), shards(&[0, 1]), Instant::now());
-        members.on_report(report("a", 1, &[]), &ready, now);
-        members.on_report(report("a", 1, &[1, 0]), &ready, now);
-        members.on_report(report("b", 1, &[]), &ready, now);
-        assert_eq!(members.on_report(report("a", 1, &[1, 0]), &ready, now), hold(&[1]));
-        assert_eq!(members.on_report(report("a", 1, &[1]), &ready, now), hold(&[1]));
-        assert_eq!(members.on_report(report("b", 1, &[]), &ready, now), hold(&[0]));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_member_that_leaves_gives_its_shards_to_the_others_at_once() {
-        let (mut members, ready, now) = (Members::default(), shards(&[0, 1]), Instant::now());
-        members.on_report(report("a", 1, &[0]), &ready, now);
-        members.on_report(report("b", 1, &[1]), &ready, now);
-        members.on_report(Report { state: MemberState::Left, ..report("a", 1, &[]) }, &ready, now);
-        assert_eq!(members.on_report(report("b", 1, &[1]), &ready, now), hold(&[0, 1]));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn of_two_calls_with_one_name_the_later_one_counts() {
-        let (mut members, ready, now) = (Members::default(), shards(&[0]), Instant::now());
-        members.on_report(report("a", 1, &[0]), &ready, now);
-        assert_eq!(members.on_report(report("a", 2, &[]), &ready, now), hold(&[0]));
-        assert_eq!(members.on_report(report("a", 1, &[0]), &ready, now), Advice::Replaced);
-    }
-
-    /// Otherwise a worker could not restart while the clock of its former node is ahead.
-    #[tokio::test(start_paused = true)]
-    async fn a_call_that_joins_later_counts_although_the_clock_of_its_node_is_behind() {
-        let (mut members, ready, began) = (Members::default(), shards(&[0]), Instant::now());
-        members.on_report(report("a", 9_000, &[0]), &ready, began);
-        let now = began + HOLD / 2;
-        members.on_report(report("a", 9_000, &[0]), &ready, now);
-        let now = began + HOLD;
-        let late = Report { state: MemberState::Disconnected, ..report("a", 4, &[]) };
-        assert_eq!(members.on_report(late, &ready, now), Advice::Replaced, "it has ended already");
-        assert_eq!(members.on_report(report("a", 5, &[]), &ready, now), hold(&[0]));
-        assert_eq!(members.on_report(report("a", 9_000, &[0]), &ready, now), Advice::Replaced);
-        assert_eq!(members.on_report(report("a", 5, &[0]), &ready, now), hold(&[0]));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_new_adviser_leaves_the_owners_of_shards_the_time_to_report() {
-        let (mut members, ready, now) = (Members::default(), shards(&[0, 1]), Instant::now());
-        members.learn(ShardId(0), "a", now);
-        members.learn(ShardId(1), "a", now);
-        assert_eq!(members.on_report(report("b", 9, &[]), &ready, now), hold(&[]));
-        assert_eq!(members.on_report(report("a", 1, &[0, 1]), &ready, now), hold(&[0]));
-        assert_eq!(members.on_report(report("a", 1, &[0]), &ready, now), hold(&[0]));
-        assert_eq!(members.on_report(report("b", 9, &[]), &ready, now), hold(&[1]));
-    }
-}
+mod members_test;

@@ -11,6 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -25,6 +26,8 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::claim::claim;
 use crate::context::{ConsumerGroupImage, Context, Parts};
+use crate::members::HOLD;
+use crate::save::retry_for;
 
 /// Shards that are claimed or measured at the same time.
 const CALLS_MAX: usize = 32;
@@ -36,6 +39,8 @@ pub struct HeldShard {
     pub done: Option<SequenceNumber>,
     /// What this node or the one before it is about to do.
     pub note: Bytes,
+    /// How much of `done` is replicated.
+    saved: Option<SequenceNumber>,
     token: u64,
     /// The number of the newest note, or of the one that is being saved.
     note_number: u64,
@@ -284,7 +289,7 @@ impl NodeMember {
         release: bool,
     ) -> Result<(), MemberError> {
         let Progress { done, note, is_finished } = progress;
-        let (request, stream) = {
+        let (request, stream, timeout) = {
             let mut state = self.state.lock();
             let state = &mut *state;
             let present = state.held.get_mut(&shard).filter(|present| present.token == held.token);
@@ -303,10 +308,12 @@ impl NodeMember {
                 note: (!release).then(|| CursorNote { number, text: note.clone() }),
                 counts: Some((&present.counts).into()),
             };
-            (request, state.image.stream.name.clone())
+            // A failed save drops the shard, and with it a position that only this node knows.
+            let timeout = if present.done > present.saved { HOLD } else { Duration::ZERO };
+            (request, state.image.stream.name.clone(), timeout)
         };
         let token = request.token;
-        let advanced = self.context.cursors(&stream).advance(request).await;
+        let advanced = retry_for(timeout, || self.context.save(&stream, request.clone())).await;
         let mut state = self.state.lock();
         let is_same = |held: &HeldShard| held.token == token;
         match advanced {
@@ -317,6 +324,7 @@ impl NodeMember {
             Ok(_) => {
                 if let Some(held) = state.held.get_mut(&shard).filter(|held| is_same(held)) {
                     (held.done, held.note) = (done.max(held.done), note);
+                    held.saved = done.max(held.saved);
                 }
             }
             Err(error) => {
@@ -399,6 +407,7 @@ impl HeldShard {
     fn of(cursor: &Cursor) -> HeldShard {
         let CursorNote { number: note_number, text: note } = cursor.note.clone().unwrap_or_default();
         let counts = reader_counts(cursor.counts.as_ref());
-        HeldShard { done: cursor.done.parse().ok(), note, token: cursor.token, note_number, is_unwanted: false, counts }
+        let done = cursor.done.parse().ok();
+        HeldShard { done, saved: done, note, token: cursor.token, note_number, is_unwanted: false, counts }
     }
 }

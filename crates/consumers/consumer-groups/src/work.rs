@@ -9,6 +9,7 @@
 //! Holds: the session never waits for its client. A handler that takes long delays only the records of its own member,
 //! and the member keeps its shards.
 
+mod checkpoint;
 mod credit;
 mod delivery;
 mod lease;

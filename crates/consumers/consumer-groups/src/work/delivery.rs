@@ -13,7 +13,7 @@ use thalweg_types::{BatchError, BatchSummary, SequenceNumber};
 use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
-use super::lease::{Lease, LeaseEnd};
+use super::lease::Lease;
 use super::progress::{Delivery, Form};
 
 /// Bytes of the records in one message. Most gRPC clients accept 4 MiB. A larger record comes alone.
@@ -42,11 +42,11 @@ impl Waiting for UnopenedBatch {
 }
 
 impl Lease {
-    /// Delivers records. Ends only if the shard cannot be read.
-    pub(super) async fn follow(&self, done: Option<SequenceNumber>) -> LeaseEnd {
+    /// Delivers records. Ends only if the shard cannot be read, and returns the reason.
+    pub(super) async fn follow(&self, done: Option<SequenceNumber>) -> String {
         let filter = match Filter::optional(self.image.group.filter.as_deref().unwrap_or_default()) {
             Ok(filter) => filter,
-            Err(error) => return LeaseEnd::Lost(error.to_string()),
+            Err(error) => return error.to_string(),
         };
         let mut position = self.image.position_after(done);
         let stream = &self.image.stream;
@@ -74,12 +74,12 @@ impl Lease {
                 }
                 // A shard that is not found was removed by retention, or is new to the node that answered. It does not
                 // count as finished: the catalog shows which is the case.
-                Err(error) => return LeaseEnd::Lost(error.to_string()),
+                Err(error) => return error.to_string(),
             };
             position = Position::Index(page.next_index);
             self.deliver(page.records, filter.as_ref(), page.millis_behind_latest).await;
             if let Err(error) = self.deliver_unopened(unopened.into(), page.millis_behind_latest).await {
-                return LeaseEnd::Lost(error.to_string());
+                return error.to_string();
             }
             if self.progress.lock().stopped().is_some() {
                 break;

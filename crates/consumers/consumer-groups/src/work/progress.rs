@@ -17,6 +17,8 @@ pub(super) enum Stop {
     Revoked { until: Instant },
     /// The client gave the shard back.
     Released,
+    /// The client closed the call.
+    Left,
     /// The call ended, and the member may come back.
     Disconnected,
     /// The group was moved to another position or deleted.
@@ -206,7 +208,7 @@ impl Progress {
         let (release, is_over) = match &self.stop {
             None => (false, false),
             Some(Stop::Revoked { until }) => (is_empty || now >= *until, false),
-            Some(Stop::Released) => (true, false),
+            Some(Stop::Released | Stop::Left) => (true, false),
             Some(Stop::Disconnected | Stop::Void) => (false, true),
         };
         Due {

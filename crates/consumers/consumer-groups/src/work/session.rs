@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use thalweg_client::CallError;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
@@ -22,7 +22,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tonic::{Status, Streaming};
 
-use super::lease::{Lease, LeaseEnd};
+use super::checkpoint::{LeaseEnd, REVOKE_TIMEOUT};
+use super::lease::Lease;
 use super::outbox::Outbox;
 use super::progress::Stop;
 use crate::context::{ConsumerGroupImage, Context};
@@ -31,12 +32,14 @@ use crate::service::of_application;
 
 /// How often a member is reported to the adviser.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a client may take for the records that it has when its shard goes to another member.
-const REVOKE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a client may take for them when the node stops.
+/// How long a client may take to finish its records when the node stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long the end of a call may wait for the leaders of its shards.
+/// How long the client, or a node that is stopping, waits for the last acknowledgements of a call to be saved.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the node keeps trying to save them. This covers several elections.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The maximum number of buffered requests that are still read after a call has ended.
+const LAST_REQUESTS_MAX: usize = 16 * 1024;
 /// Well below the idle time of any proxy.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 const UNACKED_BYTES_DEFAULT: u64 = 8 * 1024 * 1024;
@@ -82,6 +85,7 @@ async fn join(
     let image = context.find_soon(&stream, &of_application(join.group.clone())?).await?;
     permit.check(image.stream.id, RecordUse::Read)?;
     check_protocol(&image)?;
+    tracing::debug!(%stream, group = join.group, member = join.member, "a worker joined");
     let (began_ms, call_id) = (context.parts.node.clock.now().0, context.next_call());
     let session = MemberSession {
         context,
@@ -146,7 +150,7 @@ impl MemberSession {
     async fn run(mut self, mut requests: Streaming<WorkRequest>) -> Result<(), WireError> {
         let ended = self.work(&mut requests).await;
         let (stop, state) = match ended {
-            Ok(SessionEnd::Left) => (Stop::Released, MemberState::Left),
+            Ok(SessionEnd::Left) => (Stop::Left, MemberState::Left),
             Ok(SessionEnd::Broken) | Err(_) => (Stop::Disconnected, MemberState::Disconnected),
         };
         if matches!(ended, Ok(SessionEnd::Broken)) {
@@ -160,23 +164,74 @@ impl MemberSession {
                 "a worker disconnected; its shards stay reserved in case it reconnects"
             );
         }
-        if let Err(error) = &ended
-            && error.reason == Reason::Unavailable
-            && !self.is_ending
-        {
-            // The leaders of a node that is cut off do not answer below, and the client can go on elsewhere meanwhile.
-            self.outbox.fail(error.clone()).await;
+        let error = ended.as_ref().err().cloned();
+        let reason = error.as_ref().map(|error| error.reason);
+        if stop == Stop::Disconnected && reason != Some(Reason::InvalidArgument) {
+            self.handle_buffered(&mut requests);
         }
         self.leases.values().for_each(|lease| lease.stop(stop.clone()));
-        let all_ended = async { while self.tasks.join_next().await.is_some() {} };
-        let _ = tokio::time::timeout(END_TIMEOUT, all_ended).await;
-        self.leases.clear();
-        if !matches!(&ended, Err(error) if error.reason == Reason::TakenOver)
-            && let Some(report) = self.report(state)
-        {
-            let _ = report.await;
+        if reason == Some(Reason::TakenOver) && self.leases.is_empty() {
+            return ended.map(drop);
+        }
+        // A node that is cut off cannot reach the leaders, and its client can continue elsewhere in the meantime.
+        let is_cut_off = reason == Some(Reason::Unavailable) && !self.is_ending;
+        let outbox = self.outbox.clone();
+        let dismiss_client = async {
+            tokio::time::sleep(if is_cut_off { Duration::ZERO } else { END_TIMEOUT }).await;
+            let unconfirmed = "the cluster has not confirmed the last acknowledgements; the node keeps trying";
+            outbox.fail(error.unwrap_or_else(|| WireError::new(Reason::Unavailable, unconfirmed))).await;
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = self.close(state) => {}
+            () = dismiss_client => {}
         }
         ended.map(drop)
+    }
+
+    /// Handles the acknowledgements that had already arrived when the call ended.
+    fn handle_buffered(&mut self, requests: &mut Streaming<WorkRequest>) {
+        let buffered = std::iter::from_fn(|| requests.message().now_or_never()?.ok().flatten());
+        let _ = buffered.take(LAST_REQUESTS_MAX).try_for_each(|request| self.handle(request));
+    }
+
+    /// Waits until the stopped leases have saved their acknowledgements, and then reports that the call has ended. Until
+    /// then it reports their shards as held, so that the adviser does not reassign them.
+    async fn close(&mut self, state: MemberState) {
+        let deadline = Instant::now() + if self.is_ending { END_TIMEOUT } else { SAVE_TIMEOUT };
+        // A regular report that arrived after the final one would register the member again.
+        while !self.tasks.is_empty() || !self.advising.is_empty() {
+            tokio::select! {
+                Some(ended) = self.tasks.join_next() => {
+                    if let Ok((lease, _)) = ended {
+                        self.leases.remove(&lease);
+                    }
+                }
+                Some(_) = self.advising.next() => {}
+                () = tokio::time::sleep_until(self.report_at), if self.advising.is_empty() => self.start_report(state),
+                () = tokio::time::sleep_until(deadline) => break,
+            }
+        }
+        if !self.leases.is_empty() {
+            let Join { stream_name, group, member, .. } = &self.join;
+            tracing::warn!(
+                stream_name,
+                group,
+                member,
+                shards = self.leases.len(),
+                "cannot save the last acknowledgements of a worker; its records may be redelivered"
+            );
+        }
+        self.leases.clear();
+        if let Some(report) = self.report(state) {
+            let _ = report.await;
+        }
+    }
+
+    fn start_report(&mut self, state: MemberState) {
+        let report = self.report(state);
+        self.advising.extend(report);
+        self.report_at = Instant::now() + REPORT_INTERVAL;
     }
 
     async fn work(&mut self, requests: &mut Streaming<WorkRequest>) -> Result<SessionEnd, WireError> {
@@ -199,9 +254,7 @@ impl MemberSession {
                 },
                 () = tokio::time::sleep_until(self.report_at), if self.advising.is_empty() && !self.is_ending => {
                     self.permit.check(self.image.stream.id, RecordUse::Read)?;
-                    let report = self.report(MemberState::Working);
-                    self.advising.extend(report);
-                    self.report_at = Instant::now() + REPORT_INTERVAL;
+                    self.start_report(MemberState::Working);
                 }
                 _ = heartbeats.tick(), if self.join.heartbeats => outbox.send_heartbeat(),
                 changed = catalog.changed() => match changed {
@@ -330,7 +383,9 @@ impl MemberSession {
                 self.outbox.send(What::Finished(Finished { lease: id }));
             }
             LeaseEnd::NotNeeded => self.note_finished(&lease),
-            LeaseEnd::Lost(reason) => self.outbox.send(What::Lost(Lost { lease: id, reason })),
+            LeaseEnd::Released(reason) | LeaseEnd::Lost(reason) => {
+                self.outbox.send(What::Lost(Lost { lease: id, reason }));
+            }
             LeaseEnd::Over => {
                 let reason = "the consumer group was moved to another position".to_owned();
                 self.outbox.send(What::Lost(Lost { lease: id, reason }));
