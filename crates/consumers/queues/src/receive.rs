@@ -108,7 +108,7 @@ impl Taking {
         let take = v1::TakeRequest { queue, shard: in_shard, limit, visibility_ms, dead_letters };
         let taken = api.shards(&image).take(shard, take).await;
         if let Err(error) = &taken {
-            tracing::debug!(queue = image.name(), %shard, %error, "cannot receive records from a shard");
+            tracing::debug!(queue = image.name(), shard = shard.0, %error, "cannot receive records from a shard");
             // The leader may still say that records are visible, such as when its disk cannot be read.
             tokio::time::sleep(FAILURE_PAUSE).await;
         }

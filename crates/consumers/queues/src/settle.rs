@@ -118,6 +118,7 @@ impl QueueApi {
                 failed.into_iter().filter_map(placed).collect()
             }
             Err(error) => {
+                tracing::debug!(queue = image.name(), shard = shard.0, %error, "cannot settle records in a shard");
                 indexes.iter().map(|index| to_failure(*index, ReceiptFailure::Unknown, &error.to_string())).collect()
             }
         }

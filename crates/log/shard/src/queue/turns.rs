@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_proto::receipt::Receipt;
-use thalweg_types::{Attributes, Record, UnixMillis};
+use thalweg_types::{Attributes, Record, ShardId, UnixMillis};
 use tokio::sync::{mpsc, oneshot};
 
 use self::plan::{Plan, Windows};
@@ -80,6 +80,13 @@ pub(crate) struct Delivery {
     pub(crate) reason: String,
     /// See [`goes_alone`](super::rules::goes_alone).
     pub(crate) is_alone: bool,
+}
+
+impl Delivery {
+    pub(crate) fn receipt(&self, shard: ShardId, generation: u64) -> Receipt {
+        let OpenRecord { is_dead, received, .. } = self.state;
+        Receipt { is_dead_letter: is_dead, shard, generation, place: self.place.0, received_ms: received }
+    }
 }
 
 /// What became of each receipt.
@@ -201,11 +208,12 @@ async fn turn(replica: &Arc<Replica>, generation: u64, waiting: &mut VecDeque<Ca
         Ok(true)
     };
     match holds {
-        Ok(true) => {
-            replica.count_soon(&ReaderKey::of_queue(generation), &counts);
-            decided.into_iter().for_each(plan::Decided::answer);
-        }
-        Ok(false) => decided.into_iter().rev().for_each(|decided| waiting.push_front(decided.into_call())),
-        Err(error) => decided.into_iter().for_each(|decided| decided.into_call().fail(error.clone())),
+        Ok(true) => replica.count_soon(&ReaderKey::of_queue(generation), &counts),
+        Ok(false) => return decided.into_iter().rev().for_each(|decided| waiting.push_front(decided.into_call())),
+        Err(_) => {}
+    }
+    let shard = replica.spec().shard;
+    for release in decided.into_iter().filter_map(|decided| decided.answer(holds.clone().map(drop), shard)) {
+        waiting.push_front(release);
     }
 }

@@ -259,9 +259,9 @@ fn to_failure(index: u32, error: ReceiptError) -> v1::FailedReceipt {
 }
 
 fn to_message(delivery: Delivery, generation: u64, spec: &ReplicaSpec) -> v1::ReceivedRecord {
+    let shard = spec.shard;
+    let receipt = delivery.receipt(shard, generation);
     let Delivery { place, batch, record, attributes, state, reason, is_alone } = delivery;
-    let (shard, received_ms) = (spec.shard, state.received);
-    let receipt = Receipt { is_dead_letter: state.is_dead, shard, generation, place: place.0, received_ms };
     let record = v1::WorkRecord {
         sequence_number: spec.sequence_number(batch, place.record()).to_string(),
         arrived_ms: batch.arrived.0,

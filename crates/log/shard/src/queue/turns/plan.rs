@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 use thalweg_catalog::FeatureLevel;
 use thalweg_proto::receipt::{RECEIPTS_MAX, Receipt};
-use thalweg_types::{Attributes, ReaderCounts, ReaderError, Record, Tally, UnixMillis};
+use thalweg_types::{Attributes, ReaderCounts, ReaderError, Record, ShardId, Tally, UnixMillis};
+use tokio::sync::oneshot;
 
 use super::{Answer, Call, Delivery, QueueError, Settled, Take};
 use crate::command::EntryFacts;
@@ -58,12 +59,25 @@ impl Decided {
         matches!(self, Decided::Settle(..))
     }
 
-    pub(super) fn answer(self) {
-        // If the caller has gone, its records come again after their visibility.
-        match self {
-            Decided::Take(_, _, answer, deliveries) => drop(answer.send(Ok(deliveries))),
-            Decided::Settle(_, _, _, answer, settled) => drop(answer.send(Ok(settled))),
-        }
+    /// Answers the call, or fails it if the turn has failed. If records of a receive reach no receiver, it returns a call that
+    /// releases them. Otherwise a slow commit would use up a receive, and could dead-letter a record that no worker has seen.
+    pub(super) fn answer(self, outcome: Result<(), QueueError>, shard: ShardId) -> Option<Call> {
+        let (spec, undelivered) = match (self, outcome) {
+            (Decided::Settle(_, _, _, answer, settled), outcome) => {
+                // The caller may have gone.
+                let _ = answer.send(outcome.map(|()| settled));
+                return None;
+            }
+            (Decided::Take(spec, _, answer, deliveries), Ok(())) => (spec, answer.send(Ok(deliveries)).err()?.ok()?),
+            // The turn may still be committed.
+            (Decided::Take(spec, _, answer, deliveries), Err(error)) => {
+                let _ = answer.send(Err(error));
+                (spec, deliveries)
+            }
+        };
+        let receipts: Vec<_> = undelivered.iter().map(|delivery| delivery.receipt(shard, spec.generation)).collect();
+        let release = Verdict::Unhandled { hidden_ms: 0 };
+        (!receipts.is_empty()).then(|| Call::Settle(spec, receipts, release, oneshot::channel().0))
     }
 
     pub(super) fn into_call(self) -> Call {
@@ -338,5 +352,37 @@ impl<'r> Plan<'r> {
         let is_counted = self.counts_answers && !state.is_dead;
         self.act(place, if is_counted { Action::DeliverCounted { hidden_ms } } else { Action::Deliver { hidden_ms } });
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// How many records are released after a receive of one record.
+    fn released(outcome: Result<(), QueueError>, caller_waits: bool) -> usize {
+        let delivery = Delivery {
+            place: Place::new(7, 0),
+            batch: EntryFacts { index: 7, arrived: UnixMillis(1), record_count: 1 },
+            record: Record::new("key", "job"),
+            attributes: Attributes::NONE,
+            state: OpenRecord::default().delivered(5, 1_000),
+            reason: String::new(),
+            is_alone: false,
+        };
+        let (answer, caller) = oneshot::channel();
+        let _caller = caller_waits.then_some(caller);
+        let take = Take { limit: 1, hidden_ms: 1_000, dead_letters: false };
+        match Decided::Take(QueueSpec::default(), take, answer, vec![delivery]).answer(outcome, ShardId(0)) {
+            Some(Call::Settle(_, receipts, Verdict::Unhandled { hidden_ms: 0 }, _)) => receipts.len(),
+            _ => 0,
+        }
+    }
+
+    #[test]
+    fn records_that_reach_no_receiver_are_released() {
+        assert_eq!(released(Ok(()), true), 0);
+        assert_eq!(released(Ok(()), false), 1);
+        assert_eq!(released(Err(crate::append::AppendError::NotLeader { leader: None }.into()), true), 1);
     }
 }
