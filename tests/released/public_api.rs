@@ -2,6 +2,7 @@
 //!
 //! An item is listed under each path that leads to it, also if another crate defines it. A type of the crate that only
 //! signatures lead to is listed under its name. A protobuf message is only named: the list of the gRPC API has its fields.
+//! The module `internal` is not listed, and neither are the `impl` blocks in it.
 //!
 //! Holds: a new item, field, variant or trait implementation adds lines and changes none.
 
@@ -21,26 +22,46 @@ struct Description {
     mentioned: BTreeSet<String>,
 }
 
-/// The lines of the crate with this name.
-pub(crate) fn lines(sources: &Sources, name: &str) -> BTreeSet<String> {
+/// The public API of a crate.
+pub(crate) struct Api {
+    pub(crate) lines: BTreeSet<String>,
+    /// The listed items that re-export or mention an item of `internal`.
+    pub(crate) leaks: BTreeSet<String>,
+}
+
+/// Whether a resolved path is the module `internal` of its crate, or leads into it.
+fn is_internal(path: &str) -> bool {
+    path.split("::").nth(1) == Some("internal")
+}
+
+/// The API of the crate with this name.
+pub(crate) fn of(sources: &Sources, name: &str) -> Api {
     let implementations = implementations(sources);
     let mut pending = exports(sources, name, "");
+    pending.retain(|(public_path, _)| !is_internal(&format!("{name}::{public_path}")));
+    let mut leaks = BTreeSet::new();
     let mut known: BTreeSet<String> = pending.iter().map(|(_, path)| path.clone()).collect();
     let mut lines = BTreeSet::new();
     while let Some((public_path, path)) = pending.pop() {
+        if is_internal(&path) {
+            leaks.insert(format!("{public_path} is {path}"));
+            continue;
+        }
         let own = describe(sources, &path);
         for description in [&own].into_iter().chain(implementations.get(&path)) {
             lines.extend(description.lines.iter().map(|line| format!("{public_path}{line}")));
             for mentioned in &description.mentioned {
                 let is_own = mentioned.starts_with(&format!("{name}::"));
                 let is_listed = sources.items(mentioned).iter().any(|item| is_own || matches!(item, Item::Type(_)));
-                if is_listed && known.insert(mentioned.clone()) {
+                if is_internal(mentioned) {
+                    leaks.insert(format!("{public_path} mentions {mentioned}"));
+                } else if is_listed && known.insert(mentioned.clone()) {
                     pending.push((split(mentioned).1.to_owned(), mentioned.clone()));
                 }
             }
         }
     }
-    lines
+    Api { lines, leaks }
 }
 
 /// The public path and the resolved path of all that a module and the public modules in it export.
@@ -172,7 +193,7 @@ fn trait_lines(printer: &mut Printer, item: &ItemTrait) -> Vec<String> {
 /// What the `impl` blocks of all crates add to each type or trait, by its resolved path.
 fn implementations(sources: &Sources) -> BTreeMap<String, Description> {
     let mut found = BTreeMap::<String, Description>::new();
-    for (module, content) in &sources.modules {
+    for (module, content) in sources.modules.iter().filter(|(module, _)| !is_internal(module)) {
         for item in &content.items {
             let Item::Impl(block) = item else { continue };
             let mut printer = Printer::new(sources, module);

@@ -30,7 +30,9 @@ fn write_list(file: &str, lines: impl IntoIterator<Item = String>) {
 
 #[test]
 fn the_rust_client_has_everything_that_a_release_had() {
-    let now = public_api::lines(&Sources::of_packages(&["thalweg-client"]), "thalweg_client");
+    let public_api::Api { lines: now, leaks } =
+        public_api::of(&Sources::of_packages(&["thalweg-client"]), "thalweg_client");
+    assert!(leaks.is_empty(), "a release would freeze these parts of `internal`: {leaks:#?}");
     let released = read_list("client.txt");
     let gone: Vec<&String> = released.difference(&now).collect();
     assert!(gone.is_empty(), "released, and gone or different now: {gone:#?}");
@@ -93,7 +95,7 @@ const TYPES: &str = "
 fn gone_after(old: &str, new: &str) -> Vec<String> {
     assert!(CLIENT.contains(old) || TYPES.contains(old), "{old}");
     let lines = |client: &str, types: &str| {
-        public_api::lines(&Sources::of_texts(&[("client", client), ("types", types)]), "client")
+        public_api::of(&Sources::of_texts(&[("client", client), ("types", types)]), "client").lines
     };
     lines(CLIENT, TYPES).difference(&lines(&CLIENT.replace(old, new), &TYPES.replace(old, new))).cloned().collect()
 }
@@ -132,6 +134,31 @@ fn additions_and_private_changes_remove_no_line() {
         ("Id, Unused", "Id"),
     ] {
         assert_eq!(gone_after(old, new), [""; 0], "{old} -> {new}");
+    }
+}
+
+fn api_with_internal(more: &str) -> public_api::Api {
+    let internal = "pub mod internal { pub struct Reader; impl crate::Client { pub fn reader(&self) -> Reader {} } }";
+    let client = format!("pub struct Client(internal::Reader); {internal} {more}");
+    public_api::of(&Sources::of_texts(&[("client", &client)]), "client")
+}
+
+#[test]
+fn the_internal_module_is_not_listed() {
+    let api = api_with_internal("");
+    assert_eq!(Vec::from_iter(api.lines), ["Client: struct"]);
+    assert_eq!(Vec::from_iter(api.leaks), [""; 0]);
+}
+
+#[test]
+fn a_public_item_that_exposes_the_internal_module_is_reported() {
+    for (item, leak) in [
+        ("pub use internal::Reader;", "Reader is"),
+        ("pub fn open() -> Option<internal::Reader> {}", "open mentions"),
+        ("pub struct Pages { pub reader: internal::Reader }", "Pages mentions"),
+        ("use internal::Reader; impl Client { pub fn read(&self, with: &Reader) {} }", "Client mentions"),
+    ] {
+        assert_eq!(Vec::from_iter(api_with_internal(item).leaks), [format!("{leak} client::internal::Reader")]);
     }
 }
 
