@@ -1,9 +1,8 @@
 //! Reads the records of a plan.
 
-use std::time::Duration;
-
 use thalweg_catalog::Stream;
-use thalweg_client::{Client, HashRange, Position, ReadOptions, UserRecord};
+use thalweg_client::internal::{self, ClusterSource, OnLag, ReadPlan, ShardReader, Step};
+use thalweg_client::{Client, HashRange, Position, ReadError, ReadPage, Reason, UserRecord, WireError};
 use thalweg_sink::compute;
 use thalweg_types::{SequenceNumber, ShardId};
 
@@ -12,8 +11,6 @@ use crate::error::{CommitError, TargetError};
 
 /// Bytes of batches in one read.
 const PAGE_BYTES: std::ops::RangeInclusive<u64> = 64 * 1024..=2 * 1024 * 1024;
-/// How long to wait for records that a replica does not have yet.
-const PAGE_WAIT: Duration = Duration::from_secs(1);
 
 /// Reads the records of shards.
 pub(crate) struct Reader<'a> {
@@ -48,49 +45,44 @@ impl Reader<'_> {
         mut contents: Contents,
     ) -> Result<(Contents, ReadPart), CommitError> {
         let range = self.stream.visible_shard(shard).map_or(HashRange::FULL, |shard| shard.range);
-        let (last, bytes_max) = match until {
-            Until::Record(last) => (Some(last), None),
-            Until::Full(bytes_max) => (None, Some(bytes_max)),
+        let source = ClusterSource::new(self.client, &self.stream.name, self.stream.id).preferring_local();
+        let (mut reader, bytes_max) = match until {
+            Until::Record(last) => (source.reader(shard, position, internal::Until::Record(last)), None),
+            Until::Full(bytes_max) => {
+                // Records that a lagging replica lacks go into the next plan.
+                let plan = ReadPlan { from: position, until: internal::Until::Newest, on_lag: OnLag::Report };
+                (ShardReader::new(source, shard, plan), Some(bytes_max))
+            }
         };
         let left = |bytes: u64| bytes_max.unwrap_or(u64::MAX).saturating_sub(bytes);
         let mut part = ReadPart { last: None, is_end: false };
-        let first = self.options(left(contents.bytes()), Duration::ZERO);
-        let mut page = self.client.read_page_with_headers(&self.stream.name, shard, position, first).await?;
-        loop {
-            let mut records = std::mem::take(&mut page.records);
+        let mut next = next_page(&mut reader, shard, left(contents.bytes())).await?;
+        while let Some(ReadPage { records, end, .. }) = next {
             let newest = records.last().map(|record| record.sequence_number);
-            records.retain(|record| last.is_none_or(|last| record.sequence_number <= last));
             let left = left(contents.bytes() + records.iter().map(|record| record.data.len() as u64).sum::<u64>());
-            let has_more = match last {
-                // Another replica may not have it yet.
-                Some(last) => page.next_index <= last.raft_index(),
-                None => left > 0 && newest.is_some() && page.millis_behind_latest > 0,
-            };
-            let adding = add_page(contents, records, range, bytes_max);
-            let wait = if newest.is_none() { PAGE_WAIT } else { Duration::ZERO };
-            let (position, options) = (Position::Index(page.next_index), self.options(left, wait));
-            let next = async {
-                match has_more && page.end.is_none() {
-                    true => self
-                        .client
-                        .read_backlog_page_with_headers(&self.stream.name, shard, position, options)
-                        .await
-                        .map(Some),
-                    false => Ok(None),
-                }
-            };
-            let (added, next) = tokio::join!(adding, next);
+            let prefetch = async { if left > 0 { next_page(&mut reader, shard, left).await } else { Ok(None) } };
+            let (added, prefetched) = tokio::join!(add_page(contents, records, range, bytes_max), prefetch);
             let (added, filled) = added?;
             contents = filled;
-            part = ReadPart { last: added.or(part.last), is_end: page.end.is_some() && added == newest };
-            let Some(next) = next?.filter(|_| added == newest) else { return Ok((contents, part)) };
-            page = next;
+            part = ReadPart { last: added.or(part.last), is_end: end.is_some() && added == newest };
+            next = prefetched?.filter(|_| added == newest);
         }
+        Ok((contents, part))
     }
+}
 
-    fn options(&self, bytes: u64, wait: Duration) -> ReadOptions {
-        let max_bytes = bytes.clamp(*PAGE_BYTES.start(), *PAGE_BYTES.end()) as u32;
-        ReadOptions { incarnation: Some(self.stream.id), max_bytes, wait }
+/// A page of about `bytes`; `None` at the end.
+async fn next_page(
+    reader: &mut ShardReader<ClusterSource>,
+    shard: ShardId,
+    bytes: u64,
+) -> Result<Option<ReadPage<UserRecord>>, ReadError> {
+    match reader.next(bytes.clamp(*PAGE_BYTES.start(), *PAGE_BYTES.end()) as u32).await? {
+        Step::Expired => {
+            let error = WireError::new(Reason::ShardNotFound, "retention has removed the shard");
+            Err(ReadError::Refused { shard, error })
+        }
+        step => Ok(step.page()),
     }
 }
 
