@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use thalweg_catalog::{Shard, Stream};
-use thalweg_client::{CallError, NumberedAppendError, Position, ReadOptions};
+use thalweg_client::internal::{ClusterSource, OnLag, ReadPlan, ShardReader, Until};
+use thalweg_client::{CallError, NumberedAppendError, Position};
 use thalweg_node_handles::{CATALOG_DELAY_MAX, NodeHandles};
 use thalweg_proto::convert::sequence_number;
 use thalweg_proto::errors::{Reason, WireError};
@@ -27,10 +28,7 @@ use tokio::time::Instant;
 use crate::request::{Placed, Put, complete, failed};
 use crate::turns::{Turn, Turns};
 
-/// How much is read at once to compare records, and how long a replica may lack them.
-const READ_BYTES: u32 = 10 * 1024 * 1024;
-const READ_WAIT: Duration = Duration::from_secs(1);
-/// The pause before such a leader is asked again.
+/// The pause before a leader is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// How long ago an earlier attempt of a request may have been sent.
@@ -228,38 +226,22 @@ impl Context {
 
     /// Whether the shard has the records of a part from this number on. What has expired counts as the same.
     async fn has_records(&self, part: &Part, first: SequenceNumber) -> Result<bool, WireError> {
-        let (mut position, mut compared) = (Position::At(first), 0);
-        while compared < part.records.len() {
-            let options = ReadOptions {
-                incarnation: Some(self.stream.id),
-                max_bytes: READ_BYTES,
-                wait: self.left().min(READ_WAIT),
-            };
-            let read = self.node.client.read_page_with_headers(&self.stream.name, part.shard, position, options);
-            let page = match tokio::time::timeout(self.left(), read).await {
-                Ok(Ok(page)) => page,
-                Ok(Err(error)) => return Err(WireError::new(Reason::Unavailable, error.to_string())),
-                Err(_) => return Err(self.too_late("the duplicate check")),
-            };
-            for (stored, Placed { record, attributes, .. }) in page.records.iter().zip(&part.records[compared..]) {
-                if stored.sequence_number != first.later_in_batch(compared as u32) {
-                    return Ok(true);
-                }
-                let is_same = stored.partition_key == record.partition_key
-                    && stored.explicit_hash_key == record.explicit_hash_key
-                    && stored.data == record.data
-                    && is_same_but_for_trace(stored.attributes.view(), attributes.view());
-                if !is_same {
-                    return Ok(false);
-                }
-                compared += 1;
-            }
-            if page.records.is_empty() && page.end.is_some() {
-                return Ok(true);
-            }
-            position = Position::Index(page.next_index);
-        }
-        Ok(true)
+        let source = ClusterSource::new(&self.node.client, &self.stream.name, self.stream.id);
+        let last = first.later_in_batch(part.records.len().saturating_sub(1) as u32);
+        let plan = ReadPlan { from: Position::At(first), until: Until::Record(last), on_lag: OnLag::Wait(self.left()) };
+        let mut reader = ShardReader::new(source, part.shard, plan);
+        // The records are one batch, and even the smallest page contains a whole batch.
+        let stored = match tokio::time::timeout(self.left(), reader.next(1)).await {
+            Ok(Ok(step)) => step.page().map(|page| page.records).unwrap_or_default(),
+            Ok(Err(error)) => return Err(WireError::new(Reason::Unavailable, error.to_string())),
+            Err(_) => return Err(self.too_late("the duplicate check")),
+        };
+        Ok(stored.iter().zip(&part.records).all(|(stored, Placed { record, attributes, .. })| {
+            stored.partition_key == record.partition_key
+                && stored.explicit_hash_key == record.explicit_hash_key
+                && stored.data == record.data
+                && is_same_but_for_trace(stored.attributes.view(), attributes.view())
+        }))
     }
 
     /// The parts for the children of a closed shard, once they are open.
