@@ -8,10 +8,10 @@ use std::ops::Range;
 use async_stream::try_stream;
 use datafusion::common::runtime::SpawnedTask;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
-use thalweg_client::consumer::Pages;
+use thalweg_client::internal::{ClusterSource, Page, ShardReader, Until};
 use thalweg_client::{
-    Client, HashRange, ListShards, Position, ReadPage, ShardDescription, ShardId, StreamDescription, StreamName,
-    UnixMillis, UserRecord,
+    Client, ConsumeError, HashRange, ListShards, Position, ReadPage, ShardDescription, ShardId, StreamDescription,
+    StreamName, UnixMillis, UserRecord,
 };
 use thalweg_schedules::Cut;
 
@@ -23,12 +23,16 @@ pub(crate) const LOOKUPS_MAX: usize = 32;
 pub(crate) const PROBE_BYTES: u32 = 32 * 1024;
 const PAGE_BYTES: u32 = 1024 * 1024;
 
+type Reader = ShardReader<ClusterSource>;
+/// The records of a page, and the reader for the pages after it; `None` at the end.
+type Prefetched = Option<(Vec<UserRecord>, Reader)>;
+
 /// One incarnation of a stream.
 #[derive(Clone, Debug)]
 pub(crate) struct Log {
     pub(crate) stream: StreamDescription,
     client: Client,
-    pages: Pages,
+    source: ClusterSource,
 }
 
 /// What a query reads of one shard.
@@ -44,7 +48,7 @@ pub(crate) struct Span {
 impl Log {
     pub(crate) async fn open(client: &Client, name: &StreamName) -> Result<Log, SqlError> {
         let stream = client.streams().describe(name).await?;
-        Ok(Log { pages: client.pages(name, stream.id), stream, client: client.clone() })
+        Ok(Log { source: ClusterSource::new(client, name, stream.id), stream, client: client.clone() })
     }
 
     pub(crate) fn retention_ms(&self) -> u64 {
@@ -60,13 +64,14 @@ impl Log {
 
     /// The index after the newest record; 0 if retention has removed the shard.
     pub(crate) async fn end(&self, shard: ShardId) -> Result<u64, SqlError> {
-        Ok(self.pages.read(shard, Position::Latest, 1).await?.map_or(0, |page| page.next_index))
+        let page = self.source.page(shard, Position::Latest, 1).await.map_err(ConsumeError::from)?;
+        Ok(page.map_or(0, |page| page.next_index))
     }
 
     /// The index of the first record that arrived at `time` or later; `end` if there is none before it.
     pub(crate) async fn index_at(&self, shard: ShardId, time: UnixMillis, end: u64) -> Result<u64, SqlError> {
-        let page = self.pages.read_with_headers_up_to(shard, Position::AtTime(time), end, 1).await?;
-        Ok(page.and_then(|page| first_index(&page)).map_or(end, |index| index.min(end)))
+        let mut reader = self.source.reader(shard, Position::AtTime(time), Until::Index(end));
+        Ok(next_records(&mut reader, 1).await?.and_then(|page| page.first_index()).unwrap_or(end))
     }
 
     /// The indexes of the first records that arrived at `time` or later, in all shards.
@@ -84,22 +89,13 @@ impl Log {
         indexes: Range<u64>,
         bytes: u32,
     ) -> Result<Option<ReadPage<UserRecord>>, SqlError> {
-        if indexes.is_empty() {
-            return Ok(None);
-        }
-        let position = if indexes.start == 0 { Position::TrimHorizon } else { Position::Index(indexes.start) };
-        let Some(mut page) = self.pages.read_with_headers_up_to(shard, position, indexes.end, bytes).await? else {
-            return Ok(None);
-        };
-        page.records.retain(|record| record.sequence_number.raft_index() < indexes.end);
-        page.next_index = page.next_index.min(indexes.end);
-        Ok(Some(page).filter(|page| !page.records.is_empty()))
+        next_records(&mut self.source.range(shard, indexes), bytes).await
     }
 
     /// The span of these indexes; `None` if they have no records. Its size follows from its first and its middle page.
     pub(crate) async fn span(&self, shard: &ShardDescription, indexes: Range<u64>) -> Result<Option<Span>, SqlError> {
         let Some(first) = self.page(shard.id, indexes.clone(), PROBE_BYTES).await? else { return Ok(None) };
-        let indexes = first_index(&first).unwrap_or(indexes.start)..indexes.end;
+        let indexes = first.first_index().unwrap_or(indexes.start)..indexes.end;
         let middle = first.next_index.midpoint(indexes.end);
         let (mut bytes, mut entries) = (data_bytes(&first.records), first.next_index - indexes.start);
         if let Some(page) = self.page(shard.id, middle..indexes.end, PROBE_BYTES).await? {
@@ -126,24 +122,30 @@ impl Log {
 
     /// The records of a span, page by page. The next page is fetched while the caller works on this one.
     pub(crate) fn read(&self, span: &Span) -> impl Stream<Item = Result<Vec<UserRecord>, SqlError>> + use<> {
-        let (log, shard, Range { start, end }) = (self.clone(), span.shard, span.indexes.clone());
-        let fetch = move |from: u64, bytes: u32| {
-            let log = log.clone();
-            SpawnedTask::spawn(async move { log.page(shard, from..end, bytes).await })
-        };
+        let reader = self.source.range(span.shard, span.indexes.clone());
         try_stream! {
             // A query with a limit often needs only the first few records.
-            let mut next = fetch(start, PROBE_BYTES);
-            while let Some(page) = next.join().await.map_err(SqlError::failed)?? {
-                next = fetch(page.next_index, PAGE_BYTES);
-                yield page.records;
+            let mut next = prefetch(reader, PROBE_BYTES);
+            while let Some((records, reader)) = next.join().await.map_err(SqlError::failed)?? {
+                next = prefetch(reader, PAGE_BYTES);
+                yield records;
             }
         }
     }
 }
 
-fn first_index(page: &ReadPage<UserRecord>) -> Option<u64> {
-    page.records.first().map(|record| record.sequence_number.raft_index())
+/// The next page; `None` if no records are left.
+async fn next_records(reader: &mut Reader, bytes: u32) -> Result<Option<ReadPage<UserRecord>>, SqlError> {
+    let step = reader.next(bytes).await.map_err(ConsumeError::from)?;
+    Ok(step.page().filter(|page| !page.records.is_empty()))
+}
+
+/// Reads the next page in a task of its own.
+fn prefetch(mut reader: Reader, bytes: u32) -> SpawnedTask<Result<Prefetched, SqlError>> {
+    SpawnedTask::spawn(async move {
+        let page = next_records(&mut reader, bytes).await;
+        page.map(|page| page.map(|page| (page.records, reader)))
+    })
 }
 
 pub(crate) fn data_bytes(records: &[UserRecord]) -> usize {
