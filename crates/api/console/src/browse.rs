@@ -7,12 +7,12 @@
 //!                 reached ◄── from
 //! ```
 //! All records of a stream have one order, that of their [`Place`]. So one place says where a scan goes on, however many
-//! shards there are. [`scan`] merges, [`shard_reader`] reads one shard, and [`filter`] says which records count.
+//! shards there are. [`scan`] merges, [`shard_scan`] reads one shard, and [`filter`] says which records count.
 
 pub(crate) mod filter;
 mod place;
 pub(crate) mod scan;
-mod shard_reader;
+mod shard_scan;
 
 use std::sync::Arc;
 

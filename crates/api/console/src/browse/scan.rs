@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::Source;
 use super::filter::Filter;
 use super::place::{Direction, Place, Rank};
-use super::shard_reader::ShardReader;
+use super::shard_scan::ShardScan;
 use crate::answer::PageError;
 use crate::view::excerpt::Excerpt;
 
@@ -76,7 +76,7 @@ pub(crate) struct Found {
 
 impl Scan<'_> {
     pub(crate) async fn run(self, source: &impl Source) -> Result<Found, PageError> {
-        let reader = |shard| ShardReader::new(shard, self.direction, self.from, self.until);
+        let reader = |shard| ShardScan::new(shard, self.direction, self.from, self.until);
         let mut readers: Vec<_> = self.shards.iter().copied().filter_map(reader).collect();
         let (rows, mut failed) = (Mutex::new(BTreeMap::new()), Vec::new());
         let (began, start) = (Instant::now(), self.direction.rank(self.from));
@@ -110,7 +110,7 @@ impl Scan<'_> {
             rows: rows.map(|(_, row)| row).collect(),
             reached: reached.map(|rank| self.direction.place(rank)),
             read_bytes: readers.iter().map(|reader| reader.read_bytes).sum(),
-            bytes_left: readers.iter().filter(|reader| reader.frontier.is_some()).map(ShardReader::bytes_left).sum(),
+            bytes_left: readers.iter().filter(|reader| reader.frontier.is_some()).map(ShardScan::bytes_left).sum(),
             failed,
             stale: readers.iter().filter(|reader| reader.is_stale).map(|reader| reader.shard.id).collect(),
         })
@@ -123,7 +123,7 @@ impl Scan<'_> {
 
     async fn step(
         &self,
-        reader: &mut ShardReader<'_>,
+        reader: &mut ShardScan<'_>,
         source: &impl Source,
         rows: &Mutex<BTreeMap<Rank, Row>>,
     ) -> Option<(ShardId, PageError)> {

@@ -5,7 +5,9 @@
 
 use std::ops::Range;
 
-use thalweg_client::{Position, ShardDescription, UnixMillis, UserRecord};
+use parking_lot::Mutex;
+use thalweg_client::internal::{Fetch, OnLag, Page, PageSource, ReadPlan, ShardReader};
+use thalweg_client::{Position, ReadPage, ShardDescription, UnixMillis, UserRecord};
 
 use super::place::{Direction, Place, Rank};
 use super::{Source, is_from_stale_replica};
@@ -17,7 +19,7 @@ const STEP_BYTES_MAX: u64 = 512 * 1024;
 const STEP_PAGES_MAX: u32 = 4;
 const GROWTH: u64 = 4;
 
-pub(super) struct ShardReader<'s> {
+pub(super) struct ShardScan<'s> {
     pub(super) shard: &'s ShardDescription,
     direction: Direction,
     /// The arrival times that are wanted.
@@ -36,13 +38,13 @@ pub(super) struct ShardReader<'s> {
     pub(super) is_stale: bool,
 }
 
-impl<'s> ShardReader<'s> {
+impl<'s> ShardScan<'s> {
     /// For the records after `from` and before `until`. `None` if the shard was not open in that time.
     pub(super) fn new(shard: &'s ShardDescription, direction: Direction, from: Place, until: Place) -> Option<Self> {
         let times = from.min(until).time()..UnixMillis(from.max(until).time().0 + 1);
         let after_close = shard.closed.map_or(Place::END, |closed| Place::at(UnixMillis(closed.0 + 1)));
         let edge = if direction == Direction::Older { after_close } else { Place::at(shard.created) };
-        (shard.created < times.end && after_close.time() > times.start).then(|| ShardReader {
+        (shard.created < times.end && after_close.time() > times.start).then(|| ShardScan {
             frontier: Some(direction.rank(from).max(direction.rank(edge))),
             shard,
             direction,
@@ -79,15 +81,19 @@ impl<'s> ShardReader<'s> {
             Direction::Older => (left.end.saturating_sub(self.step_entries).max(left.start)..left.end, STEP_PAGES_MAX),
         };
         let (mut next, mut bytes, mut furthest) = (wanted.start, 0, None);
+        let replicas = Mutex::new(ReplicaState { write_load: self.write_load, is_stale: self.is_stale });
+        let plan = ReadPlan::indexes(wanted.clone(), OnLag::Report);
+        let mut reader = ShardReader::new(ObservedSource { source, replicas: &replicas }, self.shard.id, plan);
         for _ in 0..pages_max {
-            if next >= wanted.end {
+            let step = reader.next(self.step_bytes as u32).await?;
+            ReplicaState { write_load: self.write_load, is_stale: self.is_stale } = *replicas.lock();
+            // The viewer does not wait for a lagging replica, and is shown a warning instead.
+            let Some(page) = step.page() else {
+                next = next.max(wanted.end);
                 break;
-            }
-            let (page, write_load) = source.page(self.shard.id, Position::Index(next), self.step_bytes as u32).await?;
-            self.is_stale |= is_from_stale_replica(&page);
-            // A replica that has not applied the last entries returns nothing new.
-            (next, self.write_load) = (if page.next_index > next { page.next_index } else { wanted.end }, write_load);
-            for record in page.records.into_iter().filter(|record| record.sequence_number.raft_index() < wanted.end) {
+            };
+            next = page.next_index;
+            for record in page.records {
                 let ranks = [0, u32::MAX].map(|packed| Some(self.direction.rank(Place::of(&record, packed))));
                 furthest = furthest.max(ranks[0]).max(ranks[1]);
                 bytes += record.counted_bytes() as u64;
@@ -119,6 +125,32 @@ impl<'s> ShardReader<'s> {
         let position = if time <= self.shard.created { Position::TrimHorizon } else { Position::AtTime(time) };
         let (page, _) = source.page(self.shard.id, position, 1).await?;
         self.is_stale |= is_from_stale_replica(&page);
-        Ok(page.records.first().map_or(page.next_index, |first| first.sequence_number.raft_index()))
+        Ok(page.first_index().unwrap_or(page.next_index))
+    }
+}
+
+/// What the pages of a step have shown about their replicas.
+#[derive(Clone, Copy)]
+struct ReplicaState {
+    write_load: f64,
+    is_stale: bool,
+}
+
+/// Updates a [`ReplicaState`] with each page, including the empty pages that the reader skips.
+struct ObservedSource<'a, S> {
+    source: &'a S,
+    replicas: &'a Mutex<ReplicaState>,
+}
+
+impl<S: Source> PageSource for ObservedSource<'_, S> {
+    type Page = ReadPage<UserRecord>;
+    type Error = PageError;
+
+    async fn fetch(&self, fetch: Fetch) -> Result<Option<Self::Page>, PageError> {
+        let (page, write_load) = self.source.page(fetch.shard, fetch.position, fetch.max_bytes).await?;
+        let mut replicas = self.replicas.lock();
+        replicas.write_load = write_load;
+        replicas.is_stale |= is_from_stale_replica(&page);
+        Ok(Some(page))
     }
 }
