@@ -22,7 +22,6 @@ fn of_cause(cause: &(dyn std::error::Error + 'static)) -> Option<Diagnosis> {
     }
     match cause.downcast_ref::<VideoError>() {
         Some(VideoError::Read(error)) => Some(of_read(error)),
-        Some(VideoError::Stale) => Some(Diagnosis { exit: Exit::Unavailable, next: None }),
         _ => cause.downcast_ref::<BackupError>().map(of_backup),
     }
 }

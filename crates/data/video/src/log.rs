@@ -5,14 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use thalweg_client::{Client, ConsumedRecord, Position, ReadError, ReadOptions, ReadPage, Routing};
+use thalweg_client::internal::{Fetch, OnLag, PageSource, ReadPlan, ShardReader, Until};
+use thalweg_client::{Client, Position, ReadError, ReadOptions, ReadPage, Routing, UserRecord};
 use thalweg_types::{ShardId, StreamId};
 
-use crate::VideoError;
-
-/// Pages of a replica that knows that it lacks records, and the pause after each.
-const STALE_PAGES_MAX: u32 = 100;
-const STALE_PAUSE: Duration = Duration::from_millis(50);
+/// How long a read without a long poll waits for a replica that lacks records.
+const LAG_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) trait Log: Send + Sync {
     /// The oldest first.
@@ -24,7 +22,7 @@ pub(crate) trait Log: Send + Sync {
         position: Position,
         max_bytes: u32,
         wait: Duration,
-    ) -> BoxFuture<'_, Result<ReadPage, ReadError>>;
+    ) -> BoxFuture<'_, Result<ReadPage<UserRecord>, ReadError>>;
 }
 
 pub(crate) struct ClusterLog {
@@ -47,9 +45,24 @@ impl Log for ClusterLog {
         position: Position,
         max_bytes: u32,
         wait: Duration,
-    ) -> BoxFuture<'_, Result<ReadPage, ReadError>> {
+    ) -> BoxFuture<'_, Result<ReadPage<UserRecord>, ReadError>> {
         let options = ReadOptions { incarnation: Some(self.stream), max_bytes, wait };
-        Box::pin(self.client.read_page(self.routing.stream(), shard, position, options))
+        Box::pin(self.client.read_page_with_headers(self.routing.stream(), shard, position, options))
+    }
+}
+
+/// Pages that wait for their first record.
+struct LongPoll {
+    log: Arc<dyn Log>,
+    wait: Duration,
+}
+
+impl PageSource for LongPoll {
+    type Page = ReadPage<UserRecord>;
+    type Error = ReadError;
+
+    async fn fetch(&self, fetch: Fetch) -> Result<Option<Self::Page>, ReadError> {
+        self.log.page(fetch.shard, fetch.position, fetch.max_bytes, self.wait).await.map(Some)
     }
 }
 
@@ -60,7 +73,7 @@ pub(crate) struct Records {
     position: Position,
     /// Where the next shard is entered.
     entry: Position,
-    pub(crate) buffered: VecDeque<ConsumedRecord>,
+    pub(crate) buffered: VecDeque<UserRecord>,
 }
 
 impl Records {
@@ -70,7 +83,7 @@ impl Records {
     }
 
     /// Goes on with the records of this page.
-    pub(crate) fn take(&mut self, page: ReadPage) {
+    pub(crate) fn take(&mut self, page: ReadPage<UserRecord>) {
         if !page.records.is_empty() {
             self.entry = Position::TrimHorizon;
         }
@@ -82,22 +95,18 @@ impl Records {
     }
 
     /// `None` at the end of the stream, after `wait`.
-    pub(crate) async fn next(&mut self, page_bytes: u32, wait: Duration) -> Result<Option<ConsumedRecord>, VideoError> {
-        let mut stale_pages = 0;
+    pub(crate) async fn next(&mut self, page_bytes: u32, wait: Duration) -> Result<Option<UserRecord>, ReadError> {
+        let on_lag = if wait.is_zero() { OnLag::Wait(LAG_TIMEOUT) } else { OnLag::Report };
         while self.buffered.is_empty() {
-            let before = (self.shard, self.position);
-            let page = self.log.page(self.shard, self.position, page_bytes, wait).await?;
-            let is_at_end = page.millis_behind_latest == 0 && page.end.as_ref().is_none_or(Vec::is_empty);
-            self.take(page);
-            if is_at_end || (before == (self.shard, self.position) && !wait.is_zero()) {
-                break;
+            let shard = self.shard;
+            let plan = ReadPlan { from: self.position, until: Until::Newest, on_lag };
+            let mut reader = ShardReader::new(LongPoll { log: self.log.clone(), wait }, shard, plan);
+            match reader.next(page_bytes).await?.page() {
+                Some(page) => self.take(page),
+                None => self.position = reader.position(),
             }
-            if before == (self.shard, self.position) {
-                stale_pages += 1;
-                if stale_pages == STALE_PAGES_MAX {
-                    return Err(VideoError::Stale);
-                }
-                tokio::time::sleep(STALE_PAUSE).await;
+            if self.shard == shard {
+                break;
             }
         }
         Ok(self.buffered.pop_front())

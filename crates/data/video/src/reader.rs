@@ -23,9 +23,6 @@ pub enum VideoError {
     /// The stream is gone, or the cluster refuses or does not answer.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// A list might be incomplete.
-    #[error("no replica of the stream is up to date: check that a majority of its replicas are running")]
-    Stale,
     /// It has never existed, or has expired, perhaps since it was listed.
     #[error("the fragment {0} does not exist, or has expired")]
     NoFragment(SequenceNumber),

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use proptest::collection::vec;
 use proptest::prelude::*;
-use thalweg_client::{ConsumedRecord, Position, ReadError, ReadPage};
+use thalweg_client::{ConsumedRecord, Position, ReadError, ReadPage, UserRecord};
 use thalweg_media::Facts;
 use thalweg_memory::Share;
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
@@ -21,7 +21,7 @@ use crate::*;
 /// A record arrives each second.
 #[derive(Default)]
 struct MemoryLog {
-    records: Vec<ConsumedRecord>,
+    records: Vec<UserRecord>,
     open_shard: u32,
     /// How long before its arrival the next fragment was recorded.
     delay_ms: u64,
@@ -29,24 +29,24 @@ struct MemoryLog {
 }
 
 impl MemoryLog {
-    fn append(&mut self, data: Bytes) -> ConsumedRecord {
+    fn append(&mut self, data: Bytes) -> UserRecord {
         let index = self.records.len() as u64 + 1;
         let shard = ShardId(self.open_shard);
         let arrived = UnixMillis(index * 1_000);
         let sequence_number = SequenceNumber::new(UnixMillis(u64::from(shard.0) * 1_000), shard, index, 0, arrived);
-        let record = ConsumedRecord {
+        let record = UserRecord::from(ConsumedRecord {
             shard,
             sequence_number,
             arrived,
             partition_key: String::new(),
             explicit_hash_key: None,
             data,
-        };
+        });
         self.records.push(record.clone());
         record
     }
 
-    fn end(&mut self, id: u128, begin: &ConsumedRecord, bytes: usize) -> Fragment {
+    fn end(&mut self, id: u128, begin: &UserRecord, bytes: usize) -> Fragment {
         let fragment = Fragment {
             number: begin.sequence_number,
             server_time: begin.arrived,
@@ -81,7 +81,7 @@ impl Log for MemoryLog {
         position: Position,
         max_bytes: u32,
         _: Duration,
-    ) -> BoxFuture<'_, Result<ReadPage, ReadError>> {
+    ) -> BoxFuture<'_, Result<ReadPage<UserRecord>, ReadError>> {
         let all = &self.records[..self.records.partition_point(|record| record.shard <= shard)];
         let start = all.partition_point(|record| {
             record.shard < shard
@@ -123,7 +123,7 @@ async fn all(cursor: Result<Cursor, VideoError>) -> Vec<Fragment> {
 
 /// Steps 0 to 15 let one of three writers go on, and the others are faults. Returns the fragments that were completed.
 fn interleave(log: &mut MemoryLog, steps: Vec<(u8, usize)>) -> Vec<(Fragment, Bytes)> {
-    let mut writers: BTreeMap<u8, (u128, ConsumedRecord, Bytes, VecDeque<Entry>)> = BTreeMap::new();
+    let mut writers: BTreeMap<u8, (u128, UserRecord, Bytes, VecDeque<Entry>)> = BTreeMap::new();
     let mut written = Vec::new();
     for (id, (step, bytes)) in (0..).zip(steps) {
         let writer = step.saturating_sub(10) / 2;

@@ -9,7 +9,7 @@
 //! Holds: any other record is foreign, and readers skip it.
 
 use bytes::{Buf, BufMut, Bytes};
-use thalweg_client::ConsumedRecord;
+use thalweg_client::UserRecord;
 use thalweg_media::{CONTENT_BYTES_MAX, Facts, TICKS_PER_SECOND};
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
@@ -104,7 +104,7 @@ impl Entry {
     }
 
     /// `None` for a foreign record.
-    pub(crate) fn decode(record: &ConsumedRecord) -> Option<Entry> {
+    pub(crate) fn decode(record: &UserRecord) -> Option<Entry> {
         let mut data = record.data.strip_prefix(MAGIC_AND_VERSION)?;
         let kind = data.try_get_u8().ok()?;
         let id = data.try_get_u128().ok()?;

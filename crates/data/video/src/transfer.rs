@@ -115,7 +115,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_failed_read_fails_the_body() {
-        let source = stream::iter([Ok(Bytes::from("first")), Err(VideoError::Stale)]).boxed();
+        let source = stream::iter([Ok(Bytes::from("first")), Err(VideoError::Busy)]).boxed();
         let pieces: Vec<_> = start(source, Share::new(1)).collect().await;
         assert!(matches!(pieces[..], [Ok(_), Err(_)]));
     }

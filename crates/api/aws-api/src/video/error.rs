@@ -5,6 +5,7 @@ use axum::body::Body;
 use serde_json::json;
 use thalweg_aws_protocol::error::excerpt;
 use thalweg_aws_protocol::{ApiError, ErrorKind};
+use thalweg_client::{ReadError, Reason};
 use thalweg_video::VideoError;
 use thalweg_video::media::PlayError;
 
@@ -47,8 +48,11 @@ impl From<VideoError> for Exception {
     fn from(error: VideoError) -> Exception {
         let text = error.to_string();
         match error {
+            VideoError::Read(ReadError::Refused { error, .. }) if error.reason == Reason::Unavailable => {
+                Exception::new(ErrorKind::ServiceUnavailable, error.message)
+            }
             VideoError::Read(error) => failure::of_read(&error).into(),
-            VideoError::Stale | VideoError::Busy => Exception::new(ErrorKind::ServiceUnavailable, text),
+            VideoError::Busy => Exception::new(ErrorKind::ServiceUnavailable, text),
             VideoError::NoFragment(_) => Exception::not_found(text),
             VideoError::Play(error) => Exception::invalid(excerpt(text)).named(match error {
                 PlayError::Codec(_) => "UnsupportedStreamMediaTypeException",
