@@ -19,7 +19,8 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use thalweg_backup::location::Store;
 use thalweg_backup::{Backup, BackupError, Location, Progress, Restore, S3Access};
-use thalweg_client::{Client, ConsumedRecord, ListShards, Position, ReadOptions, ShardId, StreamName};
+use thalweg_client::internal::{ClusterSource, Until};
+use thalweg_client::{Client, ListShards, Position, SequenceNumber, ShardId, StreamName, UserRecord};
 use thalweg_types::{Clock, SystemClock};
 use tokio::time::sleep;
 
@@ -157,9 +158,11 @@ async fn restore(session: &Session, store: &Store, backup: &Backup, report: &mut
 
     spinner.set_message("comparing every record");
     let shards = client.streams().list_shards(original, ListShards::default()).await?;
+    let copies = ClusterSource::new(client, &name, client.streams().describe(&name).await?.id);
+    let originals = ClusterSource::new(client, original, client.streams().describe(original).await?.id);
     let compared = shards.iter().map(|shard| async {
-        let copy = read(client, &name, shard.id, u64::MAX).await?;
-        let origin = read(client, original, shard.id, copy.next_index).await?;
+        let copy = read(&copies, shard.id, Until::Newest).await?;
+        let origin = read(&originals, shard.id, copy.last.map_or(Until::Index(0), Until::Record)).await?;
         anyhow::ensure!(copy == origin, "{} differs from what was written: {copy:?}, {origin:?}", shard.id);
         anyhow::Ok(copy.records)
     });
@@ -172,36 +175,32 @@ async fn restore(session: &Session, store: &Store, backup: &Backup, report: &mut
     Ok(())
 }
 
-/// The records of a shard up to an index.
+/// A summary of the records that were read from a shard.
 #[derive(Debug, PartialEq, Eq)]
 struct Content {
     records: u64,
-    /// The index after the last record.
-    next_index: u64,
+    last: Option<SequenceNumber>,
     /// Of all records in order, with everything that a reader sees of them.
     sha256: [u8; 32],
 }
 
-async fn read(client: &Client, stream: &StreamName, shard: ShardId, until: u64) -> anyhow::Result<Content> {
-    let (mut hash, mut records, mut next_index) = (Sha256::new(), 0, 0);
-    let mut position = Position::TrimHorizon;
-    loop {
-        let options = ReadOptions { max_bytes: PAGE_BYTES, ..ReadOptions::default() };
-        let page = client.read_page(stream, shard, position, options).await?;
-        for record in page.records.iter().filter(|record| record.sequence_number.raft_index() < until) {
+async fn read(source: &ClusterSource, shard: ShardId, until: Until) -> anyhow::Result<Content> {
+    let mut reader = source.reader(shard, Position::TrimHorizon, until);
+    let mut hash = Sha256::new();
+    let mut records = 0;
+    let mut last = None;
+    while let Some(page) = reader.next(PAGE_BYTES).await?.page() {
+        for record in &page.records {
             note(&mut hash, record);
-            (records, next_index) = (records + 1, record.sequence_number.raft_index() + 1);
+            records += 1;
+            last = Some(record.sequence_number);
         }
-        let is_end = page.end.is_some() || (page.records.is_empty() && page.millis_behind_latest == 0);
-        if is_end || page.next_index >= until {
-            return Ok(Content { records, next_index, sha256: hash.finalize().into() });
-        }
-        position = Position::Index(page.next_index);
     }
+    Ok(Content { records, last, sha256: hash.finalize().into() })
 }
 
-fn note(hash: &mut Sha256, record: &ConsumedRecord) {
-    let ConsumedRecord { shard: _, sequence_number, arrived, partition_key, explicit_hash_key, data } = record;
+fn note(hash: &mut Sha256, record: &UserRecord) {
+    let UserRecord { sequence_number, arrived, partition_key, explicit_hash_key, data, .. } = record;
     let head = format!("{sequence_number} {} {explicit_hash_key:?} {} ", arrived.0, data.len());
     [head.as_bytes(), partition_key.as_bytes(), data].into_iter().for_each(|part| hash.update(part));
 }
