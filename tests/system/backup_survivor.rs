@@ -77,6 +77,11 @@ async fn what_the_only_survivor_has_is_saved_and_restored_elsewhere() {
         typed(&survivor, &["tail", "orders", "--from", "trim-horizon", "--no-follow", "-o", "raw", "--timeout", "3s"]);
     assert!(read.status.success() && stderr(&read).contains("no majority"), "{read:?}");
     assert_eq!(read.stdout.iter().filter(|byte| **byte == b'\n').count(), RECORDS);
+    for end in ["--no-follow", "--limit=3"] {
+        let newest = typed(&survivor, &["tail", "orders", "--last", "3", end, "-o", "raw", "--timeout", "3s"]);
+        assert!(newest.status.success() && stderr(&newest).contains("no majority"), "{newest:?}");
+        assert_eq!(String::from_utf8_lossy(&newest.stdout).lines().count(), 3);
+    }
     let saved = typed(&survivor, &["backup", "create", place, "--without-majority"]);
     assert!(saved.status.success() && stderr(&saved).contains("was made without a majority"), "{saved:?}");
     let saved = String::from_utf8(saved.stdout).unwrap();

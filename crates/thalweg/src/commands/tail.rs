@@ -5,146 +5,40 @@
 //! by shard in the same order ([`page_through`]). With `--where` or `--key`, a node reads for the command
 //! ([`filtered`]).
 
+mod args;
+mod ends;
 mod filtered;
 mod page_through;
 mod print;
+mod record_filter;
 mod template;
 
 use std::io::IsTerminal;
 
-use clap::Args;
-use thalweg_client::{EndPosition, HashRange, ShardId, StartPosition, TailOptions, UserRecord, UserRecords};
-use thalweg_input::time::{self, Moment};
+use thalweg_client::{
+    Client, ConsumeError, ConsumerBuilder, EndPosition, HashRange, ShardId, StartPosition, TailOptions,
+    UserRecordConsumer,
+};
 use thalweg_sql_filter::Filter;
 use thalweg_types::{Clock, SystemClock, UnixMillis};
 
-use crate::cli::ConnectArgs;
 use crate::connection::Connection;
 use crate::exit::Failure;
-use crate::names::{self, StreamArg};
 use crate::output::tell;
-use crate::start::{Start, position_help};
-use page_through::find_shard;
-use print::{Form, Printer};
+use crate::start::Start;
+pub(crate) use args::TailArgs;
+use args::following;
+use ends::{Shards, lacks_leader};
+use print::Printer;
 pub(super) use print::{add_attributes, object};
-use template::Template;
-
-/// Arguments of `thalweg tail`.
-#[derive(Args, Debug)]
-#[command(after_help = "\
-Examples:
-  thalweg tail orders                           new records
-  thalweg tail orders --last 100                the newest 100 records, then new ones
-  thalweg tail orders --last 5 --no-follow      the newest five records, then exit
-  thalweg tail orders --from oldest -n 5        the oldest five records
-  thalweg tail orders --from -1h --no-follow    the last hour, then exit
-  thalweg tail orders --from 2026-12-20T14:00+01:00 --until 2026-12-20T15:00+01:00
-  thalweg tail orders --where \"status = 'failed'\"
-  thalweg tail orders --key customer-42 --from oldest --format '{time} {data.total}'
-  thalweg tail orders -o json | jq .data")]
-pub(crate) struct TailArgs {
-    /// The stream
-    stream: StreamArg,
-    #[arg(long, value_name = "POSITION", default_value = "latest", allow_hyphen_values = true,
-        help = position_help("Where to start") + ", seconds or milliseconds since 1970, or a record's sequence number")]
-    from: Start,
-    /// Start with the newest N records
-    #[arg(long, value_name = "N", conflicts_with = "from", value_parser = clap::value_parser!(u32).range(1..=100_000))]
-    last: Option<u32>,
-    /// Stop before the first record that arrived at or after this time: `now`, or a time as for --from
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "follow", value_parser = time::parse)]
-    until: Option<Moment>,
-    /// Only records that match this SQL condition, such as "status = 'failed' AND _key LIKE 'eu-%'"
-    #[arg(long = "where", value_name = "CONDITION", conflicts_with = "last")]
-    filter: Option<Filter>,
-    /// Only records with this partition key
-    #[arg(short, long, conflicts_with = "last", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    key: Option<String>,
-    /// Exit after N records
-    #[arg(short = 'n', long, value_name = "N")]
-    limit: Option<u64>,
-    /// Keep printing new records (the default)
-    #[arg(short, long, overrides_with = "no_follow")]
-    follow: bool,
-    /// Exit after printing the records that existed when the command started
-    #[arg(long)]
-    no_follow: bool,
-    /// Read only this shard; if a split or merge has closed it, exit after its last record
-    #[arg(long, value_parser = names::shard)]
-    shard: Option<ShardId>,
-    /// Do not unpack records that the Kinesis Producer Library has aggregated
-    #[arg(long)]
-    aggregated: bool,
-    /// Output format [default: text on a terminal, JSON lines otherwise]
-    #[arg(short, long, value_enum)]
-    output: Option<Form>,
-    /// Output template for each record. Placeholders are {time}, {key}, {shard}, {seq}, {data}, {header.NAME},
-    /// {producer_time} and JSON fields such as {data.items.0.price}. \t is a tab, \n is a newline, and {{ and }} are
-    /// literal braces
-    #[arg(long, value_name = "TEMPLATE", conflicts_with = "output")]
-    format: Option<Template>,
-    #[command(flatten)]
-    connect: ConnectArgs,
-}
-
-/// Selects the records to print, and counts how many more may be printed.
-struct RecordFilter {
-    start: Start,
-    key: Option<String>,
-    left: u64,
-    /// Whether aggregated records are unpacked.
-    unpacks: bool,
-    misplaced: bool,
-}
-
-impl RecordFilter {
-    /// Returns the records of a page that are to be printed. `range` is the hash key range of their shard.
-    fn pass(&mut self, page: Vec<UserRecord>, range: &HashRange) -> Vec<UserRecord> {
-        let mut passed = Vec::new();
-        for record in page {
-            match self.unpacks {
-                true => {
-                    let UserRecords { records, misplaced, .. } = record.unpack(range);
-                    self.note_misplaced(misplaced);
-                    passed.extend(self.wanted(records));
-                }
-                false => passed.extend(self.wanted(vec![record])),
-            }
-        }
-        passed
-    }
-
-    fn wanted(&mut self, records: Vec<UserRecord>) -> Vec<UserRecord> {
-        let left = usize::try_from(self.left).unwrap_or(usize::MAX);
-        let has_key = |record: &UserRecord| self.key.as_deref().is_none_or(|key| key == &*record.partition_key);
-        let wanted: Vec<_> =
-            records.into_iter().filter(has_key).filter(|record| self.start.includes(record)).take(left).collect();
-        self.left -= wanted.len() as u64;
-        wanted
-    }
-
-    fn note_misplaced(&mut self, misplaced: usize) {
-        if misplaced > 0 && !std::mem::replace(&mut self.misplaced, true) {
-            tell(
-                "aggregated records that belong to another shard are skipped, because their producer sends them again; \
-                 --aggregated shows them",
-            );
-        }
-    }
-
-    fn is_done(&self) -> bool {
-        self.left == 0
-    }
-}
+use record_filter::RecordFilter;
 
 /// Prints records until the limit is reached, none are left, or stdout is closed.
 pub(crate) async fn run(args: TailArgs) -> anyhow::Result<()> {
     let now = SystemClock.now();
     args.from.tell_if_utc();
     let end = end(&args, now)?;
-    let left = args.limit.unwrap_or(u64::MAX);
-    let sieve =
-        RecordFilter { start: args.from, key: args.key.clone(), left, unpacks: !args.aggregated, misplaced: false };
+    let sieve = RecordFilter::new(&args);
     let printer = Printer::new(args.output, args.format.clone());
     if sieve.is_done() {
         return Ok(());
@@ -204,22 +98,48 @@ async fn read(
     mut printer: Printer,
     now: UnixMillis,
 ) -> anyhow::Result<()> {
-    let builder = connection.watcher().consumer(&args.stream).from(args.from.of_stream(now));
-    let builder = if args.aggregated { builder.whole_records() } else { builder };
-    let builder = if let Some(last) = args.last { builder.last(last) } else { builder };
-    let builder = if let Some(end) = end { builder.until(end) } else { builder };
-    let builder = if let Some(shard) = args.shard { builder.shard(shard) } else { builder };
-    let doing = format!("looking for `{}`", args.stream);
-    let mut consumer = connection.wait(doing, builder.start_user_records()).await?;
-    while let Some(batch) = connection.attend(following(args), consumer.next()).await {
-        let batch = batch?;
-        sieve.note_misplaced(batch.misplaced);
-        printer.print(&sieve.wanted(batch.records))?;
-        if sieve.is_done() {
-            break;
+    let starting = start_consumers(connection.watcher(), args, end, now);
+    for mut consumer in connection.wait(format!("looking for `{}`", args.stream), starting).await? {
+        while !sieve.is_done()
+            && let Some(batch) = connection.attend(following(args), consumer.next()).await
+        {
+            let batch = batch?;
+            sieve.note_misplaced(batch.misplaced);
+            printer.print(&sieve.wanted(batch.records))?;
         }
     }
     Ok(())
+}
+
+/// The consumers to read from, in order. One suffices unless a shard has no leader: then the first reads the available
+/// records, and a second follows new ones.
+async fn start_consumers(
+    client: &Client,
+    args: &TailArgs,
+    end: Option<EndPosition>,
+    now: UnixMillis,
+) -> anyhow::Result<Vec<UserRecordConsumer>> {
+    let builder = consumer(client, args, args.from.of_stream(now));
+    let builder = if let Some(last) = args.last { builder.last(last) } else { builder };
+    let confirmed = if let Some(end) = &end { builder.clone().until(end.clone()) } else { builder.clone() };
+    let reads_existing = args.last.is_some() || end.is_some() && args.from != Start::Latest;
+    match confirmed.start_user_records().await {
+        Err(ConsumeError::Refused { error, .. }) if reads_existing && lacks_leader(&error) => {}
+        started => return Ok(vec![started?]),
+    }
+    let before = if let Some(EndPosition::Before(time)) = end { Some(time) } else { None };
+    let ends = Shards::find(client, args).await?.available_ends(before).await?;
+    let mut consumers = vec![builder.until(EndPosition::SameAs(ends.clone())).start_user_records().await?];
+    if end.is_none() {
+        consumers.push(consumer(client, args, StartPosition::Resume(ends)).start_user_records().await?);
+    }
+    Ok(consumers)
+}
+
+fn consumer(client: &Client, args: &TailArgs, start: StartPosition) -> ConsumerBuilder {
+    let builder = client.consumer(&args.stream).from(start);
+    let builder = if args.aggregated { builder.whole_records() } else { builder };
+    if let Some(shard) = args.shard { builder.shard(shard) } else { builder }
 }
 
 async fn follow_shard(
@@ -231,9 +151,9 @@ async fn follow_shard(
     now: UnixMillis,
 ) -> anyhow::Result<()> {
     let client = connection.watcher();
-    let (incarnation, range) =
-        connection.wait(format!("looking for {shard}"), find_shard(client, &args.stream, shard)).await?;
-    let options = TailOptions { incarnation: Some(incarnation), heartbeats: false, ..TailOptions::default() };
+    let found = connection.wait(format!("looking for {shard}"), Shards::find(client, args)).await?;
+    let range = found.list.first().map_or(HashRange::FULL, |shard| shard.range);
+    let options = TailOptions { incarnation: Some(found.incarnation), heartbeats: false, ..TailOptions::default() };
     let mut tail = client.tail(&args.stream, shard, args.from.of_shard(shard, now), options);
     while let Some(page) = connection.attend(following(args), tail.next_with_headers()).await {
         let page = page?;
@@ -247,8 +167,4 @@ async fn follow_shard(
         }
     }
     Ok(())
-}
-
-fn following(args: &TailArgs) -> String {
-    format!("following `{}`", args.stream)
 }

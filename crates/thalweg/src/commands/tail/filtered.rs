@@ -5,8 +5,9 @@ use thalweg_client::{EndPosition, GroupStart, StartPosition};
 use thalweg_sql_filter::Filter;
 use thalweg_types::UnixMillis;
 
+use super::args::{TailArgs, following};
 use super::print::Printer;
-use super::{RecordFilter, TailArgs, following};
+use super::record_filter::RecordFilter;
 use crate::condition;
 use crate::connection::Connection;
 
