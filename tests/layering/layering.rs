@@ -3,6 +3,7 @@
 //! The table of crates is data ([`table`]), [`workspace`] reads the members and files, and the rules are pure functions
 //! ([`rules`]). Each rule also has a test with a violation, so that a rule without effect is noticed.
 
+mod positions;
 mod rules;
 mod table;
 mod workspace;
@@ -88,6 +89,31 @@ fn no_source_file_outgrows_its_reader() {
     let sizes = workspace::sources(&workspace::members()).into_iter().map(|path| (read(&path).lines().count(), path));
     let long = sizes.filter(|(lines, _)| *lines > FILE_LINES_MAX);
     expect_none(long.map(|(lines, path)| format!("{}: {lines} lines, split it by idea", path.display())).collect());
+}
+
+#[test]
+fn only_listed_files_handle_log_indexes_or_records_without_headers() {
+    let crates = workspace::root().join("crates");
+    let file = |path: &Path| Some((path.strip_prefix(&crates).ok()?.display().to_string(), read(path)));
+    let files: Vec<_> = workspace::sources(&workspace::members()).iter().filter_map(|path| file(path)).collect();
+    expect_none(positions::violations(&files, positions::EXCEPTIONS));
+}
+
+#[test]
+fn a_planted_log_index_and_an_unused_exception_are_seen() {
+    let count = |path: &str, text: &str, exceptions: &[positions::Exception]| {
+        positions::violations(&[(path.to_owned(), text.to_owned())], exceptions).len()
+    };
+    let path = "app/sql/src/scan.rs";
+    let exception: positions::Exception = (path, &["raft_index"], "a reason");
+    assert_eq!(count(path, "number.raft_index()", &[]), 1);
+    assert_eq!(count(path, "number.raft_index()", &[exception]), 0);
+    assert_eq!(count(path, "Position::Index(number.raft_index())", &[exception]), 1);
+    assert_eq!(count(path, "", &[exception]), 1);
+    assert_eq!(count(path, "// raft_index\nmod tests {\nConsumedRecord", &[]), 0);
+    for unrestricted in ["client/src/lib.rs", "log/shard/src/read.rs", "app/sql/src/scan_test.rs"] {
+        assert_eq!(count(unrestricted, "ConsumedRecord", &[]), 0);
+    }
 }
 
 #[test]
