@@ -14,6 +14,8 @@
 mod agent;
 #[path = "conformance/evidence.rs"]
 mod evidence;
+#[path = "conformance/expiry.rs"]
+mod expiry;
 #[path = "conformance/log.rs"]
 mod log;
 #[path = "conformance/packed.rs"]

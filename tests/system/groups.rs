@@ -9,7 +9,7 @@ use thalweg_client::{
     ShardId, ShardStart, StreamName, WorkError,
 };
 use thalweg_proto::v1::{AdvanceCursorRequest, AdviseRequest, ClaimCursorRequest, GroupRef, MemberState, ShardRef};
-use thalweg_test_cluster::{CLOCK_AHEAD_HOURS, ClusterOptions, TestCluster, eventually, in_one_attempt};
+use thalweg_test_cluster::{CLOCK_AHEAD_HOURS, ClusterOptions, TestCluster, eventually};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -70,6 +70,10 @@ async fn write(client: Client, stream: StreamName, keys: usize, mut stop: watch:
 async fn until_handled(what: &str, handling: &Handling, enough: impl Fn(&[Handled]) -> bool) {
     let all = async || enough(&handling.lock().unwrap()).then_some(());
     eventually(what, PATIENCE, all).await.unwrap();
+}
+
+fn distinct(handled: &[Handled]) -> usize {
+    handled.iter().map(|handled| (&handled.key, handled.number)).collect::<BTreeSet<_>>().len()
 }
 
 /// Waits until this worker has handled some more records.
@@ -144,13 +148,8 @@ async fn a_successor_continues_after_the_last_record_that_is_done() {
     for number in 0..40 {
         client.append(&stream, vec![Record::new("k", number.to_string())]).await.unwrap();
     }
-    let in_turns = in_one_attempt(async || {
-        client.groups().seek(&stream, GROUP, GroupStart::TrimHorizon).await?;
-        let numbers = handle_in_turns(&client, &stream).await;
-        anyhow::ensure!(numbers.iter().copied().eq(0..40), "without any failure nothing comes twice: {numbers:?}");
-        Ok(())
-    });
-    in_turns.await.unwrap();
+    let numbers = handle_in_turns(&client, &stream).await;
+    assert!(numbers.iter().copied().eq(0..40), "without any failure nothing comes twice: {numbers:?}");
 
     let described = until_left(&client, &stream, 0).await;
     assert_eq!(described.shards[0].bytes_behind, 0);
@@ -176,6 +175,18 @@ async fn a_successor_continues_after_the_last_record_that_is_done() {
         panic!("the worker ended without a reason");
     };
     assert_eq!(tokio::time::timeout(PATIENCE, ended).await.unwrap(), Reason::GroupNotFound);
+}
+
+/// The node collects acknowledgements for a second before it sends them to the shard's leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_that_replaces_another_continues_after_its_acknowledgements() {
+    let (_cluster, client, stream) = cluster_with(1).await;
+    client.groups().create(&stream, GROUP, GroupStart::TrimHorizon).await.unwrap();
+    client.append(&stream, vec![Record::new("k", "first"), Record::new("k", "second")]).await.unwrap();
+    let mut replaced = client.consumer(&stream).group(GROUP).member("a").max_records(1).start();
+    let batch = replaced.next().await.unwrap().unwrap();
+    replaced.done(&batch);
+    assert_eq!(next_texts(&client, &stream, 1).await, ["second"]);
 }
 
 /// Otherwise operators think that nothing moves.
@@ -205,12 +216,8 @@ async fn the_bytes_that_are_left_shrink_while_the_records_of_one_batch_are_handl
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_shard_moves_when_the_records_in_hand_are_done_and_the_others_are_handled_once() {
-    in_one_attempt(move_a_shard).await.unwrap();
-}
-
-/// The first worker handles nothing but what it has in hand.
-async fn move_a_shard() -> anyhow::Result<()> {
+async fn a_shard_moves_when_the_records_in_hand_are_done_and_the_others_are_handled_once() -> anyhow::Result<()> {
+    // The first worker handles nothing but what it has in hand.
     let (_cluster, client, stream) = cluster_with(2).await;
     client.groups().create(&stream, GROUP, GroupStart::TrimHorizon).await.unwrap();
     let records = || (0..200).map(|number| Record::new(format!("key-{}", number % 20), number.to_string())).collect();
@@ -274,11 +281,7 @@ async fn every_record_is_delivered_in_order_through_splits_merges_and_failures()
 
     stop.send_replace(true);
     let numbers = writing.await.unwrap();
-    let all = |handled: &[Handled]| {
-        let seen: BTreeSet<(&str, u64)> = handled.iter().map(|handled| (&*handled.key, handled.number)).collect();
-        seen.len() as u64 == KEYS as u64 * numbers
-    };
-    until_handled("every record is handled", &handling, all).await;
+    until_handled("every record is handled", &handling, |handled| distinct(handled) == KEYS * numbers as usize).await;
     first.abort();
     third.abort();
     let handled = handling.lock().unwrap().clone();
@@ -289,11 +292,7 @@ async fn every_record_is_delivered_in_order_through_splits_merges_and_failures()
 
 /// An upgrade restarts all nodes, and must not make workers repeat what they do.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_record_comes_again_when_all_nodes_are_restarted_in_order() {
-    in_one_attempt(restart_all_nodes).await.unwrap();
-}
-
-async fn restart_all_nodes() -> anyhow::Result<()> {
+async fn no_record_comes_again_when_all_nodes_are_restarted_in_order() -> anyhow::Result<()> {
     let (mut cluster, client, stream) = cluster_with(4).await;
     client.groups().create(&stream, GROUP, GroupStart::TrimHorizon).await?;
     let (handling, stop) = (Handling::default(), watch::Sender::new(false));
@@ -308,7 +307,7 @@ async fn restart_all_nodes() -> anyhow::Result<()> {
     stop.send_replace(true);
     let numbers = writing.await?;
     let count = 8 * numbers as usize;
-    until_handled("all records are handled", &handling, |handled| handled.len() >= count).await;
+    until_handled("all records are handled", &handling, |handled| distinct(handled) == count).await;
     worker.abort();
     let handled = handling.lock().unwrap().clone();
     check(&handled, 8, numbers);

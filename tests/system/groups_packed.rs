@@ -10,7 +10,7 @@ use thalweg_client::{
 use thalweg_proto::aggregated::{PackedRecord, pack};
 use thalweg_proto::v1::FollowRequest;
 use thalweg_proto::v1::plain_record_service_client::PlainRecordServiceClient;
-use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually, in_one_attempt};
+use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const GROUP: &str = "billing";
@@ -72,15 +72,11 @@ async fn until_left(client: &Client, stream: &StreamName, records: u64) -> anyho
         let left: u64 = described.shards.iter().map(|shard| shard.records_behind).sum();
         (left == records).then_some(())
     };
-    eventually(&format!("{records} records are left"), Duration::from_secs(30), as_wanted).await
+    eventually(&format!("{records} records are left"), PATIENCE, as_wanted).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_packed_record_comes_again_until_all_in_it_is_done() {
-    in_one_attempt(handle_parts_of_packed_records).await.unwrap();
-}
-
-async fn handle_parts_of_packed_records() -> anyhow::Result<()> {
+async fn a_packed_record_comes_again_until_all_in_it_is_done() -> anyhow::Result<()> {
     let (_cluster, client, stream) = cluster().await;
     write_packed(&client, &stream, &[(1, "one"), (2, "two"), (3, "three")]).await;
     client.append(&stream, vec![Record::new("k", "alone")]).await.unwrap();
@@ -109,11 +105,7 @@ async fn handle_parts_of_packed_records() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn user_records_come_once_and_from_their_own_shard_when_a_shard_is_split() {
-    in_one_attempt(split_with_packed_records).await.unwrap();
-}
-
-async fn split_with_packed_records() -> anyhow::Result<()> {
+async fn user_records_come_once_and_from_their_own_shard_when_a_shard_is_split() -> anyhow::Result<()> {
     let (_cluster, client, stream) = cluster().await;
     write_packed(&client, &stream, &[(1, "low"), (END, "high")]).await;
     client.streams().split(&stream, ShardId(0), None).await.unwrap();
@@ -146,11 +138,7 @@ async fn split_with_packed_records() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_asks_for_whole_records_gets_them() {
-    in_one_attempt(handle_whole_records).await.unwrap();
-}
-
-async fn handle_whole_records() -> anyhow::Result<()> {
+async fn a_worker_that_asks_for_whole_records_gets_them() -> anyhow::Result<()> {
     let (_cluster, client, stream) = cluster().await;
     write_packed(&client, &stream, &[(1, "one"), (2, "two")]).await;
     let mut worker = client.consumer(&stream).whole_records().group(GROUP).member("a").start();

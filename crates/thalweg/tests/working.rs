@@ -18,24 +18,13 @@ while read -r record; do
     echo
 done"#;
 
-/// How often [`in_one_attempt`] tries at most.
-const ATTEMPTS_MAX: usize = 5;
-
-/// Plays a story until it has no complaint, a few times at most. On a busy machine, a node may take a worker for dead, and
-/// then records come again.
-fn in_one_attempt(story: impl Fn() -> Result<(), String>) {
-    let mut complaints = Vec::new();
-    while complaints.len() < ATTEMPTS_MAX {
-        if let Some(complaint) = complaints.last() {
-            crate::notice::repeated(complaint);
-        }
-        match story() {
-            Ok(()) => return,
-            Err(complaint) => complaints.push(complaint),
-        }
-    }
-    panic!("{complaints:#?}");
-}
+/// Writes the same lines as [`HANDLER`], but ends a record only when the file `$1` exists.
+const WAITING_HANDLER: &str = r#"while read -r record; do
+    number=${record##*\"data\":\"}; number=${number%%\"*}
+    echo "begin $number" >> "$0"
+    while [ -e "$0" ] && [ ! -e "$1" ]; do sleep 0.1; done
+    echo "end $number" >> "$0"; echo
+done"#;
 
 /// A worker that is killed when the value is dropped.
 struct Running(Option<Child>);
@@ -44,6 +33,13 @@ impl Running {
     fn terminate(&self) {
         let id = self.0.as_ref().unwrap().id().to_string();
         assert!(Command::new("kill").args(["-TERM", &id]).status().unwrap().success());
+    }
+
+    /// Sends the first signal to a busy worker, and waits until the worker has reacted to it.
+    fn begin_stopping(&mut self) {
+        self.terminate();
+        let said = BufReader::new(self.0.as_mut().unwrap().stderr.as_mut().unwrap()).lines();
+        assert!(said.map(Result::unwrap).any(|line| line.contains("interrupt again")));
     }
 
     fn wait(mut self) -> Output {
@@ -70,7 +66,7 @@ impl Work {
     fn with(shards: &str, records: usize) -> Work {
         let work = Work { dev: Dev::start(1, &[]), dir: tempfile::tempdir().unwrap() };
         work.dev.ok(&["stream", "create", "orders", "--shards", shards]);
-        let lines: String = (0..records).map(|number| format!("{}:{number}\n", number % 7)).collect();
+        let lines: String = (0..records).map(|number| format!("{number}:{number}\n")).collect();
         let path = work.dir.path().join("records");
         std::fs::write(&path, lines).unwrap();
         work.dev.ok(&["put", "orders", "--key-from", "prefix", "--file", path.to_str().unwrap()]);
@@ -83,14 +79,15 @@ impl Work {
 
     /// Starts a worker whose handler takes `seconds` for a record.
     fn start(&self, member: &str, seconds: &str) -> Running {
-        self.start_beside(member, seconds, Path::new(""))
+        self.start_with(member, HANDLER, &[seconds])
     }
 
-    /// As [`Work::start`]. The worker is slow after a few records until the file `other` exists.
-    fn start_beside(&self, member: &str, seconds: &str, other: &Path) -> Running {
+    /// Starts a worker with a shell script, which gets the member's log as `$0`.
+    fn start_with(&self, member: &str, script: &str, parameters: &[&str]) -> Running {
         let log = self.log(member);
-        let handler = ["--", "sh", "-c", HANDLER, log.to_str().unwrap(), seconds, other.to_str().unwrap()];
-        let arguments = [&["work", "orders", "--group", "billing", "--member", member][..], &handler].concat();
+        let handler = ["--", "sh", "-c", script, log.to_str().unwrap()];
+        let arguments =
+            [&["work", "orders", "--group", "billing", "--member", member][..], &handler, parameters].concat();
         Running(Some(self.dev.command(&arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()))
     }
 }
@@ -118,29 +115,22 @@ fn until(what: &str, is_so: impl Fn() -> bool) {
 
 #[test]
 fn a_stopped_worker_finishes_the_record_that_it_has_begun_and_others_get_the_rest() {
-    in_one_attempt(stop_a_worker);
-}
-
-fn stop_a_worker() -> Result<(), String> {
     let work = Work::with("1", 30);
-    let first = work.start("first", "5");
+    let proceed = work.dir.path().join("proceed");
+    let mut first = work.start_with("first", WAITING_HANDLER, &[proceed.to_str().unwrap()]);
     until("the first worker begins", || !lines(&work.log("first")).is_empty());
-    first.terminate();
-    let stopped = Instant::now();
+    first.begin_stopping();
+    std::fs::write(proceed, "").unwrap();
     let output = first.wait();
     assert_eq!(output.status.code(), Some(130), "{output:?}");
-    // All of its records would take 150 s.
-    assert!(stopped.elapsed() < Duration::from_secs(120), "{output:?}");
-    if lines(&work.log("first")) != ["begin 0", "end 0"] {
-        return Err(format!("it has handled more: {:?} {}", lines(&work.log("first")), text(&output.stderr)));
-    }
+    assert_eq!(lines(&work.log("first")), ["begin 0", "end 0"], "{output:?}");
 
     let second = work.start("second", "0");
     until("the second worker has the rest", || ended(&work.log("second")).range(1..).count() >= 29);
     second.terminate();
     second.wait();
     let rest = numbers(&work.log("second"), "end");
-    if rest.iter().copied().eq(1..30) { Ok(()) } else { Err(format!("not each record once, and in order: {rest:?}")) }
+    assert!(rest.iter().copied().eq(1..30), "not each record once, and in order: {rest:?}");
 }
 
 #[test]
@@ -161,15 +151,14 @@ fn a_second_signal_ends_the_handler_at_once() {
 
 #[test]
 fn a_new_worker_gets_shards_and_no_record_is_handled_twice() {
-    in_one_attempt(add_a_worker);
-}
-
-fn add_a_worker() -> Result<(), String> {
     let work = Work::with("4", 120);
     let [first_log, second_log] = ["first", "second"].map(|member| work.log(member));
-    let first = work.start_beside("first", "0.1", &second_log);
+    let proceed = work.dir.path().join("proceed");
+    let first = work.start_with("first", HANDLER, &["0.1", proceed.to_str().unwrap()]);
     until("the first worker begins", || ended(&first_log).len() > 4);
     let second = work.start("second", "0.1");
+    until("the second worker has shards", || ended(&second_log).len() > 4);
+    std::fs::write(proceed, "").unwrap();
     until("all records are handled", || ended(&first_log).union(&ended(&second_log)).count() >= 120);
     [first, second].into_iter().for_each(|worker| {
         worker.terminate();
@@ -177,10 +166,7 @@ fn add_a_worker() -> Result<(), String> {
     });
     let all = [&first_log, &second_log].map(|log| numbers(log, "end"));
     assert!(all.concat().into_iter().collect::<BTreeSet<u32>>().into_iter().eq(0..120), "{all:?}");
-    if all.iter().any(|of_one| of_one.len() <= 4) {
-        return Err(format!("not both have worked: {all:?}"));
-    }
-    if all.concat().len() == 120 { Ok(()) } else { Err(format!("records were handled twice: {all:?}")) }
+    assert_eq!(all.concat().len(), 120, "records were handled twice: {all:?}");
 }
 
 /// Some handlers collect records, and others forget to flush what they write.

@@ -12,8 +12,9 @@ use thalweg_types::{Clock, SystemClock};
 
 use crate::log::Log;
 
-/// The filter of the nodes' logs. It adds why a node did not claim, acknowledge or give back a shard.
-pub(crate) const NODE_LOG: &str = "info,thalweg_consumer_groups=debug,thalweg_shard::cursor=debug";
+/// The filter of the nodes' logs. It adds why a node did not claim, acknowledge or give back a shard, and the
+/// lines that [`crate::expiry`] reads.
+pub(crate) const NODE_LOG: &str = "info,thalweg_consumer_groups=debug,thalweg_queues=debug,thalweg_shard::cursor=debug";
 const FOLDERS_MAX: usize = 10;
 /// The cluster may be what has failed.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, ensure};
 use thalweg_client::{GroupStart, Record, StreamName};
 use thalweg_proto::aggregated::{PackedRecord, pack};
-use thalweg_test_cluster::{TestCluster, eventually, in_one_attempt};
+use thalweg_test_cluster::{TestCluster, eventually};
 
 use crate::agent::{Agent, Language};
 use crate::evidence;
@@ -18,17 +18,11 @@ const GROUP: &str = "readers";
 
 /// Returns what is wrong, if anything.
 pub(crate) async fn play(language: &Language, cluster: &TestCluster) -> Option<String> {
-    let mut number = 0;
-    // On a busy machine, a node may lose an agent, which then gets records again.
-    let played = in_one_attempt(async || {
-        number += 1;
-        let stream: StreamName = format!("packed-{}-{number}", language.name).parse()?;
-        let log: Arc<Log> = Arc::default();
-        let Err(error) = try_play(language, cluster, &stream, &log).await else { return Ok(()) };
-        let kept = evidence::keep(&stream, &log, &[format!("{error:#}")], cluster).await;
-        Err(error.context(kept))
-    });
-    played.await.err().map(|error| format!("{}: {error:#}", language.name))
+    let stream: StreamName = format!("packed-{}", language.name).parse().expect("the name is a word");
+    let log: Arc<Log> = Arc::default();
+    let error = try_play(language, cluster, &stream, &log).await.err()?;
+    let kept = evidence::keep(&stream, &log, &[format!("{error:#}")], cluster).await;
+    Some(format!("{}: {error:#}; {kept}", language.name))
 }
 
 async fn try_play(
@@ -72,9 +66,11 @@ async fn try_play(
     let text = |event| if let Event::Handled { data, .. } = event { Some(data) } else { None };
     let handled: Vec<String> = log.events().into_iter().filter_map(|noted| text(noted.event)).collect();
     ensure!(handled == ["one", "two", "three", "alone", "four", "five"], "it has handled {handled:?}");
-    let behind = client.groups().describe(stream, GROUP).await?.shards[0].records_behind;
-    ensure!(behind == 0, "{behind} records count as not done");
-    Ok(())
+    let all_done = async || {
+        let described = client.groups().describe(stream, GROUP).await.ok()?;
+        (described.shards.first()?.records_behind == 0).then_some(())
+    };
+    eventually("the group has no records left", STEP_TIMEOUT, all_done).await
 }
 
 fn packed(texts: &[&'static str]) -> Record {

@@ -2,21 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use futures::future::join_all;
 use rustix::process::Signal;
 use thalweg_client::{Client, ListShards, NodeId, ShardId, StreamName, StreamStatus};
-use thalweg_sandbox::notice;
 use thalweg_test_cluster::history::now;
 use thalweg_test_cluster::{TestCluster, eventually};
 use tokio::sync::Mutex;
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::agent::{Agent, Language};
+use crate::expiry::Expiries;
 use crate::log::{Event, Log};
 use crate::scenario::{Await, Command, Fault, Scenario, Step};
 use crate::verdict::{self, Leeway, Produced};
@@ -36,7 +34,6 @@ pub(crate) async fn play(scenario: &Scenario, languages: &[Language], cluster: &
         Play::new(scenario, [own, other], endpoints.clone(), client.clone())
     };
     let mut plays: Vec<Play> = (0..languages.len()).map(begin).collect();
-    let stalls = Stalls::watch();
     let mut killed = None;
     for (number, step) in scenario.steps.iter().enumerate() {
         plays.iter().for_each(|play| play.log.transcribe(&format!("step {}: {step:?}", number + 1)));
@@ -53,60 +50,7 @@ pub(crate) async fn play(scenario: &Scenario, languages: &[Language], cluster: &
             return plays[0].with_evidence(vec![complaint], cluster).await;
         }
     }
-    let mut may_repeat = scenario.has_faults();
-    if !may_repeat && let Some(why) = disturbance(&stalls, cluster).await {
-        notice::left_out(&format!("that the scenario {} handles no record twice", scenario.name), why);
-        may_repeat = true;
-    }
-    plays
-        .iter()
-        .for_each(|play| play.log.transcribe(&format!("the longest stall of the test: {:?}", stalls.longest())));
-    join_all(plays.into_iter().map(|play| play.finish(may_repeat, cluster))).await.concat()
-}
-
-/// Longest time for which this program did not run although it had something to do. Nodes and workers on the same machine
-/// fare alike, and one that is silent for long loses its shards, so that others get its last records again.
-struct Stalls {
-    longest: Arc<AtomicU64>,
-    watch: JoinHandle<()>,
-}
-
-impl Stalls {
-    const PAUSE: Duration = Duration::from_millis(50);
-    const SHORT: Duration = Duration::from_secs(1);
-
-    fn watch() -> Stalls {
-        let longest = Arc::new(AtomicU64::new(0));
-        let noted = longest.clone();
-        let watch = tokio::spawn(async move {
-            loop {
-                let since = Instant::now();
-                tokio::time::sleep(Stalls::PAUSE).await;
-                noted.fetch_max(since.elapsed().as_millis() as u64, Ordering::Relaxed);
-            }
-        });
-        Stalls { longest, watch }
-    }
-
-    fn longest(&self) -> Duration {
-        Duration::from_millis(self.longest.load(Ordering::Relaxed))
-    }
-}
-
-impl Drop for Stalls {
-    fn drop(&mut self) {
-        self.watch.abort();
-    }
-}
-
-/// Why records may have come twice without a fault, if they may. On an overloaded machine, nodes take each other or a worker
-/// for dead, and shards change their leaders and owners.
-async fn disturbance(stalls: &Stalls, cluster: &Mutex<TestCluster>) -> Option<String> {
-    if stalls.longest() > Stalls::SHORT {
-        return Some(format!("the machine stood still for {:?}", stalls.longest()));
-    }
-    let lost_each_other = cluster.lock().await.nodes().iter().any(|node| node.log().contains("peer is down"));
-    lost_each_other.then(|| "the machine is so busy that nodes lost each other".to_owned())
+    join_all(plays.into_iter().map(|play| play.finish(cluster))).await.concat()
 }
 
 async fn kill_node(cluster: &Mutex<TestCluster>, play: &Play<'_>) -> anyhow::Result<NodeId> {
@@ -270,10 +214,10 @@ impl<'s> Play<'s> {
     }
 
     /// Ends the agents. Returns the complaints.
-    async fn finish(mut self, may_repeat: bool, cluster: &Mutex<TestCluster>) -> Vec<String> {
+    async fn finish(mut self, cluster: &Mutex<TestCluster>) -> Vec<String> {
         let complaints = match self.failure.take() {
             Some(failure) => vec![failure],
-            None => self.end_and_judge(may_repeat).await.unwrap_or_else(|error| vec![format!("{error:#}")]),
+            None => self.end_and_judge(cluster).await.unwrap_or_else(|error| vec![format!("{error:#}")]),
         };
         let [own, other] = self.languages.map(|language| language.name);
         let language =
@@ -292,7 +236,7 @@ impl<'s> Play<'s> {
         complaints
     }
 
-    async fn end_and_judge(&mut self, may_repeat: bool) -> anyhow::Result<Vec<String>> {
+    async fn end_and_judge(&mut self, cluster: &Mutex<TestCluster>) -> anyhow::Result<Vec<String>> {
         let agents = std::mem::take(&mut self.agents);
         let ended = agents.into_iter().map(async |(name, agent)| agent.finish().await.context(name));
         for result in join_all(ended).await {
@@ -308,14 +252,20 @@ impl<'s> Play<'s> {
         let events = self.log.events();
         let figures = verdict::figures(&events);
         println!("{} in {}: {figures} in {:.1?}", self.scenario.name, self.languages[0].name, self.began.elapsed());
+        let logs: Vec<String> = cluster.lock().await.logs().into_iter().map(|(_, log)| log).collect();
+        let expiries = Expiries::of(self.stream.as_str(), &logs.join("\n"));
+        self.log.transcribe(&format!("{expiries:?}"));
+        let may_repeat = self.scenario.has_faults();
         if let Some(settings) = self.scenario.queue() {
-            return Ok(queue::judge(&events, settings.max_receives, may_repeat));
+            return Ok(queue::judge(&events, settings.max_receives, |shard| {
+                may_repeat || expiries.was_unresponsive(shard)
+            }));
         }
         Ok(verdict::judge(
             &events,
             &self.produced,
             &shards,
-            Leeway { may_repeat, is_by_key: self.scenario.handles_by_key() },
+            &Leeway { may_repeat, expiries, is_by_key: self.scenario.handles_by_key() },
         ))
     }
 }

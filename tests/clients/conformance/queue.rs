@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use thalweg_client::Client;
+use thalweg_client::{Client, ShardId};
 use thalweg_test_cluster::eventually;
 
 use crate::log::{Event, Noted};
@@ -47,7 +47,7 @@ pub(crate) async fn drain(client: &Client, queue: &str, what: &Await) -> anyhow:
 }
 
 /// The complaints about a play whose queue has `receives_max`.
-pub(crate) fn judge(events: &[Noted], receives_max: u32, may_repeat: bool) -> Vec<String> {
+pub(crate) fn judge(events: &[Noted], receives_max: u32, may_repeat: impl Fn(ShardId) -> bool) -> Vec<String> {
     let mut counts: HashMap<(u32, &str, &str), Vec<u32>> = HashMap::new();
     for noted in events {
         if let Event::Handled { shard, sequence_number, data, receive_count, .. } = &noted.event {
@@ -59,7 +59,7 @@ pub(crate) fn judge(events: &[Noted], receives_max: u32, may_repeat: bool) -> Ve
         let data = format!("{id} {n}");
         let counts = counts.get(&(*shard, sequence_number.as_str(), data.as_str())).cloned().unwrap_or_default();
         let due = if FAILING.iter().any(|kind| id.starts_with(*kind)) { receives_max as usize } else { 1 };
-        let has_number = if may_repeat { !counts.is_empty() } else { counts.len() == due };
+        let has_number = if may_repeat(ShardId(*shard)) { !counts.is_empty() } else { counts.len() == due };
         let are_distinct = counts.iter().collect::<HashSet<_>>().len() == counts.len() && !counts.contains(&0);
         (!has_number || !are_distinct).then(|| format!("`{data}` was handled with the receive counts {counts:?}"))
     });
@@ -80,7 +80,7 @@ fn a_record_of_a_queue_is_handled_once_unless_it_fails_or_there_are_faults() {
             data: format!("{id} 0"),
         });
         let events: Vec<Noted> = handled.chain([written]).map(|event| Noted { process: 0, at: 0, event }).collect();
-        judge(&events, 2, may_repeat).is_empty()
+        judge(&events, 2, |_| may_repeat).is_empty()
     };
     assert!(is_right("p", &[1], false) && is_right("fail", &[1, 2], false) && is_right("p", &[1, 2], true));
     assert!(!is_right("p", &[1, 2], false) && !is_right("fail", &[1], false));

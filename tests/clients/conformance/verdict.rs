@@ -11,6 +11,7 @@ use thalweg_client::{ConsumedRecord, Record, SequenceNumber, ShardDescription, S
 use thalweg_test_cluster::ReadBack;
 use thalweg_test_cluster::history::{check_writes, now};
 
+use crate::expiry::Expiries;
 use crate::log::{Event, Noted};
 
 /// Maximum number of complaints of one kind.
@@ -27,10 +28,12 @@ pub(crate) struct Produced {
 }
 
 /// Whether the records of a play may differ from what it should show.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Leeway {
     /// Records may be delivered more than once.
     pub(crate) may_repeat: bool,
+    /// Otherwise, only the records of these leases may.
+    pub(crate) expiries: Expiries,
     /// Only the records of each partition key are in order, and not all of a shard.
     pub(crate) is_by_key: bool,
 }
@@ -51,13 +54,13 @@ pub(crate) fn judge(
     events: &[Noted],
     produced: &[Produced],
     shards: &[ShardDescription],
-    leeway: Leeway,
+    leeway: &Leeway,
 ) -> Vec<String> {
     let handled: Vec<Handled<'_>> = events.iter().filter_map(handled).collect();
     let mut complaints = failures(events);
     complaints.extend(falling_tokens(&handled));
     if !leeway.may_repeat {
-        complaints.extend(repeated(&handled));
+        complaints.extend(repeated(handled.clone(), &leeway.expiries));
     }
     let mut handled = first_deliveries(handled);
     if leeway.is_by_key {
@@ -107,10 +110,14 @@ fn falling_tokens(handled: &[Handled<'_>]) -> Vec<String> {
     complaints
 }
 
-fn repeated(handled: &[Handled<'_>]) -> Vec<String> {
+fn repeated(mut handled: Vec<Handled<'_>>, expiries: &Expiries) -> Vec<String> {
+    handled.sort_by_key(|record| record.token);
     let mut seen = HashMap::new();
     let again = handled.iter().filter_map(|record| {
         let before = seen.insert((record.shard, record.sequence_number), record)?;
+        if before.token < record.token && expiries.may_redeliver(before.shard, before.token, before.sequence_number) {
+            return None;
+        }
         Some(format!(
             "delivered twice without a fault: {} {}, to process {} with token {}, then to {} with {}",
             record.shard, record.data, before.process, before.token, record.process, record.token

@@ -1,5 +1,7 @@
 //! What [`judge`] accepts, and what it complains about.
 
+use serde_json::{Value, json};
+
 use super::*;
 
 /// Five records of one key, in one shard.
@@ -30,10 +32,10 @@ fn handled(n: u64, token: u64) -> Event {
 
 /// All records are written, and each process handles some of them: numbers with their tokens.
 fn complaints(workers: &[&[(u64, u64)]], may_repeat: bool) -> String {
-    complaints_with(workers, Leeway { may_repeat, is_by_key: false })
+    complaints_with(workers, &Leeway { may_repeat, ..Leeway::default() })
 }
 
-fn complaints_with(workers: &[&[(u64, u64)]], leeway: Leeway) -> String {
+fn complaints_with(workers: &[&[(u64, u64)]], leeway: &Leeway) -> String {
     let produced = produced();
     let note = |process, event| Noted { process, at: now(), event };
     let mut events: Vec<Noted> = (0..5).map(|n| note(0, written(n))).collect();
@@ -70,7 +72,7 @@ fn lost_and_reordered_records_and_falling_tokens_are_wrong() {
 
 #[test]
 fn workers_that_handle_several_keys_at_a_time_keep_the_order_of_each() {
-    let by_key = Leeway { is_by_key: true, ..Leeway::default() };
+    let by_key = &Leeway { is_by_key: true, ..Leeway::default() };
     assert_eq!(complaints_with(&[&[(0, 1), (1, 1), (2, 1), (3, 1), (4, 1)]], by_key), "");
     let reordered = complaints_with(&[&[(0, 1), (2, 1), (1, 1), (3, 1), (4, 1)]], by_key);
     assert_eq!(reordered, "p 1 was handled after a later record of its key");
@@ -87,4 +89,42 @@ fn workers_that_handle_several_keys_at_a_time_keep_the_order_of_each() {
     assert_eq!(reordered_keys(&handled), Vec::<String>::new());
     sort_within_shards(&mut handled);
     assert_eq!(handled.iter().map(|record| record.sequence_number).collect::<Vec<_>>(), ["9", "10", "11"]);
+}
+
+/// Record 2 is handled under the tokens 1 and 2.
+const REPEATING: &[&[(u64, u64)]] = &[&[(2, 2), (3, 2), (4, 2)], &[(0, 1), (1, 1), (2, 1)]];
+
+/// A line of a node's log about the lease with token 1, unless `fields` say otherwise.
+fn logged(message: &str, fields: &Value) -> String {
+    let mut all = json!({"message": message, "stream": "s", "member": "one", "shard": 0, "token": 1});
+    all.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    json!({"fields": all}).to_string()
+}
+
+/// Whether the play passes if a lease ended with these fields, and the nodes also logged the other messages.
+fn passes(workers: &[&[(u64, u64)]], ended: &Value, others: &[&str]) -> bool {
+    let mut lines = vec![logged("a lease ended", ended)];
+    lines.extend(others.iter().map(|message| logged(message, &json!({}))));
+    let leeway = Leeway { expiries: Expiries::of("s", &lines.join("\n")), ..Leeway::default() };
+    complaints_with(workers, &leeway).is_empty()
+}
+
+#[test]
+fn an_expired_lease_excuses_only_its_own_unacknowledged_records() {
+    assert!(passes(REPEATING, &json!({"is_overdue": true, "acknowledged": sequence_number(1)}), &[]));
+    assert!(!passes(REPEATING, &json!({"is_overdue": true, "acknowledged": sequence_number(2)}), &[]));
+    assert!(!passes(REPEATING, &json!({"is_overdue": true, "token": 2}), &[]));
+    assert!(!passes(REPEATING, &json!({"is_overdue": true, "shard": 1}), &[]));
+    assert!(!passes(REPEATING, &json!({"is_overdue": true, "stream": "other"}), &[]));
+    let within_one_lease: &[(u64, u64)] = &[(0, 1), (1, 1), (2, 1), (2, 1), (3, 1), (4, 1)];
+    assert!(!passes(&[within_one_lease], &json!({"is_overdue": true}), &[]));
+}
+
+#[test]
+fn a_lease_that_ends_without_a_timeout_excuses_nothing() {
+    assert!(!passes(REPEATING, &json!({}), &["a lease timed out"]));
+    assert!(!passes(REPEATING, &json!({"is_refused": true}), &[]));
+    assert!(passes(REPEATING, &json!({"is_refused": true}), &["a lease timed out"]));
+    assert!(!passes(REPEATING, &json!({"call_ended": true}), &["a worker joined"]));
+    assert!(passes(REPEATING, &json!({"call_ended": true}), &["a worker joined"; 2]));
 }
