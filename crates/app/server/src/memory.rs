@@ -10,8 +10,8 @@ use thalweg_memory::MEMORY_BYTES_MIN;
 use tokio::sync::watch;
 
 const MIB: u64 = 1024 * 1024;
-/// What a replica takes once it has had some thousand entries. Most of it are openraft's queues, see `raft/src/adapter.rs`.
-const REPLICA_BYTES: u64 = MIB;
+/// The allowance for the tasks, queues and state of a replica that receives records.
+const REPLICA_BYTES: u64 = MIB / 2;
 
 /// What to tell an operator whose container or machine has less memory than a node needs. The node starts all the same,
 /// because it may be the one that the cluster needs for a majority.
@@ -97,9 +97,9 @@ mod tests {
 
     #[test]
     fn too_many_replicas_are_named_with_the_memory_that_they_need() {
-        assert_eq!(replica_shortage(2048 * MIB, 1024), None);
+        assert_eq!(replica_shortage(2048 * MIB, 2048), None);
         let told = replica_shortage(2048 * MIB, 3000).unwrap();
-        assert!(told.contains("3000 replicas") && told.contains("limit to 6000 MiB"), "{told}");
+        assert!(told.contains("3000 replicas") && told.contains("limit to 3000 MiB"), "{told}");
     }
 
     #[test]

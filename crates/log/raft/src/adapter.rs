@@ -1,8 +1,8 @@
 //! The adapter between openraft and the rest of this crate.
 //!
 //! Read in this order: [`codec`] has openraft's types as this crate uses them, and their encoding.
-//! [`log_store`] and [`applier`] are the storage that openraft writes to, [`network`] is how it reaches
-//! other nodes. [`config`] has its settings.
+//! [`log_store`], [`paged_applier`] and [`applier`] are the storage that openraft writes to, [`network`] is how it
+//! reaches other nodes. [`config`] has its settings.
 //!
 //! # What works around openraft
 //!
@@ -13,8 +13,8 @@
 //! | openraft | workaround | test | upstream |
 //! |---|---|---|---|
 //! | stops a group for good when its storage returns an error | [`log_store`] waits for space, for intact copies and for a store that fails reads; `group/proposer.rs` refuses records early | `crates/log/raft/tests/raft/full.rs`: `a_group_that_waits_for_room_can_be_closed`; `recovery/failing_read.rs`: `a_group_goes_on_however_long_its_store_fails_reads` | [#285], by design |
-//! | takes no command after a transfer of leadership has begun, even if the transfer fails | `election/hand_over.rs` checks the target first, and asks one voter after the other | `a_hand_over_goes_on_until_a_replica_has_taken_over` | [#1747], [#2088] |
-//! | takes a reply to an old append for a reply to all later ones that end at the same entry, and so confirms a deposed leader | `read/read_index.rs` asks the voters itself | `late_answers_do_not_confirm_a_leader_whose_voters_have_elected_another` | none known |
+//! | takes no command after a transfer of leadership has begun, even if the transfer fails, unless its election timers are on | `election/hand_over.rs` checks the target first, and asks one voter after the other | `a_hand_over_goes_on_until_a_replica_has_taken_over` | [#1747], [#2088] |
+//! | confirms no read during a handover, and does not repeat a lost heartbeat for a read | `read/read_index.rs` asks the voters itself | `read/read_index_test.rs` | none known |
 //! | sends each new commit index in an append of its own | `adapter/commit_coalescing.rs` lets it wait for entries | `transport/commit_news.rs`: `a_commit_leaves_with_the_entries_that_follow` | [#2004] |
 //! | has timers for each group | [`config`] turns them off; `groups/hibernate.rs` sends the heartbeats, `election/failover.rs` finds silent leaders | `crates/log/raft/tests/raft/group.rs`: `an_idle_group_falls_asleep_and_a_write_wakes_it` | [#1959] |
 //! | counts on the leader lease of a dead leader | `election.rs` ends it, as if the leader had handed over | `crates/log/raft/tests/raft/group.rs`: `survivors_elect_a_new_leader_at_once_when_the_leader_dies` | none known |
@@ -22,18 +22,20 @@
 //! | repeats appends and snapshots that only wait for a slow connection | [`network`] waits for the reply as long as the connection is open | `entries_that_wait_behind_those_of_others_are_sent_once` | none known |
 //! | names a leader that it only knows from a vote before a restart | `group/status.rs` waits for a message of that leader | planted defect `OldVoteNamesLeader` | none known |
 //! | does not initialise a replica that has voted, even if the candidate is lost | `election/founding.rs` writes the first entry itself | `crates/log/raft/tests/raft/group.rs`: `a_group_whose_founder_is_gone_for_good_begins_without_it` | none known |
-//! | asserts that a leader that removed itself is not asked for another change | `group/membership.rs` leaves the rest to the successor | `crates/log/raft/tests/raft/group.rs`: `a_leader_that_takes_itself_out_leaves_the_rest_to_its_successor` | none known |
 //! | sends a new leader's entries to learners at once, which cannot campaign with them | `adapter/learner_gate.rs` holds them back until one is committed | `election/change_of_voters_test.rs`: `a_learner_does_not_get_ahead_of_all_voters_that_outlive_a_new_leader` | none known |
-//! | panics in each caller of `shutdown` if one of them is cancelled | `groups.rs` waits in a task of its own | `crates/log/raft/tests/raft/group.rs`: `a_cancelled_close_makes_no_other_caller_panic` | none known |
 //! | reads applied entries when it starts, though it needs only their log ids | [`log_store`] returns blank entries until the group runs | `crates/log/raft/tests/raft/repair.rs`: `damage_below_the_checkpoint_keeps_no_replica_closed` | none known |
 //! | takes no command and no change of voters if the leader lease ended while the group slept | `group/proposer.rs` and `group.rs` have a majority confirm the leader first | `crates/log/raft/tests/raft/group.rs`: `an_idle_group_falls_asleep_and_a_write_wakes_it` | none known |
-//! | names a replica as the leader in its metrics after its core has ended | `group/core.rs` notes the end | `election/hand_over.rs`: `a_replica_whose_core_has_ended_does_not_lead` | none known |
+//! | names a replica as the leader in its metrics after its core has panicked | `group/core.rs` notes the end | `election/hand_over.rs`: `a_replica_whose_core_has_ended_does_not_lead` | none known |
 //! | publishes its metrics later than it sends | [`network`] waits for them; `read/read_index.rs` asks the core | none | none known |
-//! | allocates rings of 4,096 commands and 1,024 answers for each group, and in time touches all their 784 KiB | none; `crates/app/server/src/memory.rs` warns | none | 0.10.2 lets them grow |
 //! | passes on only the text of a storage error | `recovery/repair.rs` keeps the damaged entry | none | none known |
 //! | logs an error for each message to a group that was closed in order | `crates/app/cli/src/logging.rs` drops that line | `of_groups_that_end_only_those_that_were_closed_in_order_are_not_logged` | none known |
 //! | asserts, in debug builds, that no snapshot ends in an earlier term than the log that it replaces | `Cargo.toml` turns its debug assertions off | seed 702049 of `chaos/simulation/seeds.txt` | related: [#1894] |
-//! | counted entries as synced that were not, when a replica became leader (earlier versions) | the pin | none | [#2118] |
+//! | changes voters without a joint step, or with three configurations | `group/membership.rs` computes the steps | `election/change_of_voters_test.rs`: `an_interrupted_change_can_be_continued_towards_other_voters` | by design |
+//! | loads all committed entries into memory before it applies them | [`paged_applier`] reads them instead | none | none known |
+//! | grants the former leader a lease when a replica opens | `election.rs` ends it | `election/change_of_voters_test.rs`: `reopened_replicas_do_not_wait_for_the_lease_of_their_former_leader` | by design |
+//! | cancels neither requests nor their log reads | [`network`] ends them | `recovery/failing_read.rs`: `a_deposed_leader_stops_reading_for_its_followers` | by design |
+//! | expects a vote request to name the leader that hands over, for which the frame has no field | `group/requests.rs` fills in the receiver's vote | `election/hand_over.rs`: `a_hand_over_goes_on_until_a_replica_has_taken_over` | by design |
+//! | publishes a follower's role with every append | `group/tasks.rs` skips what has not changed | none | none known |
 //!
 //! [#285]: https://github.com/databendlabs/openraft/issues/285
 //! [#1747]: https://github.com/databendlabs/openraft/issues/1747
@@ -41,7 +43,6 @@
 //! [#1959]: https://github.com/databendlabs/openraft/issues/1959
 //! [#2004]: https://github.com/databendlabs/openraft/issues/2004
 //! [#2088]: https://github.com/databendlabs/openraft/issues/2088
-//! [#2118]: https://github.com/databendlabs/openraft/issues/2118
 
 pub(crate) mod applier;
 pub(crate) mod codec;
@@ -50,6 +51,7 @@ pub(crate) mod config;
 mod learner_gate;
 pub(crate) mod log_store;
 pub(crate) mod network;
+pub(crate) mod paged_applier;
 
 /// openraft's handle of one group.
-pub(crate) type Raft = openraft::Raft<codec::TypeConfig, applier::Applier>;
+pub(crate) type Raft = openraft::Raft<codec::TypeConfig, paged_applier::PagedApplier>;

@@ -28,6 +28,8 @@ use thalweg_types::{Backoff, GroupId, NodeId};
 use tokio::time::Instant;
 
 use crate::GroupStatus;
+use crate::adapter::Raft;
+use crate::adapter::codec::{NO_NODE, Vote};
 use crate::group::core::RaftCore;
 use crate::group::leader_contact::LeaderContact;
 use crate::recovery::peer_log_probe;
@@ -314,6 +316,14 @@ pub(crate) async fn end_leader_lease(core: &RaftCore, next: NodeId) {
     }
 }
 
+/// Ends the lease that openraft grants to the leader of the stored `vote` when a replica opens. That leader may be gone,
+/// and after a restart of all nodes no group could hold an election until the lease expired. A live leader needs no lease
+/// here, because its followers refuse pre-votes themselves.
+pub(crate) async fn end_restored_lease(raft: &Raft, vote: Vote) {
+    // Fails only if the core has stopped, which the group's status task reports.
+    let _ = raft.handle_transfer_leader(TransferLeaderRequest::new(vote, NO_NODE, None)).await;
+}
+
 #[cfg(test)]
 mod change_of_voters_test;
 
@@ -322,7 +332,7 @@ mod tests {
     use openraft::raft::VoteRequest;
 
     use super::*;
-    use crate::adapter::codec::{Vote, log_id};
+    use crate::adapter::codec::log_id;
     use crate::testing::{OTHERS, connect_with_delay, first_member, follow_until, leader};
     use crate::transport::{Reply, Request};
 
@@ -353,7 +363,7 @@ mod tests {
         group.replica().activity.sleep();
         let term = group.status().borrow().term;
         let (vote, last_log_id) = (Vote::new(term + 1, OTHERS[0].0), Some(log_id(term, 1_000)));
-        let question = VoteRequest { vote, last_log_id, leadership_transfer: false };
+        let question = VoteRequest::new(vote, last_log_id);
         let answer = group.replica().handle_request(OTHERS[0], Request::PreVote(group.id(), question, false)).await;
         assert!(matches!(&answer, Reply::Vote(answer) if !answer.vote_granted), "{answer:?}");
         assert!(group.replica().activity.is_awake(), "it informs the candidate that it leads");

@@ -32,9 +32,10 @@ use crate::adapter::Raft;
 use crate::adapter::applier::Applier;
 use crate::adapter::config::raft_config;
 use crate::adapter::log_store::LogStore;
-use crate::adapter::network::{GroupNetwork, RaftMetricsCell};
+use crate::adapter::network::{GroupNetwork, MetricsWatches, RaftMetricsCell};
+use crate::adapter::paged_applier::PagedApplier;
 use crate::election::ballot::Ballots;
-use crate::election::failover;
+use crate::election::{self, failover};
 use crate::group::replica::{GroupReplica, ReplicaParts};
 use crate::group::{Group, tasks};
 use crate::log_io;
@@ -115,7 +116,7 @@ impl RaftGroups {
         let group = Group::new(GroupReplica::new(id, options, node.clone(), parts));
         let _one_at_a_time = self.0.opening.lock().await;
         if let Some(open) = self.get(id) {
-            stop(group.replica().core.raft()).await;
+            let _ = group.replica().core.raft().shutdown().await;
             return Ok(open);
         }
         node.repairs.clear_waiting(id);
@@ -141,10 +142,15 @@ impl RaftGroups {
         let opening = store.opening();
         let (peers, metrics, log) = (node.peers.clone(), RaftMetricsCell::default(), node.log.group(id));
         let network = GroupNetwork { group: id, log, peers, metrics: metrics.clone(), ballots };
-        let raft = Raft::new(node.id.0, raft_config(), network, store, applier).await;
+        let vote = store.vote();
+        let machine = PagedApplier { applier, store: store.clone() };
+        let raft = Raft::new(node.id.0, raft_config(), network, store, machine).await;
         let raft = raft.map_err(|fatal| damaged().unwrap_or(OpenError::Raft(fatal.to_string())))?;
         opening.end();
-        let _ = metrics.set(raft.metrics());
+        let _ = metrics.set(MetricsWatches { all: raft.metrics(), server: raft.server_metrics() });
+        if let Some(vote) = vote {
+            election::end_restored_lease(&raft, vote).await;
+        }
         Ok(raft)
     }
 
@@ -159,7 +165,7 @@ impl RaftGroups {
         self.0.node.awake.lock().remove(&id);
         group.replica().tasks.lock().drain(..).for_each(|task| task.abort());
         group.replica().repairer.close();
-        stop(group.replica().core.raft()).await;
+        let _ = group.replica().core.raft().shutdown().await;
     }
 
     /// Stops a group and deletes its data.
@@ -340,14 +346,6 @@ impl RaftGroups {
     pub fn node_log(&self) -> &NodeLog {
         &self.0.node.log
     }
-}
-
-/// Stops openraft for a group. The wait has a task of its own, so that it ends even if the caller is
-/// cancelled: openraft shares one wait among all callers of `shutdown`, and each of them panics if that
-/// wait is dropped.
-async fn stop(raft: &Raft) {
-    let raft = raft.clone();
-    let _ = tokio::spawn(async move { raft.shutdown().await }).await;
 }
 
 #[cfg(test)]

@@ -14,9 +14,9 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::{Stream, StreamExt};
+use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
-use openraft::storage::{EntryResponder, RaftStateMachine};
-use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use openraft::storage::EntryResponder;
 use parking_lot::Mutex;
 use thalweg_storage::GroupLog;
 use thalweg_types::NodeId;
@@ -196,19 +196,18 @@ impl ApplierState {
     }
 }
 
-impl RaftStateMachine<TypeConfig> for Applier {
-    type SnapshotData = Bytes;
-    type SnapshotBuilder = Applier;
-
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembers), io::Error> {
+impl Applier {
+    /// The last applied entry, and the membership as of that entry.
+    pub(super) fn applied_state(&self) -> (Option<LogId>, StoredMembers) {
         let state = self.shared.state.lock();
-        Ok((state.applied, state.last_membership()))
+        (state.applied, state.last_membership())
     }
 
-    async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
-    where
-        S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
-    {
+    /// Applies committed entries, and responds to their proposers.
+    pub(super) async fn apply(
+        &self,
+        mut entries: impl Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin,
+    ) -> io::Result<()> {
         let (mut last, mut answers, mut outcome) = (None, Vec::new(), Ok(()));
         while let Some(next) = entries.next().await {
             let (entry, responder) = match next {
@@ -237,20 +236,6 @@ impl RaftStateMachine<TypeConfig> for Applier {
         outcome
     }
 
-    async fn get_snapshot_builder(&mut self) -> Applier {
-        self.clone()
-    }
-
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Bytes) -> Result<(), io::Error> {
-        self.install_snapshot_and_trim(meta, snapshot).await
-    }
-
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        self.current_snapshot()
-    }
-}
-
-impl Applier {
     /// Continues from a snapshot, and trims the log that it covers.
     pub(crate) async fn install_snapshot_and_trim(&self, meta: &SnapshotMeta, snapshot: Bytes) -> io::Result<()> {
         let Some(last) = meta.last_log_id else { return Ok(()) };
@@ -302,12 +287,4 @@ fn raise(watch: &watch::Sender<u64>, to: u64) {
         *value = (*value).max(to);
         rises
     });
-}
-
-impl RaftSnapshotBuilder<TypeConfig> for Applier {
-    type SnapshotData = Bytes;
-
-    async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        self.current_snapshot()?.ok_or_else(|| io::Error::other("no snapshot is due"))
-    }
 }

@@ -33,6 +33,9 @@ pub(crate) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<Type
 pub(crate) type Members = Membership<u64, ()>;
 pub(crate) type StoredMembers = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
 
+/// No node has this id.
+pub(crate) const NO_NODE: u64 = 0;
+
 const KIND_BLANK: u8 = 0;
 const KIND_COMMAND: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
@@ -138,6 +141,9 @@ fn get_members(from: &mut Bytes) -> Result<Members, Malformed> {
     let nodes = get_ids(from)?;
     if configs.is_empty() {
         return Ok(Members::default());
+    }
+    if configs.iter().any(BTreeSet::is_empty) {
+        return Err(Malformed("membership"));
     }
     Membership::new(configs, nodes.into_iter().map(|id| (id, ())).collect::<std::collections::BTreeMap<_, _>>())
         .map_err(|_| Malformed("membership"))

@@ -27,6 +27,7 @@ pub(crate) fn raft_config() -> Arc<openraft::Config> {
         // Each group's timers would see only their own group. `hibernate` sends the heartbeats, and
         // `election` runs the elections.
         enable_tick: false,
+        enable_elect: false,
         enable_pre_vote: Some(true),
         // It would delay the heartbeats of a leader that wakes. The pings between nodes replace it.
         quorum_loss_probe_interval: None,
@@ -36,7 +37,7 @@ pub(crate) fn raft_config() -> Arc<openraft::Config> {
         // voting until it has caught up, and the leader must be able to send it entries from where its
         // log ends.
         allow_log_reversion: Some(true),
-        backoff: "20ms 50ms 100ms ..500ms".to_owned(),
+        backoff: Some("20ms 50ms 100ms ..500ms".to_owned()),
         ..Default::default()
     };
     Arc::new(config.validate().expect("the timeouts derive from each other in the right order"))

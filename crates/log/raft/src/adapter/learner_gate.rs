@@ -29,10 +29,11 @@ pub(crate) async fn pass(
         return Ok(());
     }
     let may_pass = |metrics: &RaftMetrics<TypeConfig>| {
-        let is_learner = metrics.membership_config.membership().learner_ids().any(|node| node == target.0);
+        let is_learner = metrics.membership_config.membership().non_write_voter_ids().any(|node| node == target.0);
         !is_learner || is_of_term(metrics.local_committed)
     };
-    let Some(mut metrics) = metrics.get().filter(|metrics| !may_pass(&metrics.borrow_watched())).cloned() else {
+    let metrics = metrics.get().map(|watches| &watches.all);
+    let Some(mut metrics) = metrics.filter(|metrics| !may_pass(&metrics.borrow_watched())).cloned() else {
         return Ok(());
     };
     // Boxed, because each stream of appends keeps the memory of its largest step.

@@ -10,13 +10,14 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use futures::Stream;
+use futures::stream::BoxStream;
+use futures::{Stream, TryStreamExt};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend};
@@ -77,7 +78,7 @@ impl LogStore {
     pub(crate) async fn replace_lost_vote(&mut self, node: NodeId) -> io::Result<()> {
         let state = self.log.state();
         let mark = if state.fence.is_up() { self.log.damage_mark() } else { 0 };
-        let vote = *self.vote.lock();
+        let vote = self.vote();
         match fence::assumed_vote(vote, state.last.map_or(0, |(_, term)| term), mark, node) {
             Some(assumed) => self.save_vote(&assumed).await,
             None => Ok(()),
@@ -87,12 +88,17 @@ impl LogStore {
     /// Raises the vote to the newest term in the log. A snapshot of a later term does not bring a vote
     /// with it.
     pub(crate) async fn raise_vote_to_log_term(&mut self, node: NodeId) -> io::Result<()> {
-        let (state, vote) = (self.log.state(), *self.vote.lock());
+        let (state, vote) = (self.log.state(), self.vote());
         let term = state.last.max(state.trimmed).map_or(0, |(_, term)| term);
         if vote.is_none_or(|vote| vote.leader_id.term < term) && term > 0 {
             self.save_vote(&Vote::new(term, node.0)).await?;
         }
         Ok(())
+    }
+
+    /// The vote that is on disk.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        *self.vote.lock()
     }
 
     /// The state to end when the group runs.
@@ -158,6 +164,22 @@ impl LogStore {
             Box::pin(self.repairer.repair(index, need)).await.map_err(io::Error::other)?;
             repaired = Some(index);
         }
+    }
+
+    /// Committed entries. Each page is read only when the one before it is consumed.
+    pub(super) fn entries_to_apply(&self, range: Range<u64>) -> BoxStream<'_, io::Result<Entry>> {
+        let to = range.end;
+        let pages = futures::stream::try_unfold(range.start, move |from| async move {
+            if from >= to {
+                return Ok(None);
+            }
+            let page = self.read(from, to, self.need(Need::Apply)).await?;
+            let missing = || io::Error::other(format!("committed entry {from} is not in the log"));
+            let next = page.last().ok_or_else(missing)?.log_id.index + 1;
+            let page = futures::stream::iter(page.into_iter().map(Ok::<_, io::Error>));
+            Ok::<_, io::Error>(Some((page, next)))
+        });
+        Box::pin(pages.try_flatten())
     }
 
     fn progress(&self) -> LogProgress {
@@ -236,25 +258,19 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(start, end, self.need(Need::Send)).await
     }
 
+    /// Blank placeholders for entries that are about to be applied. [`paged_applier`](super::paged_applier) reads the
+    /// entries themselves, and reports any that cannot be read.
     async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (from, to) = half_open(&range);
-        let pages = futures::stream::try_unfold((self.clone(), from), move |(store, from)| async move {
-            if from >= to {
-                return Ok(None);
-            }
-            let page = store.read(from, to, store.need(Need::Apply)).await?;
-            let next = page.last().map_or(to, |entry| entry.log_id.index + 1);
-            let page = futures::stream::iter(page.into_iter().map(Ok::<_, io::Error>));
-            Ok::<_, io::Error>(Some((page, (store, next))))
-        });
-        Box::pin(futures::TryStreamExt::try_flatten(pages))
+        let placeholder = |index| Entry::new_blank(codec::log_id(self.log.read_term(index).unwrap_or(0), index));
+        futures::stream::iter((from..to).map(placeholder).map(Ok))
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(*self.vote.lock())
+        Ok(self.vote())
     }
 }
 

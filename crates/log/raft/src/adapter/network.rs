@@ -10,15 +10,14 @@ use futures::{Stream, StreamExt};
 use openraft::async_runtime::WatchReceiver;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::metrics::RaftMetrics;
+use openraft::metrics::{RaftMetrics, RaftServerMetrics};
 use openraft::network::{RPCOption, RaftNetworkFactory};
-use openraft::raft::StreamAppendResult;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::type_config::alias::WatchReceiverOf;
-use openraft::{AnyError, OptionalSend, RaftNetworkV2};
+use openraft::{AnyError, OptionalSend, RaftNetworkV2, ServerState};
 use thalweg_storage::GroupLog;
 use thalweg_types::{GroupId, NodeId};
 
@@ -32,9 +31,17 @@ use crate::recovery::peer_log_probe::{LogProbe, warn_of_doubt};
 use crate::transport::{AppendResult, CallError, Peers, Reply, Request, StreamKind};
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
+type AppendOutcome = openraft::raft::AppendResult<TypeConfig>;
 
-/// openraft's metrics of one group; set as soon as it runs.
-pub(crate) type RaftMetricsCell = Arc<OnceLock<WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>>>;
+/// openraft's metrics of one group.
+pub(crate) struct MetricsWatches {
+    pub(crate) all: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
+    /// On a leader, these change only with its role or the membership.
+    pub(crate) server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+}
+
+/// Set as soon as the group runs.
+pub(crate) type RaftMetricsCell = Arc<OnceLock<MetricsWatches>>;
 
 /// How long to wait until openraft's metrics show the election for which a vote is requested.
 const METRICS_LAG: Duration = Duration::from_millis(100);
@@ -105,11 +112,11 @@ fn unexpected(reply: Reply) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::new(&AnyError::error(why)))
 }
 
-fn append_outcome(reply: Reply) -> RpcResult<StreamAppendResult<TypeConfig>> {
+fn append_outcome(reply: Reply) -> RpcResult<AppendOutcome> {
     match reply {
         Reply::Append(AppendResult::Matched(id)) => Ok(Ok(id)),
-        Reply::Append(AppendResult::Conflict(id)) => Ok(Err(StreamAppendError::Conflict(id))),
-        Reply::Append(AppendResult::HigherVote(vote)) => Ok(Err(StreamAppendError::HigherVote(vote))),
+        Reply::Append(AppendResult::Conflict(id)) => Ok(Err(AppendError::Conflict { log_id: id, hint: None })),
+        Reply::Append(AppendResult::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(vote))),
         other => Err(unexpected(other)),
     }
 }
@@ -126,7 +133,7 @@ impl PeerNetwork {
         // end of the log contain the configuration of that log. A pre-vote is no vote yet, and does not
         // show in them.
         let last = rpc.last_log_id.map(|last| last.index);
-        let mut metrics = self.metrics.get().cloned()?;
+        let mut metrics = self.metrics.get()?.all.clone();
         let published =
             metrics.wait_until(|metrics| (pre_vote || metrics.vote == rpc.vote) && metrics.last_log_index == last);
         tokio::time::timeout(METRICS_LAG, published).await.ok()?.ok()
@@ -159,7 +166,24 @@ impl PeerNetwork {
         matches!(tokio::time::timeout(WITNESS_TIMEOUT, all).await, Ok(Ok(_)))
     }
 
-    /// Waits for the answer as long as openraft counts it. On a busy node, a repeated request would only
+    /// Completes when this replica no longer replicates to the target in the present term.
+    ///
+    /// openraft polls a stream of appends to its end even after that. A read of the stream may be waiting for a damaged
+    /// entry, which would keep this replica fenced, and block the group at its next trim.
+    async fn replication_ended(&self) {
+        let Some(mut metrics) = self.metrics.get().map(|watches| watches.server.clone()) else {
+            return std::future::pending().await;
+        };
+        // The present metrics may be older than the stream, so only later ones can end it.
+        let term = metrics.borrow_and_update().vote.leader_id.term;
+        let replicates = |now: &RaftServerMetrics<TypeConfig>| {
+            let is_member = now.membership_config.get_node(&self.target.0).is_some();
+            now.state == ServerState::Leader && now.vote.leader_id.term == term && is_member
+        };
+        while metrics.changed().await.is_ok() && replicates(&metrics.borrow_and_update()) {}
+    }
+
+    /// Waits for the answer until the election times out. On a busy node, a repeated request would only
     /// queue behind the first one.
     async fn request_vote(
         &self,
@@ -170,14 +194,15 @@ impl PeerNetwork {
         let mut pending = PendingVoteRequest::begin(self, VoteRound { vote: rpc.vote, is_pre_vote: pre_vote });
         let request = if pre_vote { Request::PreVote } else { Request::Vote };
         let ask = |witnessed| self.peers.ask_within(self.target, request(self.group, rpc.clone(), witnessed), timeout);
-        let mut reply = ask(false).await.map_err(failed)?;
-        // Only a target that refused waits for witnesses. If all did, two targets could wait for each
-        // other's vote for ever.
-        if matches!(&reply, Reply::Refused(why) if why == FENCED) && Box::pin(self.may_ask_fenced(&rpc, pre_vote)).await
-        {
-            reply = ask(true).await.map_err(failed)?;
-        }
-        let response = match reply {
+        let exchange = async {
+            let reply = ask(false).await?;
+            // Only a target that refused waits for witnesses. If all did, two targets could wait for each
+            // other's vote for ever.
+            let is_fenced = matches!(&reply, Reply::Refused(why) if why == FENCED);
+            if is_fenced && Box::pin(self.may_ask_fenced(&rpc, pre_vote)).await { ask(true).await } else { Ok(reply) }
+        };
+        let reply = tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(CallError::NoReply));
+        let response = match reply.map_err(failed)? {
             Reply::Vote(response) => response,
             other => return Err(unexpected(other)),
         };
@@ -215,8 +240,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
-        append_outcome(self.ask(Request::Append(self.group, rpc)).await?).map(Into::into)
+    ) -> RpcResult<AppendOutcome> {
+        append_outcome(self.ask(Request::Append(self.group, rpc)).await?)
     }
 
     /// Sends appends in order and returns the results in order. At most [`APPEND_WINDOW`] appends are unanswered.
@@ -224,7 +249,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendOutcome>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -240,7 +265,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let reply = tokio::time::timeout(reply_timeout, sent.map_err(failed)?).await;
             append_outcome(reply.map_err(|_| failed(CallError::NoReply))?.map_err(|_| failed(CallError::NoReply))?)
         });
-        let results: BoxStream<'s, _> = Box::pin(replies.buffered(APPEND_WINDOW));
+        let results: BoxStream<'s, _> = Box::pin(replies.buffered(APPEND_WINDOW).take_until(self.replication_ended()));
         Box::pin(async move { Ok(results) })
     }
 

@@ -15,6 +15,7 @@ use thalweg_wal::SimDisk;
 
 use crate::adapter::codec::{Members, Vote};
 use crate::testing::{EmptyMachine, start_node};
+use crate::timing::ELECTION_TIMEOUT;
 use crate::transport::{AppendResult, Callee, Reply, Request};
 use crate::{Group, GroupOptions, Payload, RaftGroups};
 
@@ -281,4 +282,34 @@ async fn a_learner_gets_the_entries_of_a_new_leader_that_has_committed_one() {
     let leader = cluster.assert_led_by_one_of(&[2, 3]).await;
     assert_eq!(leader.status().borrow().learners, nodes(&[4]));
     until("the learner has the log", || cluster.replica(4).log().state().last == leader.log().state().last).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_change_can_be_continued_towards_other_voters() {
+    let cluster = Cluster::start(SHARD, 5, &[1, 2, 3]).await;
+    let leader = cluster.replica(1);
+    cluster.intercept(|_, _, request| carries(request, is_joint).then(lost));
+    assert!(leader.change_voters(nodes(&[1, 2, 4])).await.is_err());
+    cluster.deliver_all();
+    let metrics = leader.replica().core.raft().metrics();
+    let is_committed = || is_joint(metrics.borrow_watched().committed_membership_config.membership());
+    until("the joint membership is committed", is_committed).await;
+
+    leader.change_voters(nodes(&[1, 4, 5])).await.unwrap();
+    let leader = cluster.assert_led_by_one_of(&[1]).await;
+    assert_eq!(leader.status().borrow().voters, nodes(&[1, 4, 5]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn reopened_replicas_do_not_wait_for_the_lease_of_their_former_leader() {
+    let mut cluster = Cluster::start(SHARD, 3, &[1, 2, 3]).await;
+    for node in cluster.nodes.values() {
+        node.close(SHARD).await;
+    }
+    cluster.lose(1).await;
+    tokio::time::sleep(PATIENCE).await;
+    cluster.open(2).await;
+    cluster.open(3).await;
+    let led = tokio::time::timeout(ELECTION_TIMEOUT, cluster.assert_led_by_one_of(&[2, 3]));
+    assert!(led.await.is_ok(), "the election waited for a lease");
 }

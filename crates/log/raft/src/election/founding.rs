@@ -9,7 +9,7 @@ use openraft::entry::RaftEntry;
 use openraft::raft::AppendEntriesRequest;
 use thalweg_types::{GroupId, NodeId};
 
-use crate::adapter::codec::{Entry, Vote, log_id};
+use crate::adapter::codec::{Entry, NO_NODE, Vote, log_id};
 use crate::election;
 use crate::election::elections::Elections;
 use crate::group::core::RaftCore;
@@ -153,9 +153,6 @@ async fn begin_without_first_member(group: Weak<Elections>) {
     }
 }
 
-/// The sender of the first entry if this replica has voted for itself. No node has this id.
-const NOBODY: u64 = 0;
-
 /// Writes the entry that begins the log. It follows from the first members, which are the same for all
 /// replicas. So this replica takes it as if the candidate that has its vote had sent it. A replica that was fenced, also
 /// before a restart, has voted for itself without being a candidate. It takes the entry as if a node that does not exist had
@@ -165,7 +162,7 @@ async fn write_first_entry(core: &RaftCore, initial_members: &[NodeId]) {
     let (term, candidate) = (vote.leader_id.term, vote.leader_id.voted_for);
     let nodes = first_members(initial_members);
     let (term, sender) = match candidate == core.node.id.0 {
-        true => (term + 1, NOBODY),
+        true => (term + 1, NO_NODE),
         false if term > 0 && nodes.contains_key(&candidate) => (term, candidate),
         _ => return,
     };

@@ -198,7 +198,7 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(60);
 
-    /// openraft's metrics still name the replica as the leader then. Its duties would be tried again
+    /// Otherwise its duties would be tried again
     /// without a pause, and the runtime's other tasks would not run.
     #[tokio::test(start_paused = true)]
     async fn a_replica_whose_core_has_ended_does_not_lead() {
@@ -229,7 +229,7 @@ mod tests {
         while requests.try_recv().is_ok() {}
         let term = group.replica().core.leading_term().unwrap();
         let (vote, last_log_id) = (Vote::new(term + 1, OTHERS[1].0), Some(log_id(term, 1_000)));
-        let campaign = VoteRequest { vote, last_log_id, leadership_transfer: true };
+        let campaign = VoteRequest { vote, last_log_id, leadership_transfer_from: Some(vote) };
         let taking_over = async {
             while requests.recv().await != Some(OTHERS[1]) {}
             group.replica().handle_request(OTHERS[1], Request::Vote(group.id(), campaign, false)).await

@@ -30,7 +30,7 @@ pub(crate) struct RaftCore {
     /// When this replica last sent heartbeats as a leader.
     pub(crate) heartbeat_at: Mutex<Instant>,
     raft: Raft,
-    /// Whether the group's core has ended. openraft's metrics stay as they were then.
+    /// Whether the group's core has ended. After a panic, openraft's metrics stay as they were.
     stopped: AtomicBool,
 }
 

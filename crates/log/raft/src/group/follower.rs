@@ -5,8 +5,7 @@
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use thalweg_storage::{GroupLog, Health};
 
 use super::activity::Activity;
@@ -40,24 +39,21 @@ impl Follower {
         if let Err(why) = self.check_append(&append) {
             return Reply::Refused(why);
         }
-        let (leader_term, commit, prev) = (append.vote.leader_id.term, append.leader_commit, append.prev_log_id);
-        let matched = append.entries.last().map(|last| last.log_id()).or(prev);
+        let leader_term = append.vote.leader_id.term;
+        let commit = append.leader_commit;
         let response = match self.core.raft().append_entries(append).await {
             Ok(response) => response,
             Err(error) => return refused(error),
         };
         self.apply_lag.note_applied(self.core.status.borrow().term, self.applier.last_applied());
-        if matches!(response, AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)) {
+        // Entries after the matched one may be in the log without being durable, so they must not lift the fence.
+        if response.as_ref().is_ok_and(|matched| commit <= *matched) {
             self.fence.observe_commit(leader_term, commit);
         }
         Reply::Append(match response {
-            AppendEntriesResponse::Success => AppendResult::Matched(matched),
-            AppendEntriesResponse::PartialSuccess(id) => AppendResult::Matched(id),
-            AppendEntriesResponse::HigherVote(vote) => AppendResult::HigherVote(vote),
-            AppendEntriesResponse::Conflict => match prev {
-                Some(prev) => AppendResult::Conflict(prev),
-                None => return Reply::Refused("conflict at the beginning of the log".to_owned()),
-            },
+            Ok(matched) => AppendResult::Matched(matched),
+            Err(AppendError::HigherVote(vote)) => AppendResult::HigherVote(vote),
+            Err(AppendError::Conflict { log_id, .. }) => AppendResult::Conflict(log_id),
         })
     }
 
@@ -98,5 +94,42 @@ impl Follower {
 
     fn entry_contains_records(&self, entry: &Entry) -> bool {
         matches!(&entry.payload, EntryPayload::Normal(command) if self.core.contains_records(command))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use openraft::entry::RaftEntry;
+    use thalweg_storage::{Driver, MemoryStore, NodeLog, Options};
+    use thalweg_types::GroupId;
+    use thalweg_wal::SimDisk;
+
+    use super::*;
+    use crate::adapter::codec::{Vote, log_id};
+    use crate::read::read_index::heartbeat;
+    use crate::testing::first_member_of;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_reply_that_covers_the_commit_index_lifts_the_fence() {
+        const SETTLED: Duration = Duration::from_secs(1);
+        let store = Arc::new(MemoryStore::new());
+        let log = NodeLog::open(Options::new("wal"), Arc::new(SimDisk::new(1)), store, Driver::Manual).unwrap().0;
+        log.group(GroupId(1)).destroy(Box::new(|_| {}));
+        log.run_writer_once();
+        let (_groups, group) = first_member_of(log).await;
+        let follower = &group.replica().follower;
+        let vote = Vote::new_committed(1, 2);
+        let entries = (0..=2).map(|index| Entry::new_blank(log_id(1, index))).collect();
+        follower.handle_append(AppendEntriesRequest { entries, ..heartbeat(vote, None) }).await;
+
+        let covering = heartbeat(vote, Some(log_id(1, 2)));
+        follower.handle_append(AppendEntriesRequest { prev_log_id: Some(log_id(1, 1)), ..covering.clone() }).await;
+        tokio::time::sleep(SETTLED).await;
+        assert!(follower.fence.is_fenced());
+        follower.handle_append(covering).await;
+        tokio::time::sleep(SETTLED).await;
+        assert!(!follower.fence.is_fenced());
     }
 }

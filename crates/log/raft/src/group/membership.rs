@@ -11,12 +11,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use openraft::ChangeMembers;
+use openraft::EntryPayload;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::Precondition;
 use thalweg_types::NodeId;
 
-use crate::adapter::codec::{Members, committed_term};
+use crate::adapter::codec::{Members, StoredMembers, committed_term};
 use crate::group::core::RaftCore;
 use crate::recovery::peer_log_probe;
 use crate::timing::CAUGHT_UP_ENTRIES;
@@ -56,25 +56,52 @@ pub(crate) async fn change_voters(core: &RaftCore, term: u64, voters: BTreeSet<N
     for node in wanted.difference(&voters) {
         wait_until_not_fenced(core, NodeId(*node)).await?;
     }
-    let in_term = || [Precondition::CommittedLeaderId { committed_leader_id: committed_term(term) }];
-    let present = core.raft().metrics().borrow_watched().membership_config.clone();
-    if !is_complete(present.membership(), &wanted) {
-        committed(core.raft().change_membership_if(wanted.clone(), false, in_term())).await?;
-    } else if core.raft().metrics().borrow_watched().committed_membership_config.log_id() != present.log_id() {
+    // Read from the core, because its metrics may not show yet that the learners were added.
+    let memberships = core.raft().with_raft_state(|state| state.membership_state.clone()).await;
+    let memberships = memberships.map_err(|fatal| MembershipError::Stopped(fatal.to_string()))?;
+    let mut present = StoredMembers::clone(memberships.effective());
+    if memberships.committed().log_id() != present.log_id() {
         // An earlier call stopped waiting for this change, and the next leader may not have it.
         return Err(refused(&"the last change is not committed yet"));
     }
-    // A leader that has removed itself does not lead any more, and openraft asserts that it is not asked
-    // for another change. Its successor removes the learners.
+    while !is_complete(present.membership(), &wanted) {
+        present = replace(core, term, &present, next_step(present.membership(), &wanted)).await?;
+    }
+    // A leader that has removed itself is about to step down. Its successor removes the learners.
     if !wanted.contains(&core.node.id.0) {
         return Ok(());
     }
-    let learners: BTreeSet<u64> = core.raft().learner_ids().filter(|node| !wanted.contains(node)).collect();
-    if !learners.is_empty() {
-        let removal = ChangeMembers::RemoveNodes(learners);
-        committed(core.raft().change_membership_if(removal, false, in_term())).await?;
+    let without_learners = Members::from(wanted);
+    if *present.membership() != without_learners {
+        replace(core, term, &present, without_learners).await?;
     }
     check_term(core, term)
+}
+
+/// The membership that follows `present` on the way to the voters `wanted`. Learners stay, and removed voters leave.
+///
+/// openraft's `change_membership` is not used. It skips the joint step where majorities overlap, which the rules of the
+/// [fence](crate::recovery::fence) do not cover. It also extends an interrupted change to three configurations, which the
+/// log format does not allow.
+fn next_step(present: &Members, wanted: &BTreeSet<u64>) -> Members {
+    let configs = present.get_joint_config();
+    let outgoing = configs.last().filter(|_| !configs.contains(wanted));
+    Members::new_with_defaults(outgoing.into_iter().chain([wanted]).cloned().collect(), present.non_write_voter_ids())
+}
+
+/// Commits `next`, if this replica leads in `term` and `present` is still its newest membership.
+async fn replace(
+    core: &RaftCore,
+    term: u64,
+    present: &StoredMembers,
+    next: Members,
+) -> Result<StoredMembers, MembershipError> {
+    let unchanged = [
+        Precondition::CommittedLeaderId { committed_leader_id: committed_term(term) },
+        Precondition::LastMembershipLogId { last_membership_log_id: *present.log_id() },
+    ];
+    let appended = committed(core.raft().append_membership(next.clone(), EntryPayload::Blank, unchanged)).await?;
+    Ok(StoredMembers::new(Some(appended.log_id), next))
 }
 
 /// Whether `wanted` are the voters, and no change is half done. During a joint change the majority of the
@@ -85,9 +112,9 @@ fn is_complete(present: &Members, wanted: &BTreeSet<u64>) -> bool {
 
 /// Waits until a change is committed, up to a limit. A change may be committed after that, and the next
 /// attempt finds it.
-async fn committed<T, E: std::fmt::Display>(change: impl Future<Output = Result<T, E>>) -> Result<(), MembershipError> {
+async fn committed<T, E: std::fmt::Display>(change: impl Future<Output = Result<T, E>>) -> Result<T, MembershipError> {
     match tokio::time::timeout(COMMIT_TIMEOUT, change).await {
-        Ok(made) => made.map(drop).map_err(|error| MembershipError::Refused(error.to_string())),
+        Ok(made) => made.map_err(|error| MembershipError::Refused(error.to_string())),
         Err(_) => Err(MembershipError::Refused(format!("not committed by a quorum within {COMMIT_TIMEOUT:?}"))),
     }
 }
@@ -154,7 +181,28 @@ fn voter_behind(core: &RaftCore, wanted: &BTreeSet<u64>) -> Result<Option<NodeId
 mod tests {
     use std::collections::BTreeMap;
 
+    use proptest::collection::{btree_set, vec};
+    use proptest::prelude::*;
+
     use super::*;
+
+    proptest! {
+        /// Each goal interrupts the change to the one before it.
+        #[test]
+        fn each_step_keeps_one_configuration_and_has_at_most_two(goals in vec(btree_set(1u64..6, 1..5), 1..8)) {
+            const LEARNER: u64 = 9;
+            let mut present = Members::new_with_defaults(vec![[1, 2, 3].into()], [LEARNER]);
+            for wanted in goals {
+                let next = next_step(&present, &wanted);
+                let configs = next.get_joint_config();
+                prop_assert!(configs.len() <= 2);
+                prop_assert!(present.get_joint_config().contains(&configs[0]));
+                prop_assert!(next.non_write_voter_ids().eq([LEARNER]));
+                prop_assert!(is_complete(&next_step(&next, &wanted), &wanted));
+                present = next;
+            }
+        }
+    }
 
     /// The leader may end in the middle of a change. The group would then need the first node for ever.
     #[test]

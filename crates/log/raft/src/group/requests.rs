@@ -28,8 +28,13 @@ impl GroupReplica {
                 let vote = self.core.raft().server_metrics().borrow_watched().vote;
                 peer_log_probe::answer_of_fenced(&self.log, vote)
             }
-            Request::Vote(_, vote, _) => {
+            Request::Vote(_, mut vote, _) => {
                 self.activity.wake();
+                if vote.leadership_transfer_from.is_some() {
+                    // A handover overrides the lease of whichever leader this replica follows. No read relies on it.
+                    let own_vote = Box::pin(self.core.raft().with_raft_state(|state| *state.vote_ref()));
+                    vote.leadership_transfer_from = own_vote.await.ok();
+                }
                 let candidate_last = vote.last_log_id;
                 let answer = self.core.raft().vote(vote).await;
                 self.elections.reply_to_candidate(from, candidate_last, answer)

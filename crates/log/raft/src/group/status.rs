@@ -59,7 +59,7 @@ impl GroupStatus {
             leading: leads && !fenced && applied_term == term,
             voters: members.voter_ids().chain(committed.into_iter().flat_map(|c| c.voter_ids())).map(NodeId).collect(),
             may_campaign: present_or_leaving.any(|voter| voter == metrics.id),
-            learners: members.learner_ids().map(NodeId).collect(),
+            learners: members.non_write_voter_ids().map(NodeId).collect(),
             fenced,
         }
     }
@@ -90,6 +90,7 @@ mod tests {
             vote: Vote::new_committed(3, 1),
             state: ServerState::Leader,
             current_leader: Some(1),
+            last_leader_contact: None,
             membership_config: new.clone(),
             committed_membership_config: joint,
         };

@@ -8,12 +8,15 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::FutureExt;
+use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
 
 use super::Group;
 use super::fencing::ReplicaFence;
 use super::replica::GroupReplica;
 use super::status::GroupStatus;
+use crate::adapter::codec::TypeConfig;
 use crate::election::failover::campaign_after_deposal;
 use crate::election::founding::find_leader;
 use crate::election::hand_over;
@@ -46,10 +49,11 @@ async fn publish_status(group: Weak<GroupReplica>) {
     let mut missing = replica.repairer.missing();
     drop(replica);
     loop {
+        let published = without_contact_time(&metrics.borrow_and_update());
         {
             let Some(replica) = group.upgrade() else { return };
             let (contact, applied) = (*contact_term.borrow_and_update(), *applied_term.borrow_and_update());
-            let status = GroupStatus::new(&metrics.borrow_and_update(), contact, applied, replica.fence.is_fenced());
+            let status = GroupStatus::new(&published, contact, applied, replica.fence.is_fenced());
             // A reply with a higher term may depose a leader that sleeps. Its followers sleep as well, so
             // no other replica would notice.
             let is_leaderless = status.leader.is_none() && status.may_campaign;
@@ -70,8 +74,12 @@ async fn publish_status(group: Weak<GroupReplica>) {
                 }
             }
         }
+        // A core that shuts down closes its metrics next, and is not mistaken for a deposed leader.
+        let differs = |now: &RaftServerMetrics<TypeConfig>| {
+            now.state != ServerState::Shutdown && without_contact_time(now) != published
+        };
         tokio::select! {
-            changed = metrics.changed() => if changed.is_err() {
+            changed = metrics.wait_until(differs) => if changed.is_err() {
                 return group.upgrade().map(|replica| replica.core.report_stopped()).unwrap_or_default();
             },
             changed = applied_term.changed() => if changed.is_err() { return },
@@ -79,6 +87,11 @@ async fn publish_status(group: Weak<GroupReplica>) {
             changed = missing.changed() => if changed.is_err() { return },
         }
     }
+}
+
+/// The metrics on which the status depends. The time of the leader's last message changes with every append.
+fn without_contact_time(metrics: &RaftServerMetrics<TypeConfig>) -> RaftServerMetrics<TypeConfig> {
+    RaftServerMetrics { last_leader_contact: None, ..metrics.clone() }
 }
 
 /// Keeps a replica that lacks an entry out of elections. If it leads, it asks the other voters to take

@@ -1,11 +1,8 @@
 //! Finds the index that must be applied before a fresh read: the last one that was committed while a
 //! majority still followed this leader.
 //!
-//! openraft confirms a leader by the time at which a majority last acknowledged it. It takes this from
-//! the newest append that a reply covers, even if no follower has answered that append itself. So the
-//! late reply to an old append can confirm a leader that was deposed meanwhile, and a read would miss
-//! what its successor has committed. Here, each reply belongs to its own request: a heartbeat that was
-//! sent after the read arrived.
+//! openraft's own confirmation fails during a handover, and does not repeat a heartbeat that was lost. So the leader
+//! queries its voters here. Each reply belongs to its own request: a heartbeat that was sent after the read arrived.
 //!
 //! Holds: a voter that follows this leader after the read arrived has not helped to elect a later leader
 //! before. If a majority of each configuration in force does so, this leader knew everything that was

@@ -17,7 +17,7 @@ async fn put(group: &Group) -> crate::Proposal {
 }
 
 /// After the reply to the first entry, the leader sends its new commit index in an append that ends at
-/// the second entry. openraft takes the reply to that append for a reply to both.
+/// the second entry. The late reply to the second entry must not count as a reply to that append.
 #[tokio::test(start_paused = true)]
 async fn late_answers_do_not_confirm_a_leader_whose_voters_have_elected_another() {
     let (_groups, group, elected) = leader().await;

@@ -9,6 +9,8 @@ use thalweg_storage::MemoryStore;
 use thalweg_types::NodeId;
 
 use super::*;
+use crate::adapter::codec::Vote;
+use crate::read::read_index::heartbeat;
 use crate::testing::{OTHERS, answer, connect, first_member_on};
 use crate::transport::{Reply, Request};
 use crate::{Group, Payload, RaftGroups};
@@ -101,4 +103,16 @@ async fn a_leader_that_can_send_nothing_and_commits_nothing_leaves_the_lead_to_o
     assert!(!is_fenced_after(|_| 100).await, "it has nothing to commit");
     assert!(is_fenced_after(|_| 7).await);
     assert!(!repairer.missing().borrow().blocks_leading(), "the read has ended");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deposed_leader_stops_reading_for_its_followers() {
+    let Outage { groups: _groups, group, .. } = outage().await;
+    let failing_reads = || *group.replica().core.node.repairs.failing_reads.lock();
+    tokio::time::sleep(OPEN_TIMEOUT).await;
+    assert_eq!(failing_reads(), 1);
+    let successor = Vote::new_committed(group.status().borrow().term + 1, OTHERS[0].0);
+    group.replica().handle_request(OTHERS[0], Request::Append(group.id(), heartbeat(successor, None))).await;
+    tokio::time::sleep(PAUSE_MAX).await;
+    assert_eq!(failing_reads(), 0);
 }

@@ -216,15 +216,16 @@ const WITNESSED: u8 = 2;
 fn put_vote_request(to: &mut BytesMut, request: &VoteRequest<TypeConfig>, witnessed: bool) {
     codec::put_vote(to, &request.vote);
     codec::put_log_id(to, request.last_log_id.as_ref());
-    let transfer = if request.leadership_transfer { TRANSFER_ELECTION } else { 0 };
+    let transfer = if request.leadership_transfer_from.is_some() { TRANSFER_ELECTION } else { 0 };
     to.put_u8(transfer | if witnessed { WITNESSED } else { 0 });
 }
 
 fn get_vote_request(from: &mut Bytes) -> Result<(VoteRequest<TypeConfig>, bool), Malformed> {
     let (vote, last_log_id) = (codec::get_vote(from)?, codec::get_log_id(from)?);
     let flags = codec::get_u8(from, "vote request")?;
-    let leadership_transfer = flags & TRANSFER_ELECTION != 0;
-    Ok((VoteRequest { vote, last_log_id, leadership_transfer }, flags & WITNESSED != 0))
+    // The frame does not name the leader that hands over. The candidate's vote stands in until the receiver replaces it.
+    let leadership_transfer_from = (flags & TRANSFER_ELECTION != 0).then_some(vote);
+    Ok((VoteRequest { vote, last_log_id, leadership_transfer_from }, flags & WITNESSED != 0))
 }
 
 fn encode_append(mut to: BytesMut, append: AppendEntriesRequest<TypeConfig>) -> Frame {
@@ -511,6 +512,18 @@ mod tests {
             frame[at..at + 8].copy_from_slice(&(u64::MAX - below).to_le_bytes());
             let read = Request::decode(Frame::whole(frame.into()));
             prop_assert_eq!(read.is_ok(), below as usize > count);
+        }
+
+        #[test]
+        fn a_vote_request_keeps_its_released_encoding(is_transfer: bool, witnessed: bool) {
+            let leadership_transfer_from = is_transfer.then_some(Vote::new_committed(4, 1));
+            let request = VoteRequest { vote: Vote::new(5, 2), last_log_id: None, leadership_transfer_from };
+            let mut encoded = BytesMut::new();
+            put_vote_request(&mut encoded, &request, witnessed);
+            let flags = u8::from(is_transfer) + 2 * u8::from(witnessed);
+            prop_assert_eq!(&encoded[..], [5, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, flags]);
+            let (read, read_witnessed) = get_vote_request(&mut encoded.freeze()).unwrap();
+            prop_assert_eq!((read.leadership_transfer_from.is_some(), read_witnessed), (is_transfer, witnessed));
         }
 
         #[test]
