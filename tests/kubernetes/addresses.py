@@ -77,7 +77,9 @@ def service(trial: Trial) -> None:
 
 def prometheus(trial: Trial) -> None:
     """Prometheus finds each pod by IPv4 and IPv6 and reads it once, so the alert for missing nodes can count."""
-    text = trial.helm.template({"serviceMonitor": {"enabled": True}}, "--show-only=templates/service-monitor.yaml")
+    secrets = {name: {"secretName": "own"} for name in ("accessKey", "tls", "sealing", "metricsToken")}
+    values = {**secrets, "serviceMonitor": {"enabled": True}}
+    text = trial.helm.template(values, "--show-only=templates/service-monitor.yaml")
     monitor = yaml.safe_load(text)["spec"]
     (endpoint,) = monitor["endpoints"]
     assert len(_targets(monitor, [])) == 2 * len(cluster.pods()), "the cluster does not have both"
