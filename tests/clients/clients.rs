@@ -18,7 +18,6 @@ use std::time::Duration;
 use client_tests::{CREDENTIALS, DevCluster, Program, Server, has_tools, installed, report};
 use thalweg_client::{CreateStream, StreamName};
 use thalweg_sandbox::thalweg_binary;
-use thalweg_test_cluster::in_one_attempt;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio::sync::Mutex;
@@ -199,19 +198,11 @@ async fn works_unmodified(program: Program, fan_out: FanOut) {
     }
     program.install().await.unwrap();
     let cluster = DevCluster::signed().await.unwrap();
-    let mut streams = 0;
-    // On a busy machine, a node may give up a record, or the second subscription comes so late that it takes the place of
-    // the first one. Each of the two ends the program.
-    let works = in_one_attempt(async || {
-        streams += 1;
-        let stream: StreamName = format!("{}-stream-{streams}", program.folder).parse()?;
-        let server = Server { endpoint: cluster.endpoints()[0].clone(), stream: stream.to_string() };
-        let report = program.report(&server).await?;
-        assert_eq!(report.fanned_out.is_some(), fan_out != FanOut::No, "{}", report.sdk);
-        assert_eq!(report.fanned_out_http1.is_some(), fan_out == FanOut::OverHttp1Too, "{}", report.sdk);
-        let complaints = report::check(&report, &stream, &cluster.client()).await?;
-        assert!(complaints.is_empty(), "{}:\n  {}", report.sdk, complaints.join("\n  "));
-        Ok(())
-    });
-    works.await.unwrap();
+    let stream: StreamName = format!("{}-stream", program.folder).parse().unwrap();
+    let server = Server { endpoint: cluster.endpoints()[0].clone(), stream: stream.to_string() };
+    let report = program.report(&server).await.unwrap();
+    assert_eq!(report.fanned_out.is_some(), fan_out != FanOut::No, "{}", report.sdk);
+    assert_eq!(report.fanned_out_http1.is_some(), fan_out == FanOut::OverHttp1Too, "{}", report.sdk);
+    let complaints = report::check(&report, &stream, &cluster.client()).await.unwrap();
+    assert!(complaints.is_empty(), "{}:\n  {}", report.sdk, complaints.join("\n  "));
 }

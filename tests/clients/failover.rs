@@ -9,9 +9,7 @@ use client_tests::{Balancer, Program, Running, Server};
 use serde::Deserialize;
 use thalweg_client::{ListShards, NodeId, StreamName};
 use thalweg_sandbox::thalweg_binary;
-use thalweg_test_cluster::{
-    ClusterOptions, ReadBack, TestCluster, eventually, history, in_one_attempt, read_all, short_or_soak,
-};
+use thalweg_test_cluster::{ClusterOptions, ReadBack, TestCluster, eventually, history, read_all, short_or_soak};
 
 const SHARDS: u32 = 8;
 /// This number of records after a kill takes many batches, each of which reaches most shards.
@@ -44,12 +42,11 @@ struct LongestMs {
 #[tokio::test(flavor = "multi_thread")]
 async fn boto3_notices_no_killed_leader() {
     if FAILOVER.can_run() {
-        in_one_attempt(kill_leaders).await.unwrap();
+        kill_leaders().await.unwrap();
     }
 }
 
-/// Fails if an error reaches the program. A gateway gives a record up after 8 s, which a failover takes only on a busy
-/// machine.
+/// Fails if an error reaches the program. A gateway fails a write after 8 s, so each failover must take less.
 async fn kill_leaders() -> anyhow::Result<()> {
     let (mut cluster, stream) = cluster_with_a_stream().await;
     // An SDK has only one address, so this node keeps running.
@@ -70,7 +67,7 @@ async fn kill_leaders() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn boto3_notices_no_node_that_is_stopped_in_order() {
     if FAILOVER.can_run() {
-        in_one_attempt(stop_in_order).await.unwrap();
+        stop_in_order().await.unwrap();
     }
 }
 

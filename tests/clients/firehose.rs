@@ -2,12 +2,12 @@
 //!
 //! Terraform runs only where its provider is at hand: see `terraform/README.md`.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use client_tests::{DevCluster, Program, Server, installed};
 use thalweg_sandbox::notice;
-use thalweg_test_cluster::{eventually, in_one_attempt};
+use thalweg_test_cluster::eventually;
 
 use crate::{CLI, GO, HANDLED_WITHIN, JAVA, JAVASCRIPT, passes};
 
@@ -148,17 +148,10 @@ async fn delivers(program: Program) {
     }
     program.install().await.unwrap();
     let cluster = DevCluster::signed().await.unwrap();
-    let (mut streams, mut written, mut bucket) = (0, Vec::<String>::new(), PathBuf::new());
-    // On a busy machine, a node may give up a record, which ends the program.
-    let runs = in_one_attempt(async || {
-        streams += 1;
-        let stream = format!("{}-clicks-{streams}", program.folder);
-        let server = Server { endpoint: cluster.endpoints()[0].clone(), stream };
-        written = serde_json::from_str(&program.start(&server)?.finish().await?)?;
-        bucket = cluster.buckets().join(&server.stream);
-        Ok(())
-    });
-    runs.await.unwrap();
+    let server = Server { endpoint: cluster.endpoints()[0].clone(), stream: format!("{}-clicks", program.folder) };
+    let last_line = program.start(&server).unwrap().finish().await.unwrap();
+    let mut written: Vec<String> = serde_json::from_str(&last_line).unwrap();
+    let bucket = cluster.buckets().join(&server.stream);
     written.sort_unstable();
     let delivered = eventually("all records are in the bucket", HANDLED_WITHIN, async || {
         let mut lines = lines_below(&bucket);

@@ -40,9 +40,10 @@ def test_given_types_stay_and_what_does_not_fit_is_mentioned(cluster, drifting):
 
 def test_a_result_that_has_begun_with_a_narrow_column_fails_and_names_the_columns(cluster):
     cluster.run("stream", "create", "exported")
-    cluster.put("exported", [("k", {"n": 1})] * 40_000 + [("k", {"n": 0.5})])
-    for _ in range(40):
-        cluster.put("exported", [("k", {"n": 1})] * 1_000)
+    # The fraction is far from the first, the middle and the last page, and the stream is too large to be sampled whole.
+    integers = [("k", padded({"n": 1}))] * 2_000
+    for records in [integers] * 20 + [[("k", {"n": 0.5})]] + [integers] * 6:
+        cluster.put("exported", records)
     ended = cluster.attempt(
         "sql", "SELECT n, repeat(_key, 4200) AS wide FROM exported", "-o", "parquet", "--to", "/dev/null"
     )

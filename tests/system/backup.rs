@@ -5,14 +5,16 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use futures::FutureExt;
 use thalweg_backup::location::Store;
 use thalweg_backup::{Backup, Location, Progress, Restore, Restored, S3Access, manifest};
 use thalweg_client::backup::LoadBatches;
 use thalweg_client::{
-    Checkpoint, Client, ConsumedRecord, GroupStart, ListShards, Position, ReadOptions, Record, ShardDescription,
-    ShardId, ShardProgress, StartPosition, StreamDefinition, StreamName, UnixMillis,
+    Checkpoint, Client, ConsumedRecord, GroupShardState, GroupStart, LeaseId, ListShards, Position, ReadOptions,
+    Record, SequenceNumber, ShardDescription, ShardId, ShardProgress, StartPosition, StreamDefinition, StreamName,
+    UnixMillis,
 };
-use thalweg_test_cluster::{ClusterOptions, Load, LoadOptions, TestCluster, eventually, in_one_attempt};
+use thalweg_test_cluster::{ClusterOptions, Load, LoadOptions, TestCluster, eventually};
 use thalweg_types::{Clock, SystemClock};
 
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -158,27 +160,43 @@ async fn a_lost_cluster_is_restored_with_every_record_at_its_sequence_number() {
     eventually("the restored shards have all replicas", PATIENCE, replicated).await.unwrap();
 }
 
-/// Lets a worker of the group `billing` handle this many records. Returns their data.
+/// Lets a worker of the group `billing` handle this many records, and waits until the group has stored its positions.
+/// Returns the data of the records.
+///
+/// A lease can expire on a busy machine. A record that this worker receives again under a new lease counts only once.
 pub(crate) async fn work(client: &Client, stream: &StreamName, count: usize) -> Vec<String> {
     let mut worker = client.consumer(stream).group("billing").member("a").start();
     let mut handled = Vec::new();
-    while handled.len() < count {
-        let batch = tokio::time::timeout(PATIENCE, worker.next()).await.expect("records in time").unwrap().unwrap();
-        for record in batch.records.iter().take(count - handled.len()) {
-            handled.push(String::from_utf8(record.data.to_vec()).unwrap());
-            worker.done_up_to(batch.lease, record.sequence_number);
+    let mut last_handled = BTreeMap::<ShardId, (LeaseId, SequenceNumber)>::new();
+    let is_stored = async || {
+        while let Some(batch) = worker.next().now_or_never() {
+            let batch = batch.unwrap().unwrap();
+            for record in &batch.records {
+                match last_handled.get(&batch.shard) {
+                    Some((lease, last)) if *lease != batch.lease && record.sequence_number <= *last => {}
+                    _ if handled.len() == count => break,
+                    _ => {
+                        handled.push(String::from_utf8(record.data.to_vec()).unwrap());
+                        last_handled.insert(batch.shard, (batch.lease, record.sequence_number));
+                    }
+                }
+                worker.done_up_to(batch.lease, record.sequence_number);
+            }
         }
-    }
+        if handled.len() < count {
+            return None;
+        }
+        let shards = client.groups().describe(stream, "billing").await.ok()?.shards;
+        let mut unfinished = shards.iter().filter(|shard| shard.state != GroupShardState::Finished);
+        unfinished.all(|shard| shard.position >= last_handled.get(&shard.shard).map(|(_, last)| *last)).then_some(())
+    };
+    eventually("the records are handled and the positions are stored", PATIENCE, is_stored).await.unwrap();
     worker.leave().await;
     handled
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_consumer_group_continues_where_it_was() {
-    in_one_attempt(restore_a_group).await.unwrap();
-}
-
-async fn restore_a_group() -> anyhow::Result<()> {
     let (name, dir): (StreamName, _) = ("orders".parse().unwrap(), tempfile::tempdir().unwrap());
     let store = folder(dir.path());
     let write = async |client: &Client, stream: &StreamName, numbers: std::ops::Range<u32>| {
@@ -205,18 +223,13 @@ async fn restore_a_group() -> anyhow::Result<()> {
     handled.extend(work(&client, &name, 25).await);
     let mut numbers: Vec<u32> = handled.iter().map(|data| data.parse().unwrap()).collect();
     numbers.sort();
-    anyhow::ensure!(numbers.iter().copied().eq(0..50), "each record once: {numbers:?}");
-    let audit = client.groups().describe(&name, "audit").await?;
+    assert!(numbers.iter().copied().eq(0..50), "each record once: {numbers:?}");
+    let audit = client.groups().describe(&name, "audit").await.unwrap();
     assert_eq!(audit.group.start, GroupStart::Latest);
-    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_that_has_handled_more_than_the_backup_contains_misses_no_new_record() {
-    in_one_attempt(restore_an_older_state).await.unwrap();
-}
-
-async fn restore_an_older_state() -> anyhow::Result<()> {
     let name: StreamName = "orders".parse().unwrap();
     let cluster = TestCluster::start(options().nodes(1)).await.unwrap();
     let (client, backups) = (cluster.client(), cluster.client().backups());
@@ -232,7 +245,7 @@ async fn restore_an_older_state() -> anyhow::Result<()> {
     let definition = backups.source(&name).await.unwrap().definition;
     let positions = backups.positions(&name, id, ShardId(0), &definition.groups).await.unwrap();
     let done = positions[0].done.map_or(0, |done| done.raft_index());
-    anyhow::ensure!(done > batches[0].index + 10, "{positions:?}");
+    assert!(done > batches[0].index + 10, "{positions:?}");
 
     let copy: StreamName = "copy".parse().unwrap();
     let definition = StreamDefinition { name: copy.clone(), ..definition };
@@ -245,8 +258,7 @@ async fn restore_an_older_state() -> anyhow::Result<()> {
         client.append(&copy, vec![Record::new("k", format!("new {number}"))]).await.unwrap();
     }
     let handled = work(&client, &copy, 5).await;
-    anyhow::ensure!(handled == ["new 0", "new 1", "new 2", "new 3", "new 4"], "{handled:?}");
-    Ok(())
+    assert_eq!(handled, ["new 0", "new 1", "new 2", "new 3", "new 4"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,6 @@
 //! out twice. It keeps the objects itself, or stands in front of SeaweedFS.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::TcpListener;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -17,7 +16,7 @@ use axum::routing::put;
 use futures::TryStreamExt;
 use thalweg_delivery::{Existing, Object, open_bucket};
 use thalweg_egress::{Outgoing, S3Access, StorageApi};
-use thalweg_test_cluster::eventually;
+use thalweg_test_cluster::{Port, eventually};
 
 pub(crate) const KEY: &str = "key";
 pub(crate) const SECRET: &str = "secret";
@@ -95,6 +94,7 @@ async fn upload(State(storage): State<Arc<Storage>>, uri: Uri, headers: HeaderMa
 pub(crate) struct SeaweedFs {
     _process: tokio::process::Child,
     _folder: tempfile::TempDir,
+    _ports: Vec<Port>,
     pub(crate) url: String,
     http: reqwest::Client,
     bucket: Arc<dyn thalweg_delivery::Storage>,
@@ -109,8 +109,7 @@ impl SeaweedFs {
         std::fs::write(folder.path().join("s3.json"), keys.to_string()).unwrap();
         let names =
             ["s3", "master", "volume", "filer"].map(|part| [format!("{part}.port"), format!("{part}.port.grpc")]);
-        let sockets: Vec<_> = names.as_flattened().iter().map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let ports: Vec<u16> = sockets.into_iter().map(|socket| socket.local_addr().unwrap().port()).collect();
+        let ports: Vec<Port> = names.as_flattened().iter().map(|_| Port::reserve()).collect();
         let process = tokio::process::Command::new("weed")
             .current_dir(folder.path())
             .args(["server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"])
@@ -121,13 +120,19 @@ impl SeaweedFs {
                 "-volume.max=100",
                 "-master.volumeSizeLimitMB=64",
             ])
-            .args(names.as_flattened().iter().zip(&ports).map(|(name, port)| format!("-{name}={port}")))
+            .args(
+                names
+                    .as_flattened()
+                    .iter()
+                    .zip(&ports)
+                    .map(|(name, port)| format!("-{name}={}", port.address().port())),
+            )
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .kill_on_drop(true)
             .spawn()
             .ok()?;
-        let url = format!("http://127.0.0.1:{}", ports[0]);
+        let url = format!("http://{}", ports[0].address());
         let (key_id, secret, endpoint) = (Some(KEY.to_owned()), Some(SECRET.to_owned()), Some(url.clone()));
         let outgoing = Outgoing::new(vec!["127.0.0.1".parse().unwrap()], Vec::new());
         let bucket = open_bucket(
@@ -142,7 +147,7 @@ impl SeaweedFs {
         eventually("SeaweedFS takes objects", Duration::from_secs(120), takes_objects).await.unwrap();
         bucket.delete(&first.name).await.unwrap();
         let http = reqwest::Client::builder().no_proxy().build().unwrap();
-        Some(SeaweedFs { _process: process, _folder: folder, url, http, bucket })
+        Some(SeaweedFs { _process: process, _folder: folder, _ports: ports, url, http, bucket })
     }
 
     async fn objects(&self) -> BTreeMap<String, Bytes> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use thalweg_client::{StreamName, StreamStatus};
-use thalweg_test_cluster::{ClusterOptions, TestCluster, TestNode, eventually, in_one_attempt, short_or_soak};
+use thalweg_test_cluster::{ClusterOptions, TestCluster, TestNode, eventually, short_or_soak};
 
 /// How much more CPU time a shard may cost among eight times as many. Measured: 1.0 to 1.2.
 const DEARER_MAX: u32 = 2;
@@ -32,12 +32,7 @@ async fn restart_cost(shards: u32) -> Duration {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_costs_each_shard_the_same_however_many_there_are() {
     let few = short_or_soak(25, 100) as u32;
-    // On a busy machine, nodes lose each other and elect again, which costs CPU time too.
-    let compared = in_one_attempt(async || {
-        let (of_few, of_many) = (restart_cost(few).await, restart_cost(8 * few).await);
-        let is_proportional = of_many <= of_few * 8 * DEARER_MAX;
-        anyhow::ensure!(is_proportional, "{few} shards took {of_few:?}, {} took {of_many:?}", 8 * few);
-        Ok(())
-    });
-    compared.await.unwrap();
+    let of_few = restart_cost(few).await;
+    let of_many = restart_cost(8 * few).await;
+    assert!(of_many <= of_few * 8 * DEARER_MAX, "{few} shards took {of_few:?}, {} took {of_many:?}", 8 * few);
 }

@@ -17,7 +17,8 @@ use tokio::net::TcpListener;
 
 use super::*;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Only detects hangs. On a busy machine, a debug build needs minutes to load the large table.
+const PATIENCE: Duration = Duration::from_secs(600);
 const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 /// The beginning of each record, before three bytes with its number. In Base64, neither shares a character with other bytes.
 const MARK: &[u8] = b"a number:";

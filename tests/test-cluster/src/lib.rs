@@ -31,9 +31,10 @@ pub use history::{Mark, ReadBack, Written};
 pub use images::ImageWatch;
 pub use load::{Load, LoadOptions};
 pub use node::TestNode;
+pub use ports::Port;
 pub use read::{Tail, read_all, wait_applied};
 pub use strace::Strace;
-pub use wait::{eventually, in_one_attempt};
+pub use wait::eventually;
 
 /// The environment variable with the hours by which the clock of `test-node` is ahead. `thalweg server` does not have it.
 pub const CLOCK_AHEAD_HOURS: &str = "TEST_CLOCK_AHEAD_HOURS";

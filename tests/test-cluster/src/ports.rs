@@ -21,14 +21,14 @@ static NEXT: AtomicU32 = AtomicU32::new(0);
 
 /// A reserved port of 127.0.0.1. It takes one open file until its last clone is dropped.
 #[derive(Clone, Debug)]
-pub(crate) struct Port {
+pub struct Port {
     address: SocketAddr,
     _lock: Arc<File>,
 }
 
 impl Port {
     /// Reserves a port that is free now.
-    pub(crate) fn reserve() -> Port {
+    pub fn reserve() -> Port {
         // Processes that run at the same time start at different ports. A released port is not chosen again soon, because
         // clients of its last node may still call it.
         let beginning = std::process::id().wrapping_mul(97) % COUNT;
@@ -51,7 +51,8 @@ impl Port {
         TcpListener::bind(address).is_ok().then(|| Port { address, _lock: Arc::new(file) })
     }
 
-    pub(crate) fn address(&self) -> SocketAddr {
+    /// The address with this port.
+    pub fn address(&self) -> SocketAddr {
         self.address
     }
 }
