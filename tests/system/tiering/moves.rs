@@ -5,9 +5,11 @@ use thalweg_client::{Client, Edit, Record};
 use thalweg_test_cluster::history::check;
 use thalweg_test_cluster::{Load, LoadOptions, eventually, read_all};
 
+use super::lost::abandon;
 use super::storage::{Bucket, Gate};
 use super::{
-    DAY, PATIENCE, SHARD, all_tiered, has_no_problem, keep_local, one_node, orders, size_is, start, texts, tier,
+    DAY, PATIENCE, SHARD, all_tiered, has_no_problem, has_problem, keep_local, one_node, orders, size_is, start, texts,
+    tier,
 };
 
 /// Copies the objects with records as an operator would, and returns the address of the copy.
@@ -87,4 +89,39 @@ async fn a_corrupt_copy_of_the_right_size_is_replaced_before_the_move_ends() {
     client.tiering().set(&storage).await.unwrap();
     move_has_ended(&client).await;
     assert_eq!(new.get(&name).await, intact);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_from_a_lost_location_ends_once_its_damaged_object_is_abandoned() {
+    let (old, new) = (Bucket::in_memory().await, Bucket::in_memory().await);
+    let (_cluster, client) = one_node(&old, DAY).await;
+    for text in ["a", "b", "c"] {
+        tier(&client, &[text]).await;
+    }
+    let storage = copy(&client, &old, &new).await;
+    let name = new.tiered().await.remove(1);
+    new.put(&name, vec![0; old.get(&name).await.len()].into()).await;
+    old.set(Gate::Closed);
+
+    client.tiering().set(&storage).await.unwrap();
+    has_problem(&client, &format!("{name}'`")).await;
+    assert!(client.tiering().moving_from().await.unwrap().is_some());
+    assert_eq!(abandon(&client, &name).await.records, 1);
+    move_has_ended(&client).await;
+    has_no_problem(&client).await;
+    assert_eq!(texts(&client).await, ["a", "c"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_that_is_damaged_at_both_locations_remains_a_problem_after_the_move() {
+    let (old, new) = (Bucket::in_memory().await, Bucket::in_memory().await);
+    let (_cluster, client) = one_node(&old, DAY).await;
+    tier(&client, &["a"]).await;
+    tier(&client, &["b"]).await;
+    let name = old.tiered().await.remove(1);
+    old.put(&name, vec![0; old.get(&name).await.len()].into()).await;
+
+    client.tiering().set(&copy(&client, &old, &new).await).await.unwrap();
+    move_has_ended(&client).await;
+    has_problem(&client, &name).await;
 }

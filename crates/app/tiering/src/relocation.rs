@@ -6,15 +6,19 @@
 //! Holds: a shard that has applied the generation rejects every cut for an object at the previous location, however late
 //! it arrives and whichever catalog its node has. So the objects that the shard needs from there are final, and the move
 //! ends only after those of all shards have been copied. It also reads every object once, because the operator
-//! deletes the previous location afterwards.
+//! deletes the previous location afterwards. If the previous location is gone, the move ends once the operator has
+//! abandoned the objects that cannot be copied.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::pin::pin;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
-use thalweg_backup::tiered::{Listed, ShardKey};
-use thalweg_catalog::{Catalog, CatalogOperation, FeatureLevel, StorageAddress, StreamStatus, TieringChange};
+use thalweg_backup::tiered::{ShardKey, TieredObject};
+use thalweg_catalog::{
+    Catalog, CatalogOperation, FeatureLevel, LostObject, StorageAddress, StreamStatus, TieringChange,
+};
 use thalweg_memory::Purpose;
 use thalweg_proto::v1::TieredShard;
 use tokio::time::sleep;
@@ -74,8 +78,30 @@ impl Tiering {
 #[derive(Default)]
 struct Copied {
     generation: u32,
-    /// The shards whose objects all exist at the new location, with the log index up to which those are verified.
-    shards: BTreeMap<ShardKey, u64>,
+    /// The shards whose objects all exist at the new location.
+    shards: BTreeMap<ShardKey, Verified>,
+}
+
+/// The log indexes of a shard whose objects have been read at the new location.
+#[derive(Default)]
+struct Verified {
+    /// All below this one.
+    until: u64,
+    /// Those that the cluster has copied and read back.
+    copied: Vec<Range<u64>>,
+}
+
+impl Verified {
+    fn add_copy(&mut self, object: &TieredObject) {
+        match self.copied.last_mut().filter(|last| last.end == object.first) {
+            Some(last) => last.end = object.next,
+            None => self.copied.push(object.first..object.next),
+        }
+    }
+
+    fn has_copied(&self, object: &TieredObject) -> bool {
+        self.copied.iter().any(|copied| copied.start <= object.first && object.next <= copied.end)
+    }
 }
 
 pub(crate) async fn run(tiering: &Tiering) {
@@ -117,14 +143,18 @@ async fn continue_move(
     let shards = tiering.survey().await.shards;
     let ready = shards.iter().filter(|(key, shard)| shard.generation >= generation && !copied.shards.contains_key(key));
     let copies = Vec::from_iter(ready.map(|(&key, &shard)| async move {
-        copy_shard(&Inspection { tiering, storage, key, shard }, previous).await.map(|()| key)
+        copy_shard(&Inspection { tiering, storage, key, shard }, previous).await.map(|verified| (key, verified))
     }));
     if !copies.is_empty() {
         claim::check(tiering, storage).await?;
     }
     let results: Vec<_> = futures::stream::iter(copies).buffer_unordered(SHARDS_MAX).collect().await;
-    copied.shards.extend(results.iter().flatten().map(|key| (*key, 0)));
-    results.into_iter().try_for_each(|result| result.map(drop))?;
+    // The shards that have succeeded are not copied again after another one has failed.
+    let mut outcome = Ok(());
+    for result in results {
+        outcome = outcome.and(result.map(|shard| copied.shards.extend([shard])));
+    }
+    outcome?;
 
     let has_objects = |shard: &TieredShard| shard.next_index > 0;
     let mut needed: BTreeSet<ShardKey> = shards.iter().filter(|(_, it)| has_objects(it)).map(|(key, _)| *key).collect();
@@ -136,9 +166,9 @@ async fn continue_move(
         return Ok(());
     }
     // Verifying comes last, because it is slow and readers wait for the missing objects.
-    let verifications = Vec::from_iter(copied.shards.iter_mut().filter_map(|(&key, verified_until)| {
+    let verifications = Vec::from_iter(copied.shards.iter_mut().filter_map(|(&key, verified)| {
         let inspection = Inspection { tiering, storage, key, shard: *shards.get(&key)? };
-        Some(verify_shard(inspection, previous, verified_until))
+        Some(verify_shard(inspection, previous, verified))
     }));
     futures::stream::iter(verifications).buffer_unordered(SHARDS_MAX).try_collect::<()>().await?;
     (tiering.node.change)(CatalogOperation::ChangeTiering { change: TieringChange::EndMove { generation } }).await?;
@@ -146,57 +176,86 @@ async fn continue_move(
 }
 
 /// Reads the objects at the current location, and copies the damaged ones again.
-async fn verify_shard(
-    to: Inspection<'_>,
-    previous: &StorageAddress,
-    verified_until: &mut u64,
-) -> Result<(), TierError> {
-    let from = to.shard.horizon.max(*verified_until);
+async fn verify_shard(to: Inspection<'_>, previous: &StorageAddress, verified: &mut Verified) -> Result<(), TierError> {
+    let from = to.shard.horizon.max(verified.until);
     if to.shard.next_index <= from {
         return Ok(());
     }
     let mut objects = pin!(to.storage.objects.objects_after(to.key, from, usize::MAX));
     while let Some(listed) = objects.try_next().await?.filter(|listed| listed.object.next <= to.shard.next_index) {
-        if listed.problem().is_none() && damage_of(to.tiering, to.storage, to.key, &listed.object, 0).await?.is_some() {
-            claim::check(to.tiering, to.storage).await?;
-            let source = to.tiering.storages.at(previous)?;
-            copy_object(&to, &source, &listed).await?;
+        let object = &listed.object;
+        let needs_reading = listed.problem().is_none() && !verified.has_copied(object) && !is_abandoned(&to, object);
+        if needs_reading && damage_of(to.tiering, to.storage, to.key, object, 0).await?.is_some() {
+            repair(&to, previous, object).await?;
         }
-        *verified_until = listed.object.next;
+        verified.until = object.next;
     }
     Ok(())
+}
+
+fn is_abandoned(at: &Inspection<'_>, object: &TieredObject) -> bool {
+    let (catalog, (stream, shard)) = (at.tiering.storages.catalog(), at.key);
+    let overlaps = |gap: &LostObject| gap.overlaps(shard, &(object.first..object.next));
+    catalog.stream_by_id(stream).is_some_and(|stream| stream.tiering.gaps(shard).any(overlaps))
+}
+
+/// Copies a damaged object again. If the previous location has no intact copy either, the object is recorded as lost,
+/// because the sweep does not find damaged content.
+async fn repair(to: &Inspection<'_>, previous: &StorageAddress, object: &TieredObject) -> Result<(), TierError> {
+    claim::check(to.tiering, to.storage).await?;
+    let copied = async { copy_object(to, &to.tiering.storages.at(previous)?, object).await }.await;
+    if matches!(copied, Ok(true)) {
+        return Ok(());
+    }
+    // An interrupted upload may have left the object, so that another one has the same records.
+    let Some(lost) = to.lost_at(object.next - 1).await? else { return Ok(()) };
+    copied.map_err(|cause| not_copied(to, &lost, cause))?;
+    to.tiering.record_finding(to.storage, &Finding { shard: to.key, lost, following: None }).await.map(drop)
+}
+
+fn not_copied(to: &Inspection<'_>, lost: &LostObject, cause: TierError) -> TierError {
+    let object = lost::address(to.storage, to.key.0, lost);
+    TierError::NotCopied { object, problem: lost.problem.clone(), cause: Box::new(cause) }
 }
 
 /// Copies the objects that the current location lacks. The sweep reports those that the previous one lacks as well.
-async fn copy_shard(to: &Inspection<'_>, previous: &StorageAddress) -> Result<(), TierError> {
-    if to.shard.next_index <= to.shard.horizon {
-        return Ok(());
+async fn copy_shard(to: &Inspection<'_>, previous: &StorageAddress) -> Result<Verified, TierError> {
+    let mut verified = Verified::default();
+    if to.shard.next_index > to.shard.horizon {
+        for Finding { lost, .. } in to.findings().await? {
+            let copied = copy_range(to, previous, lost.indexes(), &mut verified).await;
+            copied.map_err(|cause| not_copied(to, &lost, cause))?;
+        }
     }
-    for finding in to.findings().await? {
-        let from = to.tiering.storages.at(previous)?;
-        let mut objects = pin!(from.objects.objects_after(to.key, finding.lost.first_index, usize::MAX));
-        while let Some(listed) =
-            objects.try_next().await?.filter(|listed| listed.object.first < finding.lost.next_index)
-        {
-            if listed.problem().is_none() {
-                copy_object(to, &from, &listed).await?;
-            }
+    Ok(verified)
+}
+
+async fn copy_range(
+    to: &Inspection<'_>,
+    previous: &StorageAddress,
+    indexes: Range<u64>,
+    verified: &mut Verified,
+) -> Result<(), TierError> {
+    let from = to.tiering.storages.at(previous)?;
+    let mut objects = pin!(from.objects.objects_after(to.key, indexes.start, usize::MAX));
+    while let Some(listed) = objects.try_next().await?.filter(|listed| listed.object.first < indexes.end) {
+        if listed.problem().is_none() && copy_object(to, &from, &listed.object).await? {
+            verified.add_copy(&listed.object);
         }
     }
     Ok(())
 }
 
-async fn copy_object(to: &Inspection<'_>, from: &Storage, listed: &Listed) -> Result<(), TierError> {
+/// Copies an object and reads it back. Returns false if it is missing or damaged at its source.
+async fn copy_object(to: &Inspection<'_>, from: &Storage, object: &TieredObject) -> Result<bool, TierError> {
     let Inspection { tiering, storage, key, .. } = *to;
-    let object = &listed.object;
     let reserved = tiering.host.memory().share(Purpose::Tiering).reserve(object.bytes as usize).await;
-    let Some(content) = from.objects.get_whole(key, object).await? else { return Ok(()) };
+    let Some(content) = from.objects.get_whole(key, object).await? else { return Ok(false) };
     storage.objects.put(key, object, vec![content]).await?;
     drop(reserved);
-    if damage_of(tiering, storage, key, object, 0).await?.is_some()
-        && damage_of(tiering, from, key, object, 0).await?.is_none()
-    {
+    let is_intact = damage_of(tiering, storage, key, object, 0).await?.is_none();
+    if !is_intact && damage_of(tiering, from, key, object, 0).await?.is_none() {
         return Err(TierError::NotStored(storage.address(&storage.objects.name(key, object))));
     }
-    Ok(())
+    Ok(is_intact)
 }

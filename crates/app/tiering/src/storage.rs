@@ -29,6 +29,11 @@ pub(crate) enum TierError {
     Batch(String),
     #[error("the storage has acknowledged the object {0}, but does not return or list it as it was written")]
     NotStored(String),
+    #[error(
+        "the object {object} {problem}; restore access to the previous location or, if that is gone for good, give up the \
+         object's records with `thalweg tiering abandon '{object}'`. Copying it has failed: {cause}"
+    )]
+    NotCopied { object: String, problem: String, cause: Box<TierError> },
     #[error(transparent)]
     NotOwner(#[from] OwnershipError),
     #[error(

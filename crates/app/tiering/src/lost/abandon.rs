@@ -9,6 +9,7 @@ use thalweg_proto::v1::{AbandonTieredObjectRequest, AbandonTieredObjectResponse,
 use thalweg_types::visible;
 
 use super::{Inspection, address, recorded_at};
+use crate::service::in_time;
 use crate::storage::{Storage, TierError};
 use crate::{Tiering, claim};
 
@@ -133,6 +134,7 @@ impl Tiering {
         // If the previous location does not answer, abandoning is the only way to end the move.
         if let Some(previous) = catalog.tiering().and_then(|tiering| tiering.moving_from.as_ref())
             && let Ok(storage) = &self.storages.at(previous)
+            && in_time(async { Ok(storage.objects.page_after(key, index, 1).await?) }).await.is_ok()
             && let Ok(there) = (Inspection { storage, ..inspection }).lost_at(index).await
             && there.is_none_or(|there| there.indexes() != lost.indexes())
         {
