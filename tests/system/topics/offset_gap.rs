@@ -1,6 +1,7 @@
 //! With an offset gap, each partition continues shortly after its own last record, and no group skips a new record.
 
 use thalweg_backup::{Restore, RestoreOptions};
+use thalweg_client::UnixMillis;
 
 use super::*;
 use crate::rollback::{snapshot, until_replaced};
@@ -111,4 +112,35 @@ async fn a_standby_opens_with_a_gap_and_with_shard_ids_from_the_clock() {
     standby.continues_after_the_gap().await;
     let first_own = standby.client.standby().source_streams().await.unwrap()[0].first_own_shard;
     assert!(first_own > 100_000_000 && first_own == standby.shards_of(0).await[1].shard, "{first_own}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_gap_follows_the_last_offset_of_a_partition_whose_records_have_all_expired() {
+    let bucket = Bucket::in_memory().await;
+    let sites = tokio::join!(site(1, &bucket), site(1, &bucket), site(1, &bucket));
+    let [source, standby, restored] = [sites.0, sites.1, sites.2].map(|(cluster, client)| Site { cluster, client });
+    source.create_topic(1).await;
+    source.write_unevenly().await;
+    let after_writes = UnixMillis(SystemClock.now().0 + 1);
+    let have_expired = async || {
+        source.client.streams().trim(&orders(), after_writes).await.ok()?;
+        source.read(3, ENDS[3] - 1).await.is_none().then_some(())
+    };
+    eventually("all records have expired", PATIENCE, have_expired).await.unwrap();
+
+    let (store, progress, now) = (bucket.store(), Progress::default(), SystemClock.now());
+    let backup = thalweg_backup::create(&source.client, &store, &[], now, &progress).await.unwrap().backup;
+    let stream = &backup.streams[0];
+    assert_eq!(stream.records, 0);
+    let restore = Restore { backup: &backup, stream, name: orders(), retention_hours: None, skip_damaged: false, now };
+    let options = RestoreOptions { offset_gap: Some(GAP), ..RestoreOptions::default() };
+    thalweg_backup::restore_with_options(&restored.client, &store, restore, options, &progress).await.unwrap();
+    restored.continues_after_the_gap().await;
+
+    source.client.standby().set_schedule(location(&bucket), Some(Duration::from_secs(1)), None).await.unwrap();
+    standby.client.standby().follow(location(&bucket), None).await.unwrap();
+    caught_up(&standby.client).await;
+    standby.client.standby().begin_open_with_offset_gap(false, Some(GAP)).await.unwrap();
+    open(&standby.client, false).await;
+    standby.continues_after_the_gap().await;
 }

@@ -15,6 +15,8 @@ use thalweg_client::internal::{Fetch, OnLag, PageSource, ReadPlan, ShardReader};
 use thalweg_client::{
     Client, ConsumerGroup, Position, ReadOptions, Reason, ShardId, StreamDefinition, StreamId, StreamName,
 };
+use thalweg_proto::convert::to_shard_ref;
+use thalweg_proto::v1;
 
 use crate::BackupError;
 use crate::manifest::Horizon;
@@ -270,6 +272,24 @@ impl ShardSource<'_> {
     pub(crate) async fn read_unconfirmed(&self, index: u64, max_bytes: u32) -> Option<BatchPage> {
         let page = self.survivors.as_ref()?.read_unconfirmed(index, max_bytes).await;
         (!page.batches.is_empty()).then_some(page)
+    }
+
+    /// Where the partitions of a topic's shard end; `None` if its leader cannot be queried.
+    pub(crate) async fn end_offsets(&self) -> Result<Option<Vec<u64>>, BackupError> {
+        if self.is_lost() || !self.is_confirmed() {
+            return Ok(None);
+        }
+        let client = self.stream.impatient();
+        let partitions = &client.partitions(self.stream.name, client.request_timeout());
+        let shard = Some(to_shard_ref(self.stream.stream_id(), self.shard));
+        let ask = || async move {
+            let position = Some(v1::Position { at: Some(v1::position::At::Latest(true)) });
+            Ok(partitions.offsets(v1::FindOffsetsRequest { shard, position }).await?.ends)
+        };
+        match unless_outdated(ask, || self.exists()).await {
+            Err(BackupError::Call(error)) if error.reason() == Some(Reason::ShardNotFound) => Ok(None),
+            read => self.tolerate(read),
+        }
     }
 
     /// Up to where these consumer groups have handled the shard.

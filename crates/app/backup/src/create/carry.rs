@@ -41,6 +41,18 @@ impl<'a> Earlier<'a> {
         shards.binary_search_by_key(&id, |shard| shard.shard).ok().map(|at| &shards[at])
     }
 
+    /// Whether its position of a group or job applies to `current`. A group that was reset or created again must not get
+    /// the position of its predecessor.
+    pub(super) fn has_same_reader(&self, current: &StreamContent, name: &str, shard: ShardId) -> bool {
+        generation(self.content, name, shard).is_some_and(|old| generation(current, name, shard) == Some(old))
+    }
+
+    /// Where the partitions of a shard ended in this copy.
+    pub(super) fn end_offsets(&self, id: ShardId) -> Option<Vec<u64>> {
+        let shard = self.content.definition.shards.iter().find(|shard| shard.id == id)?;
+        Some(shard.offsets.saved_ends.clone())
+    }
+
     /// The entry of a shard, if a backup may use its objects without listing them.
     pub(super) fn trusted(&self, id: ShardId) -> Option<&'a ShardContent> {
         self.shard(id).filter(|shard| self.is_trusted && shard.complete_until_ms.is_none())
@@ -58,12 +70,10 @@ pub(super) fn carried(attempt: ShardContent, earlier: Option<Earlier<'_>>, strea
     let id = attempt.shard;
     let until_ms = complete_until_ms(earlier, &stream.definition, id);
     let complete_until_ms = Some(attempt.complete_until_ms.map_or(until_ms, |hole_ms| hole_ms.min(until_ms)));
-    let Some((earlier, old)) = earlier.and_then(|earlier| Some((earlier.content, earlier.shard(id)?))) else {
+    let Some((earlier, old)) = earlier.and_then(|earlier| Some((earlier, earlier.shard(id)?))) else {
         return ShardContent { complete_until_ms, ..attempt };
     };
-    // A group that was reset or created again must not get the position of its predecessor.
-    let is_same =
-        |name: &str| generation(earlier, name, id).is_some_and(|old| generation(stream, name, id) == Some(old));
+    let is_same = |name: &str| earlier.has_same_reader(stream, name, id);
     let mut carried = if attempt.next_index > old.next_index { attempt } else { old.clone() };
     carried.complete_until_ms = complete_until_ms;
     carried.positions = old.positions.iter().filter(|position| is_same(&position.group)).cloned().collect();
@@ -73,7 +83,7 @@ pub(super) fn carried(attempt: ShardContent, earlier: Option<Earlier<'_>>, strea
 }
 
 /// The generation that a group or job has in a shard.
-pub(super) fn generation(content: &StreamContent, name: &str, shard: ShardId) -> Option<u64> {
+fn generation(content: &StreamContent, name: &str, shard: ShardId) -> Option<u64> {
     let jobs = content.jobs.iter().flatten().map(|job| &job.group);
     let group: &ConsumerGroup = content.definition.groups.iter().chain(jobs).find(|group| group.name == name)?;
     Some(group.generation_in(shard))

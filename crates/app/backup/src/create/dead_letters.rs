@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use thalweg_client::StreamName;
 
-use super::carry::{Earlier, generation};
+use super::carry::Earlier;
 use crate::jobs;
 use crate::manifest::StreamContent;
 
@@ -21,13 +21,14 @@ pub(super) fn hold_back_triggers(
     let triggers = content.jobs.iter().flatten();
     for trigger in triggers.filter(|job| jobs::dead_letters(job).is_some_and(|stream| stale.contains(&stream))) {
         let name = &trigger.group.name;
-        for shard in &mut content.shards {
-            let current = Some(trigger.group.generation_in(shard.shard));
+        for at in 0..content.shards.len() {
+            let id = content.shards[at].shard;
             let old = previous
-                .filter(|previous| generation(previous.content, name, shard.shard) == current)
-                .and_then(|previous| previous.shard(shard.shard)?.jobs.iter().find(|job| job.cursor.group == *name));
-            shard.jobs.retain(|job| job.cursor.group != *name);
-            shard.jobs.extend(old.cloned());
+                .filter(|previous| previous.has_same_reader(content, name, id))
+                .and_then(|previous| previous.shard(id)?.jobs.iter().find(|job| job.cursor.group == *name));
+            let positions = &mut content.shards[at].jobs;
+            positions.retain(|job| job.cursor.group != *name);
+            positions.extend(old.cloned());
         }
     }
 }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, TryStreamExt};
-use thalweg_client::ShardId;
+use thalweg_client::{ShardId, StreamDefinition};
 
 use super::carry::{self, Earlier};
 use super::shard_copy::{Listed, ShardCopy};
@@ -95,6 +95,7 @@ impl StreamCopy<'_> {
     ) -> Result<StreamContent, BackupError> {
         let source = self.source;
         let mut definition = source.definition().clone();
+        self.add_end_offsets(copies, &mut definition).await?;
         definition.groups = source.groups().await?;
         let positions: Vec<_> = copies.iter().map(|copy| copy.source.positions(&definition.groups)).collect();
         let positions: Vec<_> = futures::stream::iter(positions).buffered(POSITIONS_MAX).try_collect().await?;
@@ -112,6 +113,24 @@ impl StreamCopy<'_> {
             content.jobs = Some(saved);
         }
         Ok(content)
+    }
+
+    /// Saves where the partitions of a topic end, which their records no longer show once they have all expired.
+    async fn add_end_offsets(
+        &self,
+        copies: &[ShardCopy<'_>],
+        definition: &mut StreamDefinition,
+    ) -> Result<(), BackupError> {
+        if definition.settings.partitions.is_none() {
+            return Ok(());
+        }
+        let open = definition.shards.iter_mut().zip(copies).filter(|(shard, _)| shard.closed.is_none());
+        let queries = Vec::from_iter(open.map(|(shard, copy)| async move {
+            let ends = copy.source.end_offsets().await?.or_else(|| self.earlier?.end_offsets(shard.id));
+            shard.offsets.saved_ends = ends.unwrap_or_default();
+            Ok::<_, BackupError>(())
+        }));
+        futures::stream::iter(queries).buffer_unordered(POSITIONS_MAX).try_collect().await
     }
 
     /// Carries over the shards that have failed, and says how stale the stream is.

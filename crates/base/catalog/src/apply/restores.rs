@@ -62,8 +62,14 @@ impl Catalog {
 
     /// Adds or replaces a loading stream that has so many new shards.
     pub(super) fn insert_loading(&mut self, mut stream: Stream, definition: &StreamDefinition, new_shards: usize) {
-        // Nodes of an earlier release ignore the grace period in a definition.
-        stream.tiering.grace.take_if(|_| self.feature_level() < crate::FeatureLevel::OWNERSHIP);
+        // Nodes of an earlier release ignore the grace period and the end offsets in a definition.
+        if self.feature_level() < FeatureLevel::OWNERSHIP {
+            stream.tiering.grace = None;
+            let mut shards =
+                Vec::from_iter(stream.shards.iter().filter(|shard| !shard.offsets.saved_ends.is_empty()).cloned());
+            shards.iter_mut().for_each(|shard| shard.offsets.saved_ends.clear());
+            stream.shards.edit(|by_id| by_id.extend(shards.into_iter().map(|shard| (shard.id, Arc::new(shard)))));
+        }
         // The generations of the jobs are revisions that no other change has.
         self.revision += definition.groups.iter().filter(|group| group.job.is_some()).count() as u64;
         self.next_group = GroupId(self.next_group.0 + new_shards as u64);

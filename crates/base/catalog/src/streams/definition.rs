@@ -124,13 +124,18 @@ impl StreamDefinition {
             None if stream.serves() => {}
             None => return None,
         }
-        definition.lost_objects.retain(|lost| lost.is_abandoned);
-        Some(StreamDefinition { groups: Vec::new(), retention_grace: None, ..definition })
+        Some(StreamDefinition { groups: Vec::new(), ..definition })
     }
 
     /// Records that arrived before this time are past retention at `now`.
     pub fn expired_until(&self, now: UnixMillis) -> UnixMillis {
         expired_until(self.retention_hours, self.trimmed_until, now)
+    }
+
+    /// Records that arrived before this time have expired at `now`, and raising the retention does not bring them back.
+    pub fn deletable_until(&self, now: UnixMillis) -> UnixMillis {
+        let grace = self.retention_grace.filter(|grace| grace.runs_at(now));
+        expired_until(grace.map_or(self.retention_hours, |grace| grace.previous_hours), self.trimmed_until, now)
     }
 
     /// Encodes the definition as JSON.
@@ -243,7 +248,7 @@ impl ShardDefinition {
             parents: shard.parents.clone(),
             created_at: shard.created_at,
             opened_at: shard.opened_at,
-            offsets: shard.offsets.clone(),
+            offsets: ShardOffsets { saved_ends: Vec::new(), ..shard.offsets.clone() },
             closed,
         }
     }

@@ -39,6 +39,10 @@ pub struct ShardOffsets {
     /// A further floor for each of its partitions, from its own gap or from one of an ancestor. Empty if there is none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub floors: Vec<u64>,
+    /// Where each of its partitions ended when a backup saved the open shard; otherwise empty. A restored log does not
+    /// show the end of a partition whose records had all expired, so a gap is counted from here.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub saved_ends: Vec<u64>,
 }
 
 impl ShardOffsets {
@@ -76,6 +80,13 @@ impl Shard {
     /// No record of this partition in the shard has a lower offset.
     pub fn offset_floor(&self, partitions: Partitions, partition: Partition) -> u64 {
         floor(&self.offsets, partitions.of(self.range.start()), partition)
+    }
+
+    /// The offset below which a child must not continue this partition, even if the shard has no record of it.
+    fn reserved_until(&self, partitions: Partitions, partition: Partition) -> u64 {
+        let place = usize::from(partition.wrapping_sub(partitions.of(self.range.start())));
+        let saved_end = self.offsets.saved_ends.get(place).copied().unwrap_or(0);
+        saved_end.max(self.offset_floor(partitions, partition))
     }
 }
 
@@ -150,7 +161,7 @@ impl Stream {
         let gap = offsets.gap.unwrap_or(0);
         let floor = |(partition, end): (Partition, &u64)| {
             let parent = parents.iter().find(|parent| partitions.within(parent.range).contains(&partition));
-            parent.map_or(0, |parent| parent.offset_floor(partitions, partition)).max(*end).saturating_add(gap)
+            parent.map_or(0, |parent| parent.reserved_until(partitions, partition)).max(*end).saturating_add(gap)
         };
         let floors: Vec<u64> = partitions.within(shard.range).zip(inherited).map(floor).collect();
         if floors.iter().zip(inherited).any(|(floor, end)| *floor > offsets.floor.max(*end)) {

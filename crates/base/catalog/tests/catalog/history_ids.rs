@@ -128,3 +128,22 @@ fn a_gap_needs_level_5_and_has_a_maximum() {
     assert_eq!(end(Some(0)).unwrap().feature_level(), FeatureLevel::OWNERSHIP);
     assert_eq!(end(Some(OFFSET_GAP_MAX + 1)), Err(Refusal::OffsetGap { given: OFFSET_GAP_MAX + 1 }));
 }
+
+#[test]
+fn a_gap_begins_at_the_saved_end_if_the_restored_log_ends_before_it() {
+    let mut definition = StreamDefinition::of(stream(&cluster_with_topic(1)));
+    definition.shards[0].offsets.saved_ends = vec![500, 0, 70, 0];
+    let loading = |level| {
+        let mut catalog = at_level(cluster(&["a", "b", "c"]), level);
+        let (definition, source) = (Box::new(definition.clone()), "b".to_owned());
+        ask(&mut catalog, CatalogOperation::RestoreStream { definition, source }, at_hour(1)).unwrap();
+        catalog
+    };
+    let mut catalog = loading(FeatureLevel::OWNERSHIP);
+    let end = CatalogOperation::EndLoading { stream: name("s"), id: definition.id, offset_gap: Some(10) };
+    ask(&mut catalog, end, at_hour(1)).unwrap();
+    open(&mut catalog);
+    // The restored logs end at 1, 2, 3 and 4.
+    assert_eq!(first_offsets(&catalog), [510, 12, 80, 14]);
+    assert!(shard(&loading(FeatureLevel::MANAGED_JOBS), 0).offsets.saved_ends.is_empty(), "as on an older node");
+}
