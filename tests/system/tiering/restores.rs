@@ -3,28 +3,42 @@
 use std::collections::BTreeMap;
 
 use thalweg_backup::tiered::{TieredRestore, find_streams, restore_stream};
-use thalweg_backup::{BackupError, Progress, RestoreOptions, Restored};
-use thalweg_client::{Client, ConsumedRecord, Edit, Record, ShardId, UnixMillis};
+use thalweg_backup::{BackupError, Progress, Restore, RestoreOptions, Restored};
+use thalweg_client::{Client, ConsumedRecord, Edit, Record, ShardId, StreamDefinition, UnixMillis};
 use thalweg_test_cluster::eventually;
 use thalweg_types::{Clock, SystemClock};
 
-use super::deletion::DELETE_AFTER;
+use super::deletion::{DELETE_AFTER, restart_ahead};
 use super::lost::{abandon_reported, fetched, one_topic};
+use super::retention::{YEAR, retain, with_old_records};
 use super::storage::Bucket;
 use super::{DAY, PATIENCE, SHARD, all_tiered, keep_local, one_node, orders, start, texts, tier};
 use crate::backup::records;
 
 async fn restore(client: &Client, bucket: &Bucket, skip_damaged: bool) -> Result<Restored, BackupError> {
+    restore_with_retention(client, bucket, None, skip_damaged).await
+}
+
+async fn restore_with_retention(
+    client: &Client,
+    bucket: &Bucket,
+    retention_hours: Option<u32>,
+    skip_damaged: bool,
+) -> Result<Restored, BackupError> {
     let store = bucket.store();
     let found = find_streams(&store).await?;
-    let wanted = TieredRestore {
-        stream: &found[0],
-        name: orders(),
-        retention_hours: None,
-        skip_damaged,
-        now: SystemClock.now(),
-    };
+    let wanted =
+        TieredRestore { stream: &found[0], name: orders(), retention_hours, skip_damaged, now: SystemClock.now() };
     restore_stream(client, &store, wanted, RestoreOptions::default(), &Progress::default()).await
+}
+
+async fn saved_definition_is(bucket: &Bucket, is_wanted: impl Fn(&StreamDefinition) -> bool) {
+    let saved = async || find_streams(&bucket.store()).await.ok()?.pop()?.definition.ok().filter(&is_wanted);
+    eventually("the bucket has the newest definition", PATIENCE, saved).await.unwrap();
+}
+
+fn assert_missing(restored: Result<Restored, BackupError>) {
+    assert!(matches!(&restored, Err(BackupError::Damaged { what, .. }) if what.contains("missing")), "{restored:?}");
 }
 
 /// Without the shards that have no records.
@@ -88,17 +102,68 @@ async fn trimmed_and_abandoned_records_stay_out_and_another_lost_object_stops_th
     abandon_reported(&client).await;
     client.streams().trim(&orders(), UnixMillis(first.0 + 1)).await.unwrap();
     keep_local(&client, Edit::Clear).await;
-    let is_saved = async || {
-        let definition = find_streams(&bucket.store()).await.ok()?.pop()?.definition.ok()?;
-        definition.settings.keep_local_secs.is_none().then_some(())
-    };
-    eventually("the bucket has the newest definition", PATIENCE, is_saved).await.unwrap();
+    saved_definition_is(&bucket, |definition| definition.settings.keep_local_secs.is_none()).await;
     cluster.kill_all().unwrap();
 
     bucket.take(&names[4]).await;
     let (_cluster, client) = start(1).await;
-    let refused = restore(&client, &bucket, false).await.unwrap_err();
-    assert!(matches!(&refused, BackupError::Damaged { what, .. } if what.contains("missing")), "{refused}");
+    assert_missing(restore(&client, &bucket, false).await);
     assert_eq!(restore(&client, &bucket, true).await.unwrap().damaged_records(), 1);
     assert_eq!(texts(&client).await, ["b", "d", "f"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_object_of_hidden_records_stops_the_restore_and_the_cluster_reports_it_as_unfinished() {
+    let bucket = Bucket::in_memory().await;
+    let (mut cluster, client) = with_old_records(&bucket, DAY).await;
+    retain(&client, 24).await;
+    saved_definition_is(&bucket, |definition| definition.retention_hours == 24).await;
+    cluster.kill_all().unwrap();
+    bucket.take(&bucket.tiered().await[0]).await;
+
+    let (mut cluster, client) = start(1).await;
+    restart_ahead(&mut cluster, 100).await;
+    let is_reported = async |expected: bool| {
+        let problems = client.cluster().describe().await.ok()?.problems();
+        (problems.iter().any(|problem| problem.contains("1 restore has stopped")) == expected).then_some(())
+    };
+    assert_missing(restore_with_retention(&client, &bucket, Some(YEAR), false).await);
+    eventually("the restore is a problem", PATIENCE, async || is_reported(true).await).await.unwrap();
+    assert_eq!(restore_with_retention(&client, &bucket, Some(YEAR), true).await.unwrap().damaged_records(), 1);
+    eventually("the problem has ended", PATIENCE, async || is_reported(false).await).await.unwrap();
+    assert_eq!(texts(&client).await, ["b", "c"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_loss_of_the_newest_object_is_reported_if_the_cluster_had_noticed_it() {
+    let bucket = Bucket::in_memory().await;
+    let (mut cluster, client) = one_node(&bucket, DELETE_AFTER).await;
+    tier(&client, &["a"]).await;
+    tier(&client, &["b"]).await;
+    bucket.take(&bucket.tiered().await[1]).await;
+    saved_definition_is(&bucket, |definition| !definition.lost_objects.is_empty()).await;
+    cluster.kill_all().unwrap();
+
+    let (_cluster, client) = start(1).await;
+    assert_missing(restore(&client, &bucket, false).await);
+    let restored = restore(&client, &bucket, true).await.unwrap();
+    assert_eq!((restored.records, restored.damaged_records()), (2, 1));
+    assert_eq!(texts(&client).await, ["a"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_grace_period_in_a_backup_does_not_shorten_the_retention_of_its_restore() {
+    let bucket = Bucket::in_memory().await;
+    let (_cluster, client) = one_node(&bucket, DAY).await;
+    retain(&client, 48).await;
+    retain(&client, 24).await;
+    let (store, progress, now) = (bucket.store(), Progress::default(), SystemClock.now());
+    let backup = &thalweg_backup::create(&client, &store, &[], now, &progress).await.unwrap().backup;
+    for (hours, kept_hours) in [(36, 48), (YEAR, YEAR)] {
+        let (stream, name) = (&backup.streams[0], format!("for-{hours}").parse().unwrap());
+        let restore = Restore { backup, stream, name, retention_hours: Some(hours), skip_damaged: false, now };
+        let name = thalweg_backup::restore(&client, &store, restore, &progress).await.unwrap().name;
+        let restored = client.backups().source(&name).await.unwrap().definition;
+        assert_eq!(restored.retention_grace.map_or(restored.retention_hours, |grace| grace.previous_hours), kept_hours);
+    }
 }

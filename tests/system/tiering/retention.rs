@@ -12,19 +12,28 @@ use super::storage::Bucket;
 use super::{DAY, PATIENCE, SHARD, has_no_problem, keep_local, one_node, orders, texts, tier};
 use crate::backup::records;
 
-const YEAR: u32 = 365 * 24;
+pub(super) const YEAR: u32 = 365 * 24;
 
 async fn texts_become(client: &Client, wanted: &[&str]) {
     let is_so = async || (texts(client).await == wanted).then_some(());
     eventually(&format!("the records are {wanted:?}"), PATIENCE, is_so).await.unwrap();
 }
 
-async fn retain(client: &Client, hours: u32) {
+pub(super) async fn retain(client: &Client, hours: u32) {
     client.streams().set_retention(&orders(), hours).await.unwrap();
 }
 
+/// Runs `thalweg stream` as a script would, and returns its standard output and standard error. It must succeed.
+async fn stream_command(cluster: &TestCluster, arguments: &str) -> (String, String) {
+    let mut command = Command::new(thalweg_binary());
+    command.arg("stream").args(arguments.split(' ')).args(["--endpoint", &cluster.endpoints()[0]]);
+    let output = tokio::task::spawn_blocking(move || command.stdin(Stdio::null()).output().unwrap()).await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
+}
+
 /// A stream with a retention of a year, in which "a" and "b" are 100 hours old and "c" is new.
-async fn with_old_records(bucket: &Bucket, delete_after: Duration) -> (TestCluster, Client) {
+pub(super) async fn with_old_records(bucket: &Bucket, delete_after: Duration) -> (TestCluster, Client) {
     let (mut cluster, client) = one_node(bucket, delete_after).await;
     retain(&client, YEAR).await;
     tier(&client, &["a"]).await;
@@ -96,17 +105,24 @@ async fn the_objects_are_deleted_after_the_grace_period() {
 async fn stream_describe_says_how_to_bring_hidden_records_back() {
     let bucket = Bucket::in_memory().await;
     let (cluster, client) = with_old_records(&bucket, DAY).await;
-    let describe = async || {
-        let mut command = Command::new(thalweg_binary());
-        command.args(["stream", "describe", "orders", "-o", "table", "--endpoint", &cluster.endpoints()[0]]);
-        let output = tokio::task::spawn_blocking(move || command.stdin(Stdio::null()).output().unwrap()).await.unwrap();
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).unwrap()
-    };
+    let describe = async || stream_command(&cluster, "describe orders -o table").await.0;
     retain(&client, 24).await;
     let described = describe().await;
     assert!(described.contains("run `thalweg stream change orders --retention 365d` before 2"), "{described}");
     retain(&client, YEAR).await;
     let described = describe().await;
     assert!(!described.contains("hidden"), "{described}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_that_lowers_the_retention_succeeds_with_a_warning() {
+    let bucket = Bucket::in_memory().await;
+    let (cluster, client) = with_old_records(&bucket, DAY).await;
+    for command in ["change orders --retention 24h", "retention orders 24h"] {
+        let (_, warning) = stream_command(&cluster, &format!("{command} --timeout 60s")).await;
+        assert!(warning.contains("warning: lowering the retention of `orders` from 365d"), "{command}: {warning}");
+        texts_become(&client, &["c"]).await;
+        retain(&client, YEAR).await;
+        texts_become(&client, &["a", "b", "c"]).await;
+    }
 }

@@ -5,6 +5,8 @@
 //! others keep their sequence numbers.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
 use thalweg_client::backup::{LoadingShard, RestoringStream, SavedJob, StoredBatch};
@@ -15,6 +17,9 @@ use crate::manifest::{self, Backup, ShardContent, StreamContent, StreamInBackup}
 use crate::shard_batches::{Reading, batches_from};
 use crate::shard_writer::{ShardTarget, ShardWriter};
 use crate::{BackupError, Memory, Progress, jobs};
+
+/// How often a restore shows the cluster that it is still running. Nodes report a restore after 30 seconds of silence.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What to restore.
 #[derive(Clone, Debug)]
@@ -167,6 +172,8 @@ pub(crate) async fn restore_content(
     if let Some(hours) = restore.retention_hours {
         definition.trimmed_until = readable_since(store, restore.backup, &content).await?;
         definition.retention_hours = hours;
+        // During a grace period, shards delete records by the previous retention.
+        definition.retention_grace.take_if(|grace| grace.previous_hours <= hours);
         if let Some(video) = &mut definition.settings.video {
             video.retention_hours = None;
             video.version = video.version.saturating_add(1);
@@ -192,7 +199,16 @@ pub(crate) async fn restore_content(
         }
         .run(to)
     });
-    let loaded: Vec<Loaded> = futures::stream::iter(loads).buffered(memory.shards_max).try_collect().await?;
+    let first_shard = content.shards.iter().min_by_key(|shard| shard.shard).and_then(|shard| {
+        let to = stream.shards.iter().find(|place| place.shard == shard.shard)?;
+        let target = ShardTarget { client, stream: &stream, jobs: &jobs, to };
+        Some(ShardWriter { target, first_index: shard.first_readable() })
+    });
+    let loaded: Vec<Loaded> = tokio::select! {
+        biased;
+        loaded = futures::stream::iter(loads).buffered(memory.shards_max).try_collect() => loaded?,
+        never = send_heartbeats(first_shard) => match never {},
+    };
     let offset_gap = offset_gap.filter(|_| definition.settings.partitions.is_some());
     client.backups().end_restore_with_offset_gap(&restore.name, stream.id, offset_gap).await?;
     Ok(Restored {
@@ -202,6 +218,16 @@ pub(crate) async fn restore_content(
         retention_hours: definition.retention_hours,
         left_out: loaded.into_iter().flat_map(|shard| shard.left_out).collect(),
     })
+}
+
+/// Sends empty pages to the first shard, whose node would otherwise report the restore as stopped.
+async fn send_heartbeats(first_shard: Option<ShardWriter<'_>>) -> Infallible {
+    let Some(writer) = first_shard else { return std::future::pending().await };
+    loop {
+        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+        // A failure that matters to the restore also fails one of its other calls.
+        let _ = writer.next_index().await;
+    }
 }
 
 /// A time that is not after any record that was readable when the backup was made. Retention may have waited for a job.

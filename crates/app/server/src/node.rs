@@ -14,6 +14,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use thalweg_access::Access;
 use thalweg_client::{Client, Credentials, in_domain};
 use thalweg_controller::{ClusterImage, IdentityStore};
@@ -79,7 +80,18 @@ impl Node {
     }
 
     /// As [`Node::start_with`]. `dev` makes it a node of a development cluster.
-    pub(crate) async fn start_among(
+    ///
+    /// The future is boxed so that it is compiled here, and not again in each program that starts a node.
+    pub(crate) fn start_among(
+        dev: Option<&DevLink>,
+        config: Config,
+        listeners: Listeners,
+        clock: Arc<dyn Clock>,
+    ) -> BoxFuture<'_, Result<Node, StartError>> {
+        Box::pin(Node::assemble(dev, config, listeners, clock))
+    }
+
+    async fn assemble(
         dev: Option<&DevLink>,
         mut config: Config,
         listeners: Listeners,
@@ -132,7 +144,12 @@ impl Node {
         let sealed = sealing::begin_when_understood(config.clone(), drawn.data_key, sealing.clone(), catalog.clone());
         core.add_task(tokio::spawn(sealed));
         let unfound = watch_reachability(&mut core, &config, advertised);
-        let outages = outages::watch(core.log().clone(), core.checks().clone(), core.controller().problems());
+        let outages = outages::watch(
+            core.log().clone(),
+            core.host().clone(),
+            core.checks().clone(),
+            core.controller().problems(),
+        );
         core.add_task(tokio::spawn(outages));
         let demands =
             client_demands::follow(config.clone(), tls.clone(), catalog.clone(), core.controller().problems());

@@ -7,6 +7,7 @@
 //! Holds: a batch is checked before it enters the log, as at an append, because applying must not fail. A
 //! repeated request writes nothing twice.
 
+mod activity;
 pub(crate) mod loading_log;
 
 use std::collections::BTreeMap;
@@ -18,6 +19,7 @@ use thalweg_catalog::{FeatureLevel, ReplicaSpec};
 use thalweg_raft::{CLOCK_TOLERANCE, LoadError as LogError, LogLoader, OpenError, Payload};
 use thalweg_types::{BatchError, GroupId, RecordBatch, ShardId, StreamId, UnixMillis};
 use tokio::sync::{OwnedMappedMutexGuard, OwnedMutexGuard};
+use tokio::time::Instant;
 
 use crate::command::{EntryFacts, NotUpgraded, ShardCommand};
 use crate::cursor::CursorChange;
@@ -112,17 +114,20 @@ type Slot = Arc<tokio::sync::Mutex<Option<Load>>>;
 
 /// The logs that are being written on this node.
 #[derive(Default)]
-pub(crate) struct Loads(Mutex<BTreeMap<GroupId, Slot>>);
+pub(crate) struct Loads {
+    slots: Mutex<BTreeMap<GroupId, Slot>>,
+    activity: activity::Activity,
+}
 
 impl Loads {
     fn slot(&self, group: GroupId) -> Slot {
-        self.0.lock().entry(group).or_default().clone()
+        self.slots.lock().entry(group).or_default().clone()
     }
 
     /// Closes the log of a group after the request that is being written. Later requests are refused, because the
     /// spec that the host has by then does not say that the shard is loading.
     pub(crate) async fn end(&self, group: GroupId) {
-        let slot = self.0.lock().remove(&group);
+        let slot = self.slots.lock().remove(&group);
         if let Some(slot) = slot {
             slot.lock().await.take();
         }
@@ -134,6 +139,7 @@ impl ShardHost {
     pub async fn load(&self, stream: StreamId, shard: ShardId, page: LoadedPage) -> Result<u64, LoadError> {
         let host = self.host();
         let spec = loading_spec(host, stream, shard)?;
+        host.loads.activity.note_request(stream, Instant::now());
         Load::lock(host, &spec).await?.write(&spec, page, host.node.feature_level()).await
     }
 }

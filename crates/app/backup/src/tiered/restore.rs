@@ -3,7 +3,7 @@
 //! It describes the objects as a backup would, and passes that to the [restore](mod@crate::restore) of backups.
 //!
 //! Holds: it only lists and reads. A lost object between two others stops the restore unless it was abandoned or the caller
-//! asks to skip damage. The loss of a shard's newest objects cannot be detected.
+//! asks to skip damage. The loss of a shard's newest objects is detected only if the cluster had recorded it.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -17,7 +17,7 @@ use thalweg_types::{ShardId, StreamId, UnixMillis};
 use super::{DefinitionFile, ShardKey, Table, TierStore, TieredObject, TieredPart};
 use crate::location::{Store, StoreError};
 use crate::manifest::{self, Backup, FIRST_INDEX, Horizon, ShardContent, StreamContent};
-use crate::restore::{Restore, RestoreOptions, Restored, restore_content};
+use crate::restore::{LeftOut, Restore, RestoreOptions, Restored, restore_content};
 use crate::{BackupError, Progress};
 
 /// Shards that are listed at the same time.
@@ -129,19 +129,59 @@ pub async fn restore_stream(
     let source = format!("{}/{}", objects.root(), found.id.0);
     let damaged = |what: &String| BackupError::Damaged { object: source.clone(), what: what.clone() };
     let definition = found.definition.as_ref().map_err(damaged)?;
+    let restored = StreamDefinition { retention_grace: None, ..definition.clone() };
+    let hours = retention_hours.unwrap_or(definition.retention_hours);
+    let wanted = StreamDefinition { retention_hours: hours, ..restored.clone() };
+    // A missing object is a loss only if the old cluster still kept its records, and the restored stream would show them.
+    let needed_since = |at| wanted.expired_until(at).max(definition.deletable_until(found.last_written));
+    let needed =
+        NeededSince { at_last_write: needed_since(found.last_written), now: needed_since(now.max(found.last_written)) };
     let shards = definition
         .shards
         .iter()
-        .map(|shard| ShardObjects { objects, found, definition, key: (found.id, shard.id), now }.content());
+        .map(|shard| ShardObjects { objects, found, definition, key: (found.id, shard.id), needed }.content());
     let shards: Vec<ShardContent> =
         futures::stream::iter(Vec::from_iter(shards)).buffered(LISTINGS_MAX).try_collect().await?;
+    let lost_ends = lost_ends(objects, definition, &shards, needed.now);
+    if let Some(lost) = lost_ends.first().filter(|_| !skip_damaged) {
+        return Err(BackupError::Damaged { object: lost.object.clone(), what: lost.what.clone() });
+    }
     // With a creation time of 0, a longer retention shows every record that still exists and was not trimmed.
     let backup = Backup { id: source, cluster: found.cluster.clone(), ..Backup::default() };
-    let content = StreamContent::new(found.cluster.clone(), found.id, definition.clone(), shards);
+    let content = StreamContent::new(found.cluster.clone(), found.id, restored, shards);
     // The name of the source does not depend on the objects, so a restore continues although some have expired since.
     let stream = manifest::entry(&content, String::new());
     let restore = Restore { backup: &backup, stream: &stream, name, retention_hours, skip_damaged, now };
-    restore_content(client, store, restore, content, options, progress).await
+    let mut outcome = restore_content(client, store, restore, content, options, progress).await?;
+    outcome.records += lost_ends.iter().map(|lost| lost.records).sum::<u64>();
+    outcome.left_out.extend(lost_ends);
+    Ok(outcome)
+}
+
+/// The objects that the cluster had recorded as lost, and that no later object of their shard reveals.
+fn lost_ends(
+    objects: &TierStore,
+    definition: &StreamDefinition,
+    shards: &[ShardContent],
+    needed_since: UnixMillis,
+) -> Vec<LeftOut> {
+    let is_after_end =
+        |lost: &&LostObject| shards.iter().any(|shard| shard.shard == lost.shard && shard.next_index < lost.next_index);
+    let left_out = |lost: &LostObject| LeftOut {
+        object: objects.name_of_file((definition.id, lost.shard), &lost.name),
+        what: "it is missing".to_owned(),
+        records: lost.records,
+    };
+    let needed = definition.lost_objects.iter().filter(|lost| !lost.is_abandoned && lost.until >= needed_since);
+    needed.filter(is_after_end).map(left_out).collect()
+}
+
+/// The arrival time from which on records must exist.
+#[derive(Clone, Copy)]
+struct NeededSince {
+    /// When the old cluster last wrote to the location.
+    at_last_write: UnixMillis,
+    now: UnixMillis,
 }
 
 /// The objects of one shard.
@@ -150,7 +190,7 @@ struct ShardObjects<'a> {
     found: &'a FoundStream,
     definition: &'a StreamDefinition,
     key: ShardKey,
-    now: UnixMillis,
+    needed: NeededSince,
 }
 
 /// Objects that are restored together.
@@ -168,8 +208,7 @@ impl ShardObjects<'_> {
         let table = self.table(&first).await?;
         // The first object names the batch before it. If that batch should still be readable, its object is lost.
         let before = table.as_ref().map(|table| table.0[0].before).filter(|_| first.records_before > 0);
-        let expired_until = self.definition.expired_until(self.now.max(self.found.last_written));
-        let lost = before.filter(|before| before.arrived >= expired_until && !self.is_abandoned(before.index));
+        let lost = before.filter(|before| before.arrived >= self.needed.now && !self.is_abandoned(before.index));
         let (first_index, records_before) = lost.map_or((first.first, first.records_before), |lost| (lost.index, 0));
         let first_index = first_index.max(FIRST_INDEX);
         let horizon = match table.filter(|_| lost.is_none()) {
@@ -177,7 +216,7 @@ impl ShardObjects<'_> {
             None => first_index,
         };
         let inside = |gap: &&LostObject| gap.overlaps(self.key.1, &(first_index..last.next));
-        let gaps: Vec<LostObject> = self.definition.lost_objects.iter().filter(inside).cloned().collect();
+        let gaps: Vec<LostObject> = self.gaps().filter(inside).cloned().collect();
         let bytes = (last.bytes_before + last.bytes).saturating_sub(first.bytes_before);
         Ok(ShardContent {
             first_index: last.next,
@@ -188,13 +227,18 @@ impl ShardObjects<'_> {
         })
     }
 
+    /// The abandoned objects of the stream.
+    fn gaps(&self) -> impl Iterator<Item = &LostObject> {
+        self.definition.lost_objects.iter().filter(|lost| lost.is_abandoned)
+    }
+
     fn is_abandoned(&self, index: u64) -> bool {
-        self.definition.lost_objects.iter().any(|gap| gap.overlaps(self.key.1, &(index..index + 1)))
+        self.gaps().any(|gap| gap.overlaps(self.key.1, &(index..index + 1)))
     }
 
     /// The objects after the last range that has expired. Older ones may remain, for example because a backup names them.
     async fn newest_run(&self) -> Result<Option<Run>, BackupError> {
-        let expired_until = self.definition.expired_until(self.found.last_written);
+        let expired_until = self.needed.at_last_write;
         let mut listed = pin!(self.objects.objects_after(self.key, 0, usize::MAX));
         let mut run = None::<Run>;
         while let Some(object) = listed.try_next().await?.map(|listed| listed.object) {

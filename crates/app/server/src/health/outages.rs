@@ -1,5 +1,5 @@
 //! Reports the conditions in which a running node accepts no records, so that `thalweg status` names them: a full or
-//! stalled disk, a failing record store, and shards without a leader.
+//! stalled disk, a failing record store, shards without a leader, and unfinished restores.
 //!
 //! Holds: the text of a problem contains no value that changes all the time, because each change is logged and sent
 //! to the controller.
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use thalweg_controller::Problems;
 use thalweg_input::size;
+use thalweg_shard::ShardHost;
 use thalweg_storage::{Health, NodeLog};
 use tokio::time::{Instant, sleep};
 
@@ -16,8 +17,8 @@ use crate::data::REBUILD_HINT;
 use crate::wiring::rest_after;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a write may wait for the disk, or a shard for its leader, before that is a problem. Elections and busy
-/// disks take seconds.
+/// How long a write may wait for the disk, a shard for its leader, or a restore for its client, before that is a problem.
+/// Elections and busy disks take seconds.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The state of a node at one moment.
@@ -31,6 +32,7 @@ struct Sample {
     blocks: u64,
     /// Counted only by the controller's leader, so that the cluster reports them once.
     shards_without_leader: usize,
+    idle_restores: usize,
 }
 
 /// Remembers since when the conditions hold that are problems only if they last.
@@ -42,7 +44,7 @@ struct Outages {
 }
 
 /// Keeps the problems up to date while the node runs.
-pub(crate) async fn watch(log: NodeLog, checks: Checks, problems: Problems) {
+pub(crate) async fn watch(log: NodeLog, host: ShardHost, checks: Checks, problems: Problems) {
     let mut outages = Outages::default();
     loop {
         let began = Instant::now();
@@ -56,6 +58,7 @@ pub(crate) async fn watch(log: NodeLog, checks: Checks, problems: Problems) {
             has_queued_writes: stats.queued_bytes > 0,
             blocks: stats.blocks,
             shards_without_leader: if checks.leads_controller() { checks.shards_without_leader() } else { 0 },
+            idle_restores: host.idle_restores(PATIENCE),
         };
         problems.set("writes", outages.problems(&sample, began));
         sleep(CHECK_INTERVAL.max(rest_after(began.elapsed()))).await;
@@ -77,6 +80,7 @@ impl Outages {
             sample.store_damage.as_ref().map(|damage| format!("the record store is damaged: {damage}. {REBUILD_HINT}")),
             self.stalled.is_some_and(|(since, _)| has_lasted(since)).then(stalled),
             self.leaderless_since.is_some_and(has_lasted).then(|| leaderless(sample.shards_without_leader)),
+            (sample.idle_restores > 0).then(|| unfinished(sample.idle_restores)),
         ];
         problems.into_iter().flatten().collect()
     }
@@ -115,6 +119,17 @@ fn leaderless(shards: usize) -> String {
     format!("{what}. `thalweg stream check` shows the affected streams, and the nodes that they need")
 }
 
+fn unfinished(restores: usize) -> String {
+    let what = match restores {
+        1 => "1 restore has stopped before it was complete, so its stream".to_owned(),
+        _ => format!("{restores} restores have stopped before they were complete, so their streams"),
+    };
+    format!(
+        "{what} cannot be read or written. `thalweg stream ls` shows such a stream as creating. Repeat the restore command \
+         to resume it, or cancel it with `thalweg stream delete`"
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -126,6 +141,7 @@ mod tests {
         has_queued_writes: false,
         blocks: 7,
         shards_without_leader: 0,
+        idle_restores: 0,
     };
 
     /// The problems after these samples, which are taken at intervals of half the patience.

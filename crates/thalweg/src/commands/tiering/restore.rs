@@ -174,7 +174,8 @@ fn show(found: &FoundStream, restored: &Restored, format: Format) -> anyhow::Res
             human::hours(*retention_hours)
         ));
     }
-    for gap in found.definition.iter().flat_map(|definition| &definition.lost_objects) {
+    let lost = found.definition.iter().flat_map(|definition| &definition.lost_objects);
+    for gap in lost.filter(|lost| lost.is_abandoned) {
         tell(&format!("abandoned before the restore: {gap}"));
     }
     for LeftOut { object, what, records } in left_out {
