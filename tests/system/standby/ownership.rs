@@ -1,6 +1,6 @@
 //! Of a cluster and its copies, only the owner runs jobs and writes backups, and `status` names every dispute.
 
-use thalweg_backup::BackupError;
+use thalweg_backup::{BackupError, Created};
 use thalweg_client::Options;
 use thalweg_client::ownership::OwnershipState;
 use thalweg_client::triggers::TriggerSettings;
@@ -26,6 +26,10 @@ async fn has_no_problem(client: &Client) {
 
 fn client_of(nodes: &[TestNode]) -> Client {
     Client::connect(Options::new(nodes.iter().map(TestNode::public_address))).unwrap().with_request_timeout(PATIENCE)
+}
+
+async fn back_up_without_majority(client: &Client, to: &Bucket) -> Result<Created, BackupError> {
+    thalweg_backup::create_without_majority(client, &to.store(), &[], SystemClock.now(), &Progress::default()).await
 }
 
 /// The receiver of a trigger. It never answers, so the trigger always has a record to send.
@@ -90,6 +94,8 @@ async fn a_copy_whose_move_is_confirmed_leaves_the_backups_to_the_running_origin
     has_problem(&copy, "confirm-move").await;
     assert!(matches!(back_up(&bucket).await, Err(BackupError::NotOwner)));
     back_up(&Bucket::in_memory().await).await.unwrap();
+    assert!(matches!(back_up_without_majority(&copy, &bucket).await, Err(BackupError::NotOwner)));
+    back_up_without_majority(&copy, &Bucket::in_memory().await).await.unwrap();
     copy.streams().delete(&orders()).await.unwrap();
     assert!(copy.cluster().confirm_move().await.unwrap());
 
@@ -271,4 +277,20 @@ async fn the_definitions_of_production_make_no_backups_in_a_test_cluster() {
     test.ownership().take_over().await.unwrap();
     next_backup(&test).await;
     has_no_problem(&a).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_node_of_the_owner_may_back_up_to_the_location_of_its_schedule() {
+    let bucket = Bucket::in_memory().await;
+    let (mut cluster, client) = site(3, &bucket).await;
+    cluster.create_stream(&orders(), 1).await.unwrap();
+    client.standby().set_schedule(location(&bucket), Some(SECOND), None).await.unwrap();
+    eventually("the location has a token", PATIENCE, async || bucket.names("owners/token").await.pop()).await.unwrap();
+    write(&client, &orders(), 0..3).await;
+    let last = cluster.leader_of(&client, &orders(), ShardId(0)).await.unwrap();
+    for lost in (1..=3).map(NodeId).filter(|node| *node != last) {
+        cluster.node(lost).kill().unwrap();
+    }
+    let survivor = client_of(std::slice::from_ref(cluster.node(last)));
+    assert_eq!(back_up_without_majority(&survivor, &bucket).await.unwrap().backup.streams[0].records, 3);
 }

@@ -71,7 +71,6 @@ pub async fn create(
     now: UnixMillis,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
-    owners::check_manual_backup(client, store).await?;
     let how = How { without_majority: false, schedule: None, all: None, memory: &Memory::of_command(), now };
     create_from(client, store, streams, how, progress).await
 }
@@ -124,6 +123,9 @@ async fn create_from(
     progress: &Progress,
 ) -> Result<Created, BackupError> {
     let How { without_majority, schedule, now, .. } = how;
+    if schedule.is_none() {
+        owners::check_manual_backup(client, store).await?;
+    }
     let begun = Instant::now();
     let names: Vec<StreamName> = match (streams, how.all) {
         ([], Some(all)) => all.to_vec(),
@@ -336,11 +338,11 @@ impl Run<'_> {
 
     /// See [`dead_letters`]. A manual backup has no earlier positions; it is reported as partial instead.
     fn hold_back_triggers(&mut self) {
-        if self.how.schedule.is_none() {
+        let stale = self.saved.streams.iter().filter(|(_, copied)| copied.stale.is_some());
+        let stale = BTreeSet::from_iter(stale.map(|(name, _)| name.clone()));
+        if self.how.schedule.is_none() || stale.is_empty() {
             return;
         }
-        let stale = self.saved.streams.iter().filter(|(_, copied)| copied.stale.is_some());
-        let stale = stale.map(|(name, _)| name.clone()).collect();
         for Copied { content, .. } in self.saved.streams.values_mut() {
             let previous = Earlier::in_previous(self.previous.as_ref(), &content.definition);
             dead_letters::hold_back_triggers(content, previous, &stale);

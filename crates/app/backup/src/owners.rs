@@ -39,7 +39,7 @@ pub fn is_recent(written: UnixMillis, interval: Duration, now: UnixMillis) -> bo
 }
 
 /// Refuses a manual backup of a possible copy at the location of the original's schedule. A site whose standby has taken
-/// over may still save its remaining records there.
+/// over may still save its remaining records there. Any node answers these calls, so the check needs no majority.
 pub(crate) async fn check_manual_backup(client: &Client, store: &Store) -> Result<(), BackupError> {
     let signs = Signs::list(store).await?;
     if signs.renewals().next().is_none() {
