@@ -1,6 +1,7 @@
 //! A standby that loses a node, a source that is set back, and a remainder that is interrupted.
 
 use super::*;
+use crate::rollback::snapshot;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_shards_of_a_lost_node_are_loaded_again_and_never_opened_empty_by_themselves() {
@@ -94,18 +95,13 @@ async fn after_the_source_was_set_back_its_backups_have_its_new_records_and_the_
     let bucket = Bucket::in_memory().await;
     let [(mut site_a, a), (_site_b, b)] = sites(1, 1, &bucket).await;
     write(&a, &orders(), 0..2).await;
-    let snapshot = site_a.node(NodeId(1)).scratch_path("snapshot");
-    site_a.node(NodeId(1)).stop().await.unwrap();
-    site_a.node(NodeId(1)).copy_data_to(&snapshot).unwrap();
-    site_a.restart_all().await.unwrap();
+    let roll_back = snapshot(&mut site_a).await;
     write(&a, &orders(), 2..5).await;
     caught_up(&b).await;
     let before = all(&a, &orders()).await;
 
-    site_a.node(NodeId(1)).stop().await.unwrap();
-    site_a.node(NodeId(1)).restore_data_from(&snapshot).unwrap();
     bucket.set(Gate::Closed);
-    site_a.restart_all().await.unwrap();
+    roll_back(&mut site_a).await;
     write(&a, &orders(), 10..20).await;
     bucket.set(Gate::Open);
     has_problem(&a, "its disks were rolled back").await;
@@ -131,24 +127,44 @@ async fn after_the_source_was_set_back_its_backups_have_its_new_records_and_the_
 async fn a_stream_that_gets_the_id_of_one_before_a_set_back_has_only_its_own_records_in_backups() {
     let bucket = Bucket::in_memory().await;
     let ((mut site_a, a), store) = (site(1, &bucket).await, bucket.store());
-    let snapshot = site_a.node(NodeId(1)).scratch_path("snapshot");
-    site_a.node(NodeId(1)).stop().await.unwrap();
-    site_a.node(NodeId(1)).copy_data_to(&snapshot).unwrap();
+    let roll_back = snapshot(&mut site_a).await;
     let mut lives = Vec::new();
     for numbers in [0..5, 10..18] {
-        site_a.node(NodeId(1)).restore_data_from(&snapshot).unwrap();
-        site_a.restart_all().await.unwrap();
+        roll_back(&mut site_a).await;
         let id = site_a.create_stream(&orders(), 1).await.unwrap().id;
         write(&a, &orders(), numbers).await;
         let created = thalweg_backup::create(&a, &store, &[], SystemClock.now(), &Progress::default()).await.unwrap();
         lives.push((id, created.backup, all(&a, &orders()).await));
-        site_a.kill_all().unwrap();
     }
-    site_a.restart_all().await.unwrap();
     assert_eq!(lives[0].0, lives[1].0);
     for (name, (_, backup, records)) in ["first", "second"].into_iter().zip(lives) {
         let name = name.parse().unwrap();
         crate::backup::restore(&a, &store, &backup, &name).await;
         assert_eq!(all(&a, &name).await, records);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_records_of_a_recreated_stream_are_not_appended_to_the_copy_of_the_old_one() {
+    let bucket = Bucket::in_memory().await;
+    let ([(site_a, a), (site_b, b)], name) = (sites(1, 1, &bucket).await, orders());
+    write(&a, &name, 0..3).await;
+    caught_up(&b).await;
+    open(&b, false).await;
+    a.streams().delete(&name).await.unwrap();
+    eventually("the name is free", PATIENCE, async || site_a.create_stream(&name, 1).await.ok()).await.unwrap();
+    let a = site_a.client().with_request_timeout(PATIENCE);
+    write(&a, &name, 10..15).await;
+
+    let known = b.standby().source_streams().await.unwrap();
+    let refused = Remainder::of(&a, &b, &name, &known).await.unwrap().put(&Progress::default()).await.unwrap_err();
+    assert!(refused.to_string().contains("deleted and recreated"), "{refused}");
+    assert_eq!((remainder(&a, &b, &name, false).await, all(&b, &name).await.len()), (5, 3));
+
+    b.streams().delete(&name).await.unwrap();
+    let is_deleted = async || b.streams().list().await.ok()?.is_empty().then_some(());
+    eventually("the old stream is deleted", PATIENCE, is_deleted).await.unwrap();
+    let b = site_b.client().with_request_timeout(PATIENCE);
+    assert_eq!([remainder(&a, &b, &name, true).await, remainder(&a, &b, &name, true).await], [5, 0]);
+    assert_eq!(by_key(&all(&b, &name).await), by_key(&all(&a, &name).await));
 }

@@ -1,18 +1,20 @@
 //! The remainder: records that the source of an open standby has, and that the standby never got.
 //!
 //! The standby knows for each shard of its source the log index from which on it lacks records. Putting them moves that
-//! index, so what is listed is always what is still to be put.
+//! index, so what is listed is always what is still to be put. `history` checks that both sites mean the same log.
 //!
 //! Holds: a record is put once, also if the call is interrupted or repeated. The records of a key are put in their order.
 
 mod appender;
+mod history;
 
 use futures::{StreamExt, TryStreamExt};
 use thalweg_client::backup::StoredBatch;
 use thalweg_client::internal::{ReadPlan, ShardReader};
 use thalweg_client::standby::SourceStream;
 use thalweg_client::{
-    Client, CreateStream, Durability, Reason, SequenceNumber, ShardId, StreamDefinition, StreamName, UnixMillis,
+    CallError, Client, CreateStream, Durability, Reason, SequenceNumber, ShardId, StreamDefinition, StreamName,
+    UnixMillis, WireError,
 };
 use thalweg_types::RecordBatch;
 
@@ -20,6 +22,7 @@ use crate::follow::generations;
 use crate::source::StreamSource;
 use crate::{BackupError, Progress};
 use appender::Appender;
+use history::{History, Start};
 
 /// Shards that are read at the same time.
 const SHARDS_MAX: usize = 8;
@@ -47,6 +50,7 @@ pub struct Remainder<'a> {
     source: StreamSource<'a>,
     standby: &'a Client,
     known: Option<&'a SourceStream>,
+    history: History,
 }
 
 impl<'a> Remainder<'a> {
@@ -58,13 +62,31 @@ impl<'a> Remainder<'a> {
         known: &'a [SourceStream],
     ) -> Result<Remainder<'a>, BackupError> {
         let source = StreamSource::open(source, name, false).await?;
+        let history = History::compare(&source, standby, known).await?;
         let known = known.iter().find(|known| known.source_stream_id == source.stream_id().0);
-        Ok(Remainder { source, standby, known })
+        Ok(Remainder { source, standby, known, history })
     }
 
     /// The stream as the source has it.
     pub fn definition(&self) -> &StreamDefinition {
         self.source.definition()
+    }
+
+    /// Why the records cannot be put, if the standby's stream of this name is the copy of another stream.
+    pub fn conflict(&self) -> Option<String> {
+        let name = &self.definition().name;
+        self.history.is_recreated.then(|| {
+            format!(
+                "`{name}` was deleted and recreated in the source cluster, and this cluster still has the old stream. To \
+                 replace the old stream, run `thalweg stream delete {name}` here and then use --put. To keep both, back \
+                 up the new stream and restore it here with --as"
+            )
+        })
+    }
+
+    /// The shards in which a rollback of the source would go unnoticed, each with the error of its comparison.
+    pub fn uncompared(&self) -> &[(ShardId, BackupError)] {
+        &self.history.uncompared
     }
 
     /// Counts the records.
@@ -74,6 +96,9 @@ impl<'a> Remainder<'a> {
 
     /// Appends the records to the standby's stream of the same name, which is created if it is missing.
     pub async fn put(&self, progress: &Progress) -> Result<Vec<ShardRemainder>, BackupError> {
+        if let Some(conflict) = self.conflict() {
+            return Err(CallError::Refused(WireError::new(Reason::InUse, conflict)).into());
+        }
         let definition = self.definition();
         let id = match self.standby.streams().describe(&definition.name).await {
             Err(error) if error.reason() == Some(Reason::StreamNotFound) => {
@@ -102,11 +127,12 @@ impl<'a> Remainder<'a> {
         put: Option<ShardId>,
         progress: &Progress,
     ) -> Result<Option<ShardRemainder>, BackupError> {
-        let (name, stream_id) = (&self.definition().name, self.source.stream_id());
+        let name = &self.definition().name;
+        let Start { noted_as, index } = self.history.starts[&id];
         let shard = self.source.shard(id).await;
-        let origin = format!("{}/{}/{id}", self.source.cluster(), stream_id.0);
+        let origin = format!("{}/{}/{id}", self.source.cluster(), noted_as.0);
         let mut appender = put.map(|first_shard| Appender::new(self.standby, name, origin, first_shard));
-        let from = self.known.and_then(|known| known.ends.get(&id.0).copied()).unwrap_or(0);
+        let from = index.unwrap_or(0);
         let plan = ReadPlan::indexes(from..shard.end().await?.index, shard.wait_for_replicas());
         let mut reader = ShardReader::new(&shard, id, plan);
         let mut found = None;
@@ -122,7 +148,7 @@ impl<'a> Remainder<'a> {
                     found = Some(self.counted(found, id, stored, &batch));
                 }
                 if let Some(last) = batches.last().filter(|_| put.is_some()) {
-                    self.standby.standby().note_remainder(stream_id, name, id, last.index + 1).await?;
+                    self.standby.standby().note_remainder(noted_as, name, id, last.index + 1).await?;
                 }
             }
         }

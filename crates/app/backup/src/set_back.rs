@@ -78,25 +78,29 @@ async fn ends_alike(
     shard: &ShardSource<'_>,
 ) -> Result<bool, BackupError> {
     let Some(last) = last else { return Ok(shard.first_in(object.first..object.next).await?.is_none()) };
-    let found = shard.first_in(last.index..object.next).await?;
-    let is_same = found.is_some_and(|found| (found.index, found.arrived) == (last.index, last.arrived));
-    let is_alike = is_same || shard.horizon().await?.index > last.index;
+    let is_alike = !lacks_batch(shard, last.index, |arrived| arrived == last.arrived).await?;
     Ok(is_alike && shard.first_in(last.index + 1..object.next).await?.is_none())
 }
 
 /// Whether the tiered records to which an earlier backup refers end with another batch than the shard has at that index.
-/// Lost and expired records prove nothing.
-pub(crate) async fn is_foreign_part(part: &TieredPart, shard: &ShardSource<'_>) -> Result<bool, BackupError> {
-    if shard.end().await?.index < part.next_index {
-        return Ok(true);
-    }
-    let last = part.next_index - 1..part.next_index;
-    if shard.stream.definition().lost_objects.iter().any(|lost| lost.overlaps(shard.shard, &last)) {
+/// The shard ends before the index `end`.
+pub(crate) async fn is_foreign_part(part: &TieredPart, shard: &ShardSource<'_>, end: u64) -> Result<bool, BackupError> {
+    Ok(end < part.next_index || lacks_batch(shard, part.next_index - 1, |arrived| arrived <= part.last_arrived).await?)
+}
+
+/// Whether the shard has no batch with a matching arrival time at `index`, which must be before its end. Lost and expired
+/// records prove nothing.
+pub(crate) async fn lacks_batch(
+    shard: &ShardSource<'_>,
+    index: u64,
+    matches: impl FnOnce(UnixMillis) -> bool,
+) -> Result<bool, BackupError> {
+    if shard.stream.definition().lost_objects.iter().any(|lost| lost.overlaps(shard.shard, &(index..index + 1))) {
         return Ok(false);
     }
-    match shard.first_in(last.clone()).await {
-        Ok(Some(batch)) => Ok(batch.arrived > part.last_arrived),
-        Ok(None) => Ok(shard.horizon().await?.index <= last.start),
+    match shard.first_in(index..index + 1).await {
+        Ok(Some(batch)) => Ok(!matches(batch.arrived)),
+        Ok(None) => Ok(shard.horizon().await?.index <= index),
         Err(error) if error.is_data_loss() => Ok(false),
         Err(error) => Err(error),
     }

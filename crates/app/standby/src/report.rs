@@ -2,6 +2,7 @@
 //!
 //! Holds: a problem names no stream and no object, because every access key may read it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use thalweg_catalog::{
@@ -163,7 +164,7 @@ pub(crate) fn standby(catalog: &Catalog, now: UnixMillis) -> Option<StandbyDescr
         behind_ms: standby.opened_at.unwrap_or(now).0.saturating_sub(standby.loaded_until().0),
         // Without force, it opens only when it has loaded such shards again.
         complete: standby.is_complete() || standby.phase == StandbyPhase::Open && !standby.is_forced,
-        streams: catalog.standby_streams().count() as u32,
+        streams: BTreeSet::from_iter(catalog.standby_streams().map(|(_, stream)| stream.id)).len() as u32,
         tables: standby.tables.iter().cloned().collect(),
         opened_ms: standby.opened_at.unwrap_or_default().0,
         failure: standby.trouble.as_ref().map(failure),

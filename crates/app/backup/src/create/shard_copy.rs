@@ -142,7 +142,7 @@ impl<'a> ShardCopy<'a> {
             horizon.index = horizon.index.clamp(FIRST_INDEX, end.index.max(FIRST_INDEX));
             let (found, coverage) = listed.take().map(|listed| (listed.objects, listed.tiered)).unzip();
             let named = self.name_tiered(&end, coverage.flatten()).await?;
-            self.compare_earlier_part(named.as_ref().map(|named| &named.part)).await?;
+            self.compare_earlier_part(named.as_ref().map(|named| &named.part), end.index).await?;
             let from = named.as_ref().map_or(horizon.index, |named| named.part.next_index);
             let mut written = self.written(horizon.index, found).await?;
             if named.is_some() {

@@ -175,6 +175,15 @@ impl Sites {
                 human::instant(expired_until)
             ));
         }
+        if let Some(conflict) = remainder.conflict().filter(|_| !put) {
+            tell(&format!("warning: {conflict}"));
+        }
+        for (shard, error) in remainder.uncompared() {
+            tell(&format!(
+                "warning: cannot compare {shard} of {name} between the sites, so records may be overlooked if the source's \
+                 disks were rolled back: {error}"
+            ));
+        }
         let (done, is_video) = (Progress::default(), definition.settings.video.is_some());
         let work = async {
             match put && !is_video {

@@ -84,12 +84,16 @@ impl ShardCopy<'_> {
 
     /// Records a rollback if the earlier entry refers to tiered records of another log. An idle shard needs no read,
     /// because its `current` part ends with the same batch.
-    pub(super) async fn compare_earlier_part(&self, current: Option<&TieredPart>) -> Result<(), BackupError> {
+    pub(super) async fn compare_earlier_part(
+        &self,
+        current: Option<&TieredPart>,
+        shard_end: u64,
+    ) -> Result<(), BackupError> {
         let end = |part: &TieredPart| (part.next_index, part.last_arrived);
         let unchecked = self.earlier.filter(|entry| self.trusted.is_none() && entry.complete_until_ms.is_none());
         if let Some(earlier) = unchecked.and_then(|entry| entry.tiered.as_ref())
             && current.map(end) != Some(end(earlier))
-            && set_back::is_foreign_part(earlier, &self.source).await?
+            && set_back::is_foreign_part(earlier, &self.source, shard_end).await?
         {
             set_back::note(self.store, self.source.stream.cluster(), self.how.now).await?;
         }
