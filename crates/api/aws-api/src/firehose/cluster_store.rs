@@ -14,13 +14,13 @@ use bytes::Bytes;
 use thalweg_access::{NamedUse, USE_PLACE};
 use thalweg_aws_protocol::firehose::{DeliverySource, DeliveryStream, DestinationKind, texts};
 use thalweg_aws_protocol::{ApiError, ErrorKind, FirehoseOperation};
-use thalweg_catalog::{Catalog, ConsumerGroup, Job, JobKind, Stream};
-use thalweg_client::deliveries::DeliverySettings;
+use thalweg_catalog::{Catalog, ConsumerGroup, FeatureLevel, Job, JobKind, Stream};
+use thalweg_client::deliveries::{DeliverySettings, MappingSettings};
 use thalweg_client::{CreateStream, GroupStart, Refusal, StreamMode, StreamSettings};
 use thalweg_types::{HashKey, Record, StreamName};
 
 use super::secrets::{self, Login};
-use super::settings::settings;
+use super::settings::{settings, time_unit};
 use super::store::DeliveryStreams;
 use super::{ChosenPlaces, OWN_PREFIX, arn};
 use crate::actions::put::NO_PARTITION_KEY;
@@ -112,6 +112,26 @@ impl<'a> ClusterStore<'a> {
         Ok((DeliverySettings { aws: kept.to_json().to_string(), ..settings }, login))
     }
 
+    /// The mapping, if a request changes the time unit. Its other options are not part of this API, and are kept. Until an
+    /// upgrade is final, the nodes infer the unit.
+    async fn mapping(
+        &self,
+        before: Option<&DeliveryStream>,
+        after: &DeliveryStream,
+    ) -> Result<Option<MappingSettings>, ApiError> {
+        let unit = time_unit(after);
+        if unit == before.map_or("", time_unit) || self.gateway.catalog().feature_level() < FeatureLevel::OWNERSHIP {
+            return Ok(None);
+        }
+        let mut present = None;
+        if before.is_some() {
+            let described = self.gateway.client().deliveries().describe(&after.name).await;
+            let described = described.map_err(|error| failure::of_call(self.call, &error))?;
+            present = described.delivery.and_then(|delivery| delivery.settings?.mapping);
+        }
+        Ok(Some(MappingSettings { time_unit: unit.to_owned(), ..present.unwrap_or_default() }))
+    }
+
     /// Stores the login for a destination, if there is one.
     async fn put_login(&self, place: &str, login: Option<Login>) -> Result<(), ApiError> {
         let Some(login) = login else { return Ok(()) };
@@ -198,7 +218,8 @@ impl DeliveryStreams for ClusterStore<'_> {
                 None => texts::name_of_other_delivery(&stream.name),
             });
         }
-        let (settings, login) = self.settings(stream, "")?;
+        let (mut settings, login) = self.settings(stream, "")?;
+        settings.mapping = self.mapping(None, stream).await?;
         // The place for a login that the caller gives is a part of the delivery stream.
         let own = login.as_ref().map(|_| NamedUse::new(USE_PLACE, &settings.place));
         permit_uses(self.gateway, self.call, &source, &NamedUse::of_delivery(&settings), own.as_slice())?;
@@ -245,6 +266,7 @@ impl DeliveryStreams for ClusterStore<'_> {
         let is_own = login.is_some() || (settings.place == former && secrets::place(after).as_ref() == Some(&former));
         kept.extend(is_own.then(|| NamedUse::new(USE_PLACE, &settings.place)));
         permit_uses(self.gateway, self.call, &stream.name, &NamedUse::of_delivery(&settings), &kept)?;
+        settings.mapping = self.mapping(Some(before), after).await?;
         let place = settings.place.clone();
         // A delivery needs its place, and a login that is in use is replaced only by a change that is accepted.
         let (new_login, replacing_login) = if place == former { (None, login) } else { (login, None) };

@@ -6,6 +6,7 @@ mod conversion;
 mod processing;
 mod tables;
 
+pub(super) use conversion::time_unit;
 use thalweg_aws_protocol::firehose::{DeliveryStream, DestinationKind, rules};
 use thalweg_aws_protocol::{ApiError, ErrorKind, Struct};
 use thalweg_catalog::Catalog;

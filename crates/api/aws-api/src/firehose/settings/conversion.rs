@@ -2,6 +2,7 @@
 //!
 //! Holds: each setting has its effect, with the default of AWS, or is refused.
 
+use thalweg_aws_protocol::firehose::{DeliveryStream, rules};
 use thalweg_aws_protocol::{ApiError, Struct};
 use thalweg_client::deliveries::{DeliverySettings, TableSettings};
 
@@ -47,6 +48,15 @@ pub(super) fn added(conversion: &Struct, settings: DeliverySettings) -> Result<D
         table: Some(table),
         ..settings
     })
+}
+
+/// The unit of numeric timestamps that the delivery stream states, or an empty string.
+pub(crate) fn time_unit(stream: &DeliveryStream) -> &'static str {
+    let given = &stream.destination.configuration;
+    let path = ["DataFormatConversionConfiguration", "InputFormatConfiguration", "Deserializer", "HiveJsonSerDe"];
+    let hive = path.iter().try_fold(given, |outer, name| outer.structure(name)).filter(|_| rules::converts(given));
+    let has_millis = hive.is_some_and(|hive| hive.texts("TimestampFormats").any(|pattern| pattern == "millis"));
+    if has_millis { "milliseconds" } else { "" }
 }
 
 /// Whether the nodes read the times of this pattern of Joda-Time without being told.
