@@ -77,13 +77,13 @@ def avro(registry, order, **types):
     return AvroSerializer(client(registry), json.dumps(avro_schema(**types)), conf=BY_TOPIC)(order, CONTEXT)
 
 
-def protobuf(registry, order):
+def protobuf(registry, order, texts=PROTO_TEXTS):
     """The message is not the first of its file, and refers to another file."""
     files = [text_format.Parse(text, descriptor_pb2.FileDescriptorProto()) for text in PROTO_FILES]
     message = message_factory.GetMessages(files)["shop.Order"]
     record = ProtobufSerializer(message, client(registry), conf=BY_TOPIC)(message(**order), CONTEXT)
     # This serializer registers binary descriptors, which Confluent's registry serves as text.
-    for subject, text in PROTO_TEXTS.items():
+    for subject, text in texts.items():
         registry.subjects[subject][-1]["schema"] = text
     return record
 
@@ -104,6 +104,12 @@ def test_all_formats_are_decoded_filtered_and_mapped(table, registry):
     create(table, "id bigint, city string", "--registry", "schemas", "--where", "id > 0", "--map", "city=address.city")
     assert delivered(table, "id", "city") == [(1, "Köln 1"), (2, "Köln 2"), (3, "Köln 3")]
     assert table.refused() == {}
+
+
+def test_a_registry_may_serve_protobuf_as_binary_descriptors(archive, registry):
+    put(archive, protobuf(registry, {"id": 1, "address": {"city": "Bern"}}, texts={}))
+    create(archive, "id bigint, city string", "--registry", "schemas", "--map", "city=address.city")
+    assert delivered(archive, "id", "city") == [(1, "Bern")]
 
 
 def test_new_columns_get_the_types_of_the_schema(table, registry):
@@ -187,11 +193,11 @@ def test_a_stored_schema_and_all_options_survive_export_and_apply(cluster, shop,
     assert shop.describe()["mapping"] is None
 
 
-def test_an_update_through_the_firehose_api_keeps_the_mapping(cluster):
+def test_an_update_through_the_firehose_api_keeps_the_mapping_and_sets_the_time_unit(cluster):
     succeed(cluster, "schema", "put", "shop/orders", "-", given="id int")
     conversion = {
         "SchemaConfiguration": {"RoleARN": bucket("lake")["RoleARN"], "DatabaseName": "shop", "TableName": "orders"},
-        "InputFormatConfiguration": {"Deserializer": {"OpenXJsonSerDe": {}}},
+        "InputFormatConfiguration": {"Deserializer": {"HiveJsonSerDe": {"TimestampFormats": ["millis"]}}},
         "OutputFormatConfiguration": {"Serializer": {"ParquetSerDe": {}}},
     }
     stream = DeliveryStream(cluster, "converted", "ExtendedS3")
@@ -200,6 +206,12 @@ def test_an_update_through_the_firehose_api_keeps_the_mapping(cluster):
     stream.update(Prefix="other/")
     [described] = cluster.run("deliver", "describe", "converted")
     assert (described["to"], described["mapping"]["where"]) == ("s3://lake/other/", "id > 0")
+    assert described["mapping"]["time_unit"] == "milliseconds"
+    conversion["InputFormatConfiguration"]["Deserializer"]["HiveJsonSerDe"]["TimestampFormats"] = ["yyyy-MM-dd"]
+    stream.update(DataFormatConversionConfiguration=conversion)
+    mapping = cluster.run("deliver", "describe", "converted")[0]["mapping"]
+    assert mapping["where"] == "id > 0"
+    assert not mapping.get("time_unit")
     stream.delete()
 
 

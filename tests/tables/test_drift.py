@@ -1,5 +1,7 @@
 """Fields that fit no column are counted and named, and need attention unless they are left out on purpose."""
 
+import pytest
+
 from cluster import eventually
 from database import Shop
 from destinations import create, delivered
@@ -69,6 +71,25 @@ def test_a_filter_that_matches_nothing_is_pointed_out(table):
     assert "no sampled record matches" in create(table, "id int", "--where", "stat = 'paid'")
 
 
+def test_a_rule_needs_attention_until_its_source_appears(table):
+    table.put({"id": number} for number in range(3))
+    options = ["--map", "city=town", "--map", "zip=code?", "--where", "id > 1"]
+    assert "source of --map `city=town`:" in create(table, "id int, city string, zip string", *options)
+    table.flush()
+    eventually(lambda: "source of --map `city=town`:" in table.cluster.attempt("status").stdout)
+    eventually(lambda: table.describe()["health"]["records_skipped"] == 2)
+    table.put([{"id": 3, "town": "Bern"}])
+    table.flush()
+    eventually(lambda: not needs_attention(table))
+
+
+@pytest.mark.parametrize("options", [[], ["--map", "gone="]])
+def test_a_delete_flag_of_another_type_is_refused(shop, options):
+    shop.put([{"id": 1, "v": 1}, {"id": 2, "v": 2}, {"id": 1, "gone": True}, {"id": 2, "gone": 1}])
+    create(shop, "id int PRIMARY KEY, v int", "--key", "id", "--delete-where", "gone = true", *options)
+    assert (delivered(shop, "id", "v"), shop.refused_ids()) == ([(2, 2)], [2])
+
+
 def deletion(source_table):
     source = {"connector": "postgresql", "schema": "public", "table": source_table, "ts_ms": 1_767_225_600_000}
     return {"op": "d", "before": {"id": 1}, "after": None, "source": source}
@@ -78,6 +99,25 @@ def test_a_change_log_with_declared_columns_keeps_its_operation(archive):
     archive.put([deletion("orders")], key="k")
     create(archive, "id int", "--change-events", "debezium")
     assert delivered(archive, "id", "_op") == [(1, "delete")]
+
+
+def test_a_table_without_the_operation_refuses_deletes(shop):
+    shop.put([deletion("orders")], key="k")
+    create(shop, "id int", "--change-events", "debezium")
+    assert delivered(shop, "id") == []
+    [reason] = shop.refused().values()
+    assert "no column `_op`" in reason
+    shop.sql("ALTER TABLE orders ADD _op text")
+    shop.deliver("retry")
+    assert delivered(shop, "id", "_op") == [(1, "delete")]
+
+
+def test_an_iceberg_change_log_that_begins_with_a_heartbeat_keeps_its_operation(lake):
+    lake.put([{"ts_ms": 1}], key="k")
+    create(lake, "id int", "--change-events", "debezium")
+    lake.flush()
+    lake.put([deletion("orders")], key="k")
+    assert delivered(lake, "id", "_op") == [(1, "delete")]
 
 
 def test_changes_of_two_source_tables_are_pointed_out(shop):

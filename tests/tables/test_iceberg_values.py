@@ -236,6 +236,26 @@ def test_an_inferred_table_outlasts_a_bad_first_record_and_loses_no_later_member
     ]
 
 
+def test_a_field_that_was_null_at_first_gets_its_column_with_its_first_value(lake):
+    lake.create()
+    first = {"id": 1, "Gross": None, "user": {"age": 3, "name": None}}
+    for record in [first, {"id": 2, "Gross": 1.5, "more": 1}, {"id": 3, "user": {"name": "a"}}]:
+        lake.put([record])
+        lake.flush()
+    assert [members(row) for row in lake.rows()[1:]] == [
+        {"id": 2, "Gross": 1.5, "_rest": '{"more":1}'},
+        {"id": 3, "user": {"age": None, "name": "a", "_rest": None}},
+    ]
+
+
+def test_a_table_without_the_operation_refuses_deletes(lake):
+    lake.make([("id", pa.int64())])
+    lake.put([{"op": "c", "after": {"id": 1}}, {"op": "d", "before": {"id": 1}}], key="k")
+    lake.create("--change-events", "debezium")
+    lake.flush()
+    assert (len(lake.rows()), ["no column `_op`" in reason for reason in lake.refused().values()]) == (1, [True])
+
+
 def test_evolve_adds_columns_beside_the_changes_of_others(lake):
     lake.make([required("id", pa.int64()), ("user", pa.struct([("age", pa.int64())]))])
     lake.put([{"id": 1, "user": {"age": 3, "tags": ["a"]}, "total": 1.5}])

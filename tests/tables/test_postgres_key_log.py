@@ -34,6 +34,17 @@ def test_only_a_later_delete_discards_a_record(shop, column, options):
     assert (retry(shop), shop.refused()) == ({"-1": 2, "2": 1, "3": 2}, {})
 
 
+@pytest.mark.parametrize(("column", "options"), [("_seq", []), ("x", ["--newer", "v"])])
+def test_a_retry_counts_outdated_and_skipped_records_separately(shop, column, options):
+    refuse_version_2(shop, [{"id": key, "v": 2} for key in (1, 2, 3, 4)], *DELETING, *options, column=column)
+    deliver(shop, [{"id": 1, "v": 3}, {"id": 2, "v": 3, "op": "delete"}])
+    shop.sql("ALTER TABLE orders DROP CONSTRAINT odd")
+    shop.deliver("change", "--where", "id < 4")
+    [counts] = shop.cluster.run("deliver", "retry", shop.name)
+    assert (counts["records"], counts["skipped_records"], counts["superseded"]) == (2, 1, 2)
+    assert dict(shop.sql("SELECT id, v FROM orders")) == {1: 3, 3: 2}
+
+
 def test_a_delete_of_a_lower_version_discards_nothing(shop):
     refuse_version_2(shop, [{"id": 1, "v": 1}, {"id": 1, "v": 2}, {"id": 2**40, "v": 1}], *DELETING, "--newer", "v")
     deliver(shop, [{"id": 1, "v": 0, "op": "delete"}])

@@ -2,6 +2,7 @@
 
 import json
 
+import psycopg
 import pytest
 
 from database import succeed
@@ -74,3 +75,10 @@ def test_an_empty_replacement_cannot_keep_the_positions(shop):
     assert "is empty" in failure(shop, "seek", shop.name, *MISSING, "--keep-positions", "--yes")
     assert WARNING not in shop.deliver("seek", *MISSING, "--yes")
     assert delivered(shop, "id") == [(1,), (2,)]
+
+
+def test_a_table_that_cannot_be_checked_in_time_still_gets_a_warning(shop):
+    shop.sql("CREATE TABLE orders AS SELECT 1 AS id")
+    with psycopg.connect(shop.server.connection) as other:
+        other.execute(f"LOCK TABLE {shop.name}.orders")
+        assert "could not check whether the table has rows" in shop.create()

@@ -104,6 +104,7 @@ pub fn object(health: &ReaderHealth) -> Value {
         "records_retried": health.records_retried,
         "records_dead": health.records_dead,
         "records_expired": health.records_expired,
+        "records_skipped": health.records_skipped,
         "records_unmapped": health.records_unmapped,
         "unmapped_fields": unmapped.collect::<Value>(),
         "partial_counts": health.partial_counts,
@@ -138,6 +139,7 @@ pub fn facts(health: Option<&ReaderHealth>, is_paused: bool) -> Vec<(&'static st
     facts.extend(
         instant(health.last_error_ms).map(|at| ("last error", format!("{at} {}", visible(&health.last_error)))),
     );
+    facts.extend((health.records_skipped > 0).then(|| ("skipped records", health.records_skipped.to_string())));
     facts.extend(health.unmapped_summary().map(|fields| ("unmapped fields", fields)));
     facts
 }

@@ -1,4 +1,5 @@
-//! What the nodes have noticed while they work on a delivery: fields that fit no column, and warnings about its table. Pure.
+//! What the nodes have noticed while they work on a delivery: fields that fit no column, the effect of its mapping, and
+//! warnings about its table. Pure.
 //!
 //! The catalog stores this so that every node can report it, also after the node that noticed it has restarted.
 //!
@@ -26,6 +27,10 @@ pub struct Findings {
     pub unmapped: BTreeMap<String, FieldSightings>,
     /// The current warnings about the table.
     pub warnings: Vec<String>,
+    /// How many records made no row, and were not refused either.
+    pub skipped_records: u64,
+    /// Whether each mapping rule has ever filled its column, by the rule's text. The job's definition bounds their size.
+    pub rules: BTreeMap<String, bool>,
 }
 
 /// How often and when a field has fitted no column.
@@ -57,6 +62,10 @@ pub enum Finding {
     },
     /// Replaces the warnings.
     Warnings(Vec<String>),
+    /// Adds to the count of skipped records.
+    Skipped(u64),
+    /// Replaces the list of rules. A rule that has filled its column before stays marked.
+    Rules(BTreeMap<String, bool>),
 }
 
 impl Findings {
@@ -72,6 +81,11 @@ impl Findings {
     /// The findings after a report.
     pub fn with(mut self, finding: &Finding, now: UnixMillis) -> Findings {
         match finding {
+            Finding::Skipped(records) => self.skipped_records = self.skipped_records.saturating_add(*records),
+            Finding::Rules(rules) => {
+                let was_used = |rule| self.rules.get(rule) == Some(&true);
+                self.rules = rules.iter().map(|(rule, is_used)| (rule.clone(), *is_used || was_used(rule))).collect();
+            }
             Finding::Warnings(texts) => {
                 self.warnings = texts.iter().take(WARNINGS_MAX).map(|text| cut(text, WARNING_BYTES_MAX)).collect();
             }
@@ -101,6 +115,14 @@ fn cut(text: &str, bytes_max: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rule_stays_used_until_it_is_removed() {
+        let rules = |rules: [(&str, bool); 2]| BTreeMap::from(rules.map(|(rule, is_used)| (rule.to_owned(), is_used)));
+        let before = Findings { rules: rules([("a=b", true), ("c=d", true)]), ..Findings::default() };
+        let after = before.with(&Finding::Rules(rules([("a=b", false), ("c=e", false)])), UnixMillis(0));
+        assert_eq!(after.rules, rules([("a=b", true), ("c=e", false)]));
+    }
 
     #[test]
     fn ever_new_fields_displace_those_that_were_seen_longest_ago() {

@@ -87,3 +87,9 @@ impl ReaderHealth {
         self.conditions.first().map_or("", |condition| &condition.reason)
     }
 }
+
+impl v1::PreviewDeliveryResponse {
+    /// The warning about `existing_rows` if the table could not be checked.
+    pub const ROWS_UNKNOWN: &str = "could not check whether the table has rows. Unless it has positions of this delivery, \
+        records that it already contains are written again";
+}

@@ -248,6 +248,8 @@ impl Committer<'_> {
         // If records have expired since the plan was made, the storage may have their last copy. Storage that cannot keep
         // an object refuses the request, and must not stop the delivery for ever.
         let existing = if records < plan.records && !self.gives_up { Existing::Keep } else { Existing::Replace };
+        let skipped = contents.skipped();
+        let rules = contents.used_rules();
         let written = match target.table() {
             Some(table) => {
                 let lasts = plan.parts.iter().map(|part| (part.shard(), part.last(self.stream))).collect();
@@ -256,6 +258,7 @@ impl Committer<'_> {
             }
             None => target.put(naming, contents, existing).await?,
         };
+        self.reporter.add_mapped(skipped, rules);
         if plan.definition.counts_unmapped() && written.rows > 0 {
             self.reporter.add_unmapped(&written.unmapped);
             self.counts.count(&plan.delivery, |delivered| delivered.unmapped += written.unmapped.records);

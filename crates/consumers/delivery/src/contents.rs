@@ -105,7 +105,7 @@ impl Contents {
         });
         let makes_rows = DestinationKind::of(&parsed.definition.to).is_table();
         // A table may have other columns than those that were declared for its creation.
-        let declared = if makes_rows { Vec::new() } else { parsed.parquet_columns() };
+        let declared = if makes_rows { Vec::new() } else { parsed.declared_columns() };
         let columns = TableColumns::given(declared, &parsed.definition.table);
         let parquet = parsed.parquet_options();
         Contents { folders, columns, parquet, makes_rows, ..Contents::without_objects(parsed.definition.clone()) }

@@ -1,10 +1,12 @@
-//! Reports unmapped fields and table warnings to the catalog, from which every node derives the delivery's health.
+//! Reports unmapped fields, the effect of the mapping and table warnings to the catalog, from which every node derives
+//! the delivery's health.
 //!
 //! A change of the catalog reaches all nodes, and a delivery may leave out fields on purpose for years. So news is reported
 //! at once, and mere counts less and less often.
 //!
 //! Holds: a delivery never waits for a report. Counts that a node has not reported when it stops are lost.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,12 +31,22 @@ pub(crate) struct Reporter {
     /// The counts that are not reported yet, and when they last rose.
     unmapped: Mutex<Option<(Unmapped, Instant)>>,
     warnings: Mutex<Option<Vec<String>>>,
+    skipped: Mutex<u64>,
+    rules: Mutex<BTreeMap<String, bool>>,
     added: Notify,
 }
 
 impl Reporter {
     pub(crate) fn new(catalog: watch::Receiver<Arc<Catalog>>, change: ChangeCatalog) -> Reporter {
-        Reporter { catalog, change, unmapped: Mutex::default(), warnings: Mutex::default(), added: Notify::new() }
+        Reporter {
+            catalog,
+            change,
+            unmapped: Mutex::default(),
+            warnings: Mutex::default(),
+            skipped: Mutex::default(),
+            rules: Mutex::default(),
+            added: Notify::new(),
+        }
     }
 
     /// Adds the counts of a batch. Empty counts matter too: the first batch shows which fields are left out on purpose.
@@ -48,6 +60,16 @@ impl Reporter {
         self.added.notify_one();
     }
 
+    /// Adds how many records of a batch were skipped, and whether each mapping rule has filled its column.
+    pub(crate) fn add_mapped(&self, skipped: u64, rules: BTreeMap<String, bool>) {
+        *self.skipped.lock() += skipped;
+        let mut pending = self.rules.lock();
+        for (rule, is_used) in rules {
+            *pending.entry(rule).or_default() |= is_used;
+        }
+        self.added.notify_one();
+    }
+
     /// Replaces the warnings about the table.
     pub(crate) fn set_warnings(&self, warnings: Vec<String>) {
         *self.warnings.lock() = Some(warnings);
@@ -57,8 +79,9 @@ impl Reporter {
     /// Sends the reports of the delivery with this name.
     pub(crate) async fn run(&self, delivery: &str) -> Infallible {
         let mut pace = Pace { repeats: 0, next: Instant::now() };
+        let mut skipped_pace = pace.clone();
         loop {
-            if self.unmapped.lock().is_none() {
+            if !self.has_counts() {
                 self.added.notified().await;
             }
             let catalog = self.catalog.borrow().clone();
@@ -66,23 +89,48 @@ impl Reporter {
                 && let Some((stream, group)) = catalog.find_job(JobKind::Deliver, delivery)
                 && let Some(job) = &group.job
             {
-                for finding in [self.due_unmapped(job, &mut pace), self.due_warnings(job)].into_iter().flatten() {
+                let due = [
+                    self.due_unmapped(job, &mut pace),
+                    self.due_warnings(job),
+                    self.due_rules(job),
+                    self.due_skipped(&mut skipped_pace),
+                ];
+                for finding in due.into_iter().flatten() {
                     let (stream, group) = (stream.name.clone(), group.name.clone());
                     let change = Box::new(JobChange::Report(finding.clone()));
                     if let Err(error) = (self.change)(CatalogOperation::ChangeJob { stream, group, change }).await {
-                        tracing::warn!(delivery, %error, "cannot report unmapped fields or table warnings; retrying");
-                        // Warnings return with the next check of the table.
-                        if let Finding::Unmapped { records, fields, .. } = finding {
-                            self.add_unmapped(&Unmapped { records, fields });
+                        tracing::warn!(delivery, %error, "cannot report the findings of a delivery; retrying");
+                        match finding {
+                            Finding::Unmapped { records, fields, .. } => {
+                                self.add_unmapped(&Unmapped { records, fields })
+                            }
+                            Finding::Skipped(records) => self.add_mapped(records, BTreeMap::new()),
+                            Finding::Rules(rules) => self.add_mapped(0, rules),
+                            // Warnings return with the next check of the table.
+                            Finding::Warnings(_) => {}
                         }
                     }
                     sleep(PAUSE).await;
                 }
             }
-            if self.unmapped.lock().is_some() {
+            if self.has_counts() {
                 sleep(PAUSE).await;
             }
         }
+    }
+
+    fn has_counts(&self) -> bool {
+        self.unmapped.lock().is_some() || *self.skipped.lock() > 0
+    }
+
+    fn due_skipped(&self, pace: &mut Pace) -> Option<Finding> {
+        let mut pending = self.skipped.lock();
+        (*pending > 0 && pace.is_due(false, Instant::now())).then(|| Finding::Skipped(std::mem::take(&mut *pending)))
+    }
+
+    fn due_rules(&self, job: &Job) -> Option<Finding> {
+        let rules = Some(std::mem::take(&mut *self.rules.lock())).filter(|rules| !rules.is_empty())?;
+        unless_known(Finding::Rules(rules), job)
     }
 
     fn due_unmapped(&self, job: &Job, pace: &mut Pace) -> Option<Finding> {
@@ -95,9 +143,12 @@ impl Reporter {
     }
 
     fn due_warnings(&self, job: &Job) -> Option<Finding> {
-        let finding = Finding::Warnings(self.warnings.lock().take()?);
-        (job.findings.clone().with(&finding, UnixMillis(0)) != job.findings).then_some(finding)
+        unless_known(Finding::Warnings(self.warnings.lock().take()?), job)
     }
+}
+
+fn unless_known(finding: Finding, job: &Job) -> Option<Finding> {
+    (job.findings.clone().with(&finding, UnixMillis(0)) != job.findings).then_some(finding)
 }
 
 /// Whether a field is unknown, or has not been seen since the settings changed.
@@ -110,6 +161,7 @@ fn has_news(counts: &Unmapped, job: &Job) -> bool {
 }
 
 /// When the next report without news is due.
+#[derive(Clone)]
 struct Pace {
     repeats: u32,
     next: Instant,

@@ -41,9 +41,11 @@ pub(crate) struct Retried {
     pub(crate) records: u64,
     /// Those that are in the error output again.
     pub(crate) refused: u64,
+    /// Those that the mapping has skipped.
+    pub(crate) skipped_records: u64,
     /// Objects that may be those of a former delivery of this name.
     pub(crate) skipped_objects: u64,
-    /// For a table: the records that were removed, and those that were left alone, for their [`Fate`].
+    /// For a table: the records that were removed unwritten, and those that were left alone for their [`Fate`].
     pub(crate) superseded: u64,
     pub(crate) waiting: u64,
     /// The object after which the next call goes on; `None` if there are no more.
@@ -140,15 +142,18 @@ impl Retry<'_> {
             }
         };
         let contents = contents.decoded().await?;
-        retried.records += contents.records();
-        let refused = match self.target.table() {
+        retried.skipped_records += contents.skipped();
+        let count = contents.records();
+        let (refused, outdated) = match self.target.table() {
             Some(table) => table.retry(number, pass, contents).await?,
             None => {
                 let names = self.parsed.names.clone();
                 let naming = Naming { names, delivery: self.delivery.to_owned(), version: self.version, number, time };
-                self.target.send_again(Arc::new(naming), contents).await?
+                (self.target.send_again(Arc::new(naming), contents).await?, 0)
             }
         };
+        retried.records += count - outdated;
+        retried.superseded += outdated;
         retried.refused += refused.len() as u64;
         keep_only(errors, name, &refused, pass).await?;
         if self.function.is_some() {

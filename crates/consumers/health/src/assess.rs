@@ -13,7 +13,7 @@ use crate::unmapped::UnmappedFields;
 
 /// An hour before the critical alert.
 const EXPIRING_WITHIN_MS: u64 = 2 * 3_600_000;
-/// Most unmapped fields that a reason names.
+/// Most unmapped fields or unused rules that a reason names.
 const FIELDS_NAMED_MAX: usize = 5;
 
 /// All that is known of a reader.
@@ -52,6 +52,9 @@ pub(crate) struct Observation {
     pub(crate) read_streams: Vec<String>,
     pub(crate) oldest_needed: UnixMillis,
     pub(crate) unmapped: UnmappedFields,
+    /// The mapping rules that have never filled their columns.
+    pub(crate) unused_rules: Vec<String>,
+    pub(crate) records_skipped: u64,
     pub(crate) table_warnings: Vec<String>,
 }
 
@@ -67,7 +70,7 @@ const RULES: [(ReaderState, Rule); 13] = [
     (ReaderState::Full, full),
     (ReaderState::NoWorkers, no_workers),
     (ReaderState::Refusing, refusing),
-    (ReaderState::UnmappedFields, unmapped_fields),
+    (ReaderState::UnmappedFields, mapping_problems),
     (ReaderState::Unknown, |seen, _| seen.unknown.clone()),
     (ReaderState::Late, late),
     (ReaderState::DeadLetters, dead_letters),
@@ -102,6 +105,7 @@ pub(crate) fn assess(seen: Observation, now: UnixMillis) -> ReaderHealth {
         partial_counts: seen.has_partial_counts || seen.unknown.is_some(),
         read_streams: seen.read_streams,
         oldest_needed_ms: seen.oldest_needed.0,
+        records_skipped: seen.records_skipped,
         records_unmapped: seen.unmapped.records,
         unmapped_fields: seen.unmapped.fields,
     }
@@ -185,19 +189,29 @@ fn refusing(seen: &Observation, now: UnixMillis) -> Option<String> {
     let is_mended = retried.last >= refused.last && retried.records >= refused.records;
     let all = counted(done.records.saturating_add(refused.records), "record");
     let remedy = format!("fix the cause, then run `thalweg deliver retry {}`", seen.name);
-    let reason = format!("{} of {all} went to the error output: {remedy}", refused.records);
+    let resolved =
+        if retried.records > 0 { format!(", and retries resolved {}", retried.records) } else { String::new() };
+    let reason = format!("{} of {all} went to the error output{resolved}: {remedy}", refused.records);
     (seen.is_current(refused, now) && !is_mended).then_some(reason)
 }
 
-fn unmapped_fields(seen: &Observation, _: UnixMillis) -> Option<String> {
+fn mapping_problems(seen: &Observation, _: UnixMillis) -> Option<String> {
+    unused_rules(seen).into_iter().chain(unmapped_fields(seen)).reduce(|one, other| format!("{one}; {other}"))
+}
+
+fn unused_rules(seen: &Observation) -> Option<String> {
+    let rules = listed(seen.unused_rules.iter().map(|rule| format!("`{}`", visible(rule))))?;
+    Some(format!(
+        "no record has contained the source of --map {rules}: correct it with `thalweg deliver change {}`, or append ? \
+         if it is optional",
+        seen.name
+    ))
+}
+
+fn unmapped_fields(seen: &Observation) -> Option<String> {
     let fields = seen.unmapped.alarming.as_ref()?;
-    let named = fields.iter().take(FIELDS_NAMED_MAX);
-    let mut names: Vec<_> =
-        named.map(|field| format!("`{}` ({})", field.name, counted(field.records, "record"))).collect();
-    if fields.len() > FIELDS_NAMED_MAX {
-        names.push(format!("and {} more", fields.len() - FIELDS_NAMED_MAX));
-    }
-    let names = if names.is_empty() { "some fields".to_owned() } else { names.join(", ") };
+    let names = listed(fields.iter().map(|field| format!("`{}` ({})", field.name, counted(field.records, "record"))));
+    let names = names.unwrap_or_else(|| "some fields".to_owned());
     Some(format!(
         "no column fits {names}: add a column or fix its type, or run `thalweg deliver change {}` with --map COLUMN=FIELD or \
          --ignore-fields FIELDS",
@@ -220,6 +234,12 @@ fn late(seen: &Observation, _: UnixMillis) -> Option<String> {
 fn dead_letters(seen: &Observation, _: UnixMillis) -> Option<String> {
     let command = seen.dead_letters_command.as_ref()?;
     Some(format!("some records could not be processed: `{command}` shows why"))
+}
+
+fn listed(names: impl ExactSizeIterator<Item = String>) -> Option<String> {
+    let omitted = names.len().saturating_sub(FIELDS_NAMED_MAX);
+    let names = names.take(FIELDS_NAMED_MAX).chain((omitted > 0).then(|| format!("and {omitted} more")));
+    names.reduce(|list, name| format!("{list}, {name}"))
 }
 
 pub(crate) fn counted(count: u64, noun: &str) -> String {

@@ -11,7 +11,7 @@ use thalweg_types::{ReaderCounts, ReaderError, StreamName, Tally, UnixMillis};
 
 use crate::Health;
 use crate::assess::{Observation, counted};
-use crate::unmapped::UnmappedFields;
+use crate::unmapped::{UnmappedFields, unused_rules};
 
 /// Workers of the KCL report every ten seconds, and a queue hands out a failed record again within a minute.
 const SILENT_AFTER_MS: u64 = 60_000;
@@ -144,6 +144,8 @@ fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFacts, now: Uni
     };
     if let Some(job) = &group.job {
         seen.unmapped = UnmappedFields::of(job, seen.counts.done.last, now);
+        seen.unused_rules = unused_rules(job);
+        seen.records_skipped = job.findings.skipped_records;
         seen.table_warnings.clone_from(&job.findings.warnings);
     }
     if group.is_queue() {

@@ -1,4 +1,4 @@
-//! Decides which unmapped fields of a delivery need attention. Pure.
+//! Decides which unmapped fields and unused mapping rules of a delivery need attention. Pure.
 //!
 //! A table may leave out fields on purpose, and deliveries of earlier releases had no way to say so. By default, the fields of
 //! the first batch therefore never need attention.
@@ -58,6 +58,17 @@ impl UnmappedFields {
     pub(crate) fn without_names(self) -> UnmappedFields {
         UnmappedFields { records: self.records, fields: Vec::new(), alarming: self.alarming.map(|_| Vec::new()) }
     }
+}
+
+/// The current mapping rules that have never filled their columns.
+pub(crate) fn unused_rules(job: &Job) -> Vec<String> {
+    let known = &job.findings.rules;
+    if known.values().all(|is_used| *is_used) {
+        return Vec::new();
+    }
+    let settings = job.settings();
+    let rules = settings["mapping"]["map"].as_array().into_iter().flatten().filter_map(|rule| rule.as_str());
+    rules.filter(|rule| known.get(*rule) == Some(&false)).map(str::to_owned).collect()
 }
 
 fn message((name, field): &(&String, &FieldSightings)) -> UnmappedField {

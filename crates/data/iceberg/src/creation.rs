@@ -11,22 +11,24 @@ use crate::catalog::Change;
 use crate::layout::Layout;
 use crate::metadata::Metadata;
 use crate::partition::{Spec, Wanted};
-use crate::properties::{CODEC, CREATOR, DELETES_METADATA, INFERRED};
+use crate::properties::{CODEC, CREATOR, DELETES_METADATA, INFERRED, UNTYPED};
 use crate::schema::growth::{Growth, NewColumns};
 use crate::schema::promotion::promote;
+use crate::schema::untyped::UntypedFields;
 use crate::schema::{Schema, Type};
 use crate::{Result, failed};
 
 /// A table keeps all its former schemas. Beyond so many bytes of them, new members go to `_rest`.
 const SCHEMAS_BYTES_MAX: usize = 4 << 20;
-/// The fields that the mapping stage adds to a change event.
-const CHANGE_LOG_COLUMNS: [&str; 5] = ["_op", "_source_schema", "_source_table", "_source_time", "_unchanged"];
+/// The fields that the mapping stage adds to a change event, besides those that [`Settings::columns`] includes.
+const CHANGE_LOG_COLUMNS: [&str; 3] = ["_source_schema", "_source_table", "_source_time"];
 
 /// A schema with additional or wider columns.
 pub(crate) struct Grown {
     pub(crate) schema: Schema,
     /// The ids of the new columns whose types are inferred. The range ends at the highest id of the schema.
     inferred: RangeInclusive<i32>,
+    untyped: UntypedFields,
 }
 
 /// What some records show about their fields.
@@ -84,7 +86,6 @@ pub(crate) fn new_layout(settings: &Settings, records: &Inference) -> Result<Lay
         }
         adapt_partition_sources(&mut schema, &partitions, records);
     } else if settings.is_mapped {
-        // Without its operation, a deleted row would look like an inserted one.
         let mut log_columns = records.extend(Vec::new());
         log_columns.retain(|column| CHANGE_LOG_COLUMNS.contains(&column.name.as_str()));
         growth.add_given(&mut schema, &log_columns);
@@ -121,6 +122,10 @@ pub(crate) fn request(settings: &Settings, records: &Inference, writer: &str) ->
     let layout = new_layout(settings, records)?;
     let properties = json!({"format-version": "2", DELETES_METADATA: "true", CREATOR: writer});
     let mut request = json!({"schema": layout.schema, "partition-spec": layout.spec, "stage-create": false, "properties": properties});
+    let untyped = UntypedFields::of(&layout.schema, records);
+    if settings.columns.is_empty() && !untyped.is_empty() {
+        request["properties"][UNTYPED] = json!(untyped).to_string().into();
+    }
     if let Some(compression) = settings.compression {
         request["properties"][CODEC] = json!(match compression {
             ParquetCompression::None => "uncompressed",
@@ -134,22 +139,30 @@ pub(crate) fn request(settings: &Settings, records: &Inference, writer: &str) ->
     Ok(request)
 }
 
-/// Whether records may add columns. Without `evolve`, only the first rows of a table with inferred columns do.
+/// Whether records may add columns. Without `evolve`, only the first rows of a table with inferred columns do, and
+/// later the values of the fields that were null in those rows.
 pub(crate) fn may_grow(table: &Metadata, settings: &Settings, writer: &str) -> bool {
     let is_inferred = settings.columns.is_empty() && table.properties.get(CREATOR).is_some_and(|known| known == writer);
-    settings.rows.evolve || (is_inferred && !table.has_rows())
+    settings.rows.evolve || (is_inferred && (!table.has_rows() || !table.untyped_fields().is_empty()))
+}
+
+/// The fields that may get columns in a table that [may grow](may_grow). `None` if all may.
+pub(crate) fn only_fields(table: &Metadata, settings: &Settings) -> Option<UntypedFields> {
+    (!settings.rows.evolve && table.has_rows()).then(|| table.untyped_fields())
 }
 
 /// The schema with the columns and types that these records need. `None` if the table has them.
 pub(crate) fn grown(table: &Metadata, settings: &Settings, records: &Observed) -> Result<Option<Grown>> {
     let mut schema = table.schema(table.current_schema_id)?;
     let mut is_promoted = false;
-    for columns in &records.declared {
+    let only = only_fields(table, settings);
+    for columns in records.declared.iter().filter(|_| only.is_none()) {
         is_promoted |= promote(&mut schema.fields, columns);
     }
     let is_full = table.schemas.iter().map(|text| text.get().len()).sum::<usize>() > SCHEMAS_BYTES_MAX;
     let mut growth = Growth::new(table.last_column_id, &settings.matching);
     growth.has_inferred_types = table.is_all_inferred(settings) || !table.inferred_columns().is_empty();
+    growth.only = only;
     growth.reserved = table.partition_specs.iter().flat_map(Spec::derived_names).collect();
     growth.add_given(&mut schema, &settings.columns);
     let first_inferred = growth.last_id.saturating_add(1);
@@ -162,14 +175,17 @@ pub(crate) fn grown(table: &Metadata, settings: &Settings, records: &Observed) -
         return Ok(None);
     }
     schema.schema_id = table.next_schema_id();
-    Ok(Some(Grown { schema, inferred: first_inferred..=growth.last_id }))
+    let lacking = UntypedFields::of(&schema, &records.inference);
+    let untyped = if table.has_rows() { table.untyped_fields().after(&growth, lacking) } else { lacking };
+    Ok(Some(Grown { schema, inferred: first_inferred..=growth.last_id, untyped }))
 }
 
 /// The commit that makes a [`grown`] schema the current one.
-pub(crate) fn evolution(table: &Metadata, Grown { schema, inferred }: Grown) -> Change {
+pub(crate) fn evolution(table: &Metadata, Grown { schema, inferred, untyped }: Grown) -> Change {
     let last_id = *inferred.end();
     let mut ids = table.inferred_columns();
     ids.extend(inferred);
+    let properties = json!({INFERRED: json!(ids).to_string(), UNTYPED: json!(untyped).to_string()});
     Change {
         requirements: vec![
             json!({"type": "assert-current-schema-id", "current-schema-id": table.current_schema_id}),
@@ -178,7 +194,7 @@ pub(crate) fn evolution(table: &Metadata, Grown { schema, inferred }: Grown) -> 
         updates: vec![
             json!({"action": "add-schema", "schema": schema, "last-column-id": last_id}),
             json!({"action": "set-current-schema", "schema-id": -1}),
-            json!({"action": "set-properties", "updates": {INFERRED: json!(ids).to_string()}}),
+            json!({"action": "set-properties", "updates": properties}),
         ],
     }
 }

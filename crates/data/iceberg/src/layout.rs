@@ -92,6 +92,7 @@ impl Layout {
         checker: &mut TableWriter,
         fields: &mut Picked,
     ) -> std::result::Result<Rows, String> {
+        record.facts.check_operation(self.columns.iter().map(|column| column.name.as_str()))?;
         let data = record.facts.conform(&record.data, &self.columns)?.unwrap_or_else(|| record.data.clone());
         let mut row = |object: Bytes| -> std::result::Result<_, String> {
             fields.clear();

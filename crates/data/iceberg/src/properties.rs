@@ -7,11 +7,14 @@ use thalweg_formats::ParquetCompression;
 use thalweg_sink::Settings;
 
 use crate::metadata::{MAIN, Metadata};
+use crate::schema::untyped::UntypedFields;
 
 /// Names the delivery that created the table.
 pub(crate) const CREATOR: &str = "thalweg.created-by";
 /// The ids of the columns that a delivery has added with an inferred type, as a JSON array.
 pub(crate) const INFERRED: &str = "thalweg.inferred-columns";
+/// The paths of the fields that wait for their first value, as a JSON array.
+pub(crate) const UNTYPED: &str = "thalweg.untyped-fields";
 /// Without this property, each commit leaves a copy of the metadata behind.
 pub(crate) const DELETES_METADATA: &str = "write.metadata.delete-after-commit.enabled";
 pub(crate) const CODEC: &str = "write.parquet.compression-codec";
@@ -77,6 +80,10 @@ impl Metadata {
     /// Whether a delivery created the table without declared columns.
     pub(crate) fn is_all_inferred(&self, settings: &Settings) -> bool {
         settings.columns.is_empty() && self.properties.contains_key(CREATOR)
+    }
+
+    pub(crate) fn untyped_fields(&self) -> UntypedFields {
+        self.properties.get(UNTYPED).and_then(|paths| serde_json::from_str(paths).ok()).unwrap_or_default()
     }
 
     pub(crate) fn inferred_columns(&self) -> BTreeSet<i32> {

@@ -4,6 +4,7 @@
 
 pub(crate) mod growth;
 pub(crate) mod promotion;
+pub(crate) mod untyped;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

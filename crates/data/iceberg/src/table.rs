@@ -82,7 +82,7 @@ impl Sink for Table {
             let progress = self.progress(&call, table.as_deref()).await?;
             if let (Some(table), Some(receipt)) = (&table, progress.receipt(retry.id)) {
                 let refused = self.refused_before(table, receipt, retry.records.clone()).await?;
-                return Ok(Retried { receipt: Some(receipt.number), refused });
+                return Ok(Retried { receipt: Some(receipt.number), refused, outdated: 0 });
             }
             let table = self.with_columns(&call, table, &selection).await?;
             // One receipt covers all records, so they need one commit.
@@ -96,10 +96,10 @@ impl Sink for Table {
                 refused: refused.len(),
             };
             if !part.has_files() {
-                return Ok(Retried { receipt: None, refused });
+                return Ok(Retried { receipt: None, refused, outdated: 0 });
             }
             if self.append(&call, table, part, Step::Retry(receipt), &|| ()).await?.is_some() {
-                return Ok(Retried { receipt: Some(receipt.number), refused });
+                return Ok(Retried { receipt: Some(receipt.number), refused, outdated: 0 });
             }
         }
         Err(keeps_changing())
@@ -199,7 +199,12 @@ impl Table {
             return Ok(table);
         }
         let selection = selection.clone();
-        let observed = Arc::new(compute(move || creation::Observed::of(selection.iter())).await);
+        let only = table.as_ref().and_then(|table| creation::only_fields(table, &self.settings));
+        let observing = compute(move || match only {
+            Some(fields) => creation::Observed::of(fields.records_with_values(selection.iter())),
+            None => creation::Observed::of(selection.iter()),
+        });
+        let observed = Arc::new(observing.await);
         let grown = |table: Arc<Metadata>| {
             let settings = self.settings.clone();
             let observed = observed.clone();

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use thalweg_formats::{Column, ColumnType, Json};
 
 pub use self::literal::{Literal, Target};
+use crate::stage::OP;
 use crate::value::spelling::{self, shown};
 
 /// What a record does to a table that has a key.
@@ -49,10 +50,15 @@ pub struct RowFacts {
     pub operation: Operation,
     /// Fields that the source did not send because they have not changed. Their columns must keep their values.
     pub unchanged: Vec<String>,
+    /// For each object, whether it matches `--delete-where`. The stage decides that, because rules may drop the fields
+    /// that the condition reads. Empty without a stage or a condition.
+    pub delete_matches: Vec<bool>,
     /// The types of those top-level fields for which one is declared.
     pub columns: Option<Arc<[Column]>>,
     /// See [`literal`](Self::literal) and [`conform`](Self::conform).
     pub encoding: Encoding,
+    /// Whether this row of a change log stands for a delete or a truncation, which only its field `_op` shows.
+    pub(crate) is_logged_removal: bool,
     /// One for each of `columns`.
     pub(crate) postgres_types: Option<Arc<[String]>>,
 }
@@ -61,6 +67,17 @@ impl RowFacts {
     /// Whether the record's object with this index deletes its row.
     pub fn deletes(&self, object_index: usize) -> bool {
         self.operation == Operation::Delete || (self.operation == Operation::Rekey && object_index == 0)
+    }
+
+    /// Refuses a delete in a change log if a table with these columns would store it like an insert.
+    pub fn check_operation<'c>(&self, mut columns: impl Iterator<Item = &'c str>) -> Result<(), &'static str> {
+        if self.is_logged_removal && !columns.any(|column| column.eq_ignore_ascii_case(OP)) {
+            return Err(
+                "the record is a delete, but the table has no column `_op` to tell it from an insert: add that \
+                column, or set --key to delete rows in PostgreSQL",
+            );
+        }
+        Ok(())
     }
 
     /// The declared fields, each with a PostgreSQL type that stores it.

@@ -27,5 +27,5 @@ mod value;
 pub use decode::{Decoder, ProtoFile, ROW_BYTES_MAX, SCHEMA_BYTES_MAX, Schema, SchemaFetch, Schemas};
 pub use facts::{Encoding, Literal, Operation, RowFacts, Target};
 pub use options::{Options, OptionsError};
-pub use stage::{Mapped, Stage};
+pub use stage::{Mapped, Stage, UsedRules};
 pub use value::types::Purpose;

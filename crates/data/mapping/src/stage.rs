@@ -12,6 +12,7 @@ mod row;
 mod rule;
 #[cfg(test)]
 pub(crate) mod stage_test;
+mod used_rules;
 
 use bytes::Bytes;
 use thalweg_formats::{Json, TimeUnit, Unfit, key_bytes};
@@ -23,7 +24,9 @@ use self::effect::Effect;
 use self::event::{Change, Event, Feed};
 use self::reader::{Document, Reader};
 use self::row::Context;
+pub(crate) use self::row::OP;
 use self::rule::{Rule, Source};
+pub use self::used_rules::UsedRules;
 use crate::cache::Cache;
 use crate::{Options, OptionsError, RowFacts, Schemas};
 
@@ -63,8 +66,8 @@ impl Stage {
             "dms" => Some(Feed::Dms),
             _ => return Err(OptionsError::Usage("--change-events must be debezium or dms")),
         };
-        let filter = Filter::optional(&options.filter)?;
-        Ok(Stage {
+        let filter = Filter::optional(&options.filter)?.map(Filter::with_inferred_timestamps);
+        let stage = Stage {
             reader: Reader::new(options)?,
             feed,
             rules: rule::parse_all(&options.map)?,
@@ -74,11 +77,11 @@ impl Stage {
             key: key.to_vec(),
             has_time_unit: false,
             facts: Cache::new(),
-        })
+        };
+        stage.checked()
     }
 
-    /// Sets the condition by which the table deletes rows, because such records may lack the fields that the filter reads.
-    /// The table reports a condition that is not valid.
+    /// Sets the condition by which the table deletes rows. The table reports a condition that is not valid.
     #[must_use]
     pub fn with_delete_where(self, condition: &str) -> Stage {
         Stage { delete_where: condition.parse().ok(), ..self }
@@ -103,7 +106,12 @@ impl Stage {
     }
 
     /// The record's rows, `None` if it is skipped, or the reason for refusing it.
-    pub fn apply(&self, record: RecordView<'_>, schemas: &Schemas) -> Result<Option<Mapped>, String> {
+    pub fn apply(
+        &self,
+        record: RecordView<'_>,
+        schemas: &Schemas,
+        used: &mut UsedRules,
+    ) -> Result<Option<Mapped>, String> {
         // Debezium Server writes a tombstone to Kinesis as an empty record.
         if self.feed.is_some() && record.data.is_empty() {
             return Ok(None);
@@ -119,46 +127,60 @@ impl Stage {
             Some(Err(why)) => (Err(why.as_str()), None),
             None => (Ok(Json::NULL), None),
         };
-        let context = Context { record, key };
+        let context = Context { record, key, has_fillers: false };
         let (effect, decoder) = if is_tombstone {
-            (self.effect(&Event::tombstone(key.ok()), context)?, key_decoder.cloned())
+            (self.effect(&Event::tombstone(key.ok()), context, used)?, key_decoder.cloned())
         } else {
             let value = self.reader.value(record.data, schemas)?;
-            (self.effect_of_value(&value, context)?, value.decoder)
+            (self.effect_of_value(&value, context, used)?, value.decoder)
         };
-        let Some(Effect { json, operation, unchanged }) = effect else { return Ok(None) };
+        let Some(Effect { json, operation, unchanged, is_logged_removal, delete_matches }) = effect else {
+            return Ok(None);
+        };
         row::check_size(json.len())?;
-        let facts = RowFacts { operation, unchanged, ..self.facts(decoder.as_ref(), key_decoder) };
+        let facts = RowFacts {
+            operation,
+            unchanged,
+            is_logged_removal,
+            delete_matches,
+            ..self.facts(decoder.as_ref(), key_decoder)
+        };
         // Without spare capacity, the length is what the row costs in the memory budget.
         Ok(Some(Mapped { data: json.into_bytes().into_boxed_slice().into(), facts }))
     }
 
-    fn effect_of_value(&self, value: &Document<'_>, context: Context<'_>) -> Result<Option<Effect>, String> {
+    fn effect_of_value(
+        &self,
+        value: &Document<'_>,
+        context: Context<'_>,
+        used: &mut UsedRules,
+    ) -> Result<Option<Effect>, String> {
         let not_json = |error: serde_json::Error| Unfit::NotJson { reason: error.to_string() }.to_string();
         if let Some(feed) = self.feed {
             if value.decoder.as_ref().is_some_and(|decoder| decoder.is_protobuf()) {
                 return Err(PROTOBUF_EVENTS.to_owned());
             }
             let event = feed.event(Json::parse(&value.json).map_err(not_json)?)?;
-            return event.map_or(Ok(None), |event| self.effect(&event, context));
+            return event.map_or(Ok(None), |event| self.effect(&event, context, used));
         }
         if value.json.trim_start().is_empty() {
             return Err("the record is empty".to_owned());
         }
         let upsert = |row| Event { change: Change::Upsert, row: Some(row), before: None, origin: None };
         if let Ok(row) = Json::parse(&value.json) {
-            return self.effect(&upsert(row), context);
+            return self.effect(&upsert(row), context, used);
         }
-        let mut json = String::new();
+        let mut all = Effect::default();
         for object in serde_json::Deserializer::from_str(&value.json).into_iter() {
-            let Some(effect) = self.effect(&upsert(object.map_err(not_json)?), context)? else { continue };
+            let Some(effect) = self.effect(&upsert(object.map_err(not_json)?), context, used)? else { continue };
             if !effect.unchanged.is_empty() {
                 return Err("a row with Debezium's placeholder for an unchanged value must be its own record".into());
             }
-            json.push_str(&effect.json);
-            row::check_size(json.len())?;
+            all.json.push_str(&effect.json);
+            all.delete_matches.extend(effect.delete_matches);
+            row::check_size(all.json.len())?;
         }
-        Ok((!json.is_empty()).then(|| Effect { json, ..Effect::default() }))
+        Ok((!all.json.is_empty()).then_some(all))
     }
 
     /// The record's key, if a rule, the filter or a delete needs its fields.

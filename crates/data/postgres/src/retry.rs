@@ -37,6 +37,8 @@ struct History {
     later_delete: Option<Logged>,
     may_lack_deletes: bool,
     may_have_later_update: bool,
+    /// Whether any record of this retry deletes a row.
+    retry_deletes: bool,
 }
 
 fn decide(action: Action, version: Version, history: &History) -> Decision {
@@ -57,6 +59,7 @@ fn decide(action: Action, version: Version, history: &History) -> Decision {
             Decision::Refuse(PARTLY_REPLACED)
         }
         StoredRow::LaterRecord => Decision::Discard,
+        StoredRow::HigherVersion if !history.retry_deletes => Decision::Discard,
         // The statement compares versions again, because an earlier record of this retry may delete the row.
         StoredRow::Missing | StoredRow::Older | StoredRow::HigherVersion => Decision::Write,
     }
@@ -74,13 +77,14 @@ impl Screening<'_> {
     /// Sorts the records, and removes the rows that must not be written. Returns the records that stay in the error output.
     pub(crate) async fn screen(&self, records: &mut Vec<Converted>) -> Result<Vec<Refusal>, Error> {
         records.sort_by_key(Converted::place);
+        let retry_deletes = records.iter().flat_map(Converted::rows).any(|row| row.action == Action::Delete);
         let session = self.positions.session;
         let mut refused = BTreeMap::new();
         let mut search = Search::new(records.len());
         session.run("SAVEPOINT screening").await?;
         while !search.is_done() {
             let attempt = &mut records[search.attempt()];
-            match self.decisions(attempt).await {
+            match self.decisions(attempt, retry_deletes).await {
                 Ok(decisions) => {
                     apply(decisions, attempt, &mut refused);
                     search.accepted();
@@ -99,7 +103,7 @@ impl Screening<'_> {
     }
 
     /// One decision for each row.
-    async fn decisions(&self, records: &[Converted]) -> Result<Vec<Decision>, Error> {
+    async fn decisions(&self, records: &[Converted], retry_deletes: bool) -> Result<Vec<Decision>, Error> {
         let Screening { positions, layout, unlogged_until } = *self;
         let records: Vec<&Converted> = records.iter().collect();
         let mut decisions = Vec::new();
@@ -113,6 +117,7 @@ impl Screening<'_> {
                 let is_later = |logged: &&Logged| logged.latest > row.record.place();
                 let arrived = Some(row.record.arrived);
                 let history = History {
+                    retry_deletes,
                     stored: StoredRow::of_number(stored[at]),
                     later_delete: deletes.by_hash.get(&hashes[at]).filter(is_later).copied(),
                     may_lack_deletes: arrived <= deletes.gap_until.max(unlogged_until),
@@ -134,7 +139,10 @@ fn apply(decisions: Vec<Decision>, records: &mut [Converted], refused: &mut BTre
         record.retain_rows(|| {
             let decision = decisions.next();
             if let Some(Decision::Refuse(cause)) = decision {
-                refused.insert(index, format!("{cause}. If the record is still valid, write it to the stream again"));
+                refused.insert(
+                    index,
+                    format!("{cause}. If the row is wrong, write its current state to the stream again"),
+                );
             }
             decision == Some(Decision::Write)
         });

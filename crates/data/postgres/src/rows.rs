@@ -9,6 +9,7 @@ use thalweg_formats::{Json, Picked, REST, RecordColumn, Unfit, key_bytes, key_te
 use thalweg_mapping::RowFacts;
 use thalweg_sink::positions::Offset;
 use thalweg_sink::{Record, Refusal};
+use thalweg_sql_filter::INCOMPARABLE;
 use thalweg_types::{RecordView, SequenceNumber, UnixMillis, visible};
 
 use crate::layout::Layout;
@@ -183,6 +184,8 @@ impl Values {
         if record.data.is_empty() && attributes.marks().is_tombstone {
             return Err(TOMBSTONE.to_owned());
         }
+        let filled = layout.columns.iter().zip(&layout.is_filled).filter(|(_, is_filled)| **is_filled);
+        record.facts.check_operation(filled.map(|(column, _)| column.name.as_str()))?;
         let shard = record.sequence_number.shard();
         for (at, source) in &layout.of_record {
             let text = match (source, &layout.columns[*at].kind) {
@@ -204,8 +207,14 @@ impl Values {
             layout.picker.pick(data, picked).map_err(|unfit| unfit.to_string())?;
             let view =
                 RecordView { shard, arrived: record.arrived, partition_key: &record.partition_key, attributes, data };
-            let deletes = record.facts.deletes(self.objects.len())
-                || layout.delete_where.as_ref().is_some_and(|filter| filter.passes(view));
+            let deletes = match (record.facts.delete_matches.get(self.objects.len()), &layout.delete_where) {
+                _ if record.facts.deletes(self.objects.len()) => true,
+                (Some(matches), _) => *matches,
+                (None, Some(filter)) => {
+                    filter.decide(view, data, |_| false).ok_or_else(|| format!("--delete-where {INCOMPARABLE}"))?
+                }
+                (None, None) => false,
+            };
             self.add_row(layout, picked, &record.facts, deletes)?;
         }
         if self.objects.is_empty() { Err(Unfit::NoObject { found: "empty" }.to_string()) } else { Ok(()) }

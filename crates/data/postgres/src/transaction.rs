@@ -105,7 +105,11 @@ impl Transaction<'_> {
         if let Some((number, refused)) = positions.receipt(&part).await? {
             self.pool.roll_back(self.session).await?;
             let refusal = |index| Refusal { index: index as usize, reason: REFUSED_BEFORE.to_owned() };
-            return Ok(Retried { receipt: Some(number), refused: refused.into_iter().map(refusal).collect() });
+            return Ok(Retried {
+                receipt: Some(number),
+                refused: refused.into_iter().map(refusal).collect(),
+                outdated: 0,
+            });
         }
         let (mut converted, mut refused) = self.convert(retry.records.clone(), None).await?;
         if has_key {
@@ -119,12 +123,13 @@ impl Transaction<'_> {
         refused.extend(loaded.refused);
         if refused.len() == retry.records.len() {
             self.pool.roll_back(self.session).await?;
-            return Ok(Retried { receipt: None, refused });
+            return Ok(Retried { receipt: None, refused, outdated: 0 });
         }
         let number = positions.receipts().await? + 1;
         positions.keep_receipt(&part, number, refused.iter().map(|refusal| refusal.index as i64).collect()).await?;
         self.pool.commit(self.session).await?;
-        Ok(Retried { receipt: Some(number), refused })
+        let outdated = converted.iter().filter(|record| record.rows().next().is_none()).count() as u64;
+        Ok(Retried { receipt: Some(number), refused, outdated })
     }
 
     pub(crate) async fn attach(self, writer: &str) -> Result<(), Error> {

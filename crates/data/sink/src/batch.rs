@@ -90,6 +90,8 @@ pub struct Retried {
     pub receipt: Option<u64>,
     /// The records that the table refuses again.
     pub refused: Vec<Refusal>,
+    /// How many records this call has discarded, because later records have replaced or deleted their rows.
+    pub outdated: u64,
 }
 
 /// What a table knows of one writer.

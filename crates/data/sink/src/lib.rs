@@ -36,7 +36,7 @@ pub trait Sink: Send + Sync {
     async fn write(&self, batch: &Batch, errors: &dyn ErrorOutput) -> Result<Report, SinkError>;
 
     /// Writes records of the error output. If it takes any, it commits a receipt with them: a repeated call with this id
-    /// writes nothing, and has the same result.
+    /// writes nothing, and refuses the same records.
     async fn retry(&self, retry: &Retry) -> Result<Retried, SinkError>;
 
     /// What the table knows of a [writer](Batch::writer). A missing table knows nothing.

@@ -42,8 +42,8 @@ pub(crate) enum Constant {
     /// As it is written.
     Number(String),
     Text(String),
-    /// Microseconds since 1970.
-    Time(i64),
+    /// Microseconds since 1970, and the unit that the condition states for the operand.
+    Time(i64, Option<TimeUnit>),
 }
 
 /// One JSON object of a record.
@@ -76,7 +76,8 @@ impl Condition {
         }
     }
 
-    /// Whether its value is `wanted`. For each comparison with an unknown field, the answer is `assumed`.
+    /// Whether its value is `wanted`. For each comparison with an unknown field or a value of the wrong type, the
+    /// answer is `assumed`.
     pub(crate) fn has_value(
         &self,
         wanted: bool,
@@ -92,9 +93,29 @@ impl Condition {
             (Condition::IsNull(operand) | Condition::Compare(operand, ..) | Condition::Like(operand, _), _) => {
                 match operand {
                     Operand::Member(place, _) if is_unknown(*place) => assumed,
-                    _ => self.holds(row) == Some(wanted),
+                    _ => self.holds(row).map_or_else(|| assumed && self.needs_result(row), |holds| holds == wanted),
                 }
             }
+        }
+    }
+
+    /// Visits the two sides of each comparison.
+    pub(crate) fn visit(&mut self, visitor: &mut dyn FnMut(&Operand, &mut Constant)) {
+        match self {
+            Condition::And(parts) | Condition::Or(parts) => parts.iter_mut().for_each(|part| part.visit(visitor)),
+            Condition::Not(inner) => inner.visit(visitor),
+            Condition::Compare(operand, _, constant) => visitor(operand, constant),
+            Condition::IsNull(_) | Condition::Like(..) => {}
+        }
+    }
+
+    /// Whether neither side is null. A number that is tested for equality with a word needs no result: the two differ.
+    fn needs_result(&self, row: &Row<'_, '_>) -> bool {
+        let Condition::Compare(operand, accepts, constant) = self else { return false };
+        match constant {
+            Constant::Null => false,
+            Constant::Text(_) if accepts(Ordering::Less) == accepts(Ordering::Greater) => false,
+            _ => operand.value(row).is_some(),
         }
     }
 }
@@ -145,7 +166,9 @@ impl<'v> Value<'v> {
             Constant::Text(other) if !is_number => Some(str::cmp(&self.text()?, other)),
             // A query converts a text to the type of the column.
             Constant::Number(other) | Constant::Text(other) => order_of_numbers(self.text()?.trim(), other.trim()),
-            Constant::Time(other) => self.convert(&ColumnType::Timestamp, unit)?.partial_cmp(&Scalar::Integer(*other)),
+            Constant::Time(other, stated) => {
+                self.convert(&ColumnType::Timestamp, stated.or(unit))?.partial_cmp(&Scalar::Integer(*other))
+            }
         }
     }
 

@@ -46,6 +46,16 @@ fn comparisons_of_key_time_and_members_hold_as_in_a_query() {
 }
 
 #[test]
+fn a_function_states_the_unit_of_an_ambiguous_number() {
+    let record = r#"{"at": 253402214400000}"#;
+    assert!(passes("to_timestamp_millis(at) = '9999-12-31'", record));
+    assert!(passes("DATE '1979-01-01' > TO_TIMESTAMP_MICROS(at)", record));
+    for filter in ["to_timestamp_millis(at) > 5", "to_timestamp_millis(_key) > '2026-01-01'"] {
+        assert!(filter.parse::<Filter>().is_err(), "{filter}");
+    }
+}
+
+#[test]
 fn null_keys_binary_keys_and_tombstones_are_visible() {
     let marked = |key, is_tombstone| Attributes::new(Marks { key, is_tombstone, ..Marks::default() }, []).unwrap();
     assert!(passes_with("_key IS NULL AND _tombstone AND _data IS NULL", "", &marked(OriginalKey::Null, true)));

@@ -20,10 +20,14 @@ use std::str::FromStr;
 use thalweg_formats::{Picked, Picker, TimeUnit};
 use thalweg_types::RecordView;
 
-use condition::{Condition, Row};
+use condition::{Condition, Constant, Operand, Row};
 pub use effort::BoundedDialect;
 pub use parse::FilterError;
 pub use spaces::with_plain_spaces;
+
+/// Why [`Filter::decide`] has no result although all fields are known. It follows the name of the setting.
+pub const INCOMPARABLE: &str = "cannot compare a value of the record, because it does not have the type of the constant, \
+    or is a number whose time unit is ambiguous: change the condition, or set --time-unit";
 
 /// A condition that records have to meet.
 #[derive(Clone, Debug)]
@@ -69,12 +73,40 @@ impl Filter {
         Filter { time_unit, ..self }
     }
 
+    /// Reads a string constant that contains a date and a time of day as a timestamp. A query does so for a timestamp column.
+    #[must_use]
+    pub fn with_inferred_timestamps(mut self) -> Filter {
+        self.condition.visit(&mut |_, constant| {
+            if let Constant::Text(text) = constant
+                && text.contains(':')
+                && let Ok(micros) = parse::micros(text)
+            {
+                *constant = Constant::Time(micros, None);
+            }
+        });
+        self
+    }
+
+    /// The string constants with which the condition compares this field.
+    pub fn strings_of(&self, field: &str) -> Vec<String> {
+        let mut strings = Vec::new();
+        self.condition.clone().visit(&mut |operand, constant| {
+            if let (Operand::Member(place, _), Constant::Text(text)) = (operand, constant)
+                && self.fields[*place].eq_ignore_ascii_case(field)
+            {
+                strings.push(text.clone());
+            }
+        });
+        strings
+    }
+
     /// The top-level fields that the condition reads.
     pub fn fields(&self) -> &[String] {
         &self.fields
     }
 
-    /// Whether a record passes whose fields are in the JSON object `row`. `None` if that may depend on an unknown field.
+    /// Whether a record passes whose fields are in the JSON object `row`. `None` if that may depend on an unknown field,
+    /// or on a value that is [`INCOMPARABLE`].
     pub fn decide(&self, record: RecordView<'_>, row: &[u8], is_unknown: impl Fn(&str) -> bool) -> Option<bool> {
         let mut values = Picked::default();
         self.picker.pick(row, &mut values).ok()?;

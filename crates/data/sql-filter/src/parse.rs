@@ -8,7 +8,7 @@ use sqlparser::ast::{
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, Tokenizer};
-use thalweg_formats::{ColumnType, Number, Scalar};
+use thalweg_formats::{ColumnType, Number, Scalar, TimeUnit};
 use thalweg_types::visible;
 
 use crate::condition::{Condition, Constant, Operand};
@@ -19,6 +19,13 @@ use crate::like::Pattern;
 const BYTES_MAX: usize = 2_048;
 /// Levels of parentheses and the like. The parser needs a large frame of the stack for each.
 const DEPTH_MAX: usize = 12;
+/// The functions that state the unit of a numeric time. Queries have the same ones.
+const TIME_FUNCTIONS: [(&str, TimeUnit); 4] = [
+    ("to_timestamp_seconds", TimeUnit::Seconds),
+    ("to_timestamp_millis", TimeUnit::Milliseconds),
+    ("to_timestamp_micros", TimeUnit::Microseconds),
+    ("to_timestamp_nanos", TimeUnit::Nanoseconds),
+];
 
 /// Why a text is no filter.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -126,13 +133,18 @@ impl Members {
     }
 
     fn compare(&mut self, operand: &Expr, accepts: Accepts, other: &Expr) -> Result<Condition, FilterError> {
-        let operand = self.operand(operand)?;
-        let constant = match (&operand, constant(other)?) {
-            (Operand::Time | Operand::ProducerTime, Constant::Text(text)) => time(&text)?,
-            (Operand::Time | Operand::ProducerTime, Constant::Number(_) | Constant::Boolean(_)) => {
-                return Err(FilterError::Time(other.to_string()));
-            }
-            (_, constant) => constant,
+        let (field, unit) =
+            TIME_FUNCTIONS.iter().find_map(|(name, unit)| Some((argument(operand, name)?, *unit))).unzip();
+        let operand = match self.operand(field.unwrap_or(operand))? {
+            found if unit.is_none() || matches!(found, Operand::Member(..)) => found,
+            _ => return Err(unsupported(operand)),
+        };
+        let is_time = unit.is_some() || matches!(operand, Operand::Time | Operand::ProducerTime);
+        let constant = match constant(other)? {
+            Constant::Text(text) if is_time => Constant::Time(micros(&text)?, unit),
+            Constant::Number(_) | Constant::Boolean(_) if is_time => return Err(FilterError::Time(other.to_string())),
+            Constant::Time(micros, _) => Constant::Time(micros, unit),
+            constant => constant,
         };
         Ok(Condition::Compare(operand, accepts, constant))
     }
@@ -151,8 +163,10 @@ impl Members {
                 _ => self.member(name, &[]),
             }),
             Expr::CompoundIdentifier(names) if !names.is_empty() => Ok(self.member(&names[0], &names[1..])),
-            Expr::Function(call) => header_name(call).map(Operand::Header).ok_or_else(|| unsupported(expression)),
-            _ => Err(unsupported(expression)),
+            _ => match argument(expression, "header").map(constant) {
+                Some(Ok(Constant::Text(name))) => Ok(Operand::Header(name)),
+                _ => Err(unsupported(expression)),
+            },
         }
     }
 
@@ -169,13 +183,13 @@ impl Members {
     }
 }
 
-/// The name in `header('NAME')`.
-fn header_name(call: &ast::Function) -> Option<String> {
+/// The only argument, if the expression is a call of this function.
+fn argument<'e>(expression: &'e Expr, function: &str) -> Option<&'e Expr> {
+    let Expr::Function(call) = expression else { return None };
     let FunctionArguments::List(list) = &call.args else { return None };
     let [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))] = &list.args[..] else { return None };
     // The text shows anything else that the call has, such as DISTINCT or OVER.
-    let is_plain = call.to_string().eq_ignore_ascii_case(&format!("header({argument})"));
-    if let (true, Ok(Constant::Text(name))) = (is_plain, constant(argument)) { Some(name) } else { None }
+    call.to_string().eq_ignore_ascii_case(&format!("{function}({argument})")).then_some(argument)
 }
 
 type Accepts = fn(Ordering) -> bool;
@@ -211,15 +225,15 @@ fn constant(expression: &Expr) -> Result<Constant, FilterError> {
             _ => Err(unsupported(expression)),
         },
         Expr::TypedString(typed) if matches!(typed.data_type, DataType::Timestamp(..) | DataType::Date) => {
-            time(&typed.value.value.clone().into_string().unwrap_or_default())
+            Ok(Constant::Time(micros(&typed.value.value.clone().into_string().unwrap_or_default())?, None))
         }
         _ => Err(unsupported(expression)),
     }
 }
 
-fn time(text: &str) -> Result<Constant, FilterError> {
+pub(crate) fn micros(text: &str) -> Result<i64, FilterError> {
     match Scalar::of_text(text, &ColumnType::Timestamp) {
-        Some(Scalar::Integer(micros)) if text.contains('-') => Ok(Constant::Time(micros)),
+        Some(Scalar::Integer(micros)) if text.contains('-') => Ok(micros),
         _ => Err(FilterError::Time(text.to_owned())),
     }
 }

@@ -454,6 +454,7 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
     let deliveries = cluster.client().deliveries();
     let (mut records, mut refused, mut after) = (0, 0, String::new());
     let mut skipped = 0;
+    let mut skipped_records = 0;
     let mut superseded = 0;
     let mut waiting = 0;
     loop {
@@ -461,6 +462,7 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
         let retried = cluster.change(format!("delivering records of `{}` again", args.name), LOOK, retrying).await?;
         (records, refused) = (records + retried.records, refused + retried.refused);
         skipped += retried.skipped_objects;
+        skipped_records += retried.skipped_records;
         superseded += retried.superseded;
         waiting += retried.waiting;
         after = retried.next;
@@ -474,8 +476,16 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
              access key and the one that created the delivery must cover all streams"
         ));
     }
+    if skipped_records > 0 {
+        tell(&format!(
+            "records removed without a row: {skipped_records}. The current options, such as --where, skip them"
+        ));
+    }
     if superseded > 0 {
-        tell(&format!("obsolete entries removed: {superseded}. The delivery has processed their records again since"));
+        tell(&format!(
+            "obsolete entries removed: {superseded}. The delivery has processed their records again, or later \
+             records have replaced them"
+        ));
     }
     if waiting > 0 {
         tell(&format!(
@@ -488,10 +498,14 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
         "records": records,
         "refused": refused,
         "skipped_objects": skipped,
+        "skipped_records": skipped_records,
         "superseded": superseded,
         "waiting": waiting,
     });
-    let facts = [("delivered again", (records - refused).to_string()), ("refused again", refused.to_string())];
+    let facts = [
+        ("delivered again", (records - refused - skipped_records).to_string()),
+        ("refused again", refused.to_string()),
+    ];
     Ok(print_facts(args.output.format(), &facts, &object)?)
 }
 

@@ -55,6 +55,7 @@ pub(crate) fn section(health: &ReaderHealth) -> Markup {
             @if !health.name.is_empty() {
                 dl.facts {
                     (fact(if health.kind() == ReaderKind::Schedule { "Windows" } else { "Records" }, html! { @if health.partial_counts { "at least " } (counts.join(", ")) }))
+                    @if health.records_skipped > 0 { (fact("Skipped records", units::number(health.records_skipped))) }
                     @if let Some(fields) = health.unmapped_summary() { (fact("Unmapped fields", text::line(&fields))) }
                     @if health.last_success_ms > 0 { (fact("Last success", units::instant(UnixMillis(health.last_success_ms)))) }
                     @if health.last_error_ms > 0 {

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use thalweg_client::backup::{JobKind, JobResource};
 use thalweg_client::deliveries::{
-    Delivery, DeliverySettings, DestinationKind, MappingSettings, RequestSettings, TableSettings,
+    Delivery, DeliveryPreview, DeliverySettings, DestinationKind, MappingSettings, RequestSettings, TableSettings,
 };
 use thalweg_client::{Client, Reason, wire};
 use thalweg_formats::{Split, TimeUnit};
@@ -102,7 +102,7 @@ fn split(given: &str) -> Result<String, String> {
     given.parse::<Split>().map(|split| split.to_string()).map_err(|error| error.to_string())
 }
 
-fn time_unit(given: &str) -> Result<String, String> {
+pub(super) fn time_unit(given: &str) -> Result<String, String> {
     given.parse::<TimeUnit>().map(|unit| unit.to_string()).map_err(|error| error.to_string())
 }
 
@@ -275,12 +275,14 @@ pub(super) async fn apply(cluster: &Cluster, step @ Step { name, after, .. }: &S
         Action::Create => {
             let stream = forms::stream(&after["stream"].text())?;
             let predecessor = after["continue_from"].text();
-            if predecessor.is_empty()
-                && DestinationKind::of(&after["to"].text()).is_table()
-                && let Ok(Ok(preview)) = timeout(CHECK_TIMEOUT, deliveries.preview(name, &stream, settings(step))).await
-                && !preview.existing_rows.is_empty()
-            {
-                (cluster.warn)(&format!("delivery `{name}`: {}", preview.existing_rows));
+            if predecessor.is_empty() && DestinationKind::of(&after["to"].text()).is_table() {
+                let warning = match timeout(CHECK_TIMEOUT, deliveries.preview(name, &stream, settings(step))).await {
+                    Ok(Ok(preview)) => preview.existing_rows,
+                    Ok(Err(_)) | Err(_) => DeliveryPreview::ROWS_UNKNOWN.to_owned(),
+                };
+                if !warning.is_empty() {
+                    (cluster.warn)(&format!("delivery `{name}`: {warning}"));
+                }
             }
             let start = forms::start(cluster, step);
             deliveries.create_continuing(name, &stream, settings(step), start, paused, &predecessor).await?;

@@ -5,12 +5,12 @@
 //!
 //! Holds: records keep their order, and the result does not depend on which schemas were cached.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use thalweg_client::{SequenceNumber, UserRecord};
 use thalweg_formats::Column;
-use thalweg_mapping::{Mapped, RowFacts, Schemas};
+use thalweg_mapping::{Mapped, RowFacts, Schemas, UsedRules};
 use thalweg_sink::compute;
 use thalweg_types::RecordView;
 
@@ -39,6 +39,7 @@ pub(super) struct Decoding {
     is_indivisible: bool,
     last: Option<SequenceNumber>,
     growth_bytes: usize,
+    used: UsedRules,
 }
 
 impl Decoding {
@@ -54,7 +55,9 @@ impl Decoding {
         if self.growth_bytes >= GROWTH_BYTES_MAX {
             return Err(NO_MEMORY.to_owned());
         }
-        let Some(mut mapped) = self.mapping.stage.apply(view(record), &self.schemas)? else { return Ok(None) };
+        let Some(mut mapped) = self.mapping.stage.apply(view(record), &self.schemas, &mut self.used)? else {
+            return Ok(None);
+        };
         if let TableColumns::Same(schema) = columns
             && let Some(data) = mapped.facts.conform(&mapped.data, schema.columns())?
         {
@@ -85,6 +88,7 @@ impl Contents {
             is_indivisible: false,
             last: None,
             growth_bytes: 0,
+            used: UsedRules::default(),
         });
         Contents { decoding, ..self }
     }
@@ -96,6 +100,17 @@ impl Contents {
 
     pub(crate) fn is_mapped(&self) -> bool {
         self.decoding.is_some()
+    }
+
+    /// With a mapping, the number of records that make no row and are not refused.
+    pub(crate) fn skipped(&self) -> u64 {
+        if self.is_mapped() { self.dropped } else { 0 }
+    }
+
+    /// Whether each rule of `--map` has filled its column, by the rule's text. Empty if no record has shown that.
+    pub(crate) fn used_rules(&self) -> BTreeMap<String, bool> {
+        let flags = self.decoding.iter().flat_map(|decoding| decoding.used.flags());
+        self.definition.mapping.map.iter().cloned().zip(flags.copied()).collect()
     }
 
     /// Whether [`Contents::decoded`] has work to do.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use thalweg_client::UserRecord;
-use thalweg_mapping::Stage;
+use thalweg_mapping::{Stage, UsedRules};
 use thalweg_types::{RecordView, visible};
 
 use super::Contents;
@@ -14,12 +14,23 @@ use crate::record_id::record_id;
 impl Contents {
     /// Warnings about a sample whose records are not refused, but may make the wrong rows.
     pub(crate) fn suspicions(&self) -> Vec<String> {
-        [self.nothing_matches(), self.several_schemas(), self.several_tables()].into_iter().flatten().collect()
+        [self.nothing_matches(), self.unused_rules(), self.several_schemas(), self.several_tables()]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     fn nothing_matches(&self) -> Option<String> {
         (!self.definition.mapping.filter.is_empty() && self.records > 0 && self.kept() == 0)
             .then(|| "no sampled record matches --where: check its field names and values".to_owned())
+    }
+
+    fn unused_rules(&self) -> Option<String> {
+        let unused = self.used_rules().into_iter().filter(|(_, is_used)| !is_used);
+        let rules = Vec::from_iter(unused.map(|(rule, _)| format!("`{}`", visible(&rule)))).join(", ");
+        (!rules.is_empty()).then(|| {
+            format!("no sampled record contains the source of --map {rules}: correct it, or append ? if it is optional")
+        })
     }
 
     fn several_schemas(&self) -> Option<String> {
@@ -45,7 +56,7 @@ impl Contents {
         let log = Stage::new(&self.definition.stage_options(), &[]).ok()?;
         let table = |record: &UserRecord| {
             let data = self.originals.get(&record_id(record))?;
-            let mapped = log.apply(RecordView { data, ..view(record) }, schemas).ok()??;
+            let mapped = log.apply(RecordView { data, ..view(record) }, schemas, &mut UsedRules::default()).ok()??;
             Some(visible(serde_json::from_slice::<Value>(&mapped.data).ok()?["_source_table"].as_str()?).to_string())
         };
         let mut tables = self.unsorted.iter().filter_map(table);

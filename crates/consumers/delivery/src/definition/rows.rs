@@ -71,11 +71,11 @@ impl Definition {
 }
 
 impl Parsed {
-    /// The declared columns of Parquet files, if any. A change log also gets those that tell a delete from an insert.
-    pub(crate) fn parquet_columns(&self) -> Vec<Column> {
+    /// The declared columns, if any. A change log also gets those that tell a delete from an insert.
+    pub(crate) fn declared_columns(&self) -> Vec<Column> {
         let mapping = &self.definition.mapping;
         let of_log = match mapping.change_events.as_str() {
-            _ if self.columns.is_empty() => "",
+            _ if self.columns.is_empty() || !self.definition.rows.key.is_empty() => "",
             "" if mapping.tombstones.is_empty() => "",
             "debezium" => "_op string, _unchanged array<string>",
             _ => "_op string",
@@ -96,7 +96,7 @@ impl Parsed {
         Settings {
             rows: rows.clone(),
             matching: table.matching.clone(),
-            columns: self.columns.clone(),
+            columns: self.declared_columns(),
             only_columns: table.only_columns,
             time_unit: self.time_unit,
             refuse_unmapped: self.definition.refuses_unmapped(),

@@ -86,8 +86,8 @@ impl DeliveryApi {
     }
 
     /// A warning if the delivery with this name, which need not exist yet, may duplicate the rows of its table.
-    pub(super) async fn existing_rows(&self, name: &str, sink: &dyn Sink) -> Option<String> {
+    pub(super) async fn existing_rows(&self, name: &str, sink: &dyn Sink) -> Result<Option<String>, SinkError> {
         let (own, others) = self.writers(name);
-        predecessor::warning(&sink.survey().await.ok()?, own.as_deref(), &others)
+        Ok(predecessor::warning(&sink.survey().await?, own.as_deref(), &others))
     }
 }

@@ -53,7 +53,10 @@ impl DeliveryApi {
             self.check_table(&parsed, &target, &table, &stream),
             timeout(CHECK_TIMEOUT, self.existing_rows(&request.name, table.sink)),
         );
-        let existing_rows = existing_rows.ok().flatten().unwrap_or_default();
+        let existing_rows = match existing_rows {
+            Ok(Ok(warning)) => warning.unwrap_or_default(),
+            Ok(Err(_)) | Err(_) => PreviewDeliveryResponse::ROWS_UNKNOWN.to_owned(),
+        };
         Ok(PreviewDeliveryResponse { objects: vec![masked_address(&definition.to)], problems, existing_rows })
     }
 

@@ -81,13 +81,14 @@ impl DeliveryApi {
         let retried = retry.run(after).await;
         // A call that fails may have written some objects too.
         let noted = self.note_receipts(name, &parsed, &target).await;
-        let Retried { records, refused, skipped_objects, superseded, waiting, next } = retried?;
+        let Retried { records, refused, skipped_records, skipped_objects, superseded, waiting, next } = retried?;
         let retried = Tally::new(records.saturating_sub(refused) + superseded, self.clock.now());
         self.jobs.add_counts(&found, &ReaderCounts { retried, ..ReaderCounts::default() }).await;
         noted?;
         Ok(RetryDeliveryResponse {
             records,
             refused,
+            skipped_records,
             skipped_objects,
             superseded,
             waiting,

@@ -80,17 +80,18 @@ impl Table<'_> {
         Ok(state)
     }
 
-    /// Writes the contents of an error object, and returns the records that are refused again.
+    /// Writes the contents of an error object. Returns the records that are refused again, and the number of outdated ones.
     pub(crate) async fn retry(
         &self,
         id: u64,
         pass: Option<u64>,
         contents: Contents,
-    ) -> Result<Vec<Failed>, TargetError> {
+    ) -> Result<(Vec<Failed>, u64), TargetError> {
         let rows = Rows::of(contents);
         let Attempt { writer, now, random, .. } = self.attempt.clone();
         let retry = Retry { writer, id, records: rows.records.clone(), now, random: random ^ id };
-        let Retried { receipt, refused } = self.sink.retry(&retry).await.map_err(|error| self.with_remedy(error))?;
+        let Retried { receipt, refused, outdated } =
+            self.sink.retry(&retry).await.map_err(|error| self.with_remedy(error))?;
         let (taken, failed) = compute(move || {
             let indexes: BTreeSet<usize> = refused.iter().map(|refusal| refusal.index).collect();
             let taken = (0..rows.records.len()).filter(|index| !indexes.contains(index));
@@ -106,7 +107,7 @@ impl Table<'_> {
                 errors.delete(&self.copy_name(receipt - COPIES_MAX)).await?;
             }
         }
-        Ok(failed)
+        Ok((failed, outdated))
     }
 
     /// Returns the records of a lost receipt to the error output, if their copy exists. A repeated call replaces its object.

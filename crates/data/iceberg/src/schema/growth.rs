@@ -4,6 +4,7 @@
 
 use thalweg_formats::{Column, ColumnType, Field, Inference, Matching, REST, RecordColumn};
 
+use super::untyped::UntypedFields;
 use super::{Schema, SchemaField, Type};
 use crate::Result;
 
@@ -30,6 +31,8 @@ pub(crate) struct Growth<'m> {
     pub(crate) reserved: Vec<String>,
     /// Whether a level gets `_rest` if one of its columns cannot hold a value.
     pub(crate) has_inferred_types: bool,
+    /// If set, no other field gets a column.
+    pub(crate) only: Option<UntypedFields>,
     matching: &'m Matching,
     /// `None` while given columns are added.
     inferred: Option<NewColumns>,
@@ -43,6 +46,7 @@ impl<'m> Growth<'m> {
             added: Vec::new(),
             reserved: Vec::new(),
             has_inferred_types: false,
+            only: None,
             matching,
             inferred: None,
             path: Vec::new(),
@@ -77,6 +81,9 @@ impl<'m> Growth<'m> {
                 self.extend_within(&field.name, &mut field.kind, &column.kind);
                 continue;
             }
+            if self.only.as_ref().is_some_and(|only| !only.contains(&self.path, &column.name)) {
+                continue;
+            }
             let gets_own = match self.inferred {
                 None => true,
                 Some(new) => {
@@ -91,6 +98,7 @@ impl<'m> Growth<'m> {
             }
             let new = if gets_own { Column { name, kind: column.kind.clone() } } else { rest.clone() };
             let listed = self.added.len();
+            let only = self.only.take();
             names.push(new.name.to_lowercase());
             fields.push(SchemaField {
                 id: self.next_id(),
@@ -101,6 +109,7 @@ impl<'m> Growth<'m> {
             });
             // The columns within a new one are a part of its type.
             self.added.truncate(listed);
+            self.only = only;
             self.added.push((self.path.clone(), new));
         }
     }

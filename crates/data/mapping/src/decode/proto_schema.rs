@@ -1,5 +1,8 @@
 //! Compiles `.proto` files.
 
+use base64_simd::STANDARD;
+use prost_reflect::prost::Message;
+use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{DescriptorPool, FileDescriptor, MessageDescriptor};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use thalweg_types::visible;
@@ -67,10 +70,22 @@ struct Sources<F>(F);
 impl<F: Fn(&str) -> Option<Result<String, String>>> FileResolver for Sources<F> {
     fn open_file(&self, name: &str) -> Result<File, protox::Error> {
         match (self.0)(name).or_else(|| built_in(name).map(Ok)) {
-            Some(text) => File::from_source(name, &text.map_err(protox::Error::new)?),
+            Some(text) => parse(name, &text.map_err(protox::Error::new)?),
             None => GoogleFileResolver::new().open_file(name),
         }
     }
+}
+
+/// Some serializers register a binary descriptor in base64, and some registries serve it unchanged. Source text is never
+/// valid base64, because it contains punctuation.
+fn parse(name: &str, text: &str) -> Result<File, protox::Error> {
+    let Ok(bytes) = STANDARD.decode_to_vec(text.trim()) else { return File::from_source(name, text) };
+    let descriptor = FileDescriptorProto::decode(bytes.as_slice()).map_err(protox::Error::new)?;
+    Ok(File::from_file_descriptor_proto(FileDescriptorProto {
+        name: Some(name.to_owned()),
+        source_code_info: None,
+        ..descriptor
+    }))
 }
 
 /// Common imports that a registry knows, and therefore does not list among a schema's references.
@@ -96,4 +111,42 @@ fn built_in(name: &str) -> Option<String> {
         _ => return None,
     };
     Some(format!("syntax = 'proto3'; package {}; {definitions}", name.rsplit_once('/')?.0.replace('/', ".")))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::{Decoder, Purpose};
+
+    fn compile(name: &str, text: String) -> Result<ProtoFile, String> {
+        let own = name.to_owned();
+        ProtoFile::compile(name, move |name| (name == own).then(|| Ok(text.clone())))
+    }
+
+    fn descriptor() -> Vec<u8> {
+        let text = "syntax = 'proto3'; enum E { Z = 0; } message A { int32 id = 1; map<string, E> m = 2; oneof o { A a = 3; } }";
+        compile("original.proto", text.to_owned()).unwrap().0.file_descriptor_proto().encode_to_vec()
+    }
+
+    fn decode(descriptor: &[u8]) -> Result<String, String> {
+        let file = compile("registered.proto", STANDARD.encode_to_string(descriptor))?;
+        Decoder::protobuf(&file.descriptors(), "A", Purpose::Delivery)?.decode(&[8, 5, 18, 0, 26, 0])
+    }
+
+    #[test]
+    fn a_descriptor_in_base64_is_a_schema() {
+        assert!(decode(&descriptor()).unwrap().contains(r#""id":5"#));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(2_000))]
+        #[test]
+        fn a_damaged_descriptor_does_not_panic(at in any::<prop::sample::Index>(), byte in prop_oneof![0..20_u8, any::<u8>()]) {
+            let mut bytes = descriptor();
+            *at.get_mut(&mut bytes) = byte;
+            drop(decode(&bytes));
+        }
+    }
 }

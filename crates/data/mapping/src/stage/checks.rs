@@ -4,14 +4,28 @@ use thalweg_formats::Json;
 
 use super::Stage;
 use super::event::{Change, Event, Feed};
-use super::row::{Context, Row};
+use super::row::{Context, OP, Row};
 use super::rule::is_same_name;
+use crate::OptionsError;
 use crate::value::spelling::shown;
 
 /// What Debezium writes for a `NOT NULL` column that a delete does not contain.
 const MADE_UP: [&str; 2] = ["", "0"];
 
 impl Stage {
+    /// Rejects a filter such as `_op <> 'd'`, which would exclude nothing.
+    pub(super) fn checked(self) -> Result<Stage, OptionsError> {
+        let is_mapped = self.rules.iter().any(|rule| is_same_name(&rule.column, OP));
+        let words: Vec<_> = self.filter.iter().flat_map(|filter| filter.strings_of(OP)).collect();
+        let is_valid = |word: &String| Change::ALL.iter().any(|change| change.name() == word);
+        if self.has_deletes() && !is_mapped && !words.iter().all(is_valid) {
+            return Err(OptionsError::Usage(
+                "--where: `_op` is 'snapshot', 'insert', 'update', 'upsert', 'delete' or 'truncate'",
+            ));
+        }
+        Ok(self)
+    }
+
     /// `passes` is the result of the filter.
     pub(super) fn check(
         &self,

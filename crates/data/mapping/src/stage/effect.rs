@@ -3,17 +3,18 @@
 //! Holds: with change events, a key and a filter, the table contains exactly those rows of the source that match the filter.
 
 use thalweg_formats::{Json, RecordColumn};
+use thalweg_sql_filter::{Filter, INCOMPARABLE};
 
-use super::Stage;
-use super::event::{Change, Event, is_unavailable};
+use super::event::{Change, Event, Feed, is_unavailable};
 use super::row::{Context, EVENT, Field, OP, Row, SOURCE_SCHEMA, SOURCE_TABLE, SOURCE_TIME, UNCHANGED};
 use super::rule::is_same_name;
+use super::{Stage, UsedRules};
 use crate::Operation;
 use crate::value::spelling::{self, shown};
 
 const TRUNCATED: &str = "the source table was truncated, and that cannot be ordered with the changes in other shards: \
     truncate this table too, and take a new snapshot of the source";
-const UNDECIDED: &str = "--where needs a large value that this update does not contain: set REPLICA IDENTITY FULL on \
+const UNDECIDED: &str = "needs a large value that this update does not contain: set REPLICA IDENTITY FULL on \
     the source table";
 
 #[derive(Default)]
@@ -21,34 +22,44 @@ pub(super) struct Effect {
     pub(super) json: String,
     pub(super) operation: Operation,
     pub(super) unchanged: Vec<String>,
+    pub(super) is_logged_removal: bool,
+    pub(super) delete_matches: Vec<bool>,
 }
 
 impl Stage {
-    pub(super) fn effect(&self, event: &Event<'_>, context: Context<'_>) -> Result<Option<Effect>, String> {
+    pub(super) fn effect(
+        &self,
+        event: &Event<'_>,
+        context: Context<'_>,
+        used: &mut UsedRules,
+    ) -> Result<Option<Effect>, String> {
         let row = self.row(event, event.row, context)?;
         // Outside the key, a delete may contain nulls or made-up zeros.
         let is_in_source_key = |name: &str| context.key.is_ok_and(|key| key.get(name).is_some());
         let is_reliable = |field: &Field<'_>| self.identifies(field) || is_in_source_key(&field.name);
         let may_concern_table = || self.passes(&row, context, |field| field.is_some_and(is_reliable)) != Some(false);
+        let deletes = self.delete_where.as_ref().map(|condition| evaluate("--delete-where", condition, &row, context));
         let passes = match event.change {
             Change::Delete | Change::Truncate => may_concern_table(),
-            _ if self.matches_delete_where(&row, context) => {
+            // Such a record may lack the fields that the filter reads.
+            _ if matches!(deletes, Some(Ok(true) | Err(_))) => {
                 self.passes(&row, context, |it| it.is_some()) != Some(false)
             }
-            _ => match self.passes(&row, context, |_| true) {
-                Some(passes) => passes,
-                None => return Err(row.to_json(|_| true).err().unwrap_or_else(|| UNDECIDED.to_owned())),
-            },
+            _ => self.filter.as_ref().map_or(Ok(true), |filter| evaluate("--where", filter, &row, context))?,
         };
         self.check(event.change, passes, &row, context)?;
+        // A rule may be the reason why the filter rejects every row, so rejected rows count too.
+        if !event.change.removes() {
+            used.add(&self.rules, &row);
+        }
         if self.key.is_empty() {
-            return passes.then(|| log_entry(row)).transpose();
+            return passes.then(|| log_entry(row, event.change)).transpose();
         }
         let former = self.row_with_former_key(event, &row, context)?;
         match event.change {
             Change::Truncate if passes => Err(TRUNCATED.to_owned()),
             Change::Delete if passes => self.delete(&row).map(Some),
-            _ if passes => self.upsert(&row, former.as_ref()).map(Some),
+            _ if passes => self.upsert(&row, former.as_ref(), deletes.transpose()?).map(Some),
             // The row may have matched the filter before this update, or before a repeated snapshot.
             Change::Update | Change::Snapshot => match former {
                 Some(former) if self.passes(&former, context, |it| it.is_some_and(is_reliable)) != Some(false) => {
@@ -79,7 +90,8 @@ impl Stage {
             row.add_metadata(SOURCE_TIME, origin.time.as_deref().unwrap_or("null").to_owned(), is_hidden);
             row.add_metadata(EVENT, origin.envelope, true);
         }
-        row.apply(&self.rules, context)?;
+        let has_fillers = self.feed == Some(Feed::Debezium) && event.change == Change::Delete;
+        row.apply(&self.rules, Context { has_fillers, ..context })?;
         if event.change == Change::Delete && event.origin.is_none() {
             self.complete_tombstone(&mut row, context)?;
         }
@@ -109,16 +121,7 @@ impl Stage {
         context: Context<'_>,
         is_known: impl Fn(Option<&Field<'_>>) -> bool,
     ) -> Option<bool> {
-        let Some(filter) = &self.filter else { return Some(true) };
-        let fields = filter.fields().iter().filter_map(|name| Some((name.as_str(), row.get(name)?.json()?)));
-        let is_unknown = |name: &str| !is_known(row.get(name)) || row.get(name).is_some_and(|it| it.json().is_none());
-        filter.decide(context.record, spelling::object(fields).as_bytes(), is_unknown)
-    }
-
-    fn matches_delete_where(&self, row: &Row<'_>, context: Context<'_>) -> bool {
-        let (Some(condition), Some(_)) = (&self.delete_where, &self.filter) else { return false };
-        row.to_json(|_| true)
-            .is_ok_and(|json| condition.decide(context.record, json.as_bytes(), |_| false) == Some(true))
+        self.filter.as_ref().map_or(Some(true), |filter| decide(filter, row, context, is_known))
     }
 
     /// The row before an update that changed its key.
@@ -152,23 +155,51 @@ impl Stage {
         Ok(Effect {
             json: row.to_json(|field| self.identifies(field))?,
             operation: Operation::Delete,
-            unchanged: vec![],
+            ..Effect::default()
         })
     }
 
-    fn upsert(&self, row: &Row<'_>, former: Option<&Row<'_>>) -> Result<Effect, String> {
-        let (json, unchanged) = (row.to_json(|_| true)?, row.unchanged().map(str::to_owned).collect());
+    fn upsert(&self, row: &Row<'_>, former: Option<&Row<'_>>, deletes: Option<bool>) -> Result<Effect, String> {
+        let unchanged = row.unchanged().map(str::to_owned).collect();
+        let objects = 1 + usize::from(former.is_some());
+        let delete_matches = deletes.map_or_else(Vec::new, |deletes| vec![deletes; objects]);
+        let upsert = Effect { json: row.to_json(|_| true)?, unchanged, delete_matches, ..Effect::default() };
         Ok(match former {
-            Some(former) => Effect { json: self.delete(former)?.json + &json, operation: Operation::Rekey, unchanged },
-            None => Effect { json, operation: Operation::Upsert, unchanged },
+            Some(former) => {
+                Effect { json: self.delete(former)?.json + &upsert.json, operation: Operation::Rekey, ..upsert }
+            }
+            None => upsert,
         })
     }
 }
 
-fn log_entry(mut row: Row<'_>) -> Result<Effect, String> {
+fn decide(
+    filter: &Filter,
+    row: &Row<'_>,
+    context: Context<'_>,
+    is_known: impl Fn(Option<&Field<'_>>) -> bool,
+) -> Option<bool> {
+    let fields = filter.fields().iter().filter_map(|name| Some((name.as_str(), row.get(name)?.json()?)));
+    let is_unknown = |name: &str| !is_known(row.get(name)) || row.get(name).is_some_and(|it| it.json().is_none());
+    filter.decide(context.record, spelling::object(fields).as_bytes(), is_unknown)
+}
+
+/// The result of an option's condition for a complete row, or the reason why it has none.
+fn evaluate(option: &str, filter: &Filter, row: &Row<'_>, context: Context<'_>) -> Result<bool, String> {
+    decide(filter, row, context, |_| true).ok_or_else(|| {
+        if filter.fields().iter().filter_map(|name| row.get(name)).all(|field| field.json().is_some()) {
+            return format!("{option} {INCOMPARABLE}");
+        }
+        row.to_json(|_| true).err().unwrap_or_else(|| format!("{option} {UNDECIDED}"))
+    })
+}
+
+fn log_entry(mut row: Row<'_>, change: Change) -> Result<Effect, String> {
     let unchanged: Vec<_> = row.unchanged().map(spelling::string).collect();
     if !unchanged.is_empty() {
         row.add_metadata(UNCHANGED, format!("[{}]", unchanged.join(",")), false);
     }
-    Ok(Effect { json: row.to_json(|_| true)?, ..Effect::default() })
+    // A rule may rename or drop `_op` on purpose.
+    let is_logged_removal = change.removes() && row.fills(OP);
+    Ok(Effect { json: row.to_json(|_| true)?, is_logged_removal, ..Effect::default() })
 }

@@ -32,6 +32,13 @@ pub(super) enum Change {
 }
 
 impl Change {
+    pub(super) const ALL: [Change; 6] =
+        [Change::Snapshot, Change::Insert, Change::Update, Change::Delete, Change::Truncate, Change::Upsert];
+
+    pub(super) fn removes(self) -> bool {
+        matches!(self, Change::Delete | Change::Truncate)
+    }
+
     /// The value of the column `_op`.
     pub(super) fn name(self) -> &'static str {
         match self {

@@ -6,12 +6,13 @@ use thalweg_formats::{Json, TimeUnit, data_text, key_bytes};
 use thalweg_types::RecordView;
 
 use super::conversion::Conversion;
+use super::event::is_unavailable;
 use super::rule::{Rule, Source, is_same_name};
 use crate::ROW_BYTES_MAX;
 use crate::value::spelling::{self, shown};
 use crate::value::time;
 
-pub(super) const OP: &str = "_op";
+pub(crate) const OP: &str = "_op";
 pub(super) const SOURCE_SCHEMA: &str = "_source_schema";
 pub(super) const SOURCE_TABLE: &str = "_source_table";
 pub(super) const SOURCE_TIME: &str = "_source_time";
@@ -60,6 +61,8 @@ pub(super) struct Context<'r> {
     pub(super) record: RecordView<'r>,
     /// Null if the record has none, or if nothing needs it decoded.
     pub(super) key: Result<Json<'r>, &'r str>,
+    /// Whether an empty string may stand for a value that the source did not send, as in Debezium's deletes.
+    pub(super) has_fillers: bool,
 }
 
 pub(super) struct Row<'r>(pub(super) Vec<Field<'r>>);
@@ -85,6 +88,11 @@ impl<'r> Row<'r> {
     /// The field that would fill this column, or else a hidden one of that name.
     pub(super) fn get(&self, name: &str) -> Option<&Field<'r>> {
         self.position(name).map(|at| &self.0[at])
+    }
+
+    /// Whether a field fills this column.
+    pub(super) fn fills(&self, column: &str) -> bool {
+        self.visible().any(|field| is_same_name(&field.name, column))
     }
 
     fn position(&self, name: &str) -> Option<usize> {
@@ -130,7 +138,12 @@ impl<'r> Row<'r> {
         })
     }
 
-    fn evaluate(&self, rule: &'r Rule, rules: &[Rule], Context { record, key, .. }: Context<'r>) -> Option<Field<'r>> {
+    fn evaluate(
+        &self,
+        rule: &'r Rule,
+        rules: &[Rule],
+        Context { record, key, has_fillers }: Context<'r>,
+    ) -> Option<Field<'r>> {
         let raw = |bytes: &[u8]| match rule.conversion.is_some_and(Conversion::reads_bytes) {
             true => Value::from(spelling::bytes(bytes)),
             false => Value::from(spelling::string(&data_text(bytes))),
@@ -147,7 +160,11 @@ impl<'r> Row<'r> {
                 let field = namesake.filter(|_| !is_moved(&rule.column)).unwrap_or(field);
                 is_content = field.is_content;
                 match &field.value {
-                    Value::Json(json) if !path.is_empty() => at(Json::parse(json).ok()?, path)?.into(),
+                    Value::Json(json) if !path.is_empty() => {
+                        let found = at(Json::parse(json).ok()?, path)?;
+                        let is_unchanged = Json::parse(&found).is_ok_and(is_unavailable);
+                        if is_unchanged { Value::Unchanged } else { found.into() }
+                    }
                     whole => whole.clone(),
                 }
             }
@@ -162,7 +179,10 @@ impl<'r> Row<'r> {
             Source::ProducerTime => timestamp(record.attributes.marks().producer_time_ms?),
         };
         let value = match (value, rule.conversion) {
-            (Value::Json(json), Some(conversion)) => conversion.apply(&json).map_or_else(Value::Invalid, Value::from),
+            (Value::Json(json), Some(conversion)) => match conversion.apply(&json) {
+                Err(_) if has_fillers && json == r#""""# => Json::NULL.into(),
+                converted => converted.map_or_else(Value::Invalid, Value::from),
+            },
             (value, _) => value,
         };
         Some(Field { name: rule.column.as_str().into(), value, is_content, is_hidden: false })
@@ -198,7 +218,7 @@ pub(super) fn check_size(bytes: usize) -> Result<(), String> {
 
 /// The JSON at a path. The path continues into a string that contains JSON, as a `jsonb` column from Debezium does.
 fn at(value: Json<'_>, path: &[String]) -> Option<String> {
-    let Some((step, rest)) = path.split_first().filter(|_| !value.is_null()) else {
+    let Some((step, rest)) = path.split_first().filter(|_| !value.is_null() && !is_unavailable(value)) else {
         return Some(value.as_written().to_owned());
     };
     let text = value.text();

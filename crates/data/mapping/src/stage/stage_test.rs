@@ -20,7 +20,8 @@ pub(crate) fn apply(stage: &Stage, key: Option<&[u8]>, value: Option<&[u8]>, reg
     let attributes = Attributes::new(marks, [Header::new("tenant", "0007")]).unwrap();
     let (attributes, data) = (attributes.view(), value.unwrap_or_default());
     let record = RecordView { shard: ShardId(0), arrived: UnixMillis(0), partition_key: "p0", attributes, data };
-    stage.apply(record, &stage.schema_ids(record).filter_map(|id| Some((id, registry.get(&id)?.clone()))).collect())
+    let schemas = stage.schema_ids(record).filter_map(|id| Some((id, registry.get(&id)?.clone()))).collect();
+    stage.apply(record, &schemas, &mut UsedRules::default())
 }
 
 pub(crate) fn run(stage: &Stage, value: impl ToString) -> Outcome {
@@ -59,6 +60,53 @@ fn rules_rename_copy_and_drop_fields() {
     ] {
         assert_eq!(text(run(&mapping(rules), record)), row, "{rules:?}");
     }
+}
+
+#[test]
+fn a_value_that_the_filter_cannot_compare_is_refused_if_it_matters() {
+    let stage = stage(serde_json::json!({"filter": "v > 100 OR at > DATE '2026-01-01' OR day > '2026-01-01'"}), &[]);
+    for record in [r#"{"v":"1,500"}"#, r#"{"at":253402214400000}"#, r#"{"day":20455}"#] {
+        assert!(run(&stage, record).unwrap_err().contains("cannot compare"), "{record}");
+    }
+    assert_eq!(text(run(&stage, r#"{"v":null}"#)), "skipped");
+    assert_eq!(text(run(&stage, r#"{"v":101,"at":5}"#)), r#"{"v":101,"at":5}"#);
+}
+
+#[test]
+fn a_path_to_an_unchanged_value_keeps_its_column() {
+    let rules = ["whole=_event.after.doc", "part=_event.after.doc.n", "doc="];
+    let stage = stage(serde_json::json!({"changes": "debezium", "map": rules}), &["id"]);
+    let mapped = run(&stage, r#"{"op":"u","after":{"id":1,"doc":"__debezium_unavailable_value"}}"#);
+    assert_eq!(mapped.unwrap().unwrap().facts.unchanged, ["whole", "part"]);
+}
+
+#[test]
+fn a_delete_condition_reads_dropped_fields() {
+    let stage = stage(serde_json::json!({"map": ["op="]}), &["id"]).with_delete_where("op = 'd'");
+    let mapped = run(&stage, r#"{"id":1,"op":"u"} {"id":1,"op":"d"}"#);
+    assert_eq!(mapped.unwrap().unwrap().facts.delete_matches, [false, true]);
+}
+
+#[test]
+fn timestamps_are_not_compared_as_text() {
+    let stage = stage(serde_json::json!({"map": ["t=t::s"], "filter": "t >= '1970-01-01 12:00:00'"}), &[]);
+    assert_eq!(text(run(&stage, r#"{"t":3600} {"t":43200}"#)), r#"{"t":"1970-01-01T12:00:00Z"}"#);
+}
+
+#[test]
+fn a_filter_must_name_operations_that_exist() {
+    let options = |filter: &str| Options { changes: "debezium".into(), filter: filter.into(), ..Options::default() };
+    assert!(Stage::new(&options("_op <> 'd'"), &[]).is_err());
+    assert!(Stage::new(&options("_op <> 'delete' AND op = 'd'"), &[]).is_ok());
+}
+
+#[test]
+fn a_logged_delete_needs_its_operation_but_not_its_fillers() {
+    let stage = stage(serde_json::json!({"changes": "debezium", "map": ["n=n::number"]}), &[]);
+    let facts = run(&stage, r#"{"op":"d","before":{"id":1,"n":""}}"#).unwrap().unwrap().facts;
+    assert!(facts.check_operation(["id"].into_iter()).is_err());
+    assert!(facts.check_operation(["id", "_op"].into_iter()).is_ok());
+    assert!(run(&stage, r#"{"op":"c","after":{"id":1,"n":""}}"#).is_err());
 }
 
 #[test]

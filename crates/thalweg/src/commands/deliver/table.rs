@@ -94,6 +94,7 @@ pub(super) async fn check(
     let checked = cluster.wait("checking the table", deliveries.preview(name, stream, settings.clone())).await;
     let mut preview = checked.unwrap_or_else(|error| DeliveryPreview {
         problems: vec![format!("the table was not checked: {error}")],
+        existing_rows: if is_table { DeliveryPreview::ROWS_UNKNOWN } else { "" }.to_owned(),
         ..DeliveryPreview::default()
     });
     if is_table && settings.errors.is_empty() {
