@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from cluster import padded
+from cluster import eventually, padded
 
 
 def test_a_small_stream_has_columns_for_all_its_fields(cluster):
@@ -52,6 +52,23 @@ def test_an_ambiguous_number_needs_its_time_unit(cluster):
     assert (json.loads(ended.stdout), "--time-unit" in ended.stderr) == ({"at": None}, True)
     assert cluster.run(*query, "--time-unit", "ms")[0]["at"].startswith("9999-12-31")
     assert "to_timestamp_millis" in cluster.attempt("sql", "SELECT at::timestamp(6) FROM expiring").stderr
+
+
+def test_schedules_and_filters_can_state_the_time_unit(cluster):
+    for stream in ("births", "birthdays"):
+        cluster.run("stream", "create", stream, "--shards", "1")
+    options = ["--every", "2s", "--into", "birthdays", "--columns", "births=born timestamp", "--time-unit", "ms"]
+    cluster.run("sql", "schedule", "create", "birthdays", *options, "SELECT born FROM births")
+    cluster.put("births", [("k", {"born": 31536000000})])
+    assert len(cluster.records("births", "--where", "to_timestamp_millis(born) = '1971-01-01'")) == 1
+    assert "time_unit: milliseconds" in cluster.attempt("export").stdout
+    worker = cluster.start("sql", "worker")
+    try:
+        assert "1971-01-01" in str(eventually(lambda: cluster.records("birthdays")))
+    finally:
+        worker.terminate()
+        worker.wait()
+        cluster.run("sql", "schedule", "delete", "birthdays", "--yes")
 
 
 def test_a_cast_infers_the_time_unit_whatever_the_types(cluster):

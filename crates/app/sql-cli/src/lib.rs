@@ -59,12 +59,16 @@ pub async fn run(mut args: SqlArgs) -> anyhow::Result<ExitCode> {
     outcome.map_err(with_exit)
 }
 
+fn parse_time_unit(given: Option<&str>) -> anyhow::Result<Option<TimeUnit>> {
+    let unit = given.map(str::parse::<TimeUnit>).transpose();
+    Ok(unit.map_err(|error| Failure::usage(format!("--time-unit: {error}")))?)
+}
+
 /// The options of queries, without the definitions of tables.
 fn query_options(args: &SqlArgs) -> anyhow::Result<Options> {
     let archives = ArchiveAccess { folder: args.archive_dir.clone(), s3: s3_access(args.connect.timeout)? };
     let read_bytes_max = if args.yes { u64::MAX } else { args.max_read };
-    let time_unit = args.time_unit.as_deref().map(str::parse::<TimeUnit>).transpose();
-    let time_unit = time_unit.map_err(|error| Failure::usage(format!("--time-unit: {error}")))?;
+    let time_unit = parse_time_unit(args.time_unit.as_deref())?;
     Ok(Options { archives, time_unit, read_bytes_max, pushes_down: !args.no_pushdown, ..options(&args.memory) })
 }
 

@@ -20,7 +20,7 @@ use thalweg_sql::schedule::{Schedule, Schedules, Stored, Timing, WindowProcesses
 use thalweg_sql::{Engine, Options, process};
 use thalweg_types::{Clock, SystemClock, UnixMillis, visible};
 
-use crate::{options, tables};
+use crate::{options, parse_time_unit, tables};
 
 /// A window that no worker has taken after this time shows that none runs, or that all are busy.
 const UNTAKEN_MS: u64 = 5_000;
@@ -84,7 +84,8 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
     let (every_ms, over_ms) = (millis(args.every), millis(args.over.unwrap_or(args.every)));
     let timing = Timing { every_ms, over_ms, by: args.by, delay_ms: args.delay.map_or(0, millis) };
     let tables = tables::definitions(&args.tables, &client).await?;
-    let engine = Engine::new(Options { tables, ..options(&args.memory) })?;
+    let time_unit = parse_time_unit(args.time_unit.as_deref())?;
+    let engine = Engine::new(Options { tables, time_unit, ..options(&args.memory) })?;
     let (name, query, into) = (args.name, args.query, (*args.into).clone());
     let schedule = Schedule { name: name.clone(), query, into, timing, tables: Default::default(), created: now };
     let schedule = cluster.wait("checking the query", complete(schedule, &engine, &client)).await?;

@@ -59,5 +59,5 @@ async fn of_schema(given: &str, client: &Client) -> anyhow::Result<TableDefiniti
         _ => text_file::read(file)?,
     };
     let columns = parse_columns(&text).map_err(|error| refuse(error.to_string()))?;
-    Ok(TableDefinition { format: RecordFormat::Json, columns: Some(columns), widens: None })
+    Ok(TableDefinition { format: RecordFormat::Json, columns: Some(columns), ..TableDefinition::default() })
 }

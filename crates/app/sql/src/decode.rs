@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use thalweg_formats::{Column, ColumnType, Picked, column_name, member};
+use thalweg_formats::{Column, ColumnType, Picked, TimeUnit, column_name, member};
 use thalweg_mapping::Purpose;
 
 pub use self::csv::CsvHead;
@@ -63,6 +63,9 @@ pub struct TableDefinition {
     /// Whether a number that does not fit widens its column. By default, only if the columns are not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub widens: Option<bool>,
+    /// The unit of numbers in timestamp and date columns. By default that of the engine's options.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_unit: Option<TimeUnit>,
 }
 
 /// Reads records of one format.
@@ -116,7 +119,7 @@ impl TableDefinition {
             }
         };
         let widens = self.widens.or(Some(self.columns.is_none()));
-        Ok((TableDefinition { format, columns: Some(columns), widens }, decoder))
+        Ok((TableDefinition { format, columns: Some(columns), widens, time_unit: self.time_unit }, decoder))
     }
 
     /// The definition as a window uses it. A stored one may not say whether its columns were given. They widen then, unless

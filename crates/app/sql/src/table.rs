@@ -88,6 +88,7 @@ impl StreamTable {
         let is_fixed = context.window.is_some() && given.columns.is_some() && !given.format.needs_sample();
         let sample = if is_fixed { Sample::default() } else { sample::take(&log).await? };
         let (mut definition, decoder) = given.complete(&sample.records)?;
+        definition.time_unit = definition.time_unit.or(context.options.time_unit);
         if let Some(archive) = archive.as_ref().filter(|_| given.columns.is_none()) {
             definition.columns = Some(archive.columns(&sample.records).await?);
         }
@@ -182,7 +183,7 @@ impl StreamTable {
         };
         let slices = archive.as_mut().map(|archive| std::mem::take(&mut archive.slices)).unwrap_or_default();
         let mut projection = Projection::new(schema, &self.columns, &self.decoder);
-        projection.time_unit = self.archive.as_ref().and_then(|it| it.time_unit).or(self.context.options.time_unit);
+        projection.time_unit = self.archive.as_ref().and_then(|it| it.time_unit).or(self.definition.time_unit);
         let projection = Arc::new(projection);
         let scan =
             Scan { table: self.clone(), statement: self.context.statement(), projection, bounds, limit, archive };

@@ -75,6 +75,10 @@ pub struct CreateArgs {
     /// Start with the window that contains this time, such as -1h, 12:00 or oldest [default: now]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time::parse)]
     pub from: Option<Moment>,
+    /// The unit of numbers in timestamp and date columns: seconds, milliseconds, microseconds, nanoseconds or days
+    /// [default: inferred for each number if only one unit is plausible]
+    #[arg(long, value_name = "UNIT")]
+    pub time_unit: Option<String>,
     #[command(flatten)]
     pub tables: TableArgs,
     #[command(flatten)]

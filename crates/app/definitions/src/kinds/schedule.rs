@@ -8,6 +8,7 @@ use thalweg_formats::{Column, ColumnType, format_columns, parse_columns};
 use thalweg_input::time;
 use thalweg_schedules::{Schedule, Schedules, Stored, Timing};
 
+use super::delivery::time_unit;
 use super::forms::{self, FROM, PAUSED};
 use super::{Listed, Settled, Table};
 use crate::setting::{Form, Rule, Setting, setting};
@@ -17,6 +18,7 @@ use crate::{Action, ApplyError, Cluster, Kind, Step};
 const TABLE_SETTINGS: &[Setting] = &[
     setting("columns", Form::Parsed(forms::columns)),
     setting("widens", Form::Flag),
+    setting("time_unit", Form::Parsed(time_unit)),
     setting("format", Form::Choice(&["json", "csv", "avro", "protobuf"])),
     setting("separator", Form::Text),
     setting("head", Form::Json),
@@ -100,6 +102,7 @@ fn table_values(stored: &Value) -> Values {
     values["separator"] = json!(values["separator"].count().and_then(char::from_u32));
     values["head"] = json!(values.get("head").map(Value::to_string));
     values["widens"] = stored["widens"].as_bool().unwrap_or(!columns.contains("decimal(")).into();
+    values["time_unit"] = stored["time_unit"].clone();
     values["columns"] = json!(Some(columns).filter(|columns| !columns.is_empty()));
     values
 }
@@ -109,7 +112,7 @@ fn stored_table(values: &Values) -> Value {
     format["format"] = values["format"].as_str().unwrap_or("json").into();
     format["separator"] = json!(values["separator"].text().bytes().next());
     format["head"] = serde_json::from_str(&values["head"].text()).unwrap_or_default();
-    json!({"format": format, "columns": columns(values), "widens": values["widens"]})
+    json!({"format": format, "columns": columns(values), "widens": values["widens"], "time_unit": values["time_unit"]})
 }
 
 async fn completed(cluster: &Cluster, Step { name, after, .. }: &Step) -> Result<Schedule, ApplyError> {

@@ -25,7 +25,8 @@ const PROTO: &str = "\u{feff}syntax = 'proto3';\r\npackage shop;\r\nimport 'goog
 fn table(format: RecordFormat, columns: Option<&str>, records: &[&[u8]]) -> Vec<Value> {
     let sample: Vec<_> = records.iter().map(|record| Bytes::copy_from_slice(record)).collect();
     let columns = columns.map(|text| crate::parse_columns(text).unwrap());
-    let (definition, decoder) = TableDefinition { format, columns, widens: None }.complete(&sample).unwrap();
+    let (definition, decoder) =
+        TableDefinition { format, columns, ..TableDefinition::default() }.complete(&sample).unwrap();
     let columns = definition.visible_columns();
     let all = rows::schema(&columns);
     let wanted: Vec<_> = (0..columns.len()).chain([all.index_of(ERROR).unwrap()]).collect();
@@ -96,7 +97,8 @@ fn headers_match_by_name_and_titles_are_no_data() {
 fn each_record_may_have_its_own_header_but_single_lines_only_one() {
     let columns = "a string, b string";
     assert_eq!(table(CSV, Some(columns), &[b"b,a\n2,1", b"a,b\n1,2", b"1,2"]), vec![json!({"a": "1", "b": "2"}); 3]);
-    let definition = TableDefinition { format: CSV, columns: crate::parse_columns(columns).ok(), widens: None };
+    let definition =
+        TableDefinition { format: CSV, columns: crate::parse_columns(columns).ok(), ..TableDefinition::default() };
     let refused = definition.complete(&["a,b", "1,2", "b,a", "2,1"].map(Bytes::from)).unwrap_err();
     assert!(refused.to_string().contains("the header `b,a`"));
 }
