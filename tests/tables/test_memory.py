@@ -1,0 +1,89 @@
+"""The mapping stage stays within the smallest memory budget of a node, however much its input expands."""
+
+import io
+import json
+import re
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import closing
+from pathlib import Path
+from unittest.mock import patch
+
+import fastavro
+import pytest
+
+from aws import Account
+from cluster import eventually
+from conftest import KEY
+from destinations import create, delivered
+from registry import Registry
+from test_decoding import avro_schema, connect, put
+
+BUDGET_MIB = 256
+
+
+class SmallNode(Account):
+    def start(self, *arguments):
+        with patch.dict(self.environment, THALWEG_MEMORY_BYTES=f"{BUDGET_MIB}MiB"):
+            return super().start(*arguments)
+
+    def used_mib(self):
+        """Without the pages of the program file, which are large in a debug build."""
+        status = Path(f"/proc/{self.nodes[0].pid}/status").read_text()
+        return int(re.search(r"RssAnon:\s*(\d+)", status)[1]) // 1_024
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with closing(SmallNode(tmp_path_factory.mktemp("small"), 1, KEY)) as node:
+        yield node
+
+
+@pytest.fixture
+def registry(cluster):
+    with closing(Registry()) as running:
+        connect(cluster, running, "a-token")
+        yield running
+
+
+def encoded(registry, schema, rows):
+    prefix = registry.register("orders", {"schema": json.dumps(schema)})["id"].to_bytes(5, "big")
+    parsed = fastavro.parse_schema(schema)
+    for row in rows:
+        record = io.BytesIO()
+        fastavro.schemaless_writer(record, parsed, row)
+        yield prefix + record.getvalue()
+
+
+def deliver_within_budget(shop, records):
+    for start in range(0, len(records), 100):
+        put(shop, *records[start : start + 100])
+
+    def deliver():
+        create(shop, "id int", "--registry", "schemas")
+        # A busy machine needs longer for all records than one wait allows.
+        for count in range(100, len(records), 100):
+            eventually(lambda count=count: len(shop.ids()) >= count)
+        return delivered(shop, "id")
+
+    with ThreadPoolExecutor() as pool:
+        rows = pool.submit(deliver)
+        while not wait([rows], timeout=0.01).done:
+            assert shop.cluster.used_mib() < BUDGET_MIB
+    assert rows.result() == [(number,) for number in range(len(records))]
+
+
+def test_small_avro_records_that_expand_to_more_than_the_budget(shop, registry):
+    symbol = "A" * 2_000
+    schema = avro_schema(flags={"type": "array", "items": {"type": "enum", "name": "Flag", "symbols": [symbol]}})
+    rows = ({"id": number, "flags": [symbol] * 100} for number in range(1_400))
+    deliver_within_budget(shop, list(encoded(registry, schema, rows)))
+
+
+def test_a_schema_and_new_field_names_for_every_record(shop, registry):
+    records = []
+    for number in range(600):
+        names = [f"field_{number}_{nth}_{'x' * 100}" for nth in range(200)]
+        schema = avro_schema(**dict.fromkeys(names, "int"))
+        records += encoded(registry, schema, [dict.fromkeys(["id", *names], number)])
+    deliver_within_budget(shop, records)
+    assert len(eventually(lambda: shop.describe()["health"]["unmapped_fields"])) <= 64
