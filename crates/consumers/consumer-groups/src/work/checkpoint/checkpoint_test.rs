@@ -52,7 +52,8 @@ impl Fixture {
 
     async fn save(&self, due: Due) -> Saved {
         sleep(SECOND).await;
-        match self.setbacks.lock().pop() {
+        let setback = self.setbacks.lock().pop();
+        match setback {
             Some(Some(reason)) => return Err(SaveError::of(CallError::Refused(WireError::new(reason, "no")), true)),
             Some(None) => {}
             None => self.replicated.set(due.done),
