@@ -27,6 +27,7 @@ pub mod extras;
 pub mod faults;
 pub mod invariants;
 pub mod links;
+pub mod logs;
 pub mod machine;
 pub mod network;
 pub mod node;

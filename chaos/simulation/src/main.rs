@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use thalweg_simulation::faults::FaultKind;
-use thalweg_simulation::{Request, SeedResult, run, shrink, sweep};
+use thalweg_simulation::{Request, SeedResult, logs, run, shrink, sweep};
 
 /// Simulates whole clusters: real nodes on a simulated network, clocks, randomness and disks.
 #[derive(Parser)]
@@ -98,11 +98,7 @@ fn main() -> ExitCode {
 
 fn one(one: &One) -> Result<bool, String> {
     let request = one.request()?;
-    if let Some(rules) = &one.log {
-        let filter = tracing_subscriber::EnvFilter::try_new(rules).map_err(|error| error.to_string())?;
-        // A time stamp would read the simulated clock and so change the run.
-        tracing_subscriber::fmt().with_env_filter(filter).without_time().with_writer(std::io::stderr).init();
-    }
+    logs::init(one.log.as_deref()).map_err(|error| error.to_string())?;
     let outcome = run(&request);
     if one.json {
         println!("{}", serde_json::to_string(&outcome).map_err(|error| error.to_string())?);

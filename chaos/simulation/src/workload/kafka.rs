@@ -1,7 +1,8 @@
 //! Kafka's clients, on a topic and on a stream without partitions. Both are resharded whenever the stream under load is.
 //!
 //! Holds: no acknowledged record is lost, doubled or out of order; offsets never change their records, and no fetch
-//! passes over one; an offset that exists is never out of range; a group gets back its last commit.
+//! passes over one; only the offsets of a refused batch stay unused; an offset that exists is never out of range;
+//! a group gets back its last commit.
 
 mod ledger;
 mod readers;
@@ -22,6 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{APP, REPLICATION, client, create};
+use crate::logs;
 use crate::network::Dialler;
 use crate::world::{Phase, World};
 use ledger::{Ledger, Mark};
@@ -93,6 +95,7 @@ async fn judge(mut actor: Actor) {
         marks.extend(readers::read_partition(&mut actor, Partition { stream: TOPIC, index }).await);
     }
     shared.check(shared.topic.lock().judge(&marks));
+    shared.check(shared.topic.lock().judge_gaps(logs::was_refused));
     let client = client(&shared.world, actor.number.into());
     loop {
         match readers::read_stream(&client, &name(KEYED)).await {

@@ -58,6 +58,14 @@ impl Ledger {
         })
     }
 
+    /// Only the offsets of a refused batch stay unused.
+    pub(super) fn judge_gaps(&self, was_refused: impl Fn(i32, i64) -> bool) -> Result<(), String> {
+        let unexplained = self.unused.iter().find(|(partition, offset)| !was_refused(*partition, *offset));
+        unexplained.map_or(Ok(()), |(partition, offset)| {
+            Err(format!("offset {offset} of partition {partition} is unused, but belonged to no refused batch"))
+        })
+    }
+
     /// The offset after the newest record that a client has seen.
     pub(super) fn end(&self, partition: i32) -> i64 {
         self.offsets.range((partition, 0)..(partition + 1, 0)).next_back().map_or(0, |((_, offset), _)| offset + 1)
@@ -80,6 +88,17 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_gap_is_accepted_only_where_a_batch_was_refused() {
+        let mut ledger = Ledger::default();
+        assert_eq!(ledger.judge_gaps(|_, _| false), Ok(()));
+        ledger.pass_over(3, 6).unwrap();
+        let after_refusal_of = |refused| ledger.judge_gaps(|partition, offset| (partition, offset) == refused);
+        assert_eq!(after_refusal_of((3, 6)), Ok(()));
+        assert!(after_refusal_of((3, 5)).is_err());
+        assert!(after_refusal_of((2, 6)).is_err());
+    }
 
     #[test]
     fn lost_doubled_reordered_and_moved_records_are_found() {

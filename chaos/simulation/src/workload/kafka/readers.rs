@@ -8,6 +8,7 @@ use thalweg_client::{Client, ListShards, Position, ReadOptions, StreamName};
 use super::ledger::Mark;
 use super::wire::{Connection, Failure, Partition};
 use super::{Actor, HEADER};
+use crate::logs::was_refused;
 
 /// Follows a partition until the load ends. Now and then it goes on at another offset that exists.
 pub(super) async fn follow(mut actor: Actor, partition: Partition) {
@@ -55,9 +56,13 @@ pub(super) async fn read_partition(actor: &mut Actor, partition: Partition) -> V
     loop {
         match fetch(actor, partition, &mut offset).await {
             Some(fetched) if !fetched.is_empty() => marks.extend(fetched),
-            // The last offsets may be unused. If records were missing, the ledger would show it.
-            Some(_) if end(actor, partition).await.is_some() => return marks,
-            _ => {}
+            Some(_) => {
+                let is_reached = |end| (offset..end).all(|unused| was_refused(partition.index, unused));
+                if end(actor, partition).await.is_some_and(is_reached) {
+                    return marks;
+                }
+            }
+            None => {}
         }
     }
 }

@@ -122,11 +122,29 @@ impl Stamper {
 
     /// A batch was written, or refused.
     pub(crate) fn settle(&mut self, number: u64, is_written: bool) {
-        self.in_flight.remove(&number);
+        if let Some(runs) = self.in_flight.remove(&number).filter(|_| !is_written) {
+            runs.iter().for_each(log_unconfirmed);
+        }
         if !is_written || self.in_flight.is_empty() {
             self.proposed.clear();
         }
     }
+}
+
+impl Drop for Stamper {
+    fn drop(&mut self) {
+        self.in_flight.values().flatten().for_each(log_unconfirmed);
+    }
+}
+
+/// Explains a possible gap. The simulation accepts only the gaps that are logged here.
+fn log_unconfirmed(run: &Run) {
+    tracing::debug!(
+        partition = run.partition,
+        first = run.first,
+        end = run.end(),
+        "offsets may stay unused, because their batch was refused or its outcome is unknown"
+    );
 }
 
 #[cfg(test)]
