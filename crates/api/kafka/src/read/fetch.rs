@@ -256,16 +256,23 @@ impl Wanted {
             self.offset = progress.offset;
         }
         let child = stream.shards_of_partition(self.partition).take_while(|newer| newer.id != shard).last();
+        self.from = Bookmark::after(shard, child.map(|child| child.id), read.is_sealed, progress);
+    }
+}
+
+impl Bookmark {
+    /// Where a partition continues after a read of `shard`. `child` is the partition's next shard in the catalog.
+    fn after(shard: ShardId, child: Option<ShardId>, is_sealed: bool, progress: PartitionProgress) -> Bookmark {
         // A leader that was replaced, or has just been elected, may lack the last records of its shard, and the seal.
-        self.from = match child.filter(|_| read.is_sealed && progress.offset >= progress.end) {
-            Some(child) => Bookmark { shard: child.id, offset: progress.offset, index: 0, is_at_end: false },
+        match child.filter(|_| is_sealed && progress.offset >= progress.end) {
+            Some(child) => Bookmark { shard: child, offset: progress.offset, index: 0, is_at_end: false },
             None => Bookmark {
                 shard,
                 offset: progress.offset,
                 index: progress.index,
-                is_at_end: progress.offset == progress.end && !read.is_sealed && child.is_none(),
+                is_at_end: progress.offset == progress.end && !is_sealed && child.is_none(),
             },
-        };
+        }
     }
 }
 
@@ -307,5 +314,26 @@ impl Bookmarks {
             self.known.pop_first();
         }
         self.known.insert((one.topic.stream.id, one.partition), (one.offset, one.from));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The parent has the offsets below 8, but its deposed leader knows only those below 5.
+    #[test]
+    fn a_fetch_skips_no_record_at_the_end_of_a_closed_shard() {
+        const PARENT: ShardId = ShardId(0);
+        const CHILD: ShardId = ShardId(1);
+        let after = |offset, end, is_sealed| {
+            let progress = PartitionProgress { offset, end, ..PartitionProgress::default() };
+            let next = Bookmark::after(PARENT, Some(CHILD), is_sealed, progress);
+            assert!(!next.is_at_end, "the next fetch must read instead of waiting");
+            (next.shard, next.offset)
+        };
+        assert_eq!(after(5, 5, false), (PARENT, 5), "the deposed leader lacks the seal");
+        assert_eq!(after(7, 8, true), (PARENT, 7), "the new leader has another record");
+        assert_eq!(after(8, 8, true), (CHILD, 8));
     }
 }
