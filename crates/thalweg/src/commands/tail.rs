@@ -99,7 +99,8 @@ async fn read(
     now: UnixMillis,
 ) -> anyhow::Result<()> {
     let starting = start_consumers(connection.watcher(), args, end, now);
-    for mut consumer in connection.wait(format!("looking for `{}`", args.stream), starting).await? {
+    let consumers = connection.wait(format!("looking for `{}`", args.stream), starting).await?;
+    for mut consumer in consumers {
         while !sieve.is_done()
             && let Some(batch) = connection.attend(following(args), consumer.next()).await
         {

@@ -20,7 +20,7 @@ use sha2::{Digest, Sha256};
 use thalweg_backup::location::Store;
 use thalweg_backup::{Backup, BackupError, Location, Progress, Restore, S3Access};
 use thalweg_client::internal::{ClusterSource, Until};
-use thalweg_client::{Client, ListShards, Position, SequenceNumber, ShardId, StreamName, UserRecord};
+use thalweg_client::{ListShards, Position, SequenceNumber, ShardId, UserRecord};
 use thalweg_types::{Clock, SystemClock};
 use tokio::time::sleep;
 
