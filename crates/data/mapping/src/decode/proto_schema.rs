@@ -3,7 +3,7 @@
 use base64_simd::STANDARD;
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::FileDescriptorProto;
-use prost_reflect::{DescriptorPool, FileDescriptor, MessageDescriptor};
+use prost_reflect::{DescriptorPool, FileDescriptor, Kind, MessageDescriptor};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use thalweg_types::visible;
 
@@ -23,10 +23,12 @@ impl ProtoFile {
         // Only the debug format includes the line and column.
         compiler.open_file(name).map_err(|error| format!("the Protobuf schema is not valid: {error:?}"))?;
         let file = compiler.descriptor_pool().get_file_by_name(name).ok_or("the schema's file name is not valid")?;
-        // The library panics on a map whose entry type was written by hand and lacks a field.
+        // The library panics on a map whose entry type was written by hand and lacks a valid key or value.
         let is_part = |field: prost_reflect::FieldDescriptor| !field.is_map() && !field.is_list();
+        let is_key =
+            |kind| !matches!(kind, Kind::Message(_) | Kind::Enum(_) | Kind::Bytes | Kind::Float | Kind::Double);
         let is_broken = |entry: &MessageDescriptor| {
-            let key = entry.get_field(1).filter(|key| key.kind().as_message().is_none());
+            let key = entry.get_field(1).filter(|key| is_key(key.kind()));
             entry.is_map_entry() && !(key.is_some_and(is_part) && entry.get_field(2).is_some_and(is_part))
         };
         if let Some(entry) = file.parent_pool().all_messages().find(is_broken) {
@@ -115,8 +117,6 @@ fn built_in(name: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
     use crate::{Decoder, Purpose};
 
@@ -140,13 +140,15 @@ mod tests {
         assert!(decode(&descriptor()).unwrap().contains(r#""id":5"#));
     }
 
-    proptest! {
-        #![proptest_config(ProptestConfig::with_cases(2_000))]
-        #[test]
-        fn a_damaged_descriptor_does_not_panic(at in any::<prop::sample::Index>(), byte in prop_oneof![0..20_u8, any::<u8>()]) {
-            let mut bytes = descriptor();
-            *at.get_mut(&mut bytes) = byte;
-            drop(decode(&bytes));
+    #[test]
+    fn a_damaged_descriptor_does_not_panic() {
+        let intact = descriptor();
+        for at in 0..intact.len() {
+            for byte in (0..20).chain([b'.', b'A', 0x7F, 0xFF]) {
+                let mut bytes = intact.clone();
+                bytes[at] = byte;
+                drop(decode(&bytes));
+            }
         }
     }
 }
