@@ -83,6 +83,10 @@ impl<F: Fn(&str) -> Option<Result<String, String>>> FileResolver for Sources<F> 
 fn parse(name: &str, text: &str) -> Result<File, protox::Error> {
     let Ok(bytes) = STANDARD.decode_to_vec(text.trim()) else { return File::from_source(name, text) };
     let descriptor = FileDescriptorProto::decode(bytes.as_slice()).map_err(protox::Error::new)?;
+    // The library panics on any other syntax, such as `editions`.
+    if !matches!(descriptor.syntax.as_deref(), None | Some("proto2" | "proto3")) {
+        return Err(protox::Error::new("only the syntaxes proto2 and proto3 are supported"));
+    }
     Ok(File::from_file_descriptor_proto(FileDescriptorProto {
         name: Some(name.to_owned()),
         source_code_info: None,
