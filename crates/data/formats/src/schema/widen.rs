@@ -120,8 +120,8 @@ impl ColumnType {
                 Struct(columns)
             }
             (Array(_) | Map(..) | Struct(_), _) => self.clone(),
-            // Readers would round the large integers of earlier files.
-            (BigInt, Float | Double) => ColumnType::String,
+            // A double cannot hold large integers, and readers would round those of earlier files.
+            (BigInt, Float | Double) | (Float | Double, BigInt) => ColumnType::String,
             _ => self.widened(declared),
         }
     }
@@ -160,6 +160,15 @@ fn merge_columns(columns: &mut Vec<Column>, other: Column) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_column_declared_as_both_long_and_floating_point_is_a_string() {
+        for float in [ColumnType::Float, ColumnType::Double] {
+            assert_eq!(float.redeclared(&ColumnType::BigInt), ColumnType::String);
+            assert_eq!(ColumnType::BigInt.redeclared(&float), ColumnType::String);
+            assert_eq!(float.redeclared(&ColumnType::Int), ColumnType::Double);
+        }
+    }
 
     #[test]
     fn two_types_widen_alike_in_both_orders() {
