@@ -169,6 +169,15 @@ fn dms_events_are_applied_and_its_control_records_are_skipped() {
     }
 }
 
+#[test]
+fn a_rule_keeps_the_former_key_in_a_dms_change_log() {
+    let stage = stage(json!({"changes": "dms", "map": ["old_id=_event.before.id?"]}), &[]);
+    let logged = |record: Value| text(run(&stage, record)).parse::<Value>().unwrap();
+    let update = logged(json!({"data": {"ID": 2}, "before": {"ID": 1}, "metadata": {"operation": "update"}}));
+    assert_eq!((&update["ID"], &update["old_id"]), (&json!(2), &json!(1)));
+    assert!(logged(json!({"data": {"ID": 1}, "metadata": {"operation": "load"}}))["old_id"].is_null());
+}
+
 proptest! {
     #[test]
     fn a_filtered_mirror_has_the_matching_rows_of_the_source(

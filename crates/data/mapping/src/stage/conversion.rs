@@ -119,7 +119,7 @@ impl Conversion {
             Conversion::Number => match &*value.to_text()? {
                 // Debezium's `decimal.handling.mode=string`.
                 "NAN" | "NaN" => spelling::float(f64::NAN),
-                text => Json::parse(text).ok()?.number()?.to_owned(),
+                text => unpadded_number(text.trim_ascii())?,
             },
             Conversion::Base64 => spelling::bytes(&spelling::read_base64(value)?),
             Conversion::Hex => {
@@ -137,6 +137,18 @@ impl Conversion {
             Conversion::Float64 => spelling::float(f64::from_be_bytes(read_bytes(value)?.try_into().ok()?)),
         })
     }
+}
+
+/// The JSON for a number that may have a plus sign or leading zeros.
+fn unpadded_number(text: &str) -> Option<String> {
+    let sign = if text.starts_with('-') { "-" } else { "" };
+    let mut digits = text.strip_prefix(['-', '+']).unwrap_or(text);
+    while matches!(digits.as_bytes(), [b'0', b'0'..=b'9', ..]) {
+        digits = &digits[1..];
+    }
+    let json = format!("{sign}{digits}");
+    let is_number = digits.starts_with(|first: char| first.is_ascii_digit()) && Json::parse(&json).is_ok();
+    is_number.then_some(json)
 }
 
 fn convert_logical(logical: Logical, value: Json<'_>) -> Option<String> {
