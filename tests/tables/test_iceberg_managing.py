@@ -62,6 +62,14 @@ def test_a_successor_is_warned_of_rows_and_can_continue_from_the_positions(lake)
     assert lake.ids() == [1, 2, 3]
 
 
+def test_declared_columns_that_do_not_change_the_table_are_pointed_out(lake):
+    lake.create("--columns", "id smallint, v decimal(5,2)")
+    lake.commit(1)
+    warnings = lake.deliver("change", "--columns", "ID smallint, v decimal(8,3), w int")
+    assert "(`v` remains decimal(5,2), `w` is not added)" in warnings
+    assert "differs from" not in lake.deliver("change", "--columns", "id int, v decimal(5,2), w int", "--evolve")
+
+
 def test_a_retry_that_is_repeated_writes_nothing_again(lake):
     lake.put([{"id": 1}, {"id": 2**40}, {"id": 3, "n": 2**40}], key="k")
     lake.create("--columns", "id int, n int")

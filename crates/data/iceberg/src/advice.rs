@@ -8,6 +8,7 @@ use crate::metadata::Metadata;
 use crate::part::Part;
 use crate::partition::Wanted;
 use crate::properties::DELETES_METADATA;
+use crate::schema::Schema;
 use crate::schema::growth::{Growth, NewColumns};
 use crate::{Address, Result, creation, warnings};
 
@@ -46,6 +47,13 @@ pub(crate) fn findings(
     if !wanted.iter().all(|wanted| layout.partitioners.iter().any(|field| field.is(wanted))) {
         findings.push(format!("the table {name} keeps its own partitioning: `partitions` applies only to a new table"));
     }
+    let unapplied = unapplied_columns(&layout, settings)?;
+    if table.is_some() && !unapplied.is_empty() {
+        findings.push(format!(
+            "the table {name} already exists and differs from `columns` ({}): change it with ALTER TABLE",
+            listed(unapplied.into_iter())
+        ));
+    }
     let mut growth = Growth::new(0, &settings.matching);
     growth.add_inferred(&mut layout.schema.clone(), &records.inference, NewColumns::Own)?;
     growth
@@ -74,6 +82,24 @@ pub(crate) fn findings(
         ));
     }
     Ok(findings.iter().map(|finding| visible(finding).to_string()).collect())
+}
+
+/// The declared columns that the table lacks, or has with another type.
+fn unapplied_columns(layout: &Layout, settings: &Settings) -> Result<Vec<String>> {
+    // In a schema, the columns have the names and types that a new table would give them.
+    let mut declared = Schema::default();
+    Growth::new(0, &settings.matching).add_given(&mut declared, &settings.columns);
+    let mut unapplied = Vec::new();
+    for wanted in declared.writable()? {
+        let existing = layout.fields.iter().find(|field| field.name.eq_ignore_ascii_case(&wanted.name));
+        let name = quoted([&wanted.name]);
+        match existing.map(|field| field.column().kind) {
+            Some(kind) if kind == wanted.column().kind => {}
+            Some(kind) => unapplied.push(format!("{name} remains {kind}")),
+            None => unapplied.push(format!("{name} is not added")),
+        }
+    }
+    Ok(unapplied)
 }
 
 /// Whether `--ignore-fields` names a field, or one of the structs around it.
