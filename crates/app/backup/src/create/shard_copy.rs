@@ -302,7 +302,8 @@ impl<'a> ShardCopy<'a> {
                 }
             };
             let pause = pause(begun.elapsed(), page.write_load);
-            let gap = page.batches.first().map_or(0, |first| first.index.saturating_sub(next));
+            // The reader drops the batches from `to` on, so the page is empty if the whole part has expired.
+            let gap = page.batches.first().map_or(page.next_index, |first| first.index).saturating_sub(next);
             if gap > LARGE_GAP && self.source.horizon().await?.index > next {
                 return Ok(PartEnd::Expired);
             }
