@@ -21,7 +21,7 @@ use thalweg_types::{Attributes, Record, ShardId, UnixMillis};
 use tokio::sync::{mpsc, oneshot};
 
 use self::plan::{Plan, Windows};
-use super::change::{Opening, QueueChange};
+use super::change::{Opening, QueueChange, Turn};
 use super::count::Scan;
 use super::offers::Offers;
 use super::rules::{ReceiptError, Verdict};
@@ -38,6 +38,8 @@ use crate::state::ApplyOutcome;
 const IDLE: Duration = Duration::from_secs(2);
 /// Most calls that wait for one queue in one shard.
 const WAITING_MAX: usize = 4_096;
+/// For how many further commit timeouts a queue waits for a turn that has timed out.
+const BARRIER_ATTEMPTS: usize = 6;
 
 /// What a leader has for its queues beyond the replicated state, by generation.
 #[derive(Default)]
@@ -212,8 +214,23 @@ async fn turn(replica: &Arc<Replica>, generation: u64, waiting: &mut VecDeque<Ca
         Ok(false) => return decided.into_iter().rev().for_each(|decided| waiting.push_front(decided.into_call())),
         Err(_) => {}
     }
-    let shard = replica.spec().shard;
+    let (shard, undecided) = (replica.spec().shard, waiting.len());
     for release in decided.into_iter().filter_map(|decided| decided.answer(holds.clone().map(drop), shard)) {
         waiting.push_front(release);
+    }
+    let has_releases = waiting.len() > undecided;
+    if has_releases && matches!(holds, Err(QueueError::NotReplicated(AppendError::Timeout { .. }))) {
+        wait_for_pending_turn(replica, generation, version).await;
+    }
+}
+
+/// Commits an empty turn behind one that has timed out. Until that one is applied, its receipts would be refused.
+async fn wait_for_pending_turn(replica: &Replica, generation: u64, version: u64) {
+    for _ in 0..BARRIER_ATTEMPTS {
+        let barrier = QueueChange::Turn(Turn { generation, version, runs: Vec::new() });
+        let outcome = replica.change_queues(barrier, replica.node().clock.now()).await;
+        if !matches!(outcome, Err(AppendError::Timeout { .. })) {
+            break;
+        }
     }
 }
