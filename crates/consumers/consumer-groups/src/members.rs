@@ -162,9 +162,8 @@ impl Members {
             .collect()
     }
 
-    /// Notes a report, and divides the shards again.
+    /// Notes a report, and divides the shards again. Call [`Members::expire`] first.
     pub(crate) fn on_report(&mut self, mut report: Report, shards: &Shards, now: Instant) -> Advice {
-        self.expire(now);
         self.began.get_or_insert(now);
         let is_new = self.is_new(now);
         let name = report.member.clone();
@@ -255,6 +254,7 @@ impl Members {
     }
 
     fn is_held_by_another(&self, shard: ShardId, name: &str, now: Instant) -> bool {
+        // A call that the present report has replaced may already be past its time.
         self.members.iter().any(|(other, member)| other != name && member.report.held.contains(&shard))
             || self.closing.values().any(|call| now < call.until && call.held.contains(&shard))
     }

@@ -22,7 +22,8 @@ use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::readers::reader_counts;
 use thalweg_proto::v1::{AdvanceCursorRequest, AdviseRequest, Cursor, CursorNote, DescribeCursorRequest, MemberState};
 use thalweg_types::{ReaderCounts, ReaderError, SequenceNumber, ShardId, StreamName, UnixMillis};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::task::JoinSet;
 
 use crate::claim::claim;
 use crate::context::{ConsumerGroupImage, Context, Parts};
@@ -31,6 +32,8 @@ use crate::save::retry_for;
 
 /// Shards that are claimed or measured at the same time.
 const CALLS_MAX: usize = 32;
+/// How often a node that is leaving reports the shards that it has not released yet.
+const LEAVE_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A shard in the hands of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +49,8 @@ pub struct HeldShard {
     note_number: u64,
     /// Whether another node should have it.
     is_unwanted: bool,
+    /// Whether its release has begun. It then stays unwanted, whatever the adviser says.
+    is_releasing: bool,
     /// The totals of the job in this shard, with those that are not saved yet.
     counts: ReaderCounts,
 }
@@ -203,7 +208,10 @@ impl NodeMember {
         let wanted: BTreeSet<ShardId> = advice.shards.into_iter().map(ShardId).collect();
         let new: Vec<ShardId> = {
             let mut state = self.state.lock();
-            state.held.iter_mut().for_each(|(shard, held)| held.is_unwanted = !wanted.contains(shard));
+            state
+                .held
+                .iter_mut()
+                .for_each(|(shard, held)| held.is_unwanted = held.is_releasing || !wanted.contains(shard));
             let is_new = |shard: &&ShardId| !state.held.contains_key(shard) && !state.finished.contains(shard);
             wanted.iter().filter(is_new).copied().collect()
         };
@@ -242,17 +250,27 @@ impl NodeMember {
 
     /// Gives the shards back that other nodes should have.
     pub async fn give_back(&self) {
-        self.give_back_unless(|_| false).await;
+        let unwanted = self.held().into_iter().filter(|(_, held)| held.is_unwanted).collect();
+        self.release(unwanted).await;
     }
 
-    /// The same, but keeps those on which the node still works.
-    pub async fn give_back_unless(&self, is_busy: impl Fn(&ShardId) -> bool) {
-        let unwanted: Vec<(ShardId, HeldShard)> = {
-            let state = self.state.lock();
-            let unwanted = state.held.iter().filter(|(shard, held)| held.is_unwanted && !is_busy(shard));
-            unwanted.map(|(shard, held)| (*shard, held.clone())).collect()
-        };
-        self.release(unwanted).await;
+    /// The same in a task of `releases`, so that a shard without a leader does not block the caller. It keeps the shards on
+    /// which the node still works.
+    pub fn spawn_give_back(self: &Arc<Self>, releases: &mut JoinSet<()>, is_busy: impl Fn(&ShardId) -> bool) {
+        while releases.try_join_next().is_some() {}
+        let mut unwanted = Vec::new();
+        let mut state = self.state.lock();
+        for (shard, held) in &mut state.held {
+            if held.is_unwanted && !held.is_releasing && !is_busy(shard) {
+                held.is_releasing = true;
+                unwanted.push((*shard, held.clone()));
+            }
+        }
+        drop(state);
+        if !unwanted.is_empty() {
+            let member = self.clone();
+            releases.spawn(async move { member.release(unwanted).await });
+        }
     }
 
     /// Gives all shards back, so that other nodes get them at once.
@@ -262,7 +280,22 @@ impl NodeMember {
             return;
         }
         let held = self.held().into_iter().collect();
-        self.release(held).await;
+        let released = Notify::new();
+        let release = async {
+            self.release(held).await;
+            released.notify_one();
+        };
+        // The adviser reassigns the released shards while one without a leader is still being retried.
+        let report = async {
+            while tokio::time::timeout(LEAVE_REPORT_INTERVAL, released.notified()).await.is_err() {
+                self.report_left().await;
+            }
+        };
+        tokio::join!(release, report);
+        self.report_left().await;
+    }
+
+    async fn report_left(&self) {
         if let Some(request) = self.request(MemberState::Left) {
             let cursors = self.context.cursors(&self.image().0.name);
             let _ = cursors.advise(request).await;
@@ -276,7 +309,10 @@ impl NodeMember {
             if let Err(error) = released {
                 tracing::debug!(%shard, %error, "cannot release a shard");
             }
-            self.state.lock().held.remove(&shard);
+            let mut state = self.state.lock();
+            if state.held.get(&shard).is_some_and(|known| known.is_same_claim(&held)) {
+                state.held.remove(&shard);
+            }
         });
         futures::stream::iter(releases).buffer_unordered(CALLS_MAX).for_each(std::future::ready).await;
     }
@@ -408,6 +444,15 @@ impl HeldShard {
         let CursorNote { number: note_number, text: note } = cursor.note.clone().unwrap_or_default();
         let counts = reader_counts(cursor.counts.as_ref());
         let done = cursor.done.parse().ok();
-        HeldShard { done, saved: done, note, token: cursor.token, note_number, is_unwanted: false, counts }
+        HeldShard {
+            done,
+            saved: done,
+            note,
+            token: cursor.token,
+            note_number,
+            is_unwanted: false,
+            is_releasing: false,
+            counts,
+        }
     }
 }

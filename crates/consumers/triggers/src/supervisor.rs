@@ -10,7 +10,7 @@ use std::time::Duration;
 use thalweg_consumer_groups::{HeldShard, NodeMember};
 use thalweg_types::ShardId;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
 use crate::shard::ShardWork;
@@ -59,6 +59,7 @@ struct Supervisor {
 /// Works until the job is gone.
 pub(crate) async fn supervise(node: Arc<Node>, member: Arc<NodeMember>) {
     let mut supervisor = Supervisor { member: member.clone(), tasks: BTreeMap::new(), problem: String::new() };
+    let mut releases = JoinSet::new();
     while let (_, Some(job)) = member.image() {
         let setup = Setup::new(&node, &member, &job).map(Arc::new);
         if setup.is_err() && job.secret.is_none() {
@@ -72,7 +73,7 @@ pub(crate) async fn supervise(node: Arc<Node>, member: Arc<NodeMember>) {
             }
             supervisor.adjust(setup.as_ref().ok().filter(|_| !is_over && !job.is_paused));
             supervisor.report_problem(&setup);
-            member.give_back_unless(|shard| supervisor.tasks.contains_key(shard)).await;
+            member.spawn_give_back(&mut releases, |shard| supervisor.tasks.contains_key(shard));
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
         supervisor.tasks.values_mut().for_each(ShardTask::stop);

@@ -2,6 +2,14 @@
 
 use super::*;
 
+impl Members {
+    /// Handles a report as the adviser does.
+    fn advise(&mut self, report: Report, shards: &Shards, now: Instant) -> Advice {
+        self.expire(now);
+        self.on_report(report, shards, now)
+    }
+}
+
 fn shards(ids: &[u32]) -> BTreeSet<ShardId> {
     ids.iter().copied().map(ShardId).collect()
 }
@@ -32,95 +40,95 @@ fn hold(ids: &[u32]) -> Advice {
 #[tokio::test(start_paused = true)]
 async fn a_new_member_gets_its_share_when_the_others_have_given_it_back() {
     let (mut members, ready, now) = (Members::default(), all_ready(&[0, 1, 2, 3]), Instant::now());
-    assert_eq!(members.on_report(report("a", 1, &[]), &ready, now), hold(&[0, 1, 2, 3]));
-    assert_eq!(members.on_report(report("a", 1, &[0, 1, 2, 3]), &ready, now), hold(&[0, 1, 2, 3]));
-    assert_eq!(members.on_report(report("b", 2, &[]), &ready, now), hold(&[]), "`a` still holds them");
-    assert_eq!(members.on_report(report("a", 1, &[0, 1, 2, 3]), &ready, now), hold(&[0, 1]));
-    assert_eq!(members.on_report(report("a", 1, &[0, 1, 3]), &ready, now), hold(&[0, 1]));
-    assert_eq!(members.on_report(report("b", 2, &[]), &ready, now), hold(&[2]));
+    assert_eq!(members.advise(report("a", 1, &[]), &ready, now), hold(&[0, 1, 2, 3]));
+    assert_eq!(members.advise(report("a", 1, &[0, 1, 2, 3]), &ready, now), hold(&[0, 1, 2, 3]));
+    assert_eq!(members.advise(report("b", 2, &[]), &ready, now), hold(&[]), "`a` still holds them");
+    assert_eq!(members.advise(report("a", 1, &[0, 1, 2, 3]), &ready, now), hold(&[0, 1]));
+    assert_eq!(members.advise(report("a", 1, &[0, 1, 3]), &ready, now), hold(&[0, 1]));
+    assert_eq!(members.advise(report("b", 2, &[]), &ready, now), hold(&[2]));
 }
 
 /// Otherwise both would get the same records.
 #[tokio::test(start_paused = true)]
 async fn a_member_that_joins_at_the_same_time_as_another_gets_none_of_its_shards() {
     let (mut members, ready, now) = (Members::default(), all_ready(&[0, 1]), Instant::now());
-    assert_eq!(members.on_report(report("a", 1, &[]), &ready, now), hold(&[0, 1]));
-    assert_eq!(members.on_report(report("b", 1, &[]), &ready, now), hold(&[]), "`a` is claiming them");
-    assert_eq!(members.on_report(report("a", 1, &[0, 1]), &ready, now), hold(&[0]));
-    assert_eq!(members.on_report(report("a", 1, &[0]), &ready, now), hold(&[0]));
-    assert_eq!(members.on_report(report("b", 1, &[]), &ready, now), hold(&[1]));
+    assert_eq!(members.advise(report("a", 1, &[]), &ready, now), hold(&[0, 1]));
+    assert_eq!(members.advise(report("b", 1, &[]), &ready, now), hold(&[]), "`a` is claiming them");
+    assert_eq!(members.advise(report("a", 1, &[0, 1]), &ready, now), hold(&[0]));
+    assert_eq!(members.advise(report("a", 1, &[0]), &ready, now), hold(&[0]));
+    assert_eq!(members.advise(report("b", 1, &[]), &ready, now), hold(&[1]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_worker_that_restarts_gets_its_shards_back_and_one_that_stays_away_loses_them() {
     let (mut members, ready, now) = (Members::default(), all_ready(&[0, 1]), Instant::now());
-    members.on_report(report("a", 1, &[]), &ready, now);
-    members.on_report(report("b", 1, &[]), &ready, now);
-    members.on_report(report("a", 1, &[0]), &ready, now);
-    members.on_report(report("b", 1, &[1]), &ready, now);
+    members.advise(report("a", 1, &[]), &ready, now);
+    members.advise(report("b", 1, &[]), &ready, now);
+    members.advise(report("a", 1, &[0]), &ready, now);
+    members.advise(report("b", 1, &[1]), &ready, now);
     let away = Report { state: MemberState::Disconnected, ..report("a", 1, &[]) };
-    members.on_report(away, &ready, now);
+    members.advise(away, &ready, now);
     let soon = now + HOLD / 2;
-    assert_eq!(members.on_report(report("b", 1, &[1]), &ready, soon), hold(&[1]));
-    assert_eq!(members.clone().on_report(report("a", 5, &[]), &ready, soon), hold(&[0]));
-    assert_eq!(members.on_report(report("b", 1, &[1]), &ready, now + HOLD), hold(&[0, 1]));
+    assert_eq!(members.advise(report("b", 1, &[1]), &ready, soon), hold(&[1]));
+    assert_eq!(members.clone().advise(report("a", 5, &[]), &ready, soon), hold(&[0]));
+    assert_eq!(members.advise(report("b", 1, &[1]), &ready, now + HOLD), hold(&[0, 1]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn nobody_waits_long_for_a_name_that_has_ended_with_its_process() {
     let (mut members, ready, now) = (Members::default(), all_ready(&[0, 1]), Instant::now());
     let made_up = |held| Report { one_process: true, ..report("a", 1, held) };
-    members.on_report(made_up(&[0]), &ready, now);
-    members.on_report(report("b", 1, &[1]), &ready, now);
-    members.on_report(Report { state: MemberState::Disconnected, ..made_up(&[]) }, &ready, now);
-    assert_eq!(members.clone().on_report(report("b", 1, &[1]), &ready, now + HOLD_PROCESS / 2), hold(&[1]));
-    assert_eq!(members.on_report(report("b", 1, &[1]), &ready, now + HOLD_PROCESS), hold(&[0, 1]));
+    members.advise(made_up(&[0]), &ready, now);
+    members.advise(report("b", 1, &[1]), &ready, now);
+    members.advise(Report { state: MemberState::Disconnected, ..made_up(&[]) }, &ready, now);
+    assert_eq!(members.clone().advise(report("b", 1, &[1]), &ready, now + HOLD_PROCESS / 2), hold(&[1]));
+    assert_eq!(members.advise(report("b", 1, &[1]), &ready, now + HOLD_PROCESS), hold(&[0, 1]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_shard_whose_record_takes_long_stays_when_another_one_can_move() {
     let (mut members, ready, now) = (Members::default(), all_ready(&[0, 1]), Instant::now());
-    members.on_report(report("a", 1, &[]), &ready, now);
-    members.on_report(report("a", 1, &[1, 0]), &ready, now);
-    members.on_report(report("b", 1, &[]), &ready, now);
-    assert_eq!(members.on_report(report("a", 1, &[1, 0]), &ready, now), hold(&[1]));
-    assert_eq!(members.on_report(report("a", 1, &[1]), &ready, now), hold(&[1]));
-    assert_eq!(members.on_report(report("b", 1, &[]), &ready, now), hold(&[0]));
+    members.advise(report("a", 1, &[]), &ready, now);
+    members.advise(report("a", 1, &[1, 0]), &ready, now);
+    members.advise(report("b", 1, &[]), &ready, now);
+    assert_eq!(members.advise(report("a", 1, &[1, 0]), &ready, now), hold(&[1]));
+    assert_eq!(members.advise(report("a", 1, &[1]), &ready, now), hold(&[1]));
+    assert_eq!(members.advise(report("b", 1, &[]), &ready, now), hold(&[0]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_leaves_gives_its_shards_to_the_others_at_once() {
     let (mut members, ready, now) = (Members::default(), all_ready(&[0, 1]), Instant::now());
-    members.on_report(report("a", 1, &[0]), &ready, now);
-    members.on_report(report("b", 1, &[1]), &ready, now);
-    members.on_report(Report { state: MemberState::Left, ..report("a", 1, &[]) }, &ready, now);
-    assert_eq!(members.on_report(report("b", 1, &[1]), &ready, now), hold(&[0, 1]));
+    members.advise(report("a", 1, &[0]), &ready, now);
+    members.advise(report("b", 1, &[1]), &ready, now);
+    members.advise(Report { state: MemberState::Left, ..report("a", 1, &[]) }, &ready, now);
+    assert_eq!(members.advise(report("b", 1, &[1]), &ready, now), hold(&[0, 1]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn of_two_calls_with_one_name_the_later_one_counts() {
     let (mut members, ready, now) = (Members::default(), all_ready(&[0]), Instant::now());
-    members.on_report(report("a", 1, &[0]), &ready, now);
-    assert_eq!(members.on_report(report("a", 2, &[]), &ready, now), hold(&[]), "the first call may have more to save");
-    assert_eq!(members.clone().on_report(report("a", 2, &[]), &ready, now + HOLD_REPLACED), hold(&[0]));
-    assert_eq!(members.on_report(report("a", 1, &[0]), &ready, now), Advice::Replaced);
-    members.on_report(Report { state: MemberState::Disconnected, ..report("a", 1, &[]) }, &ready, now);
-    assert_eq!(members.on_report(report("a", 2, &[]), &ready, now), hold(&[0]));
+    members.advise(report("a", 1, &[0]), &ready, now);
+    assert_eq!(members.advise(report("a", 2, &[]), &ready, now), hold(&[]), "the first call may have more to save");
+    assert_eq!(members.clone().advise(report("a", 2, &[]), &ready, now + HOLD_REPLACED), hold(&[0]));
+    assert_eq!(members.advise(report("a", 1, &[0]), &ready, now), Advice::Replaced);
+    members.advise(Report { state: MemberState::Disconnected, ..report("a", 1, &[]) }, &ready, now);
+    assert_eq!(members.advise(report("a", 2, &[]), &ready, now), hold(&[0]));
 }
 
 /// Otherwise a worker could not restart while the clock of its former node is ahead.
 #[tokio::test(start_paused = true)]
 async fn a_call_that_joins_later_counts_although_the_clock_of_its_node_is_behind() {
     let (mut members, ready, began) = (Members::default(), all_ready(&[0]), Instant::now());
-    members.on_report(report("a", 9_000, &[0]), &ready, began);
+    members.advise(report("a", 9_000, &[0]), &ready, began);
     let now = began + HOLD / 2;
-    members.on_report(report("a", 9_000, &[0]), &ready, now);
+    members.advise(report("a", 9_000, &[0]), &ready, now);
     let now = began + HOLD;
     let late = Report { state: MemberState::Disconnected, ..report("a", 4, &[]) };
-    assert_eq!(members.on_report(late, &ready, now), Advice::Replaced, "it has ended already");
-    assert_eq!(members.on_report(report("a", 5, &[]), &ready, now), hold(&[0]));
-    assert_eq!(members.on_report(report("a", 9_000, &[0]), &ready, now), Advice::Replaced);
-    assert_eq!(members.on_report(report("a", 5, &[0]), &ready, now), hold(&[0]));
+    assert_eq!(members.advise(late, &ready, now), Advice::Replaced, "it has ended already");
+    assert_eq!(members.advise(report("a", 5, &[]), &ready, now), hold(&[0]));
+    assert_eq!(members.advise(report("a", 9_000, &[0]), &ready, now), Advice::Replaced);
+    assert_eq!(members.advise(report("a", 5, &[0]), &ready, now), hold(&[0]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,10 +136,10 @@ async fn a_new_adviser_leaves_the_owners_of_shards_the_time_to_report() {
     let (mut members, ready, now) = (Members::default(), all_ready(&[0, 1]), Instant::now());
     members.learn(ShardId(0), "a", now);
     members.learn(ShardId(1), "a", now);
-    assert_eq!(members.on_report(report("b", 9, &[]), &ready, now), hold(&[]));
-    assert_eq!(members.on_report(report("a", 1, &[0, 1]), &ready, now), hold(&[0]));
-    assert_eq!(members.on_report(report("a", 1, &[0]), &ready, now), hold(&[0]));
-    assert_eq!(members.on_report(report("b", 9, &[]), &ready, now), hold(&[1]));
+    assert_eq!(members.advise(report("b", 9, &[]), &ready, now), hold(&[]));
+    assert_eq!(members.advise(report("a", 1, &[0, 1]), &ready, now), hold(&[0]));
+    assert_eq!(members.advise(report("a", 1, &[0]), &ready, now), hold(&[0]));
+    assert_eq!(members.advise(report("b", 9, &[]), &ready, now), hold(&[1]));
 }
 
 /// A new adviser that has read the cursors of the first shards, which have these owners.
@@ -147,9 +155,9 @@ async fn a_shard_whose_cursor_cannot_be_read_stays_with_its_member() {
     let mut members = having_learned(&["a"], began);
     let partial = Shards { ready: shards(&[0]), unknown: shards(&[1, 2]) };
     for now in [began, began + HOLD / 2, began + HOLD] {
-        assert_eq!(members.on_report(report("a", 1, &[0, 1]), &partial, now), hold(&[0, 1]));
+        assert_eq!(members.advise(report("a", 1, &[0, 1]), &partial, now), hold(&[0, 1]));
     }
-    assert_eq!(members.on_report(report("a", 1, &[0, 1]), &all_ready(&[0]), began + HOLD), hold(&[0]));
+    assert_eq!(members.advise(report("a", 1, &[0, 1]), &all_ready(&[0]), began + HOLD), hold(&[0]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -158,10 +166,10 @@ async fn a_new_adviser_waits_a_limited_time_for_all_cursors_before_it_rebalances
     let mut members = having_learned(&["a", "a"], began);
     let partial = Shards { ready: shards(&[0, 1]), unknown: shards(&[2, 3]) };
     for now in [began, began + HOLD / 2] {
-        members.on_report(report("b", 1, &[2, 3]), &partial, now);
-        assert_eq!(members.on_report(report("a", 1, &[0, 1]), &partial, now), hold(&[0, 1]));
+        members.advise(report("b", 1, &[2, 3]), &partial, now);
+        assert_eq!(members.advise(report("a", 1, &[0, 1]), &partial, now), hold(&[0, 1]));
     }
-    assert_eq!(members.on_report(report("a", 1, &[0, 1]), &partial, began + HOLD), hold(&[0]));
+    assert_eq!(members.advise(report("a", 1, &[0, 1]), &partial, began + HOLD), hold(&[0]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -169,8 +177,8 @@ async fn a_new_adviser_revokes_nothing_for_a_member_that_has_not_reported() {
     let now = Instant::now();
     let mut members = having_learned(&["a", "a", "a", "b"], now);
     let ready = all_ready(&[0, 1, 2, 3]);
-    assert_eq!(members.on_report(report("a", 1, &[0, 1, 2]), &ready, now), hold(&[0, 1, 2]));
-    assert_eq!(members.on_report(Report { shards_max: 1, ..report("b", 1, &[3]) }, &ready, now), hold(&[3]));
+    assert_eq!(members.advise(report("a", 1, &[0, 1, 2]), &ready, now), hold(&[0, 1, 2]));
+    assert_eq!(members.advise(Report { shards_max: 1, ..report("b", 1, &[3]) }, &ready, now), hold(&[3]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -178,20 +186,20 @@ async fn a_shard_that_was_claimed_after_its_cursor_was_read_stays_with_its_membe
     let now = Instant::now();
     let mut members = having_learned(&["a"], now);
     let ready = all_ready(&[0, 1]);
-    assert_eq!(members.on_report(report("a", 1, &[0]), &ready, now), hold(&[0, 1]), "shard 1 looks free");
-    assert_eq!(members.on_report(report("b", 1, &[1]), &ready, now), hold(&[1]));
-    assert_eq!(members.on_report(report("a", 1, &[0]), &ready, now), hold(&[0]));
+    assert_eq!(members.advise(report("a", 1, &[0]), &ready, now), hold(&[0, 1]), "shard 1 looks free");
+    assert_eq!(members.advise(report("b", 1, &[1]), &ready, now), hold(&[1]));
+    assert_eq!(members.advise(report("a", 1, &[0]), &ready, now), hold(&[0]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_returns_after_its_timeout_does_not_disturb_the_new_owner() {
     let mut members = Members::default();
     let ready = all_ready(&[0]);
-    members.on_report(report("a", 1, &[0]), &ready, Instant::now());
+    members.advise(report("a", 1, &[0]), &ready, Instant::now());
     let now = Instant::now() + HOLD;
-    assert_eq!(members.on_report(report("b", 1, &[]), &ready, now), hold(&[0]));
-    assert_eq!(members.on_report(report("a", 1, &[0]), &ready, now), hold(&[]));
-    assert_eq!(members.on_report(report("b", 1, &[0]), &ready, now), hold(&[0]));
+    assert_eq!(members.advise(report("b", 1, &[]), &ready, now), hold(&[0]));
+    assert_eq!(members.advise(report("a", 1, &[0]), &ready, now), hold(&[]));
+    assert_eq!(members.advise(report("b", 1, &[0]), &ready, now), hold(&[0]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -200,11 +208,18 @@ async fn a_shard_is_reassigned_only_after_the_last_acknowledgements_are_saved() 
     let ready = all_ready(&[0, 1]);
     for (state, successor) in [(MemberState::Left, "b"), (MemberState::Disconnected, "a")] {
         let mut members = Members::default();
-        members.on_report(report("a", 1, &[0, 1]), &ready, now);
-        members.on_report(Report { state, ..report("a", 1, &[1]) }, &ready, now);
-        assert_eq!(members.on_report(report(successor, 2, &[]), &ready, now), hold(&[0]));
+        members.advise(report("a", 1, &[0, 1]), &ready, now);
+        members.advise(Report { state, ..report("a", 1, &[1]) }, &ready, now);
+        assert_eq!(members.advise(report(successor, 2, &[]), &ready, now), hold(&[0]));
         assert!(members.clone().expire(now + HOLD).contains(&("a".to_owned(), ShardId(1))));
-        members.on_report(Report { state, ..report("a", 1, &[]) }, &ready, now);
-        assert_eq!(members.on_report(report(successor, 2, &[0]), &ready, now), hold(&[0, 1]));
+        members.advise(Report { state, ..report("a", 1, &[]) }, &ready, now);
+        assert_eq!(members.advise(report(successor, 2, &[0]), &ready, now), hold(&[0, 1]));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_has_long_been_silent_does_not_delay_its_replacement() {
+    let (mut members, ready, now) = (Members::default(), all_ready(&[0]), Instant::now());
+    members.advise(report("a", 1, &[0]), &ready, now);
+    assert_eq!(members.advise(report("a", 2, &[]), &ready, now + HOLD_REPLACED), hold(&[0]));
 }

@@ -182,9 +182,16 @@ impl MemberSession {
             outbox.fail(error.unwrap_or_else(|| WireError::new(Reason::Unavailable, unconfirmed))).await;
             std::future::pending::<()>().await;
         };
+        tokio::pin!(dismiss_client);
         tokio::select! {
-            () = self.close(state) => {}
-            () = dismiss_client => {}
+            () = self.wait_for_leases(state) => {}
+            () = &mut dismiss_client => {}
+        }
+        // A slow adviser does not fail a clean leave whose acknowledgements are saved.
+        let has_failed = ended.is_err() || !self.leases.is_empty();
+        tokio::select! {
+            () = self.report_end(state) => {}
+            () = &mut dismiss_client, if has_failed => {}
         }
         ended.map(drop)
     }
@@ -195,12 +202,11 @@ impl MemberSession {
         let _ = buffered.take(LAST_REQUESTS_MAX).try_for_each(|request| self.handle(request));
     }
 
-    /// Waits until the stopped leases have saved their acknowledgements, and then reports that the call has ended. Until
-    /// then it reports their shards as held, so that the adviser does not reassign them.
-    async fn close(&mut self, state: MemberState) {
+    /// Waits until the stopped leases have saved their acknowledgements. Until then it reports their shards as held, so
+    /// that the adviser does not reassign them.
+    async fn wait_for_leases(&mut self, state: MemberState) {
         let deadline = Instant::now() + if self.is_ending { END_TIMEOUT } else { SAVE_TIMEOUT };
-        // A regular report that arrived after the final one would register the member again.
-        while !self.tasks.is_empty() || !self.advising.is_empty() {
+        while !self.tasks.is_empty() {
             tokio::select! {
                 Some(ended) = self.tasks.join_next() => {
                     if let Ok((lease, _)) = ended {
@@ -222,6 +228,12 @@ impl MemberSession {
                 "cannot save the last acknowledgements of a worker; its records may be redelivered"
             );
         }
+    }
+
+    /// Reports that the call has ended and holds no shards.
+    async fn report_end(&mut self, state: MemberState) {
+        // A regular report that arrived after the final one would register the member again.
+        while self.advising.next().await.is_some() {}
         self.leases.clear();
         if let Some(report) = self.report(state) {
             let _ = report.await;
