@@ -125,7 +125,7 @@ async fn a_lost_object_of_hidden_records_stops_the_restore_and_the_cluster_repor
     restart_ahead(&mut cluster, 100).await;
     let is_reported = async |expected: bool| {
         let problems = client.cluster().describe().await.ok()?.problems();
-        (problems.iter().any(|problem| problem.contains("1 restore has stopped")) == expected).then_some(())
+        (problems.iter().any(|problem| problem.contains("1 restore may have stopped")) == expected).then_some(())
     };
     assert_missing(restore_with_retention(&client, &bucket, Some(YEAR), false).await);
     eventually("the restore is a problem", PATIENCE, async || is_reported(true).await).await.unwrap();

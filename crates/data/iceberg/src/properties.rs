@@ -83,7 +83,14 @@ impl Metadata {
     }
 
     pub(crate) fn untyped_fields(&self) -> UntypedFields {
-        self.properties.get(UNTYPED).and_then(|paths| serde_json::from_str(paths).ok()).unwrap_or_default()
+        let mut fields: UntypedFields =
+            self.properties.get(UNTYPED).and_then(|paths| serde_json::from_str(paths).ok()).unwrap_or_default();
+        if !fields.is_empty()
+            && let Ok(schema) = self.schema(self.current_schema_id)
+        {
+            fields.remove_columns_of(&schema);
+        }
+        fields
     }
 
     pub(crate) fn inferred_columns(&self) -> BTreeSet<i32> {

@@ -9,7 +9,6 @@ use thalweg_formats::{Json, Picked, REST, RecordColumn, Unfit, key_bytes, key_te
 use thalweg_mapping::RowFacts;
 use thalweg_sink::positions::Offset;
 use thalweg_sink::{Record, Refusal};
-use thalweg_sql_filter::INCOMPARABLE;
 use thalweg_types::{RecordView, SequenceNumber, UnixMillis, visible};
 
 use crate::layout::Layout;
@@ -210,9 +209,8 @@ impl Values {
             let deletes = match (record.facts.delete_matches.get(self.objects.len()), &layout.delete_where) {
                 _ if record.facts.deletes(self.objects.len()) => true,
                 (Some(matches), _) => *matches,
-                (None, Some(filter)) => {
-                    filter.decide(view, data, |_| false).ok_or_else(|| format!("--delete-where {INCOMPARABLE}"))?
-                }
+                // Only a mapping stage refuses incomparable values. Stored deliveries rely on them not matching.
+                (None, Some(filter)) => filter.passes(view),
                 (None, None) => false,
             };
             self.add_row(layout, picked, &record.facts, deletes)?;

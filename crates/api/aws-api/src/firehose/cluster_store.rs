@@ -112,15 +112,17 @@ impl<'a> ClusterStore<'a> {
         Ok((DeliverySettings { aws: kept.to_json().to_string(), ..settings }, login))
     }
 
-    /// The mapping, if a request changes the time unit. Its other options are not part of this API, and are kept. Until an
-    /// upgrade is final, the nodes infer the unit.
+    /// The mapping, if a request changes the time unit, or updates a destination whose stated unit is not stored yet. Its
+    /// other options are not part of this API, and are kept. Until an upgrade is final, the nodes infer the unit.
     async fn mapping(
         &self,
         before: Option<&DeliveryStream>,
         after: &DeliveryStream,
     ) -> Result<Option<MappingSettings>, ApiError> {
         let unit = time_unit(after);
-        if unit == before.map_or("", time_unit) || self.gateway.catalog().feature_level() < FeatureLevel::OWNERSHIP {
+        let is_changed = unit != before.map_or("", time_unit);
+        let is_restated = !unit.is_empty() && before.is_some_and(|before| before.version != after.version);
+        if !(is_changed || is_restated) || self.gateway.catalog().feature_level() < FeatureLevel::OWNERSHIP {
             return Ok(None);
         }
         let mut present = None;
@@ -129,7 +131,11 @@ impl<'a> ClusterStore<'a> {
             let described = described.map_err(|error| failure::of_call(self.call, &error))?;
             present = described.delivery.and_then(|delivery| delivery.settings?.mapping);
         }
-        Ok(Some(MappingSettings { time_unit: unit.to_owned(), ..present.unwrap_or_default() }))
+        let present: MappingSettings = present.unwrap_or_default();
+        if !is_changed && !present.time_unit.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(MappingSettings { time_unit: unit.to_owned(), ..present }))
     }
 
     /// Stores the login for a destination, if there is one.

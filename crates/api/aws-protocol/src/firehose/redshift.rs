@@ -49,6 +49,8 @@ pub struct CopyCommand {
     pub case_sensitive: bool,
     /// Whether COPY would decompress what it loads.
     pub decompresses: bool,
+    /// The unit of numeric timestamps that `TIMEFORMAT` states, or an empty string.
+    pub time_unit: &'static str,
 }
 
 impl<'a> Database<'a> {
@@ -105,6 +107,7 @@ fn options(text: &str) -> Result<CopyCommand, ApiError> {
     let mut rest = tokens.as_slice();
     let mut case_sensitive = None;
     let mut decompresses = false;
+    let mut time_unit = "";
     while let [option, after @ ..] = rest {
         rest = match (*option, after) {
             ("JSON", [paths @ ("'AUTO'" | "'AUTO IGNORECASE'"), after @ ..]) => {
@@ -115,8 +118,11 @@ fn options(text: &str) -> Result<CopyCommand, ApiError> {
                 decompresses = true;
                 after
             }
-            ("TIMEFORMAT", ["'AUTO'" | "'EPOCHSECS'" | "'EPOCHMILLISECS'", after @ ..]) => after,
-            ("TIMEFORMAT", ["'YYYY-MM-DD HH:MI:SS'" | "'YYYY-MM-DDTHH:MI:SS'", after @ ..]) => after,
+            ("TIMEFORMAT", [unit @ ("'EPOCHSECS'" | "'EPOCHMILLISECS'"), after @ ..]) => {
+                time_unit = if *unit == "'EPOCHSECS'" { "seconds" } else { "milliseconds" };
+                after
+            }
+            ("TIMEFORMAT", ["'AUTO'" | "'YYYY-MM-DD HH:MI:SS'" | "'YYYY-MM-DDTHH:MI:SS'", after @ ..]) => after,
             ("DATEFORMAT", ["'AUTO'" | "'YYYY-MM-DD'", after @ ..]) => after,
             ("REGION", [region, after @ ..]) if region.starts_with('\'') => after,
             ("MAXERROR", [count, after @ ..]) if count.parse::<u32>().is_ok() => after,
@@ -127,7 +133,7 @@ fn options(text: &str) -> Result<CopyCommand, ApiError> {
     }
     let case_sensitive =
         case_sensitive.ok_or_else(|| unsupported("delimited text, which COPY loads by default", USE_JSON))?;
-    Ok(CopyCommand { case_sensitive, decompresses, ..CopyCommand::default() })
+    Ok(CopyCommand { case_sensitive, decompresses, time_unit, ..CopyCommand::default() })
 }
 
 fn refusal(option: &str) -> ApiError {
@@ -177,7 +183,10 @@ mod tests {
     fn options_that_would_make_other_rows_are_refused_by_name() {
         let usual = options("FORMAT AS JSON 'auto' gzip region 'eu-west-1' COMPUPDATE OFF STATUPDATE maxerror as 9;");
         assert_eq!(usual, Ok(CopyCommand { case_sensitive: true, decompresses: true, ..CopyCommand::default() }));
-        assert_eq!(options("timeformat 'epochmillisecs' json'auto ignorecase'"), Ok(CopyCommand::default()));
+        for (format, time_unit) in [("auto", ""), ("epochsecs", "seconds"), ("epochmillisecs", "milliseconds")] {
+            let parsed = options(&format!("timeformat '{format}' json'auto ignorecase'"));
+            assert_eq!(parsed, Ok(CopyCommand { time_unit, ..CopyCommand::default() }));
+        }
         for (given, expected) in [
             ("", "delimited text"),
             ("delimiter '|'", "DELIMITER"),

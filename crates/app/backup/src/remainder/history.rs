@@ -84,7 +84,8 @@ impl History {
                 && shard.0 < notes.first_own_shard
                 && copy.definition().shards.binary_search_by_key(&shard, |shard| shard.id).is_ok()
             {
-                comparisons.push(async move { (shard, find_fork(source, copy, shard).await) });
+                let noted_end = noted(id, shard).index;
+                comparisons.push(async move { (shard, find_fork(source, copy, shard, noted_end).await) });
             }
         }
         for (shard, fork) in futures::stream::iter(comparisons).buffered(SHARDS_MAX).collect::<Vec<_>>().await {
@@ -105,10 +106,13 @@ fn was_followed(notes: &SourceStream) -> bool {
 }
 
 /// The log index after the last batch that both sites have; `None` if the source has every batch of the copy.
+///
+/// Fails if only `noted_end` proves a rollback, because the start of the fork is then unknown.
 async fn find_fork(
     source: &StreamSource<'_>,
     copy: &StreamSource<'_>,
     id: ShardId,
+    noted_end: Option<u64>,
 ) -> Result<Option<u64>, BackupError> {
     let (source, copy) = (&source.shard(id).await, &copy.shard(id).await);
     let (source_end, sealed_at) = (source.end().await?.index, copy.end().await?.index);
@@ -120,6 +124,10 @@ async fn find_fork(
         Ok(batch.index >= source_end || set_back::lacks_batch(source, batch.index, is_same).await?)
     };
     let fork = suffix_start(FIRST_INDEX..copy_end, is_rolled_back).await?;
+    if fork == copy_end && noted_end.is_some_and(|end| end > source_end) {
+        let what = "the source was rolled back: its log ends before the position that was already copied".to_owned();
+        return Err(BackupError::Damaged { object: source.to_string(), what });
+    }
     Ok((fork < copy_end).then_some(fork))
 }
 

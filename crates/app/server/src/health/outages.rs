@@ -121,12 +121,12 @@ fn leaderless(shards: usize) -> String {
 
 fn unfinished(restores: usize) -> String {
     let what = match restores {
-        1 => "1 restore has stopped before it was complete, so its stream".to_owned(),
-        _ => format!("{restores} restores have stopped before they were complete, so their streams"),
+        1 => "1 restore may have stopped. Until it is complete, its stream".to_owned(),
+        _ => format!("{restores} restores may have stopped. Until they are complete, their streams"),
     };
     format!(
-        "{what} cannot be read or written. `thalweg stream ls` shows such a stream as creating. Repeat the restore command \
-         to resume it, or cancel it with `thalweg stream delete`"
+        "{what} cannot be read or written. `thalweg stream ls` shows such a stream as creating. If the restore command \
+         is still running, wait for it. Otherwise, repeat it to resume, or cancel with `thalweg stream delete`"
     )
 }
 

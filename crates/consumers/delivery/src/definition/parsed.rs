@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
-use thalweg_formats::{Column, ParquetWriter, Prefix, PrefixKind, Selector, TimeUnit};
+use thalweg_formats::{Column, FolderRules, ParquetWriter, Prefix, PrefixKind, Selector, TimeUnit};
 
 use super::{Definition, DefinitionError, Destination, RequestOptions};
 use crate::layout::Layout;
@@ -78,7 +78,9 @@ impl Definition {
         }
         let queries: Vec<(&str, &str)> =
             self.partition_by.iter().map(|(name, path)| (name.as_str(), path.as_str())).collect();
-        Ok(Some(Selector::from_queries(&queries)?.with_time_unit(self.time_unit()?)))
+        // Firehose states the unit of columns, not that of jq's `strftime`. In a plan, only `folders` identifies Firehose.
+        let is_firehose = self.aws.is_some() || self.folders == FolderRules::Plain;
+        Ok(Some(Selector::from_queries(&queries)?.with_time_unit(self.time_unit()?.filter(|_| !is_firehose))))
     }
 
     /// The templates for names, and their time zone.

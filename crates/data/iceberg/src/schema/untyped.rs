@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use thalweg_formats::{Inference, Json, Matching, Picked, Picker};
 use thalweg_sink::Record;
 
-use super::Schema;
 use super::growth::Growth;
+use super::{Schema, SchemaField, Type};
 
 /// Bounds the table property that lists the fields. The values of further fields go to `_rest`.
 const FIELDS_MAX: usize = 256;
@@ -36,6 +36,11 @@ impl UntypedFields {
             self.0.extend(lacking.0.iter().filter(|path| path.starts_with(&added)).take(free).cloned());
         }
         self
+    }
+
+    /// Forgets the fields that already have a column, which another engine may have added.
+    pub(crate) fn remove_columns_of(&mut self, schema: &Schema) {
+        self.0.retain(|path| !has_column(&schema.fields, path));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -69,6 +74,17 @@ fn path(outer: &[String], name: &str) -> Vec<String> {
     outer.iter().map(String::as_str).chain([name]).map(str::to_lowercase).collect()
 }
 
+fn has_column(fields: &[SchemaField], path: &[String]) -> bool {
+    let Some((name, mut rest)) = path.split_first() else { return true };
+    let Some(field) = fields.iter().find(|field| field.name.to_lowercase() == *name) else { return false };
+    let mut kind = &field.kind;
+    while let (Type::List { element, .. }, [_, inner @ ..]) = (kind, rest) {
+        kind = element.as_ref();
+        rest = inner;
+    }
+    has_column(kind.struct_fields(), rest)
+}
+
 fn has_value(value: Json<'_>, path: &[String]) -> bool {
     match (path.split_first(), value.elements()) {
         (None, elements) => !value.is_null() && elements.is_none_or(|elements| !elements.is_empty()),
@@ -95,6 +111,9 @@ mod tests {
         growth.only = Some(untyped.clone());
         growth.add_inferred(&mut schema, &later, NewColumns::OwnAndRest).unwrap();
         assert_eq!(Vec::from_iter(added_paths(&growth).map(|path| path.join("."))), ["b.element.c", "a", "e", "f"]);
+        let mut without_column = untyped.clone();
+        without_column.remove_columns_of(&schema);
+        assert_eq!(serde_json::to_string(&without_column).unwrap(), r#"[["never"]]"#);
         let left = untyped.after(&growth, UntypedFields::of(&schema, &later));
         assert_eq!(serde_json::to_string(&left).unwrap(), r#"[["f","h"],["never"]]"#);
     }

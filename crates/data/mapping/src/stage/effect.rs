@@ -7,7 +7,7 @@ use thalweg_sql_filter::{Filter, INCOMPARABLE};
 
 use super::event::{Change, Event, Feed, is_unavailable};
 use super::row::{Context, EVENT, Field, OP, Row, SOURCE_SCHEMA, SOURCE_TABLE, SOURCE_TIME, UNCHANGED};
-use super::rule::is_same_name;
+use super::rule::{Source, is_same_name};
 use super::{Stage, UsedRules};
 use crate::Operation;
 use crate::value::spelling::{self, shown};
@@ -48,8 +48,8 @@ impl Stage {
             _ => self.filter.as_ref().map_or(Ok(true), |filter| evaluate("--where", filter, &row, context))?,
         };
         self.check(event.change, passes, &row, context)?;
-        // A rule may be the reason why the filter rejects every row, so rejected rows count too.
-        if !event.change.removes() {
+        // A rejected row may belong to another table, so it counts only if a rule may be the reason for the rejection.
+        if !event.change.removes() && (passes || self.filters_on_mapped_column()) {
             used.add(&self.rules, &row);
         }
         if self.key.is_empty() {
@@ -69,6 +69,11 @@ impl Stage {
             },
             _ => Ok(None),
         }
+    }
+
+    fn filters_on_mapped_column(&self) -> bool {
+        let is_read = |column: &str| self.filter.iter().flat_map(Filter::fields).any(|name| is_same_name(name, column));
+        self.rules.iter().any(|rule| rule.source != Source::Nothing && is_read(&rule.column))
     }
 
     pub(super) fn row<'r>(

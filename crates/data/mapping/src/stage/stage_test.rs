@@ -225,3 +225,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_rejected_row_counts_against_rules_only_if_the_filter_reads_a_mapped_column() {
+    let marks = Marks { producer_time_ms: None, key: OriginalKey::Null, is_tombstone: false };
+    let attributes = Attributes::new(marks, [Header::new("tenant", "0007")]).unwrap();
+    let (attributes, data) = (attributes.view(), br#"{"kind":"customer"}"#.as_slice());
+    let record = RecordView { shard: ShardId(0), arrived: UnixMillis(0), partition_key: "p0", attributes, data };
+    for (filter, is_reported) in [("kind = 'order'", false), ("total > 0", true)] {
+        let stage = stage(serde_json::json!({"filter": filter, "map": ["total=amount"]}), &[]);
+        let mut used = UsedRules::default();
+        assert_eq!(text(stage.apply(record, &Schemas::new(), &mut used)), "skipped");
+        assert_eq!(used.flags().contains(&false), is_reported, "{filter}");
+    }
+}

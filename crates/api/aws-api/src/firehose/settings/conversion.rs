@@ -2,7 +2,8 @@
 //!
 //! Holds: each setting has its effect, with the default of AWS, or is refused.
 
-use thalweg_aws_protocol::firehose::{DeliveryStream, rules};
+use thalweg_aws_protocol::firehose::redshift::CopyCommand;
+use thalweg_aws_protocol::firehose::{DeliveryStream, DestinationKind, rules};
 use thalweg_aws_protocol::{ApiError, Struct};
 use thalweg_client::deliveries::{DeliverySettings, TableSettings};
 
@@ -53,6 +54,9 @@ pub(super) fn added(conversion: &Struct, settings: DeliverySettings) -> Result<D
 /// The unit of numeric timestamps that the delivery stream states, or an empty string.
 pub(crate) fn time_unit(stream: &DeliveryStream) -> &'static str {
     let given = &stream.destination.configuration;
+    if stream.destination.kind == DestinationKind::Redshift {
+        return CopyCommand::of(given).map_or("", |copy| copy.time_unit);
+    }
     let path = ["DataFormatConversionConfiguration", "InputFormatConfiguration", "Deserializer", "HiveJsonSerDe"];
     let hive = path.iter().try_fold(given, |outer, name| outer.structure(name)).filter(|_| rules::converts(given));
     let has_millis = hive.is_some_and(|hive| hive.texts("TimestampFormats").any(|pattern| pattern == "millis"));
