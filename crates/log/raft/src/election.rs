@@ -317,8 +317,8 @@ pub(crate) async fn end_leader_lease(core: &RaftCore, next: NodeId) {
 }
 
 /// Ends the lease that openraft grants to the leader of the stored `vote` when a replica opens. That leader may be gone,
-/// and after a restart of all nodes no group could hold an election until the lease expired. A live leader needs no lease
-/// here, because its followers refuse pre-votes themselves.
+/// and after a restart of all nodes no group could hold an election until the lease expired. The lease stays off for the
+/// rest of the term. As in a sleeping group, a live leader then relies on its followers refusing pre-votes.
 pub(crate) async fn end_restored_lease(raft: &Raft, vote: Vote) {
     // Fails only if the core has stopped, which the group's status task reports.
     let _ = raft.handle_transfer_leader(TransferLeaderRequest::new(vote, NO_NODE, None)).await;

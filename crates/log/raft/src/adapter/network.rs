@@ -43,7 +43,7 @@ pub(crate) struct MetricsWatches {
 /// Set as soon as the group runs.
 pub(crate) type RaftMetricsCell = Arc<OnceLock<MetricsWatches>>;
 
-/// How long to wait until openraft's metrics show the election for which a vote is requested.
+/// How long to wait until openraft's metrics show the state in which it has sent a request.
 const METRICS_LAG: Duration = Duration::from_millis(100);
 
 /// How long the request to a replica that refused its vote waits for the votes of the witnesses.
@@ -174,13 +174,16 @@ impl PeerNetwork {
         let Some(mut metrics) = self.metrics.get().map(|watches| watches.server.clone()) else {
             return std::future::pending().await;
         };
-        // The present metrics may be older than the stream, so only later ones can end it.
         let term = metrics.borrow_and_update().vote.leader_id.term;
         let replicates = |now: &RaftServerMetrics<TypeConfig>| {
             let is_member = now.membership_config.get_node(&self.target.0).is_some();
             now.state == ServerState::Leader && now.vote.leader_id.term == term && is_member
         };
-        while metrics.changed().await.is_ok() && replicates(&metrics.borrow_and_update()) {}
+        // The present metrics may be older than the stream.
+        if !replicates(&metrics.borrow_watched()) {
+            let _ = Box::pin(tokio::time::timeout(METRICS_LAG, metrics.changed())).await;
+        }
+        while replicates(&metrics.borrow_and_update()) && metrics.changed().await.is_ok() {}
     }
 
     /// Waits for the answer until the election times out. On a busy node, a repeated request would only
@@ -259,7 +262,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let metrics = &self.metrics;
         let sent = appends.then(move |append| async move {
             learner_gate::pass(metrics, target, &append).await?;
-            peers.send(target, kind, Request::Append(group, append)).await
+            let send = peers.send(target, kind, Request::Append(group, append));
+            if kind == StreamKind::Data {
+                return send.await;
+            }
+            // An outdated heartbeat must not wait for room ahead of votes and pings.
+            tokio::time::timeout(reply_timeout, send).await.unwrap_or(Err(CallError::NoReply))
         });
         let replies = sent.map(move |sent| async move {
             let reply = tokio::time::timeout(reply_timeout, sent.map_err(failed)?).await;
