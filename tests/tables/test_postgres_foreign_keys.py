@@ -52,7 +52,7 @@ def test_a_backlog_of_orphans_waits_once(shop, parents):
     assert shop.refused_ids() == list(range(1, 400, 2))
 
 
-def test_the_wait_lasts_while_the_other_delivery_has_a_backlog(shop, parents):
+def wait_for_a_backlog(shop, parents):
     parents.put_ids([0])
     parents.create()
     parents.flush()
@@ -61,7 +61,29 @@ def test_the_wait_lasts_while_the_other_delivery_has_a_backlog(shop, parents):
     shop.put([{"id": 1, "parent": 1}])
     shop.create("--foreign-key-wait", "1s")
     eventually(lambda: shop.refused() or "related table" in shop.deliver("describe"))
+
+
+def test_the_wait_lasts_while_the_other_delivery_has_a_backlog(shop, parents):
+    wait_for_a_backlog(shop, parents)
     parents.put_ids([1])
+    shop.flush()
+    assert (shop.ids(), shop.refused()) == ([1], {})
+
+
+def test_a_parent_that_arrives_between_the_violation_and_the_backlog_check_is_found(shop, parents):
+    wait_for_a_backlog(shop, parents)
+    parents.deliver("pause")
+    parents.sql(
+        """DO $$ BEGIN
+        LOCK thalweg_positions_orders;
+        FOR attempt IN 1..6000 LOOP
+            EXIT WHEN 'thalweg_positions_orders'::regclass IN (SELECT relation FROM pg_locks WHERE NOT granted);
+            PERFORM pg_sleep(0.01);
+        END LOOP;
+        INSERT INTO orders VALUES (1);
+        UPDATE thalweg_positions_orders SET written = written - interval '2 hours';
+        END $$"""
+    )
     shop.flush()
     assert (shop.ids(), shop.refused()) == ([1], {})
 

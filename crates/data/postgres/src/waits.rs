@@ -82,14 +82,14 @@ impl<'w> Waits<'w> {
             return Ok(true);
         };
         let waited_ms = now.0.abs_diff(wait.since.0);
-        if waited_ms < self.limit_ms
-            || (waited_ms < BACKLOG_WAIT_MS_MAX && self.has_backlog(record, wait.since).await?)
-        {
-            return Ok(true);
+        let continues = waited_ms < self.limit_ms
+            || (waited_ms < BACKLOG_WAIT_MS_MAX && self.has_backlog(record, wait.since).await?);
+        if !continues {
+            self.expired_until = wait.since.min(now).max(record.arrived);
+            self.changed.insert(part, wait);
         }
-        self.expired_until = wait.since.min(now).max(record.arrived);
-        self.changed.insert(part, wait);
-        Ok(false)
+        // An expired wait gets one last attempt: the other delivery may have finished its backlog after the violation.
+        Ok(true)
     }
 
     pub(crate) async fn save(&self) -> Result<(), Error> {
