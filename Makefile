@@ -122,7 +122,8 @@ SEEDS ?=
 drill: ## use every feature at once through restores, copies and failovers, judged by a ledger (SEEDS=30 PROFILE=simulation)
 	$(BUILD) -p thalweg $(if $(filter simulation,$(PROFILE)),--no-default-features)
 	$(CARGO) build $(LOCKED) -p thalweg-chaos
-	@$(CARGO_TARGET_DIR)/debug/thalweg-chaos drill --binary $(BIN)/thalweg $(if $(SEEDS),--seeds 1-$(SEEDS)) $(ARGS)
+	@THALWEG_BIN="$(or $(THALWEG_BIN),$(BIN)/thalweg)" \
+		$(CARGO_TARGET_DIR)/debug/thalweg-chaos drill $(if $(SEEDS),--seeds 1-$(SEEDS)) $(ARGS)
 
 simulate: ## simulate whole clusters under faults, seed by seed (HOURS=10 or SEEDS=200, MINUTES=5)
 	$(BUILD_SIMULATE)
