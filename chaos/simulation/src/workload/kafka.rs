@@ -1,7 +1,7 @@
 //! Kafka's clients, on a topic and on a stream without partitions. Both are resharded whenever the stream under load is.
 //!
 //! Holds: no acknowledged record is lost, doubled or out of order; offsets never change their records, and no fetch
-//! passes over one; only the offsets of a refused batch stay unused; an offset that exists is never out of range;
+//! skips one; only the offsets of a refused batch stay unused; an offset that exists is never out of range;
 //! a group gets back its last commit.
 
 mod ledger;
