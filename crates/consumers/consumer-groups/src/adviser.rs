@@ -167,12 +167,13 @@ impl AdviserApi {
         };
         group.note_finished(request.finished_shards.iter().copied().map(ShardId).filter(has_noticed));
         group.read_cursors(&self.context, &image).await;
+        let held: BTreeSet<ShardId> = request.held_shards.iter().copied().map(ShardId).collect();
         let report = Report {
             member: request.member,
             call: CallId { began_ms: request.call_began_ms, number: request.call_id },
             state,
             shards_max: if request.max_shards == 0 { usize::MAX } else { request.max_shards as usize },
-            held: request.held_shards.iter().copied().map(ShardId).collect(),
+            held: held.clone(),
             order: request.held_shards.into_iter().map(ShardId).collect(),
             one_process: request.one_process,
             oldest_unacked_ms: request.oldest_unacked_ms,
@@ -189,9 +190,9 @@ impl AdviserApi {
         }
         Ok(match state.members.on_report(report, &shards, now) {
             Advice::Hold(shards) => AdviseResponse {
-                shards: shards.into_iter().map(|shard| shard.0).collect(),
+                shards: shards.iter().map(|shard| shard.0).collect(),
                 replaced: false,
-                only_free: state.members.is_new(now),
+                only_free: !state.members.may_take_over(&(&shards - &held), now),
             },
             Advice::Replaced => AdviseResponse { replaced: true, ..AdviseResponse::default() },
         })

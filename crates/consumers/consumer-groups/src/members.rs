@@ -8,7 +8,8 @@
 //! Holds: a member that is silent or disconnected keeps its shards for [`HOLD`], so that a worker that restarts gets
 //! them back, unless its name was made up for a process that has ended. A shard is offered to its next member only when
 //! the former one no longer holds it, and has saved its acknowledgements. The adviser never revokes a shard merely
-//! because it has not read a cursor or heard from a member yet.
+//! because it has not read a cursor or heard from a member yet. A shard that should be free is not taken from an owner:
+//! during a reshard, a second adviser may have assigned it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -121,6 +122,9 @@ pub(crate) struct Members {
     /// When the adviser began to hear its members.
     began: Option<Instant>,
     assignment: Assignment,
+    /// For each ready shard, when the protection of an unknown owner ends: [`HOLD`] after the shard became ready or was
+    /// handed over. The protection is limited, because a failed release also leaves an owner in the cursor.
+    protected_until: BTreeMap<ShardId, Instant>,
 }
 
 impl Members {
@@ -153,9 +157,12 @@ impl Members {
     /// Forgets the members and calls that have been silent for too long. Returns the shards that they still held, each
     /// with the member's name.
     pub(crate) fn expire(&mut self, now: Instant) -> Vec<(String, ShardId)> {
-        let members = self.members.extract_if(.., |_, member| !member.is_expected(now));
+        let members: BTreeMap<_, _> = self.members.extract_if(.., |_, member| !member.is_expected(now)).collect();
+        let abandoned = self.assignment.iter().filter(|(_, member)| members.contains_key(*member));
+        self.protected_until.extend(abandoned.map(|(shard, _)| (*shard, now)));
         let calls = self.closing.extract_if(.., |_, call| call.until <= now);
         members
+            .into_iter()
             .map(|(name, member)| (name, member.report.held))
             .chain(calls.map(|((name, _), call)| (name, call.held)))
             .flat_map(|(name, held)| held.into_iter().map(move |shard| (name.clone(), shard)))
@@ -177,6 +184,10 @@ impl Members {
             report.held.clear();
         }
         let former = self.members.get(&name).filter(|former| former.has_reported());
+        let owned = match former {
+            Some(former) if report.state == MemberState::Left => former.report.held.clone(),
+            _ => report.held.clone(),
+        };
         // A member that returns after its timeout may report shards that others have claimed since.
         let confirmed = match former {
             Some(former) => &report.held & &former.report.held,
@@ -192,7 +203,21 @@ impl Members {
             // The member claims them before its next report.
             member.report.held.extend(&advised);
         }
+        self.protect(&shards.ready, &(&owned - &advised), now);
         Advice::Hold(advised)
+    }
+
+    fn protect(&mut self, ready: &BTreeSet<ShardId>, handed_over: &BTreeSet<ShardId>, now: Instant) {
+        self.protected_until.retain(|shard, _| ready.contains(shard) && !handed_over.contains(shard));
+        for shard in ready {
+            self.protected_until.entry(*shard).or_insert(now + HOLD);
+        }
+    }
+
+    /// Whether a member that is about to claim these shards may take them from the owners that their cursors name.
+    pub(crate) fn may_take_over(&self, claims: &BTreeSet<ShardId>, now: Instant) -> bool {
+        let is_protected = |shard| self.protected_until.get(shard).is_some_and(|until| now < *until);
+        !self.is_new(now) && !claims.iter().any(is_protected)
     }
 
     fn note_closing(&mut self, report: &Report, heard: Instant) {
@@ -249,7 +274,7 @@ impl Members {
     }
 
     /// Whether the adviser has not had the time to hear all members, and may not know who holds a shard.
-    pub(crate) fn is_new(&self, now: Instant) -> bool {
+    fn is_new(&self, now: Instant) -> bool {
         self.began.is_none_or(|began| now.duration_since(began) < HOLD)
     }
 

@@ -223,3 +223,49 @@ async fn a_call_that_has_long_been_silent_does_not_delay_its_replacement() {
     members.advise(report("a", 1, &[0]), &ready, now);
     assert_eq!(members.advise(report("a", 2, &[]), &ready, now + HOLD_REPLACED), hold(&[0]));
 }
+
+/// An adviser that is no longer new at `now`, and whose only member `a` holds shards 0 and 1.
+fn established() -> (Members, Instant) {
+    let mut members = Members::default();
+    let began = Instant::now();
+    for now in [began, began + HOLD / 2, began + HOLD] {
+        members.advise(report("a", 1, &[0, 1]), &all_ready(&[0, 1]), now);
+    }
+    (members, began + HOLD)
+}
+
+/// During a reshard, `a` may already report to the next adviser, and get the released shard back from it.
+#[tokio::test(start_paused = true)]
+async fn a_shard_that_was_handed_over_is_claimed_only_if_it_is_free() {
+    let (mut members, now) = established();
+    let ready = all_ready(&[0, 1]);
+    members.advise(report("b", 1, &[]), &ready, now);
+    assert_eq!(members.advise(report("a", 1, &[0, 1]), &ready, now), hold(&[0]));
+    for (now, may_take_over) in [(now, false), (now + HOLD / 2, false), (now + HOLD, true)] {
+        members.advise(report("a", 1, &[0]), &ready, now);
+        assert_eq!(members.advise(report("b", 1, &[]), &ready, now), hold(&[1]));
+        assert_eq!(members.may_take_over(&shards(&[1]), now), may_take_over);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_shards_and_those_of_a_member_that_left_are_claimed_only_if_they_are_free() {
+    let (mut members, now) = established();
+    let ready = all_ready(&[0, 1, 2]);
+    members.advise(Report { state: MemberState::Left, ..report("a", 1, &[]) }, &ready, now);
+    assert_eq!(members.advise(report("b", 1, &[]), &ready, now), hold(&[0, 1, 2]));
+    for shard in 0..3 {
+        assert!(!members.may_take_over(&shards(&[shard]), now), "shard {shard}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_shards_of_a_member_that_timed_out_are_taken_over_immediately() {
+    let (mut members, now) = established();
+    let ready = all_ready(&[0, 1, 2]);
+    members.advise(report("a", 1, &[0, 1]), &ready, now);
+    members.advise(Report { state: MemberState::Disconnected, one_process: true, ..report("a", 1, &[]) }, &ready, now);
+    let now = now + HOLD_PROCESS;
+    assert_eq!(members.advise(report("b", 1, &[]), &ready, now), hold(&[0, 1, 2]));
+    assert!(members.may_take_over(&ready.ready, now));
+}
