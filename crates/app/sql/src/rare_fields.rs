@@ -38,7 +38,8 @@ pub(crate) struct RareFields(Mutex<BTreeMap<StreamId, Vec<Column>>>);
 
 impl RareFields {
     pub(crate) fn add_to(&self, stream: StreamId, columns: &mut Vec<Column>) {
-        if let Some(found) = self.0.lock().get(&stream) {
+        let by_stream = self.0.lock();
+        if let Some(found) = by_stream.get(&stream) {
             add_missing(columns, found);
         }
     }
