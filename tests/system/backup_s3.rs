@@ -85,6 +85,11 @@ impl Bucket {
             .collect()
     }
 
+    /// Makes an object unreadable, as a lifecycle rule would.
+    pub(crate) fn archive(&self, name: String) {
+        self.archived.lock().unwrap().insert(name);
+    }
+
     /// Replaces or deletes an object behind the back of its owner.
     pub(crate) fn tamper(&self, name: &str, content: Option<Bytes>) {
         let mut objects = self.objects.lock().unwrap();
@@ -457,7 +462,7 @@ async fn a_new_backup_writes_archived_objects_again() {
         back_up(&client, &store).await.unwrap();
     }
     let oldest = bucket.sizes("x/records/").into_keys().next().unwrap();
-    bucket.archived.lock().unwrap().insert(oldest);
+    bucket.archive(oldest);
 
     let backup = back_up(&client, &store).await.unwrap().backup;
     let verified = thalweg_backup::verify(&store, &backup, &Progress::default()).await.unwrap();

@@ -168,3 +168,34 @@ async fn the_records_of_a_recreated_stream_are_not_appended_to_the_copy_of_the_o
     assert_eq!([remainder(&a, &b, &name, true).await, remainder(&a, &b, &name, true).await], [5, 0]);
     assert_eq!(by_key(&all(&b, &name).await), by_key(&all(&a, &name).await));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_archived_object_holds_up_only_its_own_stream() {
+    let objects = crate::backup_s3::Bucket::with_full_pages();
+    let bucket = Bucket::serving(&objects).await;
+    let ((site_a, a), (_site_b, b)) = tokio::join!(site(1, &bucket), site(1, &bucket));
+    let (store, progress) = (bucket.store(), Progress::default());
+    site_a.create_stream(&orders(), 1).await.unwrap();
+    write(&a, &orders(), 0..3).await;
+    thalweg_backup::create(&a, &store, &[], SystemClock.now(), &progress).await.unwrap();
+    let (of_orders, _) = objects.sizes("site/records/").pop_first().unwrap();
+    // A standby loads eight streams at a time, so the last of these starts only after `orders` has failed.
+    let intact: Vec<StreamName> = (0..8).map(|number| format!("intact-{number}").parse().unwrap()).collect();
+    for name in &intact {
+        site_a.create_stream(name, 1).await.unwrap();
+        write(&a, name, 0..1).await;
+    }
+    thalweg_backup::create(&a, &store, &[], SystemClock.now(), &progress).await.unwrap();
+    objects.archive(of_orders);
+
+    b.standby().follow(location(&bucket), None).await.unwrap();
+    standby_is(&b, "only `orders` is stale", |standby| {
+        standby.stale.as_ref().is_some_and(|stale| stale.count == 1 && stale.oldest[0].name == "orders")
+    })
+    .await;
+    has_problem(&b, "thalweg backup verify").await;
+    assert!(!open(&b, true).await.complete);
+    for name in &intact {
+        assert_eq!(all(&b, name).await, all(&a, name).await);
+    }
+}

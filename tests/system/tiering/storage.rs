@@ -44,7 +44,12 @@ pub(crate) struct Bucket {
 
 impl Bucket {
     pub(crate) async fn in_memory() -> Bucket {
-        Bucket::behind_gate("logs", backup_s3::serve(&backup_s3::Bucket::with_full_pages()).await, None).await
+        Bucket::serving(&backup_s3::Bucket::with_full_pages()).await
+    }
+
+    /// The small server, with objects that the test can also change directly.
+    pub(crate) async fn serving(objects: &Arc<backup_s3::Bucket>) -> Bucket {
+        Bucket::behind_gate("logs", backup_s3::serve(objects).await, None).await
     }
 
     /// A real server, if this machine has one.

@@ -59,7 +59,7 @@ pub enum StoreError {
 
 impl StoreError {
     /// Whether the storage refused a request because the object is archived.
-    pub(crate) fn is_archived(&self) -> bool {
+    pub fn is_archived(&self) -> bool {
         matches!(self, StoreError::Object(text) if text.contains("InvalidObjectState") || text.contains("BlobArchived"))
     }
 }

@@ -103,7 +103,9 @@ impl Failure {
 
 impl From<BackupError> for Failure {
     fn from(error: BackupError) -> Failure {
-        let cause = match error {
+        let cause = match &error {
+            // The storage itself works, so the other streams can continue.
+            BackupError::Store(error) if error.is_archived() => TroubleCause::Damaged,
             BackupError::Store(_) => TroubleCause::Storage,
             BackupError::Manifest(_) | BackupError::Damaged { .. } => TroubleCause::Damaged,
             BackupError::NotOwner => TroubleCause::OtherCluster,
