@@ -6,6 +6,7 @@ use std::time::Duration;
 use thalweg_client::{Client, Edit, Record, RetentionChange, UnixMillis};
 use thalweg_sandbox::thalweg_binary;
 use thalweg_test_cluster::{TestCluster, eventually};
+use tokio::io::AsyncWriteExt;
 
 use super::deletion::{objects_become, restart_ahead};
 use super::storage::Bucket;
@@ -30,6 +31,18 @@ async fn stream_command(cluster: &TestCluster, arguments: &str) -> (String, Stri
     let output = tokio::task::spawn_blocking(move || command.stdin(Stdio::null()).output().unwrap()).await.unwrap();
     assert!(output.status.success(), "{output:?}");
     (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
+}
+
+/// Runs `thalweg stream` on a terminal and types `answer`. Returns the exit code and the text on the screen.
+async fn on_terminal(cluster: &TestCluster, arguments: &str, answer: &str) -> (Option<i32>, String) {
+    let line = format!("'{}' stream {arguments} --endpoint {}", thalweg_binary().display(), cluster.endpoints()[0]);
+    let mut script = tokio::process::Command::new("script");
+    script.args(["--quiet", "--return", "--command", line.as_str(), "/dev/null"]).env("SHELL", "/bin/sh");
+    let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut keyboard = child.stdin.take().unwrap();
+    keyboard.write_all(answer.as_bytes()).await.unwrap();
+    let output = tokio::time::timeout(PATIENCE, child.wait_with_output()).await.expect("the command ends").unwrap();
+    (output.status.code(), String::from_utf8(output.stdout).unwrap())
 }
 
 /// A stream with a retention of a year, in which "a" and "b" are 100 hours old and "c" is new.
@@ -122,6 +135,22 @@ async fn a_script_that_lowers_the_retention_succeeds_with_a_warning() {
         let (_, warning) = stream_command(&cluster, &format!("{command} --timeout 60s")).await;
         assert!(warning.contains("warning: lowering the retention of `orders` from 365d"), "{command}: {warning}");
         texts_become(&client, &["c"]).await;
+        retain(&client, YEAR).await;
+        texts_become(&client, &["a", "b", "c"]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn on_a_terminal_the_retention_is_lowered_only_after_the_name_is_typed() {
+    let bucket = Bucket::in_memory().await;
+    let (cluster, client) = with_old_records(&bucket, DAY).await;
+    for command in ["change orders --retention 24h", "retention orders 24h"] {
+        for (answer, code, hours) in [("no\n", 2, YEAR), ("orders\n", 0, 24)] {
+            let (exited, screen) = on_terminal(&cluster, &format!("{command} --timeout 60s"), answer).await;
+            assert!(screen.contains("deletes") && screen.contains("Type the name"), "{command}: {screen}");
+            let kept = client.streams().describe(&orders()).await.unwrap().retention_hours;
+            assert_eq!((exited, kept), (Some(code), hours), "{command}: {screen}");
+        }
         retain(&client, YEAR).await;
         texts_become(&client, &["a", "b", "c"]).await;
     }
