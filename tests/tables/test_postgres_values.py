@@ -187,6 +187,17 @@ def test_a_time_unit_applies_to_all_columns_and_to_deletes(shop):
     assert shop.sql("SELECT at::text, days::text FROM orders") == [("9999-12-31 00:00:00+00", "{1970-01-02}")]
 
 
+def test_a_delete_that_depends_on_an_ambiguous_time_is_refused(shop):
+    shop.sql("CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders SELECT generate_series(1, 5)")
+    times = {1: 86400000, 2: 900000000000, 3: 1798416000000, 4: ""}
+    shop.put([*({"id": key, "at": at} for key, at in times.items()), {"id": 5, "at": 86400000, "gone": True}])
+    shop.create("--key", "id", "--delete-where", "gone = true OR at < timestamp '2000-01-01 00:00:00'")
+    shop.flush()
+    assert (shop.ids(), shop.refused_ids()) == ([1, 3, 4], [1])
+    [reason] = shop.refused().values()
+    assert "--time-unit" in reason
+
+
 def test_a_dropped_column_can_refuse_records_but_not_deletes(shop):
     shop.sql("CREATE TABLE orders (id int PRIMARY KEY, total int)")
     shop.put([{"id": 1, "total": 5, "op": "put"}])

@@ -18,6 +18,7 @@ use crate::value::{Kind, bytea, utc};
 /// Characters of a value that a reason repeats.
 const SHOWN_CHARS: usize = 64;
 const TOMBSTONE: &str = "the record is a Kafka tombstone: set --tombstones delete to delete its row";
+const AMBIGUOUS_TIME: &str = "--delete-where compares a time with a number whose unit is ambiguous: set --time-unit";
 
 /// Orders the records of all shards: the arrival time, the offset, and the number within an aggregated record.
 pub(crate) type Place = [i64; 3];
@@ -209,8 +210,12 @@ impl Values {
             let deletes = match (record.facts.delete_matches.get(self.objects.len()), &layout.delete_where) {
                 _ if record.facts.deletes(self.objects.len()) => true,
                 (Some(matches), _) => *matches,
-                // Only a mapping stage refuses incomparable values. Stored deliveries rely on them not matching.
-                (None, Some(filter)) => filter.passes(view),
+                (None, Some(filter)) => match filter.decide(view, data, |_| false) {
+                    Some(matches) => matches,
+                    None if filter.lacks_time_unit(view) => return Err(AMBIGUOUS_TIME.to_owned()),
+                    // Only a mapping stage refuses values of another type. Stored deliveries rely on them not matching.
+                    None => filter.passes(view),
+                },
                 (None, None) => false,
             };
             self.add_row(layout, picked, &record.facts, deletes)?;

@@ -99,6 +99,21 @@ impl Condition {
         }
     }
 
+    /// Whether it compares a time with a number whose unit is not stated and cannot be inferred.
+    pub(crate) fn lacks_time_unit(&self, row: &Row<'_, '_>) -> bool {
+        match self {
+            Condition::And(parts) | Condition::Or(parts) => parts.iter().any(|part| part.lacks_time_unit(row)),
+            Condition::Not(inner) => inner.lacks_time_unit(row),
+            Condition::Compare(operand, _, time @ Constant::Time(..)) => {
+                let is_comparable =
+                    |unit: Option<TimeUnit>| operand.value(row).and_then(|value| value.order(time, unit)).is_some();
+                // A number that is a time in any unit is also one in the finest.
+                row.time_unit.is_none() && !is_comparable(None) && is_comparable(Some(TimeUnit::Nanoseconds))
+            }
+            Condition::Compare(..) | Condition::IsNull(_) | Condition::Like(..) => false,
+        }
+    }
+
     /// Visits the two sides of each comparison.
     pub(crate) fn visit(&mut self, visitor: &mut dyn FnMut(&Operand, &mut Constant)) {
         match self {

@@ -116,6 +116,16 @@ impl Filter {
         (at_best == is_true(false)).then_some(at_best)
     }
 
+    /// Whether the condition compares a time with a number of ambiguous unit. The record must be one JSON object.
+    pub fn lacks_time_unit(&self, record: RecordView<'_>) -> bool {
+        let mut values = Picked::default();
+        if self.picker.pick(record.data, &mut values).is_err() {
+            return false;
+        }
+        let row = Row { record, member: &|place| values.get(place), time_unit: self.time_unit };
+        self.condition.lacks_time_unit(&row)
+    }
+
     /// Whether the condition is true. A record with several JSON objects passes if one of them does.
     pub fn passes(&self, record: RecordView<'_>) -> bool {
         // The data is parsed only if key and time do not decide.
