@@ -133,6 +133,8 @@ def a_short_trouble_after_a_success_costs_no_record(service):
 def only_the_throttled_request_is_repeated_with_its_id_and_after_its_pause(service):
     service.answer = lambda _: 429 if len(service.requests) == 2 else 200
     service.deliver(10_100)
+    # The flush then arrives during the pause, and must not shorten it.
+    eventually("a request is throttled", lambda: len(service.requests) >= 2)
     assert (service.given_up(), service.taken) == ([], list(range(10_100)))
     _, throttled, repeated = service.requests
     assert throttled.headers["X-Amz-Firehose-Request-Id"] == repeated.headers["X-Amz-Firehose-Request-Id"]

@@ -231,12 +231,24 @@ impl Delivering {
                 // Two nodes that complete the same object must not disturb each other again and again.
                 pause = pause.mul_f64(self.parts.random.lock().random_range(0.5..1.0)).max(outcome.asked_pause);
             }
-            let held = self.member.held().into_keys().collect();
-            tokio::select! {
-                () = tokio::time::sleep(pause) => {}
-                () = self.shard_added(held) => {}
-                () = self.job_changed(&mut catalog) => {}
-            }
+            self.wait(pause, outcome.asked_pause, &mut catalog).await;
+        }
+    }
+
+    /// Waits for the next round. A flush or another shard shortens `pause`, but not below what the destination has asked
+    /// for. New settings end both pauses, because they may name another destination.
+    async fn wait(&self, pause: Duration, asked_pause: Duration, catalog: &mut watch::Receiver<Arc<Catalog>>) {
+        let not_before = Instant::now() + asked_pause;
+        let held = self.member.held().into_keys().collect();
+        let (_, job) = self.member.image();
+        tokio::select! {
+            () = tokio::time::sleep(pause) => {}
+            () = self.shard_added(held) => {}
+            () = self.job_changed(catalog, job.as_deref(), |old, new| old != new) => {}
+        }
+        if Instant::now() < not_before {
+            let settings_changed = self.job_changed(catalog, job.as_deref(), |old, new| old.version != new.version);
+            let _ = tokio::time::timeout_at(not_before, settings_changed).await;
         }
     }
 
@@ -247,13 +259,21 @@ impl Delivering {
         }
     }
 
-    /// Resolves when the catalog has other settings or a flush for the delivery.
-    async fn job_changed(&self, catalog: &mut watch::Receiver<Arc<Catalog>>) {
-        let (stream, job) = self.member.image();
+    /// Resolves when the catalog has a job for the delivery that `differs` from the `known` one.
+    async fn job_changed(
+        &self,
+        catalog: &mut watch::Receiver<Arc<Catalog>>,
+        known: Option<&Job>,
+        differs: fn(&Job, &Job) -> bool,
+    ) {
+        let (stream, _) = self.member.image();
         let group = JobKind::Deliver.group_name(&self.member.job_name());
         let is_other = |catalog: &Arc<Catalog>| {
             let newest = catalog.stream(&stream.name).and_then(|stream| stream.groups.get(&group)?.job.clone());
-            newest != job
+            match (known, newest.as_deref()) {
+                (Some(old), Some(new)) => differs(old, new),
+                (old, new) => old.is_some() != new.is_some(),
+            }
         };
         let _ = catalog.wait_for(is_other).await;
         // The next report of the member takes the change over.
