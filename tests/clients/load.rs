@@ -42,6 +42,7 @@ async fn is_a_load(program: Program, sdk: &str, format: &str) {
                 notice::repeated(format!("no call has ended in time; now for {duration}"));
             }
             report = bench(&program, &cluster, records, duration).await;
+            assert_eq!((&report["failed_calls"], &report["first_error"]), (&Value::from(0), &Value::Null), "{report}");
             if report["records"].as_u64() > Some(0) && report["ack_latency_us"]["count"].as_u64() > Some(0) {
                 break;
             }
@@ -50,7 +51,6 @@ async fn is_a_load(program: Program, sdk: &str, format: &str) {
         assert!(text("client").starts_with(sdk), "{report}");
         let operation = if records == 1 { "PutRecord" } else { "PutRecords" };
         assert_eq!((&*text("operation"), &*text("format")), (operation, format), "{report}");
-        assert_eq!((&report["failed_calls"], &report["first_error"]), (&Value::from(0), &Value::Null), "{report}");
         let [counted, calls] = [&report["records"], &report["ack_latency_us"]["count"]].map(|count| count.as_u64());
         assert!(counted > Some(0) && calls > Some(0), "{report}");
         // Callers share batches only briefly, so no batch has more records than all of them send at once.
