@@ -81,7 +81,7 @@ impl ProducerBuilder {
         self
     }
 
-    /// How long a record is retried; default 120 s.
+    /// How long a record is retried; default 120 s. While the leader's disk is full, a record fails up to 2 s earlier.
     #[must_use]
     pub fn delivery_deadline(mut self, deadline: Duration) -> Self {
         self.limits.delivery_deadline = deadline;

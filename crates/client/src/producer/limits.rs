@@ -25,6 +25,8 @@ pub(super) struct ProducerLimits {
 pub(super) const IN_FLIGHT_MAX: usize = 8;
 /// How much longer than the server the client waits for an attempt.
 pub(super) const ATTEMPT_GRACE: Duration = Duration::from_secs(2);
+/// While a disk is full, no attempt starts this close to a record's deadline, or in the last quarter of a short one.
+pub(super) const DISK_FULL_MARGIN: Duration = Duration::from_secs(2);
 /// How long a node whose connection failed is avoided, if there are others.
 pub(super) const SUSPECT_FOR: Duration = Duration::from_secs(1);
 /// When to retry a shard that refused a batch as closed but is open in every later image.

@@ -173,6 +173,7 @@ impl ShardQueue {
         let Some(batch) = self.find(request).and_then(|at| self.unacked.remove(at)) else { return };
         batch.resolve_at(self.shard, first);
         self.pipelining = !self.is_empty();
+        self.disk_full = None;
         self.backoff.reset();
         self.turn = 0;
     }
