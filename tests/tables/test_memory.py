@@ -9,16 +9,19 @@ from pathlib import Path
 from unittest.mock import patch
 
 import fastavro
+import pyarrow.parquet as pq
 import pytest
 
 from aws import Account
 from cluster import eventually
 from conftest import KEY
+from database import Shop
 from destinations import create, delivered
 from registry import Registry
 from test_decoding import avro_schema, connect, put
 
 BUDGET_MIB = 256
+DELIVERIES_SHARE_MIB = 24
 
 
 class SmallNode(Account):
@@ -54,36 +57,42 @@ def encoded(registry, schema, rows):
         yield prefix + record.getvalue()
 
 
-def deliver_within_budget(shop, records):
+def deliver_within_budget(table, records):
     for start in range(0, len(records), 100):
-        put(shop, *records[start : start + 100])
+        put(table, *records[start : start + 100])
 
     def deliver():
-        create(shop, "id int", "--registry", "schemas")
+        create(table, "id int", "--registry", "schemas", "--every", "1s")
         # A busy machine needs longer for all records than one wait allows.
         for count in range(100, len(records), 100):
-            eventually(lambda count=count: len(shop.ids()) >= count)
-        return delivered(shop, "id")
+            eventually(lambda count=count: table.describe()["health"]["records_done"] >= count)
+        return delivered(table, "id")
 
     with ThreadPoolExecutor() as pool:
         rows = pool.submit(deliver)
         while not wait([rows], timeout=0.01).done:
-            assert shop.cluster.used_mib() < BUDGET_MIB
+            assert table.cluster.used_mib() < BUDGET_MIB
     assert rows.result() == [(number,) for number in range(len(records))]
 
 
-def test_small_avro_records_that_expand_to_more_than_the_budget(shop, registry):
+def test_small_avro_records_that_expand_to_more_than_the_budget(table, registry):
     symbol = "A" * 2_000
     schema = avro_schema(flags={"type": "array", "items": {"type": "enum", "name": "Flag", "symbols": [symbol]}})
-    rows = ({"id": number, "flags": [symbol] * 100} for number in range(1_400))
-    deliver_within_budget(shop, list(encoded(registry, schema, rows)))
+    flags = [symbol] * 100
+    rows = ({"id": number, "flags": flags} for number in range(1_400))
+    deliver_within_budget(table, list(encoded(registry, schema, rows)))
+    if not isinstance(table, Shop):
+        # The default --size alone keeps one delivery below the budget. Smaller batches show that it reserves memory.
+        files = table.cluster.delivered.glob(f"*/{table.name}/**/*.parquet")
+        batch_rows_max = max(pq.read_metadata(file).num_rows for file in files)
+        assert batch_rows_max * len(json.dumps(flags)) < DELIVERIES_SHARE_MIB * 2**20
 
 
-def test_a_schema_and_new_field_names_for_every_record(shop, registry):
+def test_a_schema_and_new_field_names_for_every_record(table, registry):
     records = []
     for number in range(600):
         names = [f"field_{number}_{nth}_{'x' * 100}" for nth in range(200)]
         schema = avro_schema(**dict.fromkeys(names, "int"))
         records += encoded(registry, schema, [dict.fromkeys(["id", *names], number)])
-    deliver_within_budget(shop, records)
-    assert len(eventually(lambda: shop.describe()["health"]["unmapped_fields"])) <= 64
+    deliver_within_budget(table, records)
+    assert len(eventually(lambda: table.describe()["health"]["unmapped_fields"])) <= 64
