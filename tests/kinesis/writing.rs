@@ -253,11 +253,12 @@ async fn leader_term(stream: &str) -> u64 {
 
 #[tokio::test]
 async fn limits_hold_for_the_cluster_and_not_for_each_node() {
+    const ATTEMPTS: usize = 5;
     let cluster = main_cluster();
     let apis = [Api::to(cluster, 0).await, Api::to(cluster, 1).await, Api::to(cluster, 2).await];
     apis[0].stream("shared-limits", 1).await;
     apis[0].put("shared-limits", "k", &[b'x'; 3_000]).await;
-    loop {
+    for _ in 0..ATTEMPTS {
         let term = leader_term("shared-limits").await;
         let Err(broken) = check_shared_limits(&apis).await else { return };
         // A new leader begins to count. On a busy machine, the other nodes hear of it late.
@@ -265,6 +266,7 @@ async fn limits_hold_for_the_cluster_and_not_for_each_node() {
         assert_ne!(leader_term("shared-limits").await, term, "{broken}");
         notice::repeated(format!("the leader has changed: {broken}"));
     }
+    panic!("the limits did not hold in {ATTEMPTS} attempts, each with a change of the leader");
 }
 
 async fn check_shared_limits(apis: &[Api; 3]) -> Result<(), String> {

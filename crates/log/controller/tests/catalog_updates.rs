@@ -2,6 +2,7 @@
 //! that is registered but does not run, with a certain version or a certain state of the catalog.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use crate::notice;
 use crate::support::{LONG, TestCluster};
@@ -9,8 +10,9 @@ use thalweg_catalog::{Catalog, Changes};
 use thalweg_proto::peer::controller_peer_service_client::ControllerPeerServiceClient;
 use thalweg_proto::peer::{CatalogUpdate, IdentifyRequest, Report};
 use thalweg_proto::v1::CreateStreamRequest;
+use thalweg_raft::GroupStatus;
 use thalweg_types::NodeId;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::{Ascii, MetadataKey};
 use tonic::{Request, Status, Streaming};
@@ -18,32 +20,34 @@ use tonic::{Request, Status, Streaming};
 /// The simulated node.
 const PLAYED: u64 = 4;
 const ATTEMPTS: usize = 5;
+/// The leader drops a session after this long without a report, and ends its stream at the next report.
+const SILENCE: Duration = Duration::from_secs(3);
 
-/// The leader ended the stream because it leads no more. On a busy machine that can happen at any time.
-struct Ended;
+/// Why the leader ended the stream. On a busy machine either can happen at any time.
+#[derive(Debug)]
+enum Ended {
+    LeaderChanged,
+    ReportWasLate,
+}
 
 impl Ended {
     fn of(status: Status) -> Ended {
         assert!(status.message().contains("does not lead"), "{status}");
-        Ended
+        Ended::LeaderChanged
     }
 }
 
 /// Repeats a test, each time with a new cluster, until one leader has led from its beginning to its end.
 /// The played node names the run that the others have worked with; its token is passed on.
 async fn under_one_leader(test: impl AsyncFn(&TestCluster, u64) -> Result<(), Ended>) {
-    for attempt in 0..ATTEMPTS {
-        if attempt > 0 {
-            notice::repeated("the controller changed its leader");
-        }
+    for _ in 0..ATTEMPTS {
         let mut cluster = TestCluster::formed(PLAYED).await;
         let token = token_of_played(&cluster).await;
         cluster.kill(PLAYED).await;
-        if test(&cluster, token).await.is_ok() {
-            return;
-        }
+        let Err(ended) = test(&cluster, token).await else { return };
+        notice::repeated(format!("the leader ended the stream: {ended:?}"));
     }
-    panic!("no leader led long enough in {ATTEMPTS} clusters");
+    panic!("the leader ended the stream in each of {ATTEMPTS} clusters");
 }
 
 async fn token_of_played(cluster: &TestCluster) -> u64 {
@@ -56,6 +60,11 @@ struct Played {
     incarnation: u64,
     reports: mpsc::Sender<Report>,
     updates: Streaming<CatalogUpdate>,
+    leader: watch::Receiver<GroupStatus>,
+    /// The leader's term just before the node attached.
+    term: u64,
+    attached: Instant,
+    has_reported_again: bool,
 }
 
 impl Played {
@@ -75,20 +84,36 @@ impl Played {
             let key = format!("thalweg-{what}").parse::<MetadataKey<Ascii>>().unwrap();
             request.metadata_mut().insert(key, name.parse().unwrap());
         }
+        let leader = cluster.raft_status(leader);
+        let (term, attached) = (leader.borrow().term, Instant::now());
         let updates = peer.attach(request).await.map_err(Ended::of)?.into_inner();
-        Ok(Played { incarnation, reports, updates })
+        Ok(Played { incarnation, reports, updates, leader, term, attached, has_reported_again: false })
     }
 
-    async fn say(&self, takes_changes: bool) {
+    async fn say(&mut self, takes_changes: bool) {
+        self.has_reported_again = true;
         // If the stream has ended, the next update says so.
         let _ = self.reports.send(report(self.incarnation, takes_changes)).await;
+    }
+
+    /// Explains an end of the stream without an error, or panics. A deposed leader omits its error if the
+    /// stream's buffer is full.
+    fn cause_of_clean_end(&self) -> Ended {
+        let leader = self.leader.borrow().clone();
+        if !leader.leading || leader.term != self.term {
+            return Ended::LeaderChanged;
+        }
+        let age = self.attached.elapsed();
+        assert!(self.has_reported_again && age > SILENCE, "the stream ended after {age:?} under the same leader");
+        Ended::ReportWasLate
     }
 
     /// The next update that changes the catalog.
     async fn next(&mut self) -> Result<CatalogUpdate, Ended> {
         let next = async {
             loop {
-                let update = self.updates.message().await.map_err(Ended::of)?.ok_or(Ended)?;
+                let update = self.updates.message().await.map_err(Ended::of)?;
+                let update = update.ok_or_else(|| self.cause_of_clean_end())?;
                 if !update.catalog.is_empty() || !update.changes.is_empty() {
                     return Ok(update);
                 }

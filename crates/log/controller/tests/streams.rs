@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::support::TestCluster;
+use crate::notice;
+use crate::support::{LONG, TestCluster};
 use thalweg_catalog::ShardState;
 use thalweg_controller::ClusterImage;
 use thalweg_proto::errors::{Reason, WireError};
@@ -180,6 +181,7 @@ async fn a_split_keeps_its_parent_sealed_for_a_few_milliseconds() {
     let mut streams = cluster.streams(1);
     streams.create_stream(create("orders", 1)).await.unwrap();
     let mut stalls = Vec::new();
+    let mut perhaps_split: Option<ShardId> = None;
     for parent in (0..10).map(|split| ShardId(split * 2)) {
         let mut image = cluster.handle(2).image();
         let sealed = tokio::spawn(async move {
@@ -197,17 +199,26 @@ async fn a_split_keeps_its_parent_sealed_for_a_few_milliseconds() {
                 .unwrap();
             at.elapsed()
         });
-        let request =
-            SplitShardRequest { name: "orders".to_owned(), shard_id: parent.to_string(), ..Default::default() };
-        // On a busy machine the controller may change its leader meanwhile. Then the split goes on, or has to be
-        // requested again. A second split of the same shard is refused.
         let requested = Instant::now();
         while !sealed.is_finished() {
             assert!(requested.elapsed() < Duration::from_secs(300), "{parent} is never split");
-            let _ = streams.split_shard(request.clone()).await.is_ok();
+            let mut request = tonic::Request::new(split("orders", parent.0.into()));
+            request.set_timeout(LONG);
+            let Err(status) = streams.split_shard(request).await else { break };
+            match WireError::from_status(&status).reason {
+                // On a busy machine the controller may change its leader before it responds.
+                Reason::OutcomeUnknown => {
+                    notice::repeated(&status);
+                    perhaps_split = Some(parent);
+                }
+                // If that split was applied, its parent is busy or closed, and its children may still be opening.
+                Reason::InUse | Reason::InvalidArgument if perhaps_split == Some(parent) => {}
+                Reason::InUse if perhaps_split.is_some_and(|shard| shard.0 + 2 == parent.0) => {}
+                _ => panic!("cannot split {parent}: {status}"),
+            }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        stalls.push(sealed.await.unwrap());
+        stalls.push(tokio::time::timeout(LONG, sealed).await.expect("the parent closes").unwrap());
     }
     stalls.sort();
     println!("parents were sealed for {stalls:?}");

@@ -18,7 +18,7 @@ use thalweg_controller::{
 };
 use thalweg_proto::v1::cluster_service_client::ClusterServiceClient;
 use thalweg_proto::v1::stream_service_client::StreamServiceClient;
-use thalweg_raft::{SteadyClock, TcpConnector};
+use thalweg_raft::{GroupStatus, SteadyClock, TcpConnector};
 use thalweg_types::{Clock, GroupId, Incarnation, NodeId, SystemClock, UnixMillis};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -213,6 +213,12 @@ impl TestCluster {
     pub fn applied_index(&self, id: u64) -> u64 {
         let groups = self.nodes[&id].running.as_ref().expect("the node runs").raft.groups();
         *groups.get(GroupId::CONTROLLER).expect("the node votes").applied().borrow()
+    }
+
+    /// Watches the status of a voter's replica of the controller's group.
+    pub fn raft_status(&self, id: u64) -> watch::Receiver<GroupStatus> {
+        let groups = self.nodes[&id].running.as_ref().expect("the node runs").raft.groups();
+        groups.get(GroupId::CONTROLLER).expect("the node votes").status()
     }
 
     pub fn image(&self, id: u64) -> Arc<ClusterImage> {

@@ -422,6 +422,7 @@ async fn a_follower_says_how_far_behind_it_is_and_whether_it_was_ever_close() {
     let mut attempts = 0;
     let back = loop {
         cluster.restart_alone(away, parts).await;
+        let opened = Instant::now();
         let back = cluster.open(away, 1, &[1, 2, 3]).await;
         let mut status = back.status();
         let knows_voters = status.wait_for(|status| !status.voters.is_empty());
@@ -429,7 +430,9 @@ async fn a_follower_says_how_far_behind_it_is_and_whether_it_was_ever_close() {
         if back.is_catching_up() {
             break back;
         }
-        // It expects a leader only for a second, which a busy machine may take until here.
+        // The replica expects a leader only for `FIRST_CONTACT_TIMEOUT`, which may have passed on a busy machine.
+        let waited = opened.elapsed();
+        assert!(waited >= Duration::from_millis(1_200), "it stopped expecting a leader within {waited:?}");
         attempts += 1;
         assert!(attempts < 10, "no leader has informed it yet");
         notice::repeated("the replica no longer expected a leader when the test looked");
