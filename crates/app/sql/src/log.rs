@@ -126,7 +126,9 @@ impl Log {
         try_stream! {
             // A query with a limit often needs only the first few records.
             let mut next = prefetch(reader, PROBE_BYTES);
-            while let Some((records, reader)) = next.join().await.map_err(SqlError::failed)?? {
+            loop {
+                let prefetched = next.join().await.map_err(SqlError::failed)??;
+                let Some((records, reader)) = prefetched else { break };
                 next = prefetch(reader, PAGE_BYTES);
                 yield records;
             }
