@@ -119,8 +119,9 @@ SWEEP := $(SIMULATE) sweep --regressions chaos/simulation/seeds.txt
 BUILD_SIMULATE := $(CARGO) build $(LOCKED) --profile simulation -p thalweg-simulation
 HOURS ?=
 SEEDS ?=
+# Built in one command with the simulator, the program gets the same features of tokio, and so reuses every crate.
 drill: ## use every feature at once through restores, copies and failovers, judged by a ledger (SEEDS=30 PROFILE=simulation)
-	$(BUILD) -p thalweg $(if $(filter simulation,$(PROFILE)),--no-default-features)
+	$(BUILD) -p thalweg $(if $(filter simulation,$(PROFILE)),-p thalweg-simulation --no-default-features)
 	$(CARGO) build $(LOCKED) -p thalweg-chaos
 	@THALWEG_BIN="$(or $(THALWEG_BIN),$(BIN)/thalweg)" \
 		$(CARGO_TARGET_DIR)/debug/thalweg-chaos drill $(if $(SEEDS),--seeds 1-$(SEEDS)) $(ARGS)
