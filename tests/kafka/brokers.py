@@ -14,7 +14,7 @@ import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
-from cluster import PATIENCE_SECONDS, Cluster, eventually
+from cluster import PATIENCE_SECONDS, Cluster
 
 KEY = ("AKIAOPERATOR00000000", "a-secret-that-only-these-tests-know-0000")
 NAMES = (f"topic-{nth}" for nth in count())
@@ -87,9 +87,6 @@ class Brokers(Cluster):
 
     def has_logged(self, *parts):
         return any(all(part in line for part in parts) for line in self.log().splitlines())
-
-    def await_all_replicas(self):
-        eventually(lambda: self.attempt("stream", "check").returncode == 0)
 
     def peak_mib(self):
         """For each node, the most resident memory that it has had."""

@@ -6,6 +6,9 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterable
+from contextlib import closing, suppress
+from http import HTTPStatus
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -29,6 +32,13 @@ def eventually(condition: Callable[[], T]) -> T:
     return result
 
 
+def is_ready(admin_address: str) -> bool:
+    with suppress(OSError), closing(HTTPConnection(admin_address, timeout=PATIENCE_SECONDS)) as connection:
+        connection.request("GET", "/readyz")
+        return connection.getresponse().status == HTTPStatus.OK
+    return False
+
+
 class Cluster:
     """Its nodes, and all other processes that it has started, end with `close`."""
 
@@ -38,6 +48,7 @@ class Cluster:
         self.delivered = folder / "delivered"
         self.delivered.mkdir()
         public, peers = [free_address() for _ in range(size)], [free_address() for _ in range(size)]
+        self.admins = [free_address() for _ in range(size)]
         self.environment = {
             name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "THALWEG_"))
         }
@@ -55,7 +66,7 @@ class Cluster:
         self.commands = [
             [
                 *["server", "--node-id", str(nth + 1), "--data-dir", str(folder / f"node-{nth}"), *common],
-                *["--public-address", public[nth], "--peer-address", peers[nth], "--admin-address", free_address()],
+                *["--public-address", public[nth], "--peer-address", peers[nth], "--admin-address", self.admins[nth]],
                 *["--ready-file", str(folder / f"ready-{nth}")],
             ]
             for nth in range(size)
@@ -83,6 +94,11 @@ class Cluster:
         self.nodes[nth].kill()
         self.nodes[nth].wait()
         self.nodes[nth] = self.start(*self.commands[nth])
+
+    def await_all_replicas(self) -> None:
+        """Also waits for the nodes, because the check can pass before a restarted node serves clients."""
+        eventually(lambda: all(map(is_ready, self.admins)))
+        eventually(lambda: self.attempt("stream", "check").returncode == 0)
 
     def attempt(self, *arguments: str, given: str = "") -> subprocess.CompletedProcess[str]:
         """Runs a command with this input."""

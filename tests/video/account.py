@@ -73,7 +73,6 @@ class Account(Cluster):
         self.settings = {f"THALWEG_{name.upper()}": value for name, value in settings.items()}
         super().__init__(folder, size, KEY)
         self.addresses = self.environment["THALWEG_ENDPOINT"].split(",")
-        self.admins = [command[command.index("--admin-address") + 1] for command in self.commands]
 
     def start(self, *arguments: str) -> subprocess.Popen[bytes]:
         with patch.dict(self.environment, self.settings):
@@ -94,16 +93,6 @@ class Account(Cluster):
     def new_key(self, streams: str, allowed: str) -> Key:
         [key] = self.run("admin", "access-key", "create", "--streams", streams, "--allow", allowed)
         return key["id"], key["secret"]
-
-    def is_ready(self) -> bool:
-        try:
-            return all(fetch(f"http://{admin}/readyz") for admin in self.admins)
-        except OSError:
-            return False
-
-    def await_all_replicas(self) -> None:
-        eventually(self.is_ready)
-        eventually(lambda: self.attempt("stream", "check").returncode == 0)
 
     def metric(self, name: str, label: str = "") -> float:
         """The sum of the series with this text in their labels, on all nodes."""
