@@ -47,6 +47,8 @@ TIMED = {
         "the_rust_sdk_",
         "firehose::boto3_delivers",
         "firehose::the_",
+        # A camera and a live player must keep up with the clock.
+        "console::video_plays_",
     ),
     "failover": EVERY_TEST,
     "system": (

@@ -146,7 +146,7 @@ promise("Chromium's own player plays HLS, on demand across a gap and live", asyn
     play({ StreamName: "yard" }),
   ]);
   assert.deepEqual(recorded, { ended: true, frames: 6 * FRAMES_PER_S });
-  assert.ok(!live.ended && live.frames > 5 * FRAMES_PER_S);
+  assert.ok(!live.ended && live.frames > 5 * FRAMES_PER_S, JSON.stringify(live));
   stopCamera();
 });
 
