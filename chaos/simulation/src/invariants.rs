@@ -64,6 +64,7 @@ impl Invariants {
     pub fn check(&mut self, world: &World, faults: bool) {
         let seen: Vec<Seen<'_>> = world.machines.iter().filter_map(see).collect();
         self.trims.check(world);
+        durable::note_voters(world);
         self.leaders.check(world, &seen);
         self.committed.check(world, &seen);
         self.votes.check(world);

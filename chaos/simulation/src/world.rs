@@ -96,6 +96,8 @@ pub struct World {
     pub shards: Mutex<BTreeMap<GroupId, (ShardId, UnixMillis)>>,
     /// For each group, an index up to which it is known to be committed.
     pub applied: Mutex<BTreeMap<GroupId, u64>>,
+    /// For each group, the fewest replicas that the catalog has wanted since the group last had the wanted voters.
+    pub fewest_voters: Mutex<BTreeMap<GroupId, usize>>,
     /// Factor by which the load is multiplied.
     pub load_factor: AtomicU32,
     violations: Mutex<Vec<Violation>>,
@@ -135,6 +137,7 @@ impl World {
             to_do: Mutex::new(Some(to_do)),
             shards: Mutex::default(),
             applied: Mutex::default(),
+            fewest_voters: Mutex::default(),
             load_factor: AtomicU32::new(1),
             violations: Mutex::default(),
             coverage: Mutex::default(),
@@ -195,7 +198,7 @@ impl World {
     pub fn group_of(&self, stream: &StreamName, shard: ShardId) -> Option<(GroupId, usize)> {
         let image = self.newest_image()?;
         let shard = image.catalog.shard(stream, shard)?;
-        let before = if shard.previous.is_empty() { usize::MAX } else { shard.previous.len() };
+        let before = self.fewest_voters.lock().get(&shard.group).copied().unwrap_or(usize::MAX);
         Some((shard.group, shard.replicas.len().min(before)))
     }
 

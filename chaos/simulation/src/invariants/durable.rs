@@ -5,6 +5,17 @@ use thalweg_types::{SequenceNumber, ShardId};
 use crate::workload::stream;
 use crate::world::World;
 
+/// Tracks the sizes of the groups. Until a change of replicas is settled, any set since the last settled one may vote.
+pub(crate) fn note_voters(world: &World) {
+    let Some(image) = world.newest_image() else { return };
+    let mut fewest_voters = world.fewest_voters.lock();
+    for (_, shard) in image.catalog.shards() {
+        let wanted = shard.replicas.len();
+        let fewest = fewest_voters.entry(shard.group).or_insert(wanted);
+        *fewest = if shard.settled { wanted } else { wanted.min(*fewest) };
+    }
+}
+
 /// Checks an acknowledgement that a client received.
 pub fn acknowledged(world: &World, shard: ShardId, at: SequenceNumber) {
     let Some((group, replicas)) = world.group_of(&stream(), shard) else { return };
