@@ -51,6 +51,8 @@ TIMED = {
         "console::video_plays_",
     ),
     "failover": EVERY_TEST,
+    # Dozens of scenarios share one cluster, and each write has 60 s.
+    "conformance": EVERY_TEST,
     "system": (
         # A stopping node waits 3 s for its workers.
         "groups::no_record_comes_again_when_all_nodes_are_restarted",
