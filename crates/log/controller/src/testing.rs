@@ -17,12 +17,18 @@ pub(crate) fn register(catalog: &mut Catalog, node: u64) {
     catalog.apply(&Command::RegisterNode { node, now: NOW }).unwrap();
 }
 
-/// A cluster of the nodes 1 to `nodes` without streams.
-pub(crate) fn cluster(nodes: u64) -> Catalog {
+/// A cluster whose founders have not registered yet.
+pub(crate) fn formed(founders: u64) -> Catalog {
     let mut catalog = Catalog::new();
-    let voters = (1..=nodes.min(3)).map(NodeId).collect();
+    let voters = (1..=founders).map(NodeId).collect();
     let (cluster_id, token_secret) = ("c".to_owned(), "s".to_owned());
     catalog.apply(&Command::FormCluster { cluster_id, token_secret, voters, now: NOW }).unwrap();
+    catalog
+}
+
+/// A cluster of the nodes 1 to `nodes` without streams.
+pub(crate) fn cluster(nodes: u64) -> Catalog {
+    let mut catalog = formed(nodes.min(3));
     (1..=nodes).for_each(|node| register(&mut catalog, node));
     catalog
 }

@@ -2,14 +2,14 @@
 
 use thalweg_catalog::{Catalog, Command, FeatureLevel};
 
+use super::founders;
 use super::hub::ClusterView;
 
 /// The command that changes the demands, if that is due. While a living node is out of contact, or has a version that
 /// does not report its settings, they stay as they are. The nodes that found a cluster register one after the other, and
 /// only all of them together say what it demands.
 pub(crate) fn due(catalog: &Catalog, view: &ClusterView) -> Option<Command> {
-    let is_founded = catalog.controller_voters().iter().all(|voter| catalog.node(*voter).is_some());
-    if !is_founded || catalog.feature_level() < FeatureLevel::NAMED_PEERS {
+    if !founders::have_registered(catalog) || catalog.feature_level() < FeatureLevel::NAMED_PEERS {
         return None;
     }
     let living = catalog.nodes().filter(|node| node.is_alive());
@@ -24,7 +24,7 @@ mod tests {
     use thalweg_types::NodeId;
 
     use super::*;
-    use crate::testing::{NOW, register, with_orders};
+    use crate::testing::{formed, register, with_orders};
 
     #[test]
     fn the_cluster_requires_keys_once_all_nodes_have_reported_their_settings() {
@@ -43,9 +43,7 @@ mod tests {
 
     #[test]
     fn the_order_in_which_founders_register_does_not_decide() {
-        let mut catalog = Catalog::new();
-        let (cluster_id, token_secret, voters) = ("c".to_owned(), "s".to_owned(), [1, 2, 3].map(NodeId).to_vec());
-        catalog.apply(&Command::FormCluster { cluster_id, token_secret, voters, now: NOW }).unwrap();
+        let mut catalog = formed(3);
         catalog.apply(&Command::RaiseFeatureLevel { to: FeatureLevel::CURRENT }).unwrap();
         let requires = ClientDemands { access_key: Stance::Made, ..ClientDemands::default() };
         let mut view = ClusterView::default();

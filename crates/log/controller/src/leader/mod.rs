@@ -18,6 +18,7 @@ pub(crate) mod client_demands;
 pub(crate) mod connected_nodes;
 pub(crate) mod drive;
 pub(crate) mod former_secret;
+mod founders;
 pub(crate) mod hub;
 pub(crate) mod missing_replicas;
 pub(crate) mod propose;

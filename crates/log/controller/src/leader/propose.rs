@@ -12,8 +12,8 @@ use thalweg_proto::origin::Origin;
 use thalweg_raft::{Group, Payload, ProposeError, SteadyClock};
 use thalweg_types::{NodeId, UnixMillis};
 
-use super::connected_nodes;
 use super::hub::Hub;
+use super::{connected_nodes, founders};
 use crate::answer::Answer;
 use crate::catalog_budget::CatalogBudget;
 use crate::controller_replica::ControllerReplica;
@@ -151,6 +151,9 @@ pub(crate) async fn execute(proposer: &Proposer, operation: &CatalogOperation) -
         if let Some(refused) = still_votes(replica, *gone).await {
             return Ok(refused);
         }
+    }
+    if let CatalogOperation::CreateStream(_) = operation {
+        founders::await_registration(&replica.applied).await;
     }
     let mut answer = plan_and_propose(proposer, operation).await?;
     for _ in 1..PLANS_MAX {
