@@ -1,17 +1,22 @@
-//! The partitions of a topic: a fixed number of equal slices of the hash space.
+//! The partitions of a topic: slices of the hash space, which are equal until partitions are added ([`layout`]).
 //!
 //! Holds: a shard of a topic has whole partitions, so the records of a partition are in one shard at a time.
+
+mod layout;
 
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
 use crate::{HashKey, HashRange};
+pub use layout::{PartitionLayout, PartitionRange};
 
 /// The number of a partition, from 0.
 pub type Partition = u16;
 
 /// How many partitions a topic has.
+///
+/// The methods describe equal slices. They apply to a topic only as long as no partitions were added to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Partitions(pub u32);
@@ -37,16 +42,12 @@ impl Partitions {
 
     /// The ranges of `shards` shards with as equal numbers of partitions as possible. There must be a partition for each.
     pub fn tile(self, shards: u32) -> Vec<HashRange> {
-        let first = |shard: u32| (u64::from(shard) * u64::from(self.0) / u64::from(shards)) as Partition;
-        let range = |shard| HashRange::new(self.range(first(shard)).start(), self.range(first(shard + 1) - 1).end());
-        (0..shards).filter_map(range).collect()
+        PartitionLayout::from(self).tile(shards)
     }
 
     /// The border of partitions inside `range` that is nearest to `key`; `None` if the range has one partition.
     pub fn border_near(self, range: HashRange, key: HashKey) -> Option<HashKey> {
-        let (within, partition) = (self.within(range), self.of(key));
-        let nearest = partition + Partition::from(key > self.range(partition).middle());
-        (within.len() > 1).then(|| self.range(nearest.clamp(within.start + 1, within.end - 1)).start())
+        PartitionLayout::from(self).border_near(range, key)
     }
 }
 
