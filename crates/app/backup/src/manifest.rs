@@ -6,7 +6,7 @@
 pub(crate) mod patch;
 mod stream_object;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
@@ -34,10 +34,11 @@ const SECOND_FORMAT: u32 = 2;
 const THIRD_FORMAT: u32 = 3;
 /// That of [patches](patch), and of backups that name one. Earlier versions would delete the bases.
 const PATCH_FORMAT: u32 = 4;
-/// That of streams whose deliveries have a mapping or a predecessor. Earlier versions would run them without either.
-const MAPPING_FORMAT: u32 = 5;
+/// That of streams whose deliveries have a mapping or a predecessor, and of topics with changed partitions or Kafka's
+/// settings. Earlier versions would restore them without these.
+const FIFTH_FORMAT: u32 = 5;
 /// The newest one that this program reads.
-const NEWEST_FORMAT: u32 = MAPPING_FORMAT;
+const NEWEST_FORMAT: u32 = FIFTH_FORMAT;
 /// Backup objects that are read at the same time.
 const READS_MAX: usize = 16;
 
@@ -192,6 +193,9 @@ pub(crate) struct ShardContent {
     /// The same for its jobs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) jobs: Vec<JobPosition>,
+    /// The offsets below which Kafka's clients have deleted the records, by partition.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) start_offsets: BTreeMap<u32, u64>,
     /// Where the readable records began. The first object may have older ones, if an earlier backup has written it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) horizon: Option<Horizon>,
@@ -516,6 +520,7 @@ impl ShardContent {
             positions,
             commits: Vec::new(),
             jobs: Vec::new(),
+            start_offsets: BTreeMap::new(),
             horizon: None,
             tiered: None,
             complete_until_ms: None,
@@ -551,7 +556,9 @@ impl StreamContent {
         let mut objects = shards.iter().flat_map(|shard| &shard.objects).flat_map(|name| name.parse::<RecordObject>());
         let mut jobs = self.jobs.iter().flatten().filter_map(|saved| Some(saved.group.job.as_ref()?.settings()));
         self.format = match definition.settings.partitions {
-            _ if jobs.any(|job| job["mapping"].is_object() || job["writer"].is_string()) => MAPPING_FORMAT,
+            _ if jobs.any(|job| job["mapping"].is_object() || job["writer"].is_string()) => FIFTH_FORMAT,
+            _ if definition.is_new_in_level_5() => FIFTH_FORMAT,
+            _ if shards.iter().any(|shard| !shard.start_offsets.is_empty()) => FIFTH_FORMAT,
             Some(_) => THIRD_FORMAT,
             None if objects.any(|object| object.keeps_headers) => THIRD_FORMAT,
             None if shards.iter().any(|shard| shard.tiered.is_some()) => SECOND_FORMAT,

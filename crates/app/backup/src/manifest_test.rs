@@ -88,3 +88,18 @@ fn a_topic_has_a_format_that_earlier_versions_refuse() {
     };
     assert_eq!([format(""), format(r#","settings":{"partitions":4}"#)], [1, 3]);
 }
+
+#[test]
+fn a_stream_whose_partitions_have_changed_has_a_format_that_earlier_versions_refuse() {
+    let shard = serde_json::json!({
+        "id": 0, "range": thalweg_types::HashRange::FULL, "created_at": 0, "opened_at": 0,
+        "offsets": {"layout": "unpartitioned"},
+    });
+    let definition = format!(
+        r#"{{"id":1,"name":"orders","retention_hours":24,"replication":1,"durability":"fsync",
+        "record_bytes_max":1000,"created_at":0,"trimmed_until":0,"shards":[{shard}]}}"#
+    );
+    let content =
+        StreamContent::new(String::new(), StreamId(1), serde_json::from_str(&definition).unwrap(), Vec::new());
+    assert_eq!(content.format, 5);
+}

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_types::{HashKey, HashRange, NodeId, UnixMillis};
+use thalweg_types::{HashKey, HashRange, NodeId, PartitionLayout, UnixMillis};
 
 use crate::settings::access::ACCESS_KEYS_MAX;
 use crate::settings::fan_out::{CONSUMERS_COMMITTED_MAX, check_name};
@@ -73,6 +73,11 @@ impl Catalog {
         if !stream.serves() {
             return Ok(());
         }
+        let visible = stream.partition_layout();
+        let is_uniform = stream.open_shards().all(|shard| stream.layout_of(shard) == visible);
+        must(is_uniform || stream.pending_layout().is_some(), || {
+            format!("the open shards of `{}` have different partitions, and no change is running", stream.name)
+        })?;
         for shard in stream.shards.iter() {
             let reshard = self.reshard_of(stream, shard.id).and_then(|id| self.reshard(id));
             let child = reshard.is_some_and(|reshard| reshard.children.contains(&shard.id));
@@ -102,6 +107,7 @@ impl Catalog {
 pub(crate) fn check_stream(stream: &Stream) -> Check {
     check_ranges(stream)?;
     check_lineage(stream)?;
+    check_partitions(stream)?;
     check_status(stream)?;
     check_stream_settings(stream)
 }
@@ -146,6 +152,26 @@ fn check_lineage(stream: &Stream) -> Check {
         }
     }
     Ok(())
+}
+
+/// Checks that shards consist of whole partitions, and that every open shard has the partitions that clients see.
+fn check_partitions(stream: &Stream) -> Check {
+    let (visible, finest) = (stream.partition_layout(), stream.finest_layout());
+    for shard in stream.shards.iter() {
+        let Some(layout) = stream.layout_of(shard) else { continue };
+        let is_related = finest.is_none_or(|finest| finest.first == layout.first);
+        must(layout.is_valid() && is_related && layout.divides(shard.range), || {
+            format!("{} of `{}` does not fit its partitions: {layout:?}", shard.id, stream.name)
+        })?;
+    }
+    let count = |layout: Option<PartitionLayout>| layout.map(|layout| layout.count);
+    for shard in stream.open_shards() {
+        let is_whole = finest.is_none_or(|finest| finest.divides(shard.range));
+        must(is_whole && count(stream.layout_of(shard)) >= count(visible), || {
+            format!("{} of `{}` lacks partitions of its topic", shard.id, stream.name)
+        })?;
+    }
+    must(visible.is_none_or(PartitionLayout::is_valid), || format!("`{}` has the partitions {visible:?}", stream.name))
 }
 
 /// Checks that settings and consumers are within their bounds.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
-use thalweg_types::{HashKey, NodeId, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
+use thalweg_types::{HashKey, NodeId, Partitions, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 
 use crate::{
     AccessKey, AccountPatch, Catalog, Command, ConsumerPatch, ConsumerRef, Function, GroupStart, GroupTrouble,
@@ -68,6 +68,8 @@ pub enum CatalogOperation {
         #[serde(default)]
         rules: Rules,
     },
+    /// Adds partitions to a topic, or converts a stream into a topic.
+    SetPartitions { stream: StreamName, partitions: Partitions },
     /// Stops a running change of the shard count at its current state.
     StopScaling { stream: StreamName },
     /// Changes the retention.
@@ -189,6 +191,7 @@ impl CatalogOperation {
             | CatalogOperation::RemoveNode { .. }
             | CatalogOperation::TransferLeader { .. }
             | CatalogOperation::SetShardLimit { .. }
+            | CatalogOperation::SetPartitions { .. }
             | CatalogOperation::TagStream { .. }
             | CatalogOperation::UpdateConsumer { .. }
             | CatalogOperation::CreateGroup { .. }
@@ -287,6 +290,9 @@ impl CatalogOperation {
             }
             CatalogOperation::UpdateShardCount { stream, target, rules } => {
                 Command::StartScaling { stream, target, rules, now }
+            }
+            CatalogOperation::SetPartitions { stream, partitions } => {
+                Command::SetPartitions { stream, partitions, now }
             }
             CatalogOperation::StopScaling { stream } => Command::EndScaling { stream },
             CatalogOperation::SetRetention { stream, hours, change } => {

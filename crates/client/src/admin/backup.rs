@@ -182,7 +182,12 @@ impl Backups {
     }
 
     async fn source_by(&self, stream: &StreamName, without_majority: bool) -> Result<BackupSource, CallError> {
-        let request = v1::GetStreamDefinitionRequest { name: stream.to_string(), without_majority, knows_topics: true };
+        let request = v1::GetStreamDefinitionRequest {
+            name: stream.to_string(),
+            without_majority,
+            knows_topics: true,
+            feature_level: FeatureLevel::CURRENT.0,
+        };
         let call = |line| {
             let request = request.clone();
             async move { stub::backups(line).get_stream_definition(request).await }
@@ -292,6 +297,20 @@ impl Backups {
         jobs: Vec<(u64, JobPosition)>,
         commits: Vec<GroupCommits>,
     ) -> Result<u64, CallError> {
+        self.load_with_start_offsets(stream, to, load, jobs, commits, &BTreeMap::new()).await
+    }
+
+    /// As [`Backups::load_with_commits`], with the offsets below which the records of each partition were deleted.
+    pub async fn load_with_start_offsets(
+        &self,
+        stream: &RestoringStream,
+        to: &LoadingShard,
+        load: LoadBatches,
+        jobs: Vec<(u64, JobPosition)>,
+        commits: Vec<GroupCommits>,
+        start_offsets: &BTreeMap<u32, u64>,
+    ) -> Result<u64, CallError> {
+        let start = |(partition, offset): (&u32, &u64)| v1::StartOffset { partition: *partition, offset: *offset };
         let stored = |batch: StoredBatch| v1::StoredBatch {
             index: batch.index,
             arrived_ms: batch.arrived.0,
@@ -308,6 +327,7 @@ impl Backups {
             continue_at: load.continue_at,
             jobs: jobs.into_iter().map(|(generation, position)| position.into_message(generation)).collect(),
             commits: commits.into_iter().map(|commits| commits.into_message(stream.group_generation)).collect(),
+            start_offsets: start_offsets.iter().map(start).collect(),
         };
         let (started, timeout) = (Instant::now(), self.client.request_timeout());
         let mut backoff = Backoff::seeded(self.client.random().seed());
@@ -346,8 +366,10 @@ impl Backups {
         let connection = self.client.pool().connection_by(address, deadline).await;
         let connection = connection.map_err(|error| CallError::Unreachable { waited, last: error.to_string() })?;
         let left = deadline.saturating_duration_since(Instant::now());
-        let mut loads = stub::loads(self.client.pool().call_channel(&connection, Some(left)));
-        let outcome = tokio::time::timeout(left, loads.load_batches(request)).await;
+        let channel = self.client.pool().call_channel(&connection, Some(left));
+        let needs = (!request.start_offsets.is_empty()).then_some((FeatureLevel::OWNERSHIP, "deleted records"));
+        let call = async { stub::loads(version::checked(channel, needs).await?).load_batches(request).await };
+        let outcome = tokio::time::timeout(left, call).await;
         let answer = settle(&self.client, &connection, outcome, || format!("{address} did not respond in time"));
         Ok(answer.map_err(CallError::Refused)?.next_index)
     }

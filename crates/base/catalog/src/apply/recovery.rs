@@ -218,7 +218,8 @@ fn flip(stream: &mut Stream, reshard: &Reshard, now: UnixMillis) {
     let parents = reshard.parents.iter().filter_map(|id| stream.shards.get(*id));
     let at = parents.map(|parent| parent.opened_at).fold(now, UnixMillis::max);
     // The ends of the parents may not be known. The children go on from a floor, which is above any end.
-    let floor = ShardOffsets::after_loss(stream, at, None).floor;
+    let child = reshard.children.first().and_then(|id| stream.shards.get(*id));
+    let floor = child.map_or(0, |child| ShardOffsets::after_loss(stream, child.offsets.layout, at, None).floor);
     stream.shards.edit(|by_id| {
         for id in &reshard.parents {
             if let Some(shard) = by_id.get_mut(id).map(Arc::make_mut) {

@@ -11,9 +11,10 @@ use thalweg_types::{GroupId, HashKey, HashRange, NodeId, SequenceNumber, ShardId
 
 use super::streams::whole_second;
 use super::{known_shard, wrong_status};
+use crate::reshards::repartition;
 use crate::{
     Applied, Catalog, Outcome, Refusal, Reshard, ReshardCause, ReshardId, ReshardKind, ReshardPhase, Scaling, Shard,
-    ShardOffsets, ShardState, Stream,
+    ShardLayout, ShardOffsets, ShardState, Stream,
 };
 
 impl Catalog {
@@ -30,6 +31,12 @@ impl Catalog {
         self.check_placement(placement, ranges.len(), stream.replication)?;
         let id = self.next_reshard;
         let children = match *kind {
+            ReshardKind::Replace { .. } if cause == ReshardCause::Scaling => {
+                let mut children = children(stream, kind, &ranges, placement, self.next_group, now);
+                let layout = stream.pending_layout().map(ShardLayout::Partitioned).unwrap_or_default();
+                children.iter_mut().for_each(|child| child.offsets.layout = layout);
+                children
+            }
             ReshardKind::Replace { shard } => {
                 let offset_gap = self.rollback().and_then(|rollback| rollback.offset_gap);
                 successors(stream, &[known_shard(stream, shard)?], placement, self.next_group, offset_gap, |_| now)
@@ -214,10 +221,11 @@ impl Catalog {
     ) -> Result<Vec<HashRange>, Refusal> {
         match *kind {
             ReshardKind::Split { shard, at } => {
-                let range = self.current_parent(stream, shard)?.range;
+                let parent = self.current_parent(stream, shard)?;
+                let range = parent.range;
                 let at = at.unwrap_or_else(|| range.middle());
-                let at = match stream.settings.partitions.filter(|_| range.contains(at)) {
-                    Some(partitions) => partitions.border_near(range, at).ok_or(Refusal::OnePartition { shard })?,
+                let at = match stream.layout_of(parent).or(stream.pending_layout()).filter(|_| range.contains(at)) {
+                    Some(layout) => layout.border_near(range, at).ok_or(Refusal::OnePartition { shard })?,
                     None => at,
                 };
                 let (low, high) = (range.start(), range.end());
@@ -230,11 +238,21 @@ impl Catalog {
                 Ok(vec![lower, upper])
             }
             ReshardKind::Merge { shard, adjacent } => {
-                let (lower, upper) =
-                    (self.current_parent(stream, shard)?.range, self.current_parent(stream, adjacent)?.range);
+                let (lower, upper) = (self.current_parent(stream, shard)?, self.current_parent(stream, adjacent)?);
+                if stream.layout_of(lower) != stream.layout_of(upper) {
+                    return Err(wrong_status(stream, "ACTIVE"));
+                }
+                let (lower, upper) = (lower.range, upper.range);
                 let wanted = HashKey(lower.end().0.wrapping_add(1));
                 let merged = lower.merged_with(&upper);
                 Ok(vec![merged.ok_or(Refusal::NotAdjacent { shard, adjacent, wanted })?])
+            }
+            ReshardKind::Replace { shard } if cause == ReshardCause::Scaling => {
+                let parent = self.current_parent(stream, shard)?;
+                let is_due =
+                    |layout| stream.layout_of(parent) != Some(layout) && repartition::is_aligned(stream, layout);
+                let needless = || Refusal::ShardNotStale { stream: stream.name.clone(), shard };
+                stream.pending_layout().is_some_and(is_due).then(|| vec![parent.range]).ok_or_else(needless)
             }
             ReshardKind::Replace { shard } => {
                 let parent = self.open_parent(stream, shard)?;
@@ -245,7 +263,7 @@ impl Catalog {
     }
 }
 
-/// The new shards of a split or merge.
+/// The new shards of a reshard whose parents have all their records.
 fn children(
     stream: &Stream,
     kind: &ReshardKind,
@@ -272,9 +290,8 @@ pub(super) fn successors(
 ) -> Vec<Shard> {
     let places = parents.iter().zip(placement).zip(new_ids(stream, first_group));
     let successors = places.map(|((parent, members), ids)| child(&[parent], parent.range, members, ids, at(parent)));
-    successors
-        .map(|shard| Shard { offsets: ShardOffsets::after_loss(stream, shard.created_at, offset_gap), ..shard })
-        .collect()
+    let offsets = |shard: &Shard| ShardOffsets::after_loss(stream, shard.offsets.layout, shard.created_at, offset_gap);
+    successors.map(|shard| Shard { offsets: offsets(&shard), ..shard }).collect()
 }
 
 /// The ids of the next shards of a stream, and of their groups.
@@ -292,6 +309,7 @@ fn child(
     at: UnixMillis,
 ) -> Shard {
     let floor = parents.iter().map(|parent| parent.offsets.floor).max().unwrap_or(0);
+    let layout = parents.first().map(|parent| parent.offsets.layout).unwrap_or_default();
     let earliest = parents.iter().map(|parent| parent.created_at.0.saturating_add(1000)).max().unwrap_or(0);
     Shard {
         id,
@@ -307,7 +325,7 @@ fn child(
         initial_members: members.to_vec(),
         created_at: whole_second(UnixMillis(at.0.max(earliest))),
         opened_at: at,
-        offsets: ShardOffsets { floor, ..ShardOffsets::default() },
+        offsets: ShardOffsets { floor, layout, ..ShardOffsets::default() },
     }
 }
 

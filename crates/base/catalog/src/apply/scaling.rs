@@ -3,6 +3,7 @@
 use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
 use thalweg_types::{StreamName, UnixMillis};
 
+use super::wrong_status;
 use crate::settings::stream_settings::{note_within_day, within_day};
 use crate::{Applied, Catalog, Outcome, Refusal, Rules, Scaling, Stream, scale};
 
@@ -15,7 +16,7 @@ impl Catalog {
             return Err(Refusal::ShardCount { given: target });
         }
         let stream = self.known_stream(name)?;
-        if let Some(Scaling { target, .. }) = stream.scaling {
+        if let Some(Scaling { target, layout: None, .. }) = stream.scaling {
             return Err(Refusal::ScalingRuns { stream: name.clone(), target });
         }
         let stream = self.active_stream(name)?;
@@ -34,7 +35,7 @@ impl Catalog {
         self.check_shard_limit(target.saturating_sub(from))?;
         let stream = self.stream_mut(name)?;
         note_within_day(&mut stream.scalings, now, SCALINGS_PER_DAY_MAX);
-        stream.scaling = Some(Scaling { target, from, started_at: now });
+        stream.scaling = Some(Scaling { target, from, started_at: now, layout: None });
         stream.refresh_status();
         Ok(Applied::Changed)
     }
@@ -50,6 +51,10 @@ impl Catalog {
 
     pub(super) fn end_scaling(&mut self, name: &StreamName) -> Outcome {
         let stream = self.stream_mut(name)?;
+        // Shards that already have the new partitions cannot return to the old ones.
+        if stream.pending_layout().is_some() {
+            return Err(wrong_status(stream, "ACTIVE"));
+        }
         if stream.scaling.take().is_none() {
             return Err(Refusal::NoScaling { stream: name.clone() });
         }
@@ -77,7 +82,9 @@ impl Stream {
     /// Ends the scaling together with its last step, if all versions of the program consider it
     /// complete. Otherwise the controller proposes the end.
     pub(super) fn end_scaling_if_complete(&mut self) {
-        let complete = |scaling: &Scaling| self.reshards.is_empty() && scale::is_complete(self, scaling.target);
+        let complete = |scaling: &Scaling| {
+            scaling.layout.is_none() && self.reshards.is_empty() && scale::is_complete(self, scaling.target)
+        };
         if self.scaling.as_ref().is_some_and(complete) {
             self.scaling = None;
         }

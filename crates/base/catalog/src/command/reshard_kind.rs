@@ -22,7 +22,7 @@ pub enum ReshardKind {
         /// The parent whose range starts where the other one's ends.
         adjacent: ShardId,
     },
-    /// Replaces a [stale](crate::rollback) shard by one with the same range.
+    /// Replaces a shard by one with the same range, because it is [stale](crate::rollback) or lacks new partitions.
     Replace {
         /// The parent.
         shard: ShardId,
@@ -52,7 +52,7 @@ impl ReshardKind {
 pub enum ReshardCause {
     /// A user. The stream must be Active.
     Requested,
-    /// A scaling of the stream. Several steps may run at the same time.
+    /// A scaling of the stream, or a change of its partitions. Several steps may run at the same time.
     Scaling,
     /// The cluster, because of the traffic of an on-demand stream. Several may run at the same time.
     OnDemand(ScalingReason),

@@ -3,7 +3,8 @@
 //! [`layout`] defines the wanted borders between the open shards. A shard that contains wanted borders
 //! is split at the middle one. Two adjacent shards with an unwanted border between them are merged once
 //! neither contains a wanted one. Each step removes a difference and adds none, so the series ends from
-//! any start. Steps on different shards may run at the same time.
+//! any start. Steps on different shards may run at the same time. A [change of partitions](repartition)
+//! also replaces each shard.
 //!
 //! Holds: no child is narrower than a millionth of an equal range. Consumers such as the KCL refuse a
 //! shard that owns a single hash key.
@@ -16,13 +17,14 @@ use std::ops::RangeInclusive;
 use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
 use thalweg_types::{HashKey, HashRange, ShardId, StreamName, UnixMillis};
 
+use super::repartition;
 use crate::{Catalog, Command, ReshardCause, ReshardKind, Rules, Scaling, Stream, StreamStatus, placement, reshard};
 
 /// Whether the open shards are exactly `target` equal ranges. Only in this case [`Catalog::apply`] ends
 /// a scaling by itself, because nodes of all versions have to agree on it.
 pub fn is_complete(stream: &Stream, target: u32) -> bool {
     stream.shards.open_count() == target as usize
-        && stream.open_shards().map(|shard| shard.range).eq(stream.settings.tile(target))
+        && stream.open_shards().map(|shard| shard.range).eq(stream.tile(target))
 }
 
 /// Whether a scaling to `target` shards would change nothing.
@@ -37,11 +39,12 @@ pub fn service_bounds(open: u32) -> RangeInclusive<u32> {
 }
 
 /// The number of shards that a scaling to `target` still has to create: two for each border to add, and
-/// one for each border to remove.
+/// one for each border to remove or shard to replace.
 pub fn shards_to_come(stream: &Stream, target: u32) -> usize {
     let open: BTreeSet<HashKey> = borders(stream).into_iter().collect();
     let wanted: BTreeSet<HashKey> = wanted(stream, target).into_iter().collect();
-    2 * wanted.difference(&open).count() + open.difference(&wanted).count()
+    let to_replace = repartition::outdated_shards(stream).count();
+    2 * wanted.difference(&open).count() + open.difference(&wanted).count() + to_replace
 }
 
 /// The first hash keys of all open shards except the lowest, rising.
@@ -51,8 +54,11 @@ fn borders(stream: &Stream) -> Vec<HashKey> {
 
 /// The final borders of the running scaling, or of a new one.
 fn wanted(stream: &Stream, target: u32) -> Vec<HashKey> {
-    if let Some(partitions) = stream.settings.partitions {
-        return partitions.tile(target.min(partitions.0)).iter().skip(1).map(HashRange::start).collect();
+    if let Some(partitions) = stream.pending_layout() {
+        return layout::without_slivers(&borders(stream), repartition::borders(partitions, target));
+    }
+    if let Some(partitions) = stream.partition_layout() {
+        return repartition::borders(partitions, target);
     }
     let from = stream.scaling.map_or(stream.shards.open_count() as u32, |scaling| scaling.from);
     layout::wanted(&borders(stream), from, target)
@@ -70,11 +76,19 @@ pub fn next_commands(
 ) -> Vec<Command> {
     let Some(stream) = catalog.stream(name) else { return Vec::new() };
     let Some(Scaling { target, .. }) = stream.scaling else { return Vec::new() };
-    let wanted = wanted(stream, target);
-    if stream.reshards.is_empty() && wanted == borders(stream) {
-        return vec![Command::EndScaling { stream: name.clone() }];
+    if repartition::is_complete(stream) {
+        return vec![Command::FinishPartitions { stream: name.clone() }];
     }
-    let mut steps = next_steps(catalog, stream, &wanted);
+    let mut steps = if stream.pending_layout().is_some_and(|layout| repartition::is_aligned(stream, layout)) {
+        let due = repartition::outdated_shards(stream).filter(|shard| reshard::can_begin(catalog, stream, shard));
+        due.map(|shard| ReshardKind::Replace { shard: shard.id }).collect()
+    } else {
+        let wanted = wanted(stream, target);
+        if stream.reshards.is_empty() && wanted == borders(stream) {
+            return vec![Command::EndScaling { stream: name.clone() }];
+        }
+        next_steps(catalog, stream, &wanted)
+    };
     steps.truncate(running_max.saturating_sub(stream.reshards.len()));
     let children = steps.iter().map(ReshardKind::child_count).sum();
     let mut places = placement::place(catalog, children, stream.replication, seed).into_iter();

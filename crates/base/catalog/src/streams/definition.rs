@@ -14,8 +14,8 @@ use thalweg_types::{GroupId, HashRange, SequenceNumber, ShardId, StreamId, Strea
 
 use super::stream::expired_until;
 use crate::{
-    ConsumerGroup, Durability, FanOutConsumer, LostObject, NewStream, RetentionGrace, Rules, Shard, ShardOffsets,
-    ShardState, Shards, Stream, StreamSettings, StreamStatus, StreamTiering,
+    ConsumerGroup, Durability, FanOutConsumer, FeatureLevel, LostObject, NewStream, RetentionGrace, Rules, Shard,
+    ShardOffsets, ShardState, Shards, Stream, StreamSettings, StreamStatus, StreamTiering,
 };
 
 /// A stream without the places where it runs.
@@ -136,6 +136,12 @@ impl StreamDefinition {
     pub fn deletable_until(&self, now: UnixMillis) -> UnixMillis {
         let grace = self.retention_grace.filter(|grace| grace.runs_at(now));
         expired_until(grace.map_or(self.retention_hours, |grace| grace.previous_hours), self.trimmed_until, now)
+    }
+
+    /// Whether a backup program of a release below level 5 would silently drop a part of the definition.
+    pub fn is_new_in_level_5(&self) -> bool {
+        self.has_changed_partitions()
+            || self.settings.feature_level_with(self.retention_hours) >= FeatureLevel::OWNERSHIP
     }
 
     /// Encodes the definition as JSON.

@@ -21,6 +21,7 @@ impl CatalogOperation {
             | CatalogOperation::TrimStream { stream, .. }
             | CatalogOperation::SplitShard { stream, .. }
             | CatalogOperation::UpdateShardCount { stream, .. }
+            | CatalogOperation::SetPartitions { stream, .. }
             | CatalogOperation::RegisterConsumer { stream, .. }
             | CatalogOperation::CreateGroup { stream, .. }
             | CatalogOperation::ChangeJob { stream, .. } => stream,

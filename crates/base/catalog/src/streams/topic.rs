@@ -1,4 +1,4 @@
-//! Topics: streams with a fixed number of partitions, whose records have counted offsets.
+//! Topics: streams with partitions, whose records have counted offsets.
 //!
 //! ```text
 //!   partition 2   shard 0: offsets 0..70 ──split──► shard 3: 70..95 ──restore──► shard 125000000: from its floor on
@@ -12,20 +12,19 @@
 //! record. That reuses offsets if more records were lost.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use thalweg_types::limits::PARTITIONS_MAX;
-use thalweg_types::{HashRange, Partition, Partitions, ShardId, UnixMillis};
+use thalweg_types::{HashRange, Partition, PartitionLayout, PartitionRange, Partitions, ShardId, UnixMillis};
 
-use crate::{Command, Observations, Refusal, Shard, ShardState, Step, Stream, StreamSettings};
+use crate::{Command, Observations, Refusal, Shard, ShardLayout, ShardState, Step, Stream, StreamSettings};
 
 /// The floor rises by 2^22 a second, which is more records than a partition takes. It stays below 2^53 until 2038.
 const FLOOR_BITS_PER_SECOND: u32 = 22;
 /// The largest gap. The floor from the clock rises by as much in 40 minutes, so a later jump is above it again.
 pub const OFFSET_GAP_MAX: u64 = 10_000_000_000;
 
-/// Where a shard of a topic begins to count.
+/// Where a shard of a topic begins to count. The lists are in the order of [`TopicShard::own`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ShardOffsets {
@@ -43,6 +42,9 @@ pub struct ShardOffsets {
     /// show the end of a partition whose records had all expired, so a gap is counted from here.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub saved_ends: Vec<u64>,
+    /// Which partitions the shard has.
+    #[serde(skip_serializing_if = "ShardLayout::is_of_stream")]
+    pub layout: ShardLayout,
 }
 
 impl ShardOffsets {
@@ -50,69 +52,80 @@ impl ShardOffsets {
         *self == ShardOffsets::default()
     }
 
-    /// For a shard that is created at `time`, and whose parents may lack records.
-    pub(crate) fn after_loss(stream: &Stream, time: UnixMillis, gap: Option<u64>) -> ShardOffsets {
-        match (stream.settings.partitions, gap) {
-            (None, _) => ShardOffsets::default(),
-            (Some(_), None) => ShardOffsets { floor: time.secs() << FLOOR_BITS_PER_SECOND, ..ShardOffsets::default() },
-            (Some(_), Some(gap)) => ShardOffsets { gap: Some(gap.min(OFFSET_GAP_MAX)), ..ShardOffsets::default() },
+    /// For a shard with this layout that is created at `time`, and whose parents may lack records.
+    pub(crate) fn after_loss(stream: &Stream, layout: ShardLayout, time: UnixMillis, gap: Option<u64>) -> ShardOffsets {
+        let offsets = ShardOffsets { layout, ..ShardOffsets::default() };
+        match (layout.resolve(stream.settings.partitions), gap) {
+            (None, _) => offsets,
+            (Some(_), None) => ShardOffsets { floor: time.secs() << FLOOR_BITS_PER_SECOND, ..offsets },
+            (Some(_), Some(gap)) => ShardOffsets { gap: Some(gap.min(OFFSET_GAP_MAX)), ..offsets },
         }
     }
+
+    fn inherited_at(&self, place: Option<usize>) -> u64 {
+        entry(&self.inherited, place).unwrap_or(self.floor)
+    }
+
+    fn floor_at(&self, place: Option<usize>) -> u64 {
+        entry(&self.floors, place).unwrap_or(0).max(self.floor)
+    }
+
+    /// The offset below which a child must not continue a partition, even if the shard has no record of it.
+    fn reserved_at(&self, place: Option<usize>) -> u64 {
+        entry(&self.saved_ends, place).unwrap_or(0).max(self.floor_at(place))
+    }
+}
+
+fn entry(offsets: &[u64], place: Option<usize>) -> Option<u64> {
+    offsets.get(place?).copied()
 }
 
 /// The partitions of one shard of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicShard {
-    /// Those of the whole topic.
-    pub partitions: Partitions,
+    /// Those of the whole topic, as this shard counts them.
+    pub partitions: PartitionLayout,
     /// Those of the shard.
-    pub own: Range<Partition>,
+    pub own: PartitionRange,
     /// Where it begins to count.
     pub offsets: ShardOffsets,
 }
 
 impl Shard {
-    /// The offset at which a partition of the shard continues its parents.
+    /// The offset at which a partition of the shard continues its parents. `partitions` are those of its topic.
     pub fn inherited_offset(&self, partitions: Partitions, partition: Partition) -> u64 {
-        inherited(&self.offsets, partitions.of(self.range.start()), partition)
+        self.offsets.inherited_at(self.place(partitions, partition))
     }
 
-    /// No record of this partition in the shard has a lower offset.
+    /// No record of this partition in the shard has a lower offset. `partitions` are those of its topic.
     pub fn offset_floor(&self, partitions: Partitions, partition: Partition) -> u64 {
-        floor(&self.offsets, partitions.of(self.range.start()), partition)
+        self.offsets.floor_at(self.place(partitions, partition))
     }
 
-    /// The offset below which a child must not continue this partition, even if the shard has no record of it.
-    fn reserved_until(&self, partitions: Partitions, partition: Partition) -> u64 {
-        let place = usize::from(partition.wrapping_sub(partitions.of(self.range.start())));
-        let saved_end = self.offsets.saved_ends.get(place).copied().unwrap_or(0);
-        saved_end.max(self.offset_floor(partitions, partition))
+    fn place(&self, partitions: Partitions, partition: Partition) -> Option<usize> {
+        self.offsets.layout.resolve(Some(partitions))?.within(self.range).place(partition)
     }
 }
 
 impl TopicShard {
+    /// A shard with this range in a topic with this layout.
+    pub fn new(partitions: PartitionLayout, range: HashRange, offsets: ShardOffsets) -> TopicShard {
+        TopicShard { partitions, own: partitions.within(range), offsets }
+    }
+
     /// The offset at which a partition of the shard continues its parents.
     pub fn inherited_offset(&self, partition: Partition) -> u64 {
-        inherited(&self.offsets, self.own.start, partition)
+        self.offsets.inherited_at(self.own.place(partition))
     }
 
     /// No record of this partition in the shard has a lower offset.
     pub fn offset_floor(&self, partition: Partition) -> u64 {
-        floor(&self.offsets, self.own.start, partition)
+        self.offsets.floor_at(self.own.place(partition))
     }
 }
 
-fn floor(offsets: &ShardOffsets, lowest: Partition, partition: Partition) -> u64 {
-    let own = offsets.floors.get(usize::from(partition.wrapping_sub(lowest)));
-    own.map_or(offsets.floor, |own| offsets.floor.max(*own))
-}
-
-fn inherited(offsets: &ShardOffsets, lowest: Partition, partition: Partition) -> u64 {
-    offsets.inherited.get(usize::from(partition.wrapping_sub(lowest))).copied().unwrap_or(offsets.floor)
-}
-
 impl StreamSettings {
-    /// The ranges of `count` shards that are as equal as the stream allows.
+    /// The ranges of the `count` shards of a new stream, as equal as its partitions allow.
     pub(crate) fn tile(&self, count: u32) -> Vec<HashRange> {
         self.partitions.map_or_else(|| HashRange::tile(count), |partitions| partitions.tile(count))
     }
@@ -129,23 +142,9 @@ impl StreamSettings {
 }
 
 impl Stream {
-    /// The partitions of a shard, if this is a topic.
+    /// The partitions of a shard, if its records have offsets.
     pub fn topic_shard(&self, shard: &Shard) -> Option<TopicShard> {
-        let partitions = self.settings.partitions?;
-        Some(TopicShard { partitions, own: partitions.within(shard.range), offsets: shard.offsets.clone() })
-    }
-
-    /// The shards that have had a partition, from the open one back to the oldest that is retained.
-    pub fn shards_of_partition(&self, partition: Partition) -> impl Iterator<Item = &Shard> {
-        let key = self.settings.partitions.map(|partitions| partitions.range(partition).start());
-        let parent = move |shard: &&Shard| {
-            shard
-                .parents
-                .iter()
-                .filter_map(|id| self.shards.get(*id))
-                .find(|it| key.is_some_and(|key| it.range.contains(key)))
-        };
-        std::iter::successors(key.and_then(|key| self.shard_for(key)), parent)
+        Some(TopicShard::new(self.layout_of(shard)?, shard.range, shard.offsets.clone()))
     }
 
     /// The offsets of a new shard whose parents have ended at `inherited`.
@@ -153,50 +152,50 @@ impl Stream {
     /// A partition without a record since a gap still ends before that gap, so children keep the floors of their parents.
     pub(crate) fn continued_offsets(&self, shard: &Shard, inherited: &[u64]) -> ShardOffsets {
         let mut offsets = ShardOffsets { inherited: inherited.to_vec(), ..shard.offsets.clone() };
-        let Some(partitions) = self.settings.partitions else { return offsets };
+        let Some(partitions) = self.partitions_of(shard) else { return offsets };
         let parents: Vec<&Shard> = shard.parents.iter().filter_map(|id| self.shards.get(*id)).collect();
         if offsets.gap.is_none() && parents.iter().all(|parent| parent.offsets.floors.is_empty()) {
             return offsets;
         }
         let gap = offsets.gap.unwrap_or(0);
         let floor = |(partition, end): (Partition, &u64)| {
-            let parent = parents.iter().find(|parent| partitions.within(parent.range).contains(&partition));
-            parent.map_or(0, |parent| parent.reserved_until(partitions, partition)).max(*end).saturating_add(gap)
+            let reserved = parents.iter().find_map(|parent| {
+                let place = self.partitions_of(parent)?.place(partition)?;
+                Some(parent.offsets.reserved_at(Some(place)))
+            });
+            reserved.unwrap_or(0).max(*end).saturating_add(gap)
         };
-        let floors: Vec<u64> = partitions.within(shard.range).zip(inherited).map(floor).collect();
+        let floors: Vec<u64> = partitions.zip(inherited).map(floor).collect();
         if floors.iter().zip(inherited).any(|(floor, end)| *floor > offsets.floor.max(*end)) {
             offsets.floors = floors;
         }
         offsets
     }
-
-    /// Whether a shard is wide enough to be split, as far as partitions are concerned.
-    pub(crate) fn has_inner_border(&self, shard: &Shard) -> bool {
-        self.settings.partitions.is_none_or(|partitions| partitions.within(shard.range).len() > 1)
-    }
 }
 
-/// The step that gives new shards of a topic the ends of their sealed parents; `None` if they have them.
+/// The step that gives new shards of a topic the ends of their sealed parents; `None` if they have them. A partition that no
+/// parent has begins at the floor, because a history that was lost may have had that partition.
 pub(crate) fn inheritance<'s>(
     stream: &'s Stream,
     shards: impl Iterator<Item = &'s Shard>,
     observed: &Observations,
 ) -> Option<Step> {
-    let partitions = stream.settings.partitions?;
     let lacks = |shard: &&Shard| {
         shard.state == ShardState::Opening && !shard.parents.is_empty() && shard.offsets.inherited.is_empty()
     };
     let mut inherited = Vec::<(ShardId, Vec<u64>)>::new();
     for shard in shards.filter(lacks) {
+        let Some(partitions) = stream.partitions_of(shard) else { continue };
         let mut ends = BTreeMap::new();
         for parent in shard.parents.iter().filter_map(|id| stream.shards.get(*id)) {
+            let Some(of_parent) = stream.partitions_of(parent) else { continue };
             match observed.get(&parent.group).filter(|group| !group.end_offsets.is_empty()) {
-                Some(group) => ends.extend(partitions.within(parent.range).zip(group.end_offsets.iter().copied())),
+                Some(group) => ends.extend(of_parent.zip(group.end_offsets.iter().copied())),
                 None => return Some(Step::Wait(vec![parent.group])),
             }
         }
         let end = |partition| ends.get(&partition).copied().unwrap_or(shard.offsets.floor);
-        inherited.push((shard.id, partitions.within(shard.range).map(end).collect()));
+        inherited.push((shard.id, partitions.map(end).collect()));
     }
     let command = |inherited| Command::InheritOffsets { stream: stream.name.clone(), id: stream.id, inherited };
     (!inherited.is_empty()).then(|| Step::Propose(command(inherited)))

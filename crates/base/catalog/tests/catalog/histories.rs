@@ -10,7 +10,7 @@ use thalweg_catalog::{
     ShardFilter, Step, Stream, StreamStatus, create, desired_changes, desired_replicas, placement, repair, reshard,
     scale,
 };
-use thalweg_types::{GroupId, HashKey, NodeId, ShardId, StreamId, StreamName, UnixMillis};
+use thalweg_types::{GroupId, HashKey, NodeId, Partitions, ShardId, StreamId, StreamName, UnixMillis};
 
 use crate::support::{all_ready, cluster, name, registration as node_registration, tiles};
 use crate::wishes;
@@ -47,6 +47,10 @@ enum Event {
     },
     StopScaling {
         stream: u8,
+    },
+    Partitions {
+        stream: u8,
+        count: u32,
     },
     Retention {
         stream: u8,
@@ -112,6 +116,14 @@ fn event() -> impl Strategy<Value = Event> {
         2 => any::<Index>().prop_map(Event::Replay),
         16 => wishes::wish().prop_map(Event::Wish),
         2 => (0u64..6, wishes::wish()).prop_map(|(id, wish)| Event::WishOfIncarnation { id, wish }),
+    ]
+}
+
+/// An event of a history in which streams also become topics, and receive partitions.
+fn event_with_topics() -> impl Strategy<Value = Event> {
+    prop_oneof![
+        50 => event(),
+        1 => (0u8..2, 0u32..12).prop_map(|(stream, count)| Event::Partitions { stream, count }),
     ]
 }
 
@@ -206,6 +218,9 @@ fn command(event: &Event, catalog: &Catalog, past: &[Command], now: UnixMillis) 
             ask(CatalogOperation::UpdateShardCount { stream: stream_name(*stream), target: *target, rules: *rules })
         }
         Event::StopScaling { stream } => ask(CatalogOperation::StopScaling { stream: stream_name(*stream) }),
+        Event::Partitions { stream, count } => {
+            ask(CatalogOperation::SetPartitions { stream: stream_name(*stream), partitions: Partitions(*count) })
+        }
         Event::Retention { stream, hours } => ask(CatalogOperation::SetRetention {
             stream: stream_name(*stream),
             hours: *hours,
@@ -323,7 +338,7 @@ proptest! {
 
     #[test]
     fn every_rule_holds_after_every_command_of_any_history(
-        events in prop::collection::vec((event(), -5_000i64..20 * 3_600_000), 1..150),
+        events in prop::collection::vec((event_with_topics(), -5_000i64..20 * 3_600_000), 1..150),
         back_ms in 0u64..200 * 3_600_000,
         key: u128,
         told_every in 1usize..8,

@@ -393,6 +393,13 @@ impl StreamService for Node {
         unimplemented()
     }
 
+    async fn set_partitions(
+        &self,
+        _: Request<v1::SetPartitionsRequest>,
+    ) -> Result<Response<v1::SetPartitionsResponse>, Status> {
+        unimplemented()
+    }
+
     async fn update_retention(
         &self,
         _: Request<v1::UpdateRetentionRequest>,

@@ -57,8 +57,15 @@ impl BackupApi {
                 format!("stream `{name}` is a topic, which this client version cannot back up: upgrade the client");
             return Err(WireError::new(Reason::InvalidArgument, text));
         }
+        let definition = StreamDefinition::of(stream);
+        if definition.is_new_in_level_5() && FeatureLevel::reported(request.feature_level) < FeatureLevel::OWNERSHIP {
+            let text = format!(
+                "stream `{name}` has partitions or settings that this client version cannot back up: upgrade the client"
+            );
+            return Err(WireError::new(Reason::InvalidArgument, text));
+        }
         Ok(GetStreamDefinitionResponse {
-            definition: StreamDefinition::of(stream).encode().into(),
+            definition: definition.encode().into(),
             stream_id: stream.id.0,
             cluster_id: catalog.cluster().map(|cluster| cluster.id.clone()).unwrap_or_default(),
         })

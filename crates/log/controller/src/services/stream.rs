@@ -16,12 +16,13 @@ use thalweg_proto::v1::{
     DeregisterConsumerRequest, DeregisterConsumerResponse, DescribeStreamRequest, DescribeStreamResponse,
     ListConsumersRequest, ListConsumersResponse, ListShardsRequest, ListShardsResponse, ListStreamsRequest,
     ListStreamsResponse, MergeShardsRequest, MergeShardsResponse, RegisterConsumerRequest, RegisterConsumerResponse,
-    SplitShardRequest, SplitShardResponse, StreamSummary, TagStreamRequest, TagStreamResponse, UpdateConsumerRequest,
-    UpdateConsumerResponse, UpdateRetentionRequest, UpdateRetentionResponse, UpdateShardCountRequest,
-    UpdateShardCountResponse, UpdateStreamRequest, UpdateStreamResponse,
+    SetPartitionsRequest, SetPartitionsResponse, SplitShardRequest, SplitShardResponse, StreamSummary,
+    TagStreamRequest, TagStreamResponse, UpdateConsumerRequest, UpdateConsumerResponse, UpdateRetentionRequest,
+    UpdateRetentionResponse, UpdateShardCountRequest, UpdateShardCountResponse, UpdateStreamRequest,
+    UpdateStreamResponse,
 };
 use thalweg_proto::wire;
-use thalweg_types::{ShardId, StreamName, UnixMillis};
+use thalweg_types::{Partitions, ShardId, StreamName, UnixMillis};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
@@ -329,6 +330,19 @@ impl StreamService for StreamApi {
             refusals::applied(outcome)?;
         }
         Ok(Response::new(UpdateShardCountResponse { current_shard_count: current, target_shard_count: target }))
+    }
+
+    async fn set_partitions(
+        &self,
+        request: Request<SetPartitionsRequest>,
+    ) -> Result<Response<SetPartitionsResponse>, Status> {
+        let this = self.with_timeout_of(&request);
+        let request = request.into_inner();
+        let stream = stream_name(&request.name)?;
+        let operation =
+            CatalogOperation::SetPartitions { stream: stream.clone(), partitions: Partitions(request.partitions) };
+        this.0.mutate(about(&stream, request.stream_id, operation), this.0.deadline()).await?;
+        Ok(Response::new(SetPartitionsResponse {}))
     }
 
     async fn update_retention(

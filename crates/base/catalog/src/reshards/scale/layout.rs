@@ -39,6 +39,14 @@ pub(super) fn wanted(open: &[HashKey], from: u32, target: u32) -> Vec<HashKey> {
     borders.into_iter().map(|border| nearest(open, border, slack).unwrap_or(border)).collect()
 }
 
+/// The `exact` borders without those that are very close to an open one. A split there would leave a shard of a few keys.
+/// The open border is removed by a merge first, and then the exact one is wanted again.
+pub(super) fn without_slivers(open: &[HashKey], mut exact: Vec<HashKey>) -> Vec<HashKey> {
+    let slack = slack(exact.len() as u32 + 1);
+    exact.retain(|border| nearest(open, *border, slack).is_none_or(|near| near == *border));
+    exact
+}
+
 /// Whether `open` are the final borders of some scaling to this number of shards.
 pub(super) fn is_final(open: &[HashKey]) -> bool {
     let target = open.len() as u32 + 1;
