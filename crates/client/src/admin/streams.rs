@@ -8,7 +8,7 @@ use thalweg_catalog::{FeatureLevel, RetentionChange, Rules, StreamPatch, StreamS
 use thalweg_proto::errors::Reason;
 use thalweg_proto::v1::{self, Durability, ShardFilter};
 use thalweg_proto::wire;
-use thalweg_types::{HashKey, ShardId, StreamId, StreamName, UnixMillis};
+use thalweg_types::{HashKey, Partitions, ShardId, StreamId, StreamName, UnixMillis};
 
 use crate::admin::describe::{ShardDescription, StreamDescription};
 use crate::client::Client;
@@ -47,7 +47,8 @@ pub struct CreateStream {
     pub shard_count: Option<u32>,
     /// Replicas of each shard; default 3. With fewer nodes, the others follow when there are more.
     pub replication: Option<u32>,
-    /// How long records stay readable, 24 to 8,760 hours; default 24.
+    /// How long records stay readable, 24 to 8,760 hours; default 24. A topic may keep them for up to 100 years, or
+    /// without a limit with `u32::MAX`.
     pub retention_hours: Option<u32>,
     /// When a write is acknowledged; default: synced on a majority.
     pub durability: Option<Durability>,
@@ -144,10 +145,12 @@ impl Streams {
             settings: Some(wire::to_settings(&settings.settings)),
             kinesis_rules: self.by_kinesis_rules(),
         };
+        let level = settings.settings.feature_level_with(request.retention_hours);
         let StreamSettings { video, size_limit, keep_local_secs, partitions, .. } = settings.settings;
         let new_setting = video.map(|_| "video streams").or(size_limit.map(|_| "size limits"));
         let new_setting = new_setting.or(keep_local_secs.map(|_| "tiered streams")).or(partitions.map(|_| "topics"));
         let needs = new_setting.map(|what| (FeatureLevel::MANAGED_JOBS, what));
+        let needs = if level > FeatureLevel::MANAGED_JOBS { Some((level, "these topic settings")) } else { needs };
         described(call!(self, NotIdempotent, create_stream, request, needs)?.stream)
     }
 
@@ -293,6 +296,15 @@ impl Streams {
         };
         let answer = call!(self, NotIdempotent, update_shard_count, request)?;
         Ok(ScaleProgress { current: answer.current_shard_count, target: answer.target_shard_count })
+    }
+
+    /// Starts to add partitions to a topic until it has so many, or to convert a stream into a topic. The stream's settings
+    /// show the new number once all shards have it, and the change is complete when the stream is active again.
+    pub async fn set_partitions(&self, name: &StreamName, partitions: Partitions) -> Result<(), CallError> {
+        let request =
+            v1::SetPartitionsRequest { name: name.to_string(), partitions: partitions.0, stream_id: self.stream_id() };
+        let needs = Some((FeatureLevel::OWNERSHIP, "changes of partitions"));
+        call!(self, Idempotent, set_partitions, request, needs).map(drop)
     }
 
     /// Changes the retention.

@@ -25,10 +25,11 @@ impl Catalog {
         self.check_new_replication(stream.replication, replication)?;
         let settings = patch.applied_to(stream, now)?;
         settings.check()?;
+        settings.kafka.check_tiering(stream.is_tiered())?;
         self.check_new_keep_local(stream.settings.keep_local_secs, settings.keep_local_secs)?;
         settings.check_video(stream.shards.open_count() as u32, record_bytes_max)?;
         let retention_hours = patch.retention_hours().filter(|hours| *hours != stream.retention_hours);
-        retention_hours.map_or(Ok(()), check_retention)?;
+        retention_hours.map_or(Ok(()), |hours| check_retention(hours, &settings))?;
         self.check_new_mode(Some(stream), settings.mode)?;
         if rules == Rules::Kinesis {
             self.check_service_rules(stream, patch, &settings, now)?;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thalweg_types::limits::{
-    RECORD_BYTES_MAX, REPLICATION_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN, SHARDS_PER_STREAM_MAX,
+    RECORD_BYTES_MAX, REPLICATION_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN, RETENTION_HOURS_UNLIMITED,
+    SHARDS_PER_STREAM_MAX, TOPIC_RETENTION_HOURS_MAX,
 };
 use thalweg_types::{GroupId, HashRange, NodeId, ShardId, StreamId, StreamName, UnixMillis};
 
@@ -117,6 +118,7 @@ impl Catalog {
         let opened: Vec<_> = opening.map(opened).collect();
         stream.shards.edit(|by_id| by_id.extend(opened));
         stream.status = StreamStatus::Active;
+        stream.resume_partition_change();
         Ok(Applied::Changed)
     }
 
@@ -154,7 +156,9 @@ impl Catalog {
         change: RetentionChange,
         now: UnixMillis,
     ) -> Outcome {
-        check_retention(hours)?;
+        // An invalid retention is reported before a missing stream.
+        let known = self.streams.get(name);
+        check_retention(hours, known.map_or(&StreamSettings::default(), |stream| &stream.settings))?;
         let stream = self.serving_stream(name)?;
         let current = stream.retention_hours;
         match change {
@@ -191,6 +195,7 @@ impl Catalog {
         if is_outdated || Some(before) <= stream.dropped_until {
             return Ok(Applied::Unchanged);
         }
+        stream.settings.kafka.check_deletion()?;
         self.stream_mut(name)?.dropped_until = Some(before);
         Ok(Applied::Changed)
     }
@@ -234,7 +239,7 @@ pub(super) fn check_settings(wanted: &NewStream) -> Result<(), Refusal> {
     wanted.settings.check()?;
     wanted.settings.check_topic(wanted.shard_count)?;
     wanted.settings.check_video(wanted.shard_count, wanted.record_bytes_max)?;
-    check_retention(wanted.retention_hours)
+    check_retention(wanted.retention_hours, &wanted.settings)
 }
 
 /// Checks the number of replicas of a shard.
@@ -248,10 +253,23 @@ pub(super) fn check_record_bytes_max(given: u32) -> Result<(), Refusal> {
     if allowed.contains(&given) { Ok(()) } else { Err(Refusal::RecordBytesMax { given }) }
 }
 
-pub(super) fn check_retention(hours: u32) -> Result<(), Refusal> {
-    match hours {
-        ..RETENTION_HOURS_MIN => Err(Refusal::RetentionTooShort { hours }),
-        RETENTION_HOURS_MIN..=RETENTION_HOURS_MAX => Ok(()),
-        _ => Err(Refusal::RetentionTooLong { hours }),
-    }
+/// Checks the retention of a stream with these settings. Only a topic may keep records for longer than Kinesis does.
+pub(super) fn check_retention(hours: u32, settings: &StreamSettings) -> Result<(), Refusal> {
+    let is_topic = settings.partitions.is_some();
+    let problem = match hours {
+        ..RETENTION_HOURS_MIN => return Err(Refusal::RetentionTooShort { hours }),
+        RETENTION_HOURS_MIN..=RETENTION_HOURS_MAX => return settings.kafka.check_retention(hours),
+        ..=TOPIC_RETENTION_HOURS_MAX | RETENTION_HOURS_UNLIMITED if is_topic => {
+            return settings.kafka.check_retention(hours);
+        }
+        RETENTION_HOURS_UNLIMITED => {
+            "only a topic can have unlimited retention: give the stream partitions first, or choose at most 365 days"
+                .to_owned()
+        }
+        _ if is_topic => format!(
+            "retention of {hours} hours is too long; choose at most {TOPIC_RETENTION_HOURS_MAX}, or unlimited retention"
+        ),
+        _ => return Err(Refusal::RetentionTooLong { hours }),
+    };
+    Err(Refusal::TopicSetting { problem })
 }

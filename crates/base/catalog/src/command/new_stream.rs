@@ -15,7 +15,7 @@ pub struct NewStream {
     pub shard_count: u32,
     /// Replicas a shard should have.
     pub replication: u32,
-    /// 24 to 8,760.
+    /// 24 to 8,760, or longer for a topic.
     pub retention_hours: u32,
     /// When a write is acknowledged.
     pub durability: Durability,

@@ -9,12 +9,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use thalweg_types::limits::{RETENTION_HOURS_MAX, RETENTION_HOURS_UNLIMITED};
 use thalweg_types::{Partitions, UnixMillis};
 
 use crate::settings::tiering::TIERING_SECS_MAX;
 use crate::streams::size::SIZE_LIMIT_BYTES_MIN;
 use crate::{
-    FeatureLevel, LimitsProfile, Refusal, ShardMetric, SizeLimit, Stream, VideoPatch, VideoSettings, WhenFull, tags,
+    FeatureLevel, KafkaPatch, KafkaSettings, LimitsProfile, Refusal, ShardMetric, SizeLimit, Stream, VideoPatch,
+    VideoSettings, WhenFull, tags,
 };
 
 /// Most characters in the name of an encryption key.
@@ -59,9 +61,12 @@ pub struct StreamSettings {
     /// How long records stay on the disks before they are tiered; `None` for as long as they are retained.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_local_secs: Option<u64>,
-    /// Set for a topic, from its creation on.
+    /// Set for a topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub partitions: Option<Partitions>,
+    /// The settings that a topic has under Kafka's names.
+    #[serde(skip_serializing_if = "KafkaSettings::is_empty")]
+    pub kafka: KafkaSettings,
 }
 
 /// How the number of a stream's shards is chosen.
@@ -169,6 +174,9 @@ pub struct StreamPatch {
     /// How long records stay on the disks from now on. What is tiered stays so.
     #[serde(skip_serializing_if = "Edit::keeps")]
     pub keep_local_secs: Edit<u64>,
+    /// A change of a topic's Kafka settings.
+    #[serde(skip_serializing_if = "KafkaPatch::is_empty")]
+    pub kafka: KafkaPatch,
 }
 
 impl StreamPatch {
@@ -191,6 +199,7 @@ impl StreamPatch {
         next.limits = self.limits.unwrap_or(current.limits);
         next.size_limit = self.size_limit.applied_to(&current.size_limit);
         next.keep_local_secs = self.keep_local_secs.applied_to(&current.keep_local_secs);
+        next.kafka = self.kafka.applied_to(&current.kafka);
         if let Some(video) = &self.video {
             next.video = Some(video.applied_to(stream)?);
         }
@@ -205,6 +214,9 @@ impl StreamPatch {
 
     /// The retention that it puts in force, if it names one.
     pub(crate) fn retention_hours(&self) -> Option<u32> {
+        if self.kafka.set.forbids_deletion() {
+            return Some(RETENTION_HOURS_UNLIMITED);
+        }
         self.video.as_ref()?.kept_hours()
     }
 
@@ -235,6 +247,7 @@ impl StreamPatch {
             size_limit,
             video,
             keep_local_secs,
+            kafka,
         } = self;
         let settings = [
             (mode.is_some(), "mode", FIRST),
@@ -249,15 +262,31 @@ impl StreamPatch {
             (!size_limit.keeps(), "size limit", FeatureLevel::MANAGED_JOBS),
             (video.is_some(), "video", FeatureLevel::MANAGED_JOBS),
             (!keep_local_secs.keeps(), "tiering", FeatureLevel::MANAGED_JOBS),
+            (!kafka.is_empty(), "Kafka settings", FeatureLevel::OWNERSHIP),
             (self.retention_hours().is_some(), "retention", FeatureLevel::MANAGED_JOBS),
         ];
         settings.into_iter().filter(|(is_touched, ..)| *is_touched).map(|(_, name, level)| (name, level)).collect()
     }
 }
 
+/// The level from which on all nodes accept this retention.
+pub fn retention_level(hours: u32) -> FeatureLevel {
+    if hours > RETENTION_HOURS_MAX { FeatureLevel::OWNERSHIP } else { FeatureLevel::FIRST }
+}
+
 impl StreamSettings {
+    /// The level from which on all nodes understand a stream with these settings and this retention.
+    pub fn feature_level_with(&self, retention_hours: u32) -> FeatureLevel {
+        // Every version refuses a long retention for a stream that is not a topic.
+        let retention = self.partitions.map_or(FeatureLevel::FIRST, |_| retention_level(retention_hours));
+        self.feature_level().max(retention)
+    }
+
     /// The level from which on all nodes understand these settings.
     pub(crate) fn feature_level(&self) -> FeatureLevel {
+        if !self.kafka.is_empty() {
+            return FeatureLevel::OWNERSHIP;
+        }
         let is_new = self.size_limit.is_some() || self.video.is_some() || self.keep_local_secs.is_some();
         if is_new || self.partitions.is_some() { FeatureLevel::MANAGED_JOBS } else { FeatureLevel::FIRST }
     }
@@ -268,6 +297,7 @@ impl StreamSettings {
         check_encryption_key(self.encryption_key.as_deref())?;
         check_policy(self.policy.as_deref())?;
         self.limits.check()?;
+        self.check_kafka()?;
         if let Some(limit) = self.size_limit.filter(|limit| limit.bytes < SIZE_LIMIT_BYTES_MIN) {
             return Err(Refusal::SizeLimit { given: limit.bytes });
         }

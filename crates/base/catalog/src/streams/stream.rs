@@ -9,7 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use thalweg_types::{HashKey, ShardId, StreamId, StreamName, UnixMillis};
+use thalweg_types::limits::RETENTION_HOURS_UNLIMITED;
+use thalweg_types::{HashKey, PartitionLayout, ShardId, StreamId, StreamName, UnixMillis};
 
 use crate::{
     ConsumerGroup, ConsumerRef, FanOutConsumer, ReshardId, Shard, ShardClosing, Shards, StreamMode, StreamSettings,
@@ -35,7 +36,7 @@ pub struct Stream {
     pub shards: Shards,
     /// The id that the next shard gets.
     pub next_shard: ShardId,
-    /// How long records stay readable, 24 to 8,760.
+    /// How long records stay readable: 24 to 8,760, or longer in a topic, up to [`RETENTION_HOURS_UNLIMITED`].
     pub retention_hours: u32,
     /// Replicas a shard should have; fewer while the cluster has fewer nodes.
     pub replication: u32,
@@ -140,6 +141,9 @@ pub struct Scaling {
     pub from: u32,
     /// When it started.
     pub started_at: UnixMillis,
+    /// The partitions that all shards receive first, if the stream's partitions are being changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub layout: Option<PartitionLayout>,
 }
 
 impl Stream {
@@ -185,7 +189,12 @@ impl Stream {
         self.consumers.get(&wanted.name).filter(|consumer| wanted.names(consumer))
     }
 
-    /// Retention in milliseconds.
+    /// Whether its records never expire.
+    pub fn has_unlimited_retention(&self) -> bool {
+        self.retention_hours == RETENTION_HOURS_UNLIMITED
+    }
+
+    /// Retention in milliseconds. Unlimited retention is about 490,000 years, which fits into an `i64`.
     pub fn retention_ms(&self) -> u64 {
         u64::from(self.retention_hours) * HOUR_MS
     }

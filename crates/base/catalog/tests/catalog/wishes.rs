@@ -113,6 +113,7 @@ fn patch() -> impl Strategy<Value = StreamPatch> {
             let (enable_metrics, disable_metrics) = (enable, disable);
             StreamPatch {
                 keep_local_secs: Default::default(),
+                kafka: Default::default(),
                 size_limit: Edit::Keep,
                 video: None,
                 mode,

@@ -1,0 +1,122 @@
+//! The Kafka settings of topics: unlimited retention, and what a compacted topic refuses.
+
+use thalweg_catalog::{
+    Catalog, CatalogOperation, Edit, FeatureLevel, KafkaPatch, KafkaSettings, NewStream, Outcome, Refusal,
+    RetentionChange, Rules, SizeLimit, StreamDefinition, StreamMode, StreamPatch, StreamSettings, WhenFull,
+};
+use thalweg_types::Partitions;
+use thalweg_types::limits::{RETENTION_HOURS_UNLIMITED as UNLIMITED, TOPIC_RETENTION_HOURS_MAX};
+
+use crate::support::{START, ask, at_hour, cluster, cluster_with_stream, create_stream, name, stream};
+
+fn kafka(values: &[(&str, &str)]) -> KafkaSettings {
+    let values = values.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+    KafkaSettings { values: values.collect(), ..KafkaSettings::default() }
+}
+
+fn topic(retention_hours: u32, values: &[(&str, &str)]) -> NewStream {
+    let settings = StreamSettings { partitions: Some(Partitions(4)), kafka: kafka(values), ..Default::default() };
+    NewStream { retention_hours, settings: Box::new(settings), ..NewStream::named(name("s"), 1) }
+}
+
+fn cluster_with(topic: NewStream) -> Catalog {
+    let mut catalog = cluster(&["a", "b", "c"]);
+    create_stream(&mut catalog, topic, START);
+    catalog
+}
+
+fn update(patch: StreamPatch) -> CatalogOperation {
+    CatalogOperation::UpdateStream { stream: name("s"), patch: Box::new(patch), rules: Rules::Free }
+}
+
+fn set(values: &[(&str, &str)]) -> CatalogOperation {
+    update(StreamPatch { kafka: KafkaPatch { set: kafka(values), ..KafkaPatch::default() }, ..StreamPatch::default() })
+}
+
+fn retain(hours: u32) -> CatalogOperation {
+    CatalogOperation::SetRetention { stream: name("s"), hours, change: RetentionChange::Set }
+}
+
+#[track_caller]
+fn assert_refused(outcome: Outcome, part: &str) {
+    let text = outcome.unwrap_err().to_string();
+    assert!(text.contains(part), "{text}");
+}
+
+#[test]
+fn only_a_topic_keeps_records_for_longer_than_a_year() {
+    let plain = &mut cluster_with_stream(1);
+    assert_eq!(ask(plain, retain(8_761), START), Err(Refusal::RetentionTooLong { hours: 8_761 }));
+    assert_refused(ask(plain, retain(UNLIMITED), START), "only a topic");
+    assert_refused(ask(plain, set(&[("segment.ms", "5")]), START), "only a topic");
+
+    let catalog = &mut cluster_with(topic(8_761, &[]));
+    assert_refused(ask(catalog, retain(TOPIC_RETENTION_HOURS_MAX + 1), START), "too long");
+    ask(catalog, retain(UNLIMITED), START).unwrap();
+    assert_eq!(stream(catalog).trim_horizon(at_hour(10_000_000)), START);
+}
+
+#[test]
+fn a_compacted_topic_refuses_whatever_could_delete_the_last_record_of_a_key() {
+    let compact = [("cleanup.policy", "compact")];
+    let empty = &mut cluster(&["a", "b", "c"]);
+    assert_refused(ask(empty, CatalogOperation::CreateStream(topic(168, &compact)), START), "must be unlimited");
+
+    let catalog = &mut cluster_with(topic(UNLIMITED, &compact));
+    let trim =
+        CatalogOperation::TrimStream { stream: name("s"), id: stream(catalog).id, before: START, by_limit: None };
+    let size_limit = Edit::Set(SizeLimit { bytes: 1 << 20, when_full: WhenFull::DropOldest });
+    for (operation, part) in [
+        (retain(8_760), "set `cleanup.policy=compact,delete` first"),
+        (trim, "cannot be trimmed"),
+        (update(StreamPatch { size_limit, ..StreamPatch::default() }), "refuse writes when full"),
+        (update(StreamPatch { keep_local_secs: Edit::Set(60), ..StreamPatch::default() }), "compacted and tiered"),
+        (update(StreamPatch { mode: Some(StreamMode::OnDemand), ..StreamPatch::default() }), "on-demand"),
+    ] {
+        assert_refused(ask(catalog, operation, at_hour(1)), part);
+    }
+}
+
+#[test]
+fn a_change_of_the_cleanup_policy_deletes_nothing() {
+    let catalog = &mut cluster_with(topic(24, &[]));
+    assert!(set(&[("cleanup.policy", "compact")]).gives_up_by_time());
+    ask(catalog, set(&[("cleanup.policy", "compact")]), at_hour(30)).unwrap();
+    // What had expired before stays expired.
+    assert_eq!(stream(catalog).trim_horizon(at_hour(900)), at_hour(6));
+    ask(catalog, set(&[("cleanup.policy", "compact,delete")]), at_hour(900)).unwrap();
+    assert!(stream(catalog).has_unlimited_retention());
+    ask(catalog, retain(48), at_hour(900)).unwrap();
+}
+
+#[test]
+fn stored_settings_are_checked_bounded_and_part_of_the_definition() {
+    let catalog = &mut cluster_with(topic(24, &[("segment.ms", "5")]));
+    assert_refused(ask(catalog, set(&[("segment.ms", "soon")]), START), "`segment.ms=soon`: the value must be");
+    assert_refused(ask(catalog, set(&[("retention.ms", "-1")]), START), "the stream's retention");
+    assert_refused(ask(catalog, set(&[("confluent.x", "x".repeat(9_000).as_str())]), START), "exceeds the maximum");
+    let saved = StreamDefinition::decode(&StreamDefinition::of(stream(catalog)).encode()).unwrap();
+    assert_eq!(saved.settings.kafka, kafka(&[("segment.ms", "5")]));
+}
+
+#[test]
+fn kafka_settings_and_long_retention_wait_until_all_nodes_know_them() {
+    let catalog = cluster(&["a", "b", "c"]);
+    let level = |operation: CatalogOperation| operation.command(&catalog, START, 7).unwrap().feature_level();
+    assert_eq!(level(CatalogOperation::CreateStream(topic(168, &[]))), FeatureLevel::MANAGED_JOBS);
+    assert_eq!(level(retain(8_760)), FeatureLevel::FIRST);
+    let restore = |wanted| {
+        let definition = Box::new(StreamDefinition::of(stream(&cluster_with(wanted))));
+        CatalogOperation::RestoreStream { definition, source: "backup".to_owned() }
+    };
+    for operation in [
+        CatalogOperation::CreateStream(topic(UNLIMITED, &[])),
+        CatalogOperation::CreateStream(topic(24, &[("segment.ms", "5")])),
+        restore(topic(UNLIMITED, &[])),
+        restore(topic(24, &[("segment.ms", "5")])),
+        retain(8_761),
+        set(&[("segment.ms", "5")]),
+    ] {
+        assert_eq!(level(operation), FeatureLevel::OWNERSHIP);
+    }
+}
