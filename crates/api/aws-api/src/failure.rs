@@ -6,6 +6,7 @@ use thalweg_aws_protocol::texts::{self, ShardDemand};
 use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_catalog::{Catalog, Refusal, RefusalKind, Stream, is_reserved_tag};
 use thalweg_client::{CallError, ProduceError, ReadError, Reason, TailError};
+use thalweg_types::limits::RETENTION_HOURS_MAX;
 use thalweg_types::{HashRange, StreamName};
 
 use crate::call::Call;
@@ -92,7 +93,7 @@ pub(crate) fn of_settings(call: &Call, stream: &StreamName, error: &CallError) -
 pub(crate) fn of_retention(call: &Call, stream: &Stream, error: &CallError) -> ApiError {
     match error.refusal() {
         Some(Refusal::RetentionWouldFall { hours, current }) => {
-            texts::retention_not_increased(&stream.name, hours.into(), current.into())
+            texts::retention_not_increased(&stream.name, hours.into(), current.min(RETENTION_HOURS_MAX).into())
         }
         Some(Refusal::RetentionWouldRise { hours, current }) => {
             texts::retention_not_decreased(&stream.name, hours.into(), current.into())

@@ -4,6 +4,7 @@ use thalweg_aws_protocol::arn::{ConsumerArn, StreamArn};
 use thalweg_aws_protocol::{Struct, Value};
 use thalweg_catalog::{FanOutConsumer, Shard, Stream};
 use thalweg_client::ConsumedRecord;
+use thalweg_types::limits::RETENTION_HOURS_MAX;
 use thalweg_types::{HashRange, ShardId, StreamName};
 
 use crate::actions::put::{NO_PARTITION_KEY, encryption_type};
@@ -38,7 +39,7 @@ pub(crate) fn stream(call: &Call, stream: &Stream) -> Struct {
         .with("StreamARN", stream_arn(call, stream).to_string())
         .with("StreamStatus", stream.status.as_str())
         .with("StreamModeDetails", mode(stream))
-        .with("RetentionPeriodHours", stream.retention_hours)
+        .with("RetentionPeriodHours", stream.retention_hours.min(RETENTION_HOURS_MAX))
         .with("StreamCreationTimestamp", stream.created_at)
         .with("EnhancedMonitoring", Value::from_iter([Struct::new().with("ShardLevelMetrics", metrics(stream))]))
         .with("EncryptionType", encryption_type(stream).unwrap_or("NONE"))
