@@ -81,6 +81,8 @@ impl Shard {
             ShardCommand::Queues { .. } => None,
             // So may the cut of an earlier leader. The shard remembers the producers of tiered records.
             ShardCommand::Tier { .. } => None,
+            // Start offsets only rise, in whatever order they come.
+            ShardCommand::DeleteRecords { .. } => None,
             ShardCommand::Trim { last, .. } => {
                 // A shard forgets a producer when it has none of its records left. The producer may then start again.
                 self.producers.retain(|_, (_, index)| *index > last.index);

@@ -7,7 +7,8 @@ use std::time::Duration;
 use thalweg_proto::v1;
 use thalweg_types::StreamName;
 
-use crate::transport::leader_call::{at_leader, shard_of};
+use crate::transport::leader_call::{ask_leader, at_leader, shard_of};
+use crate::transport::{stub, version};
 use crate::{CallError, Client};
 
 /// Calls about the partitions of one stream.
@@ -41,6 +42,28 @@ impl PartitionCalls {
     #[allow(clippy::clone_on_copy, reason = "the macro serves all requests")]
     pub async fn first_since(&self, request: v1::FindTimeRequest) -> Result<v1::FindTimeResponse, CallError> {
         at_leader!(self, shard_of(request.shard), partitions.find_time, request)
+    }
+
+    /// The first record of a partition that has its highest time.
+    #[allow(clippy::clone_on_copy, reason = "the macro serves all requests")]
+    pub async fn highest_time(&self, request: v1::FindHighestTimeRequest) -> Result<v1::FindTimeResponse, CallError> {
+        at_leader!(self, shard_of(request.shard), partitions.find_highest_time, request)
+    }
+
+    /// Deletes the records of partitions below their new start offsets.
+    pub async fn delete_records(
+        &self,
+        request: v1::DeleteRecordsRequest,
+    ) -> Result<v1::DeleteRecordsResponse, CallError> {
+        at_leader!(self, shard_of(request.shard), partitions.delete_records, request)
+    }
+
+    /// The start offsets that [`delete_records`](Self::delete_records) has set in a shard.
+    pub async fn start_offsets(&self, request: v1::ListStartOffsetsRequest) -> Result<Vec<v1::StartOffset>, CallError> {
+        let list = move |_, channel| async move {
+            version::or_default(stub::partitions(channel).list_start_offsets(request).await)
+        };
+        Ok(ask_leader(&self.client, &self.stream, shard_of(request.shard), self.timeout, list).await?.starts)
     }
 
     /// Saves positions of a group.

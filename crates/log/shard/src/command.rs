@@ -15,6 +15,7 @@
 //!                                                     expire:  bytes u64
 //!                                                     relocate: generation u32
 //!                                                     hide, recall: as a trim; index 0 recalls all hidden records
+//!                                                     delete records: start offsets, see `topic::starts`
 //! ```
 //! `time` is the arrival of an append, or the moment of a seal. A trim and a cut carry the time and the
 //! record count of the last entry that they remove, because a replica that starts there needs them. For cursors, the
@@ -27,11 +28,12 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thalweg_catalog::FeatureLevel;
 use thalweg_raft::{Payload, ProposeError};
-use thalweg_types::{ProducerId, UnixMillis, compression, is_extended};
+use thalweg_types::{BatchFormat, ProducerId, UnixMillis, compression, is_extended};
 
-use crate::cursor::{Cursor, CursorChange, Note, codec};
+use crate::cursor::{Cursor, CursorChange, NAME_BYTES_MAX, Note, codec};
 use crate::queue::{self, QueueChange};
 use crate::state::TierChange;
+use crate::topic::starts::StartOffsets;
 
 const VERSION: u8 = 1;
 const KIND_APPEND: u8 = 1;
@@ -46,6 +48,7 @@ const KIND_EXPIRE: u8 = 9;
 const KIND_RELOCATE: u8 = 10;
 const KIND_HIDE: u8 = 11;
 const KIND_RECALL: u8 = 12;
+const KIND_DELETE_RECORDS: u8 = 13;
 const COMMON_BYTES: usize = 16;
 const NUMBERING_RISING: u16 = 1;
 const NUMBERING_RISING_RETRY: u16 = 3;
@@ -117,6 +120,13 @@ pub enum ShardCommand {
         /// The leader's time.
         at: UnixMillis,
     },
+    /// The records of some partitions are deleted.
+    DeleteRecords {
+        /// The offsets below which they are.
+        starts: StartOffsets,
+        /// The leader's time.
+        at: UnixMillis,
+    },
     /// Object storage has records of the shard.
     Tier {
         /// Which.
@@ -184,6 +194,9 @@ impl ShardCommand {
     pub fn needs(&self, body: &[u8]) -> (FeatureLevel, &'static str) {
         match self {
             ShardCommand::Append { arrived: _, record_count: _, tag } => match tag {
+                _ if BatchFormat::of(body) == BatchFormat::LargeHeaders => {
+                    (FeatureLevel::OWNERSHIP, BatchFormat::LargeHeaders.feature())
+                }
                 _ if is_extended(body) => (FeatureLevel::MANAGED_JOBS, "records with headers"),
                 Some(ProducerTag { producer: _, sequence: _, numbering: Numbering::Rising { is_retry: _ } }) => {
                     (FeatureLevel::NAMED_PEERS, "producers with gaps in their batch numbers")
@@ -196,6 +209,7 @@ impl ShardCommand {
             ShardCommand::Tables { at: _ } => (FeatureLevel::JOBS, "lease tables"),
             ShardCommand::Seal { reshard: _, at: _ } => (FeatureLevel::FIRST, "seals"),
             ShardCommand::Trim { last: _, at: _ } => (FeatureLevel::FIRST, "trims"),
+            ShardCommand::DeleteRecords { starts: _, at: _ } => (FeatureLevel::OWNERSHIP, "deletions of records"),
             ShardCommand::Tier { change, at: _ } => match change {
                 TierChange::Cut { from: _, last: _, records: _, bytes: _, generation: 0 }
                 | TierChange::Expire { bytes: _ } => (FeatureLevel::MANAGED_JOBS, "tiered streams"),
@@ -233,6 +247,7 @@ impl ShardCommand {
             ShardCommand::Tables { at } => (KIND_TABLES, 0, *at),
             ShardCommand::Seal { at, .. } => (KIND_SEAL, 0, *at),
             ShardCommand::Trim { last, .. } => (KIND_TRIM, last.record_count, last.arrived),
+            ShardCommand::DeleteRecords { at, .. } => (KIND_DELETE_RECORDS, 0, *at),
             ShardCommand::Tier { change: TierChange::Cut { last, .. }, .. } => {
                 (KIND_CUT, last.record_count, last.arrived)
             }
@@ -265,6 +280,7 @@ impl ShardCommand {
             }
             ShardCommand::Seal { reshard, .. } => to.put_u64_le(*reshard),
             ShardCommand::Place { placement, .. } => to.put_u64_le(*placement),
+            ShardCommand::DeleteRecords { starts, .. } => starts.encode(&mut to),
             ShardCommand::Trim { last, at } | ShardCommand::Tier { change: TierChange::Hide { last }, at } => {
                 to.put_u64_le(last.index);
                 to.put_u64_le(at.0);
@@ -312,6 +328,13 @@ impl ShardCommand {
                 let last = EntryFacts { index: head.get_u64_le(), arrived: time, record_count };
                 Ok(ShardCommand::Trim { last, at: UnixMillis(head.get_u64_le()) })
             }
+            (KIND_DELETE_RECORDS, _) => {
+                let starts = StartOffsets::decode(&mut head).filter(|_| head.is_empty());
+                Ok(ShardCommand::DeleteRecords {
+                    starts: starts.ok_or(CommandError("malformed start offsets"))?,
+                    at: time,
+                })
+            }
             (KIND_CUT, 40 | 44) => {
                 let [index, at, from, records, bytes] = std::array::from_fn(|_| head.get_u64_le());
                 let last = EntryFacts { index, arrived: time, record_count };
@@ -357,7 +380,11 @@ fn cursor_needs(change: &CursorChange) -> (FeatureLevel, &'static str) {
             if *note == Note::default() { CURSORS } else { (FeatureLevel::JOBS, "checkpoints with metadata") }
         }
         CursorChange::Remove { group: _, generation: _ } => CURSORS,
+        CursorChange::Commit { reader, partition: _, commit: _ } if reader.group.len() > NAME_BYTES_MAX => {
+            (FeatureLevel::OWNERSHIP, "long group names")
+        }
         CursorChange::Commit { reader: _, partition: _, commit: _ } => (FeatureLevel::MANAGED_JOBS, "topics"),
+        CursorChange::Commits { reader: _, commits: _ } => (FeatureLevel::OWNERSHIP, "packed commits"),
         CursorChange::Count { reader: _, counts: _ } | CursorChange::DropCounts { reader: _ } => {
             (FeatureLevel::MANAGED_JOBS, "reader statistics")
         }
@@ -436,6 +463,8 @@ mod tests {
             (any::<u64>(), time(), any::<u32>(), time()).prop_map(|(index, arrived, record_count, at)| {
                 ShardCommand::Trim { last: EntryFacts { index, arrived, record_count }, at }
             }),
+            (any::<Vec<(u16, u64)>>(), time())
+                .prop_map(|(starts, at)| ShardCommand::DeleteRecords { starts: starts.into_iter().collect(), at }),
             (any_tier_change(), time()).prop_map(|(change, at)| ShardCommand::Tier { change, at }),
         ]
     }
@@ -471,6 +500,11 @@ mod tests {
             (ShardCommand::Tier { change: TierChange::Expire { bytes: 1 }, at }, 4),
             (ShardCommand::Tier { change: TierChange::Relocate { generation: 1 }, at }, 5),
             (ShardCommand::Tier { change: TierChange::Recall { last: None }, at }, 5),
+            (ShardCommand::DeleteRecords { starts: StartOffsets::default(), at }, 5),
+            (
+                cursors(vec![CursorChange::Commits { reader: crate::cursor::ReaderKey::of_queue(1), commits: vec![] }]),
+                5,
+            ),
             (append(tag(Numbering::Rising { is_retry: false })), 2),
             (cursors(vec![]), 2),
             (cursors(vec![set(Note::default())]), 2),

@@ -14,6 +14,7 @@
 //! [`Commit`] may go back, and there the last one in the log counts.
 
 pub(crate) mod codec;
+pub(crate) mod commits;
 mod counts;
 mod expired;
 mod facts;
@@ -26,8 +27,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use thalweg_types::{Partition, ReaderCounts, SequenceNumber};
 
-/// Most bytes of the name of a consumer group or of a member.
+use commits::{Commits, CommitsSize};
+
+/// Most bytes of the name of a member, and of a consumer group below feature level 5.
 pub const NAME_BYTES_MAX: usize = 128;
+
+/// Most bytes of the name of a consumer group. Its length is stored in one byte.
+pub const GROUP_BYTES_MAX: usize = u8::MAX as usize;
 
 /// Most bytes of the note of a cursor.
 pub const NOTE_BYTES_MAX: usize = 16 * 1024;
@@ -35,10 +41,17 @@ pub const NOTE_BYTES_MAX: usize = 16 * 1024;
 /// Where a consumer group of Kafka stands in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Commit {
-    /// The next offset that it reads.
+    /// The next offset that it reads, or one of Kafka's negative offsets in two's complement.
     pub offset: u64,
     /// Text of the application.
     pub metadata: String,
+}
+
+impl Commit {
+    /// The next offset that the group reads. A negative offset means that it has no position, as after a deletion.
+    pub(crate) fn position(&self) -> Option<u64> {
+        (self.offset.cast_signed() >= 0).then_some(self.offset)
+    }
 }
 
 /// Up to where all records are done: a record, and everything before it.
@@ -157,6 +170,13 @@ pub enum CursorChange {
         /// Its position.
         commit: Commit,
     },
+    /// The same for several partitions.
+    Commits {
+        /// The group.
+        reader: ReaderKey,
+        /// Its positions.
+        commits: Vec<(Partition, Commit)>,
+    },
     /// A reader was deleted or moved. Its commits go with its counts.
     DropCounts {
         /// The reader.
@@ -169,7 +189,7 @@ pub enum CursorChange {
 pub struct CursorTable {
     cursors: BTreeMap<String, Cursor>,
     counts: BTreeMap<ReaderKey, ReaderCounts>,
-    commits: BTreeMap<ReaderKey, BTreeMap<Partition, Commit>>,
+    commits: BTreeMap<ReaderKey, Commits>,
 }
 
 impl CursorTable {
@@ -192,6 +212,11 @@ impl CursorTable {
             CursorChange::Count { reader, counts } => self.counts.entry(reader.clone()).or_default().merge(counts),
             CursorChange::Commit { reader, partition, commit } => {
                 self.commits.entry(reader.clone()).or_default().insert(*partition, commit.clone());
+            }
+            CursorChange::Commits { reader, commits } => {
+                let known = self.commits.entry(reader.clone()).or_default();
+                known.is_packed = true;
+                commits.iter().for_each(|(partition, commit)| known.insert(*partition, commit.clone()));
             }
             CursorChange::DropCounts { reader } => drop((self.counts.remove(reader), self.commits.remove(reader))),
         }
@@ -219,22 +244,23 @@ impl CursorTable {
 
     /// The readers that have counts or commits.
     pub(crate) fn readers(&self) -> impl Iterator<Item = &ReaderKey> {
-        self.counts.keys().chain(self.commits.keys())
+        self.counts.keys().chain(self.commits.keys().filter(|reader| !self.counts.contains_key(*reader)))
     }
 
     /// The commits of a group of Kafka.
-    pub(crate) fn commits(&self, reader: &ReaderKey) -> Option<&BTreeMap<Partition, Commit>> {
+    pub(crate) fn commits(&self, reader: &ReaderKey) -> Option<&Commits> {
         self.commits.get(reader)
     }
 
     /// The commits of all groups of Kafka.
-    pub(crate) fn all_commits(&self) -> impl Iterator<Item = (&ReaderKey, &BTreeMap<Partition, Commit>)> {
+    pub(crate) fn all_commits(&self) -> impl Iterator<Item = (&ReaderKey, &Commits)> {
         self.commits.iter()
     }
 
-    /// The bytes of the texts of all commits.
-    pub(crate) fn metadata_bytes(&self) -> usize {
-        self.commits.values().flat_map(BTreeMap::values).map(|commit| commit.metadata.len()).sum()
+    /// The size of the commits of some groups.
+    pub(crate) fn commits_size(&self, is_counted: impl Fn(&ReaderKey) -> bool) -> CommitsSize {
+        let counted = self.commits.iter().filter(|(reader, _)| is_counted(reader));
+        counted.fold(CommitsSize::default(), |size, (_, commits)| size.plus(commits.size()))
     }
 
     /// Whether no group reads the shard.

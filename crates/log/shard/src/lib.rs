@@ -39,3 +39,4 @@ pub use service::{
 };
 pub use size::gate::{SizeGate, SizeGrant};
 pub use size::{Amount, ShardBytes};
+pub use topic::starts::StartOffsets;

@@ -28,6 +28,8 @@ use crate::host::{Host, ShardHost};
 use crate::queue::QueueChange;
 use crate::replica::machine::{ShardMachine, SharedState};
 use crate::state::ReplicatedState;
+use crate::topic::starts::StartOffsets;
+use loading_log::LoadingLog;
 
 /// Most indexes without a batch in one page. A log has few entries without records, so more of them mean that
 /// batches are missing.
@@ -57,6 +59,9 @@ pub struct LoadedPage {
     pub cursors: Vec<CursorChange>,
     /// Set with the last page: the changes that bring the queues back.
     pub queues: Vec<QueueChange>,
+    /// The offsets below which records were deleted; stored with the last page. If there are any, the log drops its
+    /// batches below `first_index`, as the source has.
+    pub start_offsets: StartOffsets,
     /// The index of the next batch, if the backup lacks the batches before it.
     pub continue_at: Option<u64>,
 }
@@ -140,6 +145,12 @@ impl ShardHost {
         let host = self.host();
         let spec = loading_spec(host, stream, shard)?;
         host.loads.activity.note_request(stream, Instant::now());
+        if !page.start_offsets.is_empty() && page.closed.is_none() {
+            let log = LoadingLog::open(self.shared(), spec.clone()).await?;
+            if let Err(error) = log.trim_below(page.first_index).await {
+                tracing::warn!(group = %spec.group, %error, "cannot trim deleted records; trying again with the next backup");
+            }
+        }
         Load::lock(host, &spec).await?.write(&spec, page, host.node.feature_level()).await
     }
 }
@@ -194,7 +205,10 @@ impl Load {
             let at = self.state.with(ReplicatedState::last).map_or(at, |last| last.arrived.max(at));
             let cursors = codec::entries(page.cursors).into_iter().map(|changes| ShardCommand::Cursors { changes, at });
             let queues = page.queues.into_iter().map(|change| ShardCommand::Queues { change, at });
-            let commands = cursors.chain(queues).chain([ShardCommand::Seal { reshard: 0, at }]);
+            let commands = cursors
+                .chain(queues)
+                .chain(page.start_offsets.commands(at))
+                .chain([ShardCommand::Seal { reshard: 0, at }]);
             let payloads = commands.map(|command| command.to_payload(Bytes::new(), level));
             let payloads: Vec<Payload> = payloads.collect::<Result<_, _>>()?;
             self.loader.append((next..).zip(payloads).collect()).await?;

@@ -36,6 +36,7 @@ use crate::read::{
     self, ColdMemo, CompressedPart, EndSignal, Page, ReadError, ReadPosition, StartPosition, Subscription, Tail,
 };
 use crate::state::{ApplyOutcome, TierChange};
+use crate::topic::removed::TrimmedOffsetsCache;
 use crate::topic::seek::Probes;
 use allowance::{Allowance, Charge, Charged, Rates};
 use heavy_keys::HeavyKey;
@@ -69,6 +70,7 @@ pub struct Replica {
     compressed_part: CompressedPart,
     pub(crate) cold_memo: ColdMemo,
     pub(crate) probes: Probes,
+    pub(crate) trimmed_offsets: TrimmedOffsetsCache,
     node: Arc<NodeLimits>,
 }
 
@@ -106,6 +108,7 @@ impl Replica {
             compressed_part: CompressedPart::default(),
             cold_memo: ColdMemo::default(),
             probes: Probes::default(),
+            trimmed_offsets: TrimmedOffsetsCache::default(),
             node,
         })
     }

@@ -14,7 +14,7 @@
 //! [`ReplicatedState::as_of_trim`] followed by the entries above the trim point leads to the same state as the
 //! whole log. Therefore a trim drops everything that the trimmed entries left in the state. The snapshot
 //! contains the indexes of the few rejected entries above the trim point, and the placement and the cursors of
-//! consumer groups and the ends of partitions, which only rise. It also contains the newest state of the queues, which skip the entries they have.
+//! consumer groups and the starts and ends of partitions, which only rise. It also contains the newest state of the queues, which skip the entries they have.
 //!
 //! The log of a [tiered] shard begins after its last tiered batch instead. That may be seconds old, so the snapshot
 //! then has the newest batches of the producers as well, and the appends that they include are not checked again.
@@ -26,13 +26,14 @@ mod tiered;
 
 use std::collections::BTreeSet;
 
-use thalweg_types::{BatchOffsets, UnixMillis};
+use thalweg_types::{BatchFormat, BatchOffsets, UnixMillis};
 
 use crate::command::{EntryFacts, ProducerTag, ShardCommand};
 use crate::cursor::CursorTable;
 use crate::queue::QueueTable;
 use crate::queue::state::LogEnds;
 use crate::topic::ends::PartitionEnds;
+use crate::topic::starts::StartOffsets;
 
 pub use codec::StateCodecError;
 pub use outcome::ApplyOutcome;
@@ -68,7 +69,9 @@ pub struct ReplicatedState {
     /// The index up to which `producers` includes the appends, while that is ahead of `last`.
     producers_until: Option<u64>,
     partitions: PartitionEnds,
+    start_offsets: StartOffsets,
     first_extended: Option<u64>,
+    has_large_headers: bool,
 }
 
 impl ReplicatedState {
@@ -95,6 +98,13 @@ impl ReplicatedState {
                 ApplyOutcome::Done
             }
             ShardCommand::Trim { last, .. } => self.trim_to(index, *last),
+            ShardCommand::DeleteRecords { starts, .. } => {
+                for (partition, offset) in starts.iter() {
+                    self.start_offsets.raise(partition, offset);
+                    self.partitions.raise(partition, offset);
+                }
+                ApplyOutcome::Done
+            }
             ShardCommand::Tier { change, .. } => {
                 self.tier(index, *change).map_or(ApplyOutcome::Superseded, |()| ApplyOutcome::Done)
             }
@@ -245,12 +255,23 @@ impl ReplicatedState {
         self.first_extended
     }
 
-    pub(crate) fn note_extended(&mut self, index: u64) {
+    /// Whether a batch had large headers, trimmed or not.
+    pub(crate) fn has_large_headers(&self) -> bool {
+        self.has_large_headers
+    }
+
+    pub(crate) fn note_extended(&mut self, index: u64, format: BatchFormat) {
         self.first_extended.get_or_insert(index);
+        self.has_large_headers |= format == BatchFormat::LargeHeaders;
     }
 
     pub(crate) fn partitions(&self) -> &PartitionEnds {
         &self.partitions
+    }
+
+    /// The offsets below which the records of partitions were deleted.
+    pub fn start_offsets(&self) -> &StartOffsets {
+        &self.start_offsets
     }
 
     /// The state with which a replica may start at the first index of the log.
@@ -276,7 +297,9 @@ impl ReplicatedState {
             cursors: self.cursors.clone(),
             queues: self.queues.clone(),
             partitions: self.partitions.clone(),
+            start_offsets: self.start_offsets.clone(),
             first_extended: self.first_extended,
+            has_large_headers: self.has_large_headers,
         }
     }
 }

@@ -7,13 +7,17 @@
 //! The leader [`stamp`]s each batch with a run of offsets for each partition that it has records of. Every so often a batch
 //! is a *table*: it also has an empty run for each other partition. So the offsets at any index are known after a short
 //! [`seek`], and an offset is found by a binary search, without an index that backups or object storage would have to keep.
-//! The replicated state has only the [`ends`]. [`read`] serves many partitions with one pass over the log, and [`commits`]
-//! are the positions of Kafka's groups.
+//! The replicated state has only the [`ends`], and the [`starts`] of partitions whose oldest records were [`removed`].
+//! [`read`] serves many partitions with one pass over the log, [`times`] finds records by time, and [`commits`] are the
+//! positions of Kafka's groups.
 //!
 //! Holds: the offsets of a partition rise with the log, and are counted without gaps unless a proposed batch is refused.
 
 pub(crate) mod commits;
 pub(crate) mod ends;
 pub(crate) mod read;
+pub(crate) mod removed;
 pub(crate) mod seek;
 pub(crate) mod stamp;
+pub(crate) mod starts;
+pub(crate) mod times;

@@ -264,6 +264,7 @@ impl World {
             shard_created_ms: CREATED.0,
             write_load_percent: 0,
             first_extended_index: 0,
+            has_large_headers: false,
         })
     }
 
@@ -341,5 +342,6 @@ fn appended(shard: ShardId, at: usize, batch: &RecordBatch, duplicate: bool) -> 
         arrived_ms: ARRIVED.0,
         duplicate,
         first_offset: None,
+        removed_until: 0,
     }
 }

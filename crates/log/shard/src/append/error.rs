@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use thalweg_types::{BatchError, HashRange, NodeId, SequenceNumber, StreamName, UnixMillis};
+use thalweg_types::{BatchError, HashRange, NodeId, Partition, SequenceNumber, StreamName, UnixMillis};
 
 use crate::command::NotUpgraded;
 
@@ -17,8 +17,8 @@ pub struct Appended {
     pub arrived: UnixMillis,
     /// Whether an earlier attempt wrote it.
     pub duplicate: bool,
-    /// In a topic, the first offset in the lowest partition of the batch. A duplicate may lack it.
-    pub first_offset: Option<u64>,
+    /// In a topic, the lowest partition of the batch and its first offset there. A duplicate may lack them.
+    pub first_offset: Option<(Partition, u64)>,
 }
 
 /// Why an append got no sequence number.

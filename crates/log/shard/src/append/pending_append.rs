@@ -10,6 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_catalog::ReplicaSpec;
 use thalweg_raft::{Proposal, ProposeError};
+use thalweg_types::Partition;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -81,7 +82,7 @@ pub(super) struct PendingAppend {
     pub(super) tag: Option<ProducerTag>,
     pub(super) facts: EntryFacts,
     /// Set in a topic.
-    pub(super) first_offset: Option<u64>,
+    pub(super) first_offset: Option<(Partition, u64)>,
     /// Its number for the [`Stamper`](crate::topic::stamp::Stamper), until it is settled.
     pub(super) stamp: Option<u64>,
     pub(super) bytes: usize,

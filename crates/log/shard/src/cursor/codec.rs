@@ -6,6 +6,7 @@
 //! count:   129   u8 │ group │ generation u64 │ 5 × [records u64 │ last, ms u64] │ error?      (feature level 4)
 //! drop:    130   u8 │ group │ generation u64                                                  (feature level 4)
 //! commit:  131   u8 │ group │ generation u64 │ partition u16 │ offset u64 │ length u16 │ text     (feature level 4)
+//! commits: 132   u8 │ group │ generation u64 │ count u16: [partition, offset, text as above] …      (feature level 5)
 //! error? = 0 u8, or 1 u8 │ at, ms u64 │ length u16 │ bytes
 //! group, owner = length u8, bytes;  done = index u64 │ record u32 │ arrived, s u64
 //! note = number u64 │ length u16 │ bytes
@@ -15,7 +16,11 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thalweg_types::{ERROR_BYTES_MAX, Partition, ReaderCounts, ReaderError, Tally, UnixMillis};
 
-use super::{Commit, Cursor, CursorChange, CursorTable, DonePosition, NAME_BYTES_MAX, NOTE_BYTES_MAX, Note, ReaderKey};
+use super::commits::packed_bytes;
+use super::{
+    Commit, Cursor, CursorChange, CursorTable, DonePosition, GROUP_BYTES_MAX, NAME_BYTES_MAX, NOTE_BYTES_MAX, Note,
+    ReaderKey,
+};
 
 const RELEASED: u8 = 1;
 const FINISHED: u8 = 2;
@@ -25,12 +30,13 @@ const REMOVED: u8 = 128;
 const COUNTED: u8 = 129;
 const COUNTS_DROPPED: u8 = 130;
 const COMMITTED: u8 = 131;
+const COMMITTED_PACKED: u8 = 132;
 const DONE_BYTES: usize = 20;
 
 /// The fewest bytes of a change.
 pub(crate) const CHANGE_BYTES_MIN: usize = 10;
 /// The most bytes of a change without its note or its error.
-const CHANGE_BYTES_MAX: usize = 1 + 2 * (1 + NAME_BYTES_MAX) + 16 + DONE_BYTES + NOTE_HEAD_BYTES;
+const CHANGE_BYTES_MAX: usize = 1 + (1 + GROUP_BYTES_MAX) + (1 + NAME_BYTES_MAX) + 16 + DONE_BYTES + NOTE_HEAD_BYTES;
 const NOTE_HEAD_BYTES: usize = 10;
 /// The most bytes of the changes in one entry, whose head has at most 64 KiB.
 const ENTRY_BYTES_MAX: usize = 48 * 1024;
@@ -43,6 +49,7 @@ pub(crate) fn entries(changes: Vec<CursorChange>) -> Vec<Vec<CursorChange>> {
             CursorChange::Set { cursor, .. } => cursor.note.text.len(),
             CursorChange::Count { .. } => ERROR_BYTES_MAX,
             CursorChange::Commit { commit, .. } => commit.metadata.len(),
+            CursorChange::Commits { commits, .. } => commits.iter().map(|(_, commit)| packed_bytes(commit)).sum(),
             CursorChange::Remove { .. } | CursorChange::DropCounts { .. } => 0,
         };
         let added = CHANGE_BYTES_MAX + text;
@@ -67,6 +74,9 @@ pub(crate) fn put(to: &mut BytesMut, change: &CursorChange) {
         CursorChange::Set { group, cursor } => put_cursor(to, group, cursor),
         CursorChange::Count { reader, counts } => put_counts(to, reader, counts),
         CursorChange::Commit { reader, partition, commit } => put_commit(to, reader, *partition, commit),
+        CursorChange::Commits { reader, commits } => {
+            put_packed(to, reader, commits.iter().map(|(partition, commit)| (partition, commit)));
+        }
         CursorChange::DropCounts { reader } => put_reader(to, COUNTS_DROPPED, reader),
     }
 }
@@ -79,6 +89,20 @@ fn put_reader(to: &mut BytesMut, kind: u8, reader: &ReaderKey) {
 
 fn put_commit(to: &mut BytesMut, reader: &ReaderKey, partition: Partition, commit: &Commit) {
     put_reader(to, COMMITTED, reader);
+    put_position(to, partition, commit);
+}
+
+fn put_packed<'c>(
+    to: &mut BytesMut,
+    reader: &ReaderKey,
+    commits: impl ExactSizeIterator<Item = (&'c Partition, &'c Commit)>,
+) {
+    put_reader(to, COMMITTED_PACKED, reader);
+    to.put_u16_le(commits.len() as u16);
+    commits.for_each(|(partition, commit)| put_position(to, *partition, commit));
+}
+
+fn put_position(to: &mut BytesMut, partition: Partition, commit: &Commit) {
     to.put_u16_le(partition);
     to.put_u64_le(commit.offset);
     to.put_u16_le(commit.metadata.len() as u16);
@@ -127,7 +151,7 @@ fn put_cursor(to: &mut BytesMut, group: &str, cursor: &Cursor) {
 
 /// Names are checked before they get here. A longer one would make the entry unreadable, so it is cut.
 fn put_name(to: &mut BytesMut, name: &str) {
-    let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
+    let name = &name[..name.floor_char_boundary(GROUP_BYTES_MAX)];
     to.put_u8(name.len() as u8);
     to.put_slice(name.as_bytes());
 }
@@ -143,10 +167,13 @@ pub(crate) fn get(from: &mut &[u8]) -> Option<CursorChange> {
             return Some(CursorChange::Count { reader: ReaderKey { group, generation }, counts: get_counts(from)? });
         }
         COMMITTED => {
-            // A commit has the layout of a note.
-            let (partition, Note { number: offset, text }) = (from.try_get_u16_le().ok()?, get_note(from)?);
-            let commit = Commit { offset, metadata: String::from_utf8(text.into()).ok()? };
+            let (partition, commit) = get_position(from)?;
             return Some(CursorChange::Commit { reader: ReaderKey { group, generation }, partition, commit });
+        }
+        COMMITTED_PACKED => {
+            let count = from.try_get_u16_le().ok()?;
+            let commits = (0..count).map(|_| get_position(from)).collect::<Option<_>>()?;
+            return Some(CursorChange::Commits { reader: ReaderKey { group, generation }, commits });
         }
         COUNTS_DROPPED => return Some(CursorChange::DropCounts { reader: ReaderKey { group, generation } }),
         _ => {}
@@ -159,6 +186,13 @@ pub(crate) fn get(from: &mut &[u8]) -> Option<CursorChange> {
     let note = if flags & HAS_NOTE != 0 { get_note(from)? } else { Note::default() };
     let (released, finished) = (flags & RELEASED != 0, flags & FINISHED != 0);
     Some(CursorChange::Set { group, cursor: Cursor { generation, token, owner, released, done, finished, note } })
+}
+
+fn get_position(from: &mut &[u8]) -> Option<(Partition, Commit)> {
+    let partition = from.try_get_u16_le().ok()?;
+    // A commit has the layout of a note.
+    let Note { number: offset, text } = get_note(from)?;
+    Some((partition, Commit { offset, metadata: String::from_utf8(text.into()).ok()? }))
 }
 
 fn get_counts(from: &mut &[u8]) -> Option<ReaderCounts> {
@@ -199,9 +233,16 @@ fn get_name(from: &mut &[u8]) -> Option<String> {
 
 /// All commits, cursors and counts: their number, and a change for each.
 pub(crate) fn put_all(to: &mut BytesMut, cursors: &CursorTable) {
-    let commits = || cursors.commits.iter().flat_map(|(reader, commits)| commits.iter().map(move |it| (reader, it)));
-    to.put_u32_le((cursors.cursors.len() + cursors.counts.len() + commits().count()) as u32);
-    commits().for_each(|(reader, (partition, commit))| put_commit(to, reader, *partition, commit));
+    let commit_changes =
+        cursors.commits.values().map(|commits| if commits.is_packed { 1 } else { commits.size().count });
+    to.put_u32_le((cursors.cursors.len() + cursors.counts.len() + commit_changes.sum::<usize>()) as u32);
+    for (reader, commits) in &cursors.commits {
+        if commits.is_packed {
+            put_packed(to, reader, commits.iter());
+        } else {
+            commits.iter().for_each(|(partition, commit)| put_commit(to, reader, *partition, commit));
+        }
+    }
     cursors.iter().for_each(|(group, cursor)| put_cursor(to, group, cursor));
     cursors.all_counts().for_each(|(reader, counts)| put_counts(to, reader, counts));
 }

@@ -5,6 +5,7 @@
 //!
 //! Holds: no position depends on a count. Until all nodes know counts, the leader drops them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -112,8 +113,8 @@ impl Replica {
         let spec = self.spec();
         let Some(catalog) = self.node().catalog() else { return Vec::new() };
         let Some(stream) = catalog.stream_by_id(spec.stream_id) else { return Vec::new() };
-        let known: Vec<_> = stream.groups.values().map(|group| ReaderKey::of(group, spec.shard)).collect();
-        let is_gone = |reader: &&ReaderKey| reader.generation <= catalog.revision() && !known.contains(reader);
+        let known: BTreeSet<_> = stream.groups.values().map(|group| ReaderKey::of(group, spec.shard)).collect();
+        let is_gone = |reader: &&ReaderKey| reader.generation <= catalog.revision() && !known.contains(*reader);
         self.state().with(|state| state.cursors().readers().filter(is_gone).cloned().collect())
     }
 }

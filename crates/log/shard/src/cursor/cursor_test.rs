@@ -26,7 +26,10 @@ pub(crate) fn any_change() -> impl Strategy<Value = CursorChange> {
         let tallies = records.map(|records| Tally::new(records.into(), UnixMillis(7)));
         ReaderCounts::from_parts(tallies, error.map(|text| ReaderError::new(&text, UnixMillis(8))))
     });
+    let commit = || (0u16..3, (any::<u64>(), "[aé]{0,3}").prop_map(|(offset, metadata)| Commit { offset, metadata }));
     prop_oneof![
+        1 => (reader(), commit()).prop_map(|(reader, (partition, commit))| CursorChange::Commit { reader, partition, commit }),
+        1 => (reader(), vec(commit(), 0..3)).prop_map(|(reader, commits)| CursorChange::Commits { reader, commits }),
         3 => (reader(), counts).prop_map(|(reader, counts)| CursorChange::Count { reader, counts }),
         1 => reader().prop_map(|reader| CursorChange::DropCounts { reader }),
         9 => (group(), cursor).prop_map(|(group, cursor)| CursorChange::Set { group, cursor }),

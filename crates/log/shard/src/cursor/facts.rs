@@ -26,8 +26,8 @@ impl Replica {
         {
             return Ok(ReaderFacts { counts, ..facts });
         }
-        let start = CursorStart { after: group.starts_after(shard), since: group.since };
-        let lag = self.group_lag(&reader, start, counted_bytes).await;
+        let start = CursorStart { after: group.starts_after(shard), since: group.unread_since() };
+        let lag = self.group_lag(&reader, start, counted_bytes).await.map(|(lag, _)| lag);
         let problem = lag.as_ref().err().map(ToString::to_string).unwrap_or_default();
         let lag = self.or_least(lag)?;
         let waiting = CursorLag::from(lag);

@@ -1,7 +1,7 @@
 //! How far a consumer group is behind in a shard.
 
 use thalweg_catalog::GroupBacklog;
-use thalweg_proto::v1::CursorLag;
+use thalweg_proto::v1::{CursorLag, PartitionLag};
 use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{SequenceNumber, UnixMillis};
 
@@ -128,18 +128,20 @@ impl Replica {
         Ok(GroupBacklog { oldest, bytes, done, member, has_lost: queue_has_lost.unwrap_or(has_lost) })
     }
 
-    /// The lag of a consumer group of any kind. See [`Replica::lag`].
+    /// The lag of a consumer group of any kind, and for a group of Kafka that of each partition. See [`Replica::lag`].
     pub(crate) async fn group_lag(
         &self,
         reader: &ReaderKey,
         start: CursorStart,
         counted_bytes: usize,
-    ) -> Result<Lag, ReadError> {
+    ) -> Result<(Lag, Vec<PartitionLag>), ReadError> {
         if self.is_kafka_group(&reader.group) {
-            return Ok(self.unread(reader, start).await?.lag);
+            let unread = self.unread(reader, start).await?;
+            return Ok((unread.lag, unread.partitions));
         }
         let cursor = self.newest_cursor(&reader.group).filter(|cursor| cursor.generation == reader.generation);
-        self.lag(cursor.or_else(|| start.cursor()).as_ref(), start.since, counted_bytes).await
+        let lag = self.lag(cursor.or_else(|| start.cursor()).as_ref(), start.since, counted_bytes).await?;
+        Ok((lag, Vec::new()))
     }
 
     /// Counts the records after `cursor`, or those since `start` if it has none done. It reads at most `counted_bytes`, but one

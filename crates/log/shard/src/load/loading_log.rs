@@ -74,6 +74,25 @@ impl LoadingLog {
         Ok(())
     }
 
+    /// Trims the batches below an index. It leaves tiered ones until the index has passed them all.
+    pub(super) async fn trim_below(&self, index: u64) -> Result<(), SweepError> {
+        let extent = self.state.with(|state| state.extent());
+        if extent.is_sealed || index <= extent.horizon() || index < extent.local_first() {
+            return Ok(());
+        }
+        let last = if extent.last.is_none_or(|last| last.index < index) {
+            extent.last
+        } else {
+            let Some(first_kept) = self.first_from(index).await? else { return Ok(()) };
+            let search = Search { extent, spec: &self.spec, node: &self.host.node };
+            search.last_before(first_kept.arrived, |index| self.first_from(index)).await?
+        };
+        if let Some(last) = last.filter(|last| last.index >= extent.horizon()) {
+            self.shorten(|at| ShardCommand::Trim { last, at }).await?;
+        }
+        Ok(())
+    }
+
     async fn first_from(&self, index: u64) -> Result<Option<EntryFacts>, ReadError> {
         Ok(self.read(index, 1).await?.entries.first().map(|entry| entry.facts))
     }

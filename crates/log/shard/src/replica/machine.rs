@@ -10,7 +10,7 @@ use thalweg_catalog::FeatureLevel;
 use thalweg_lease_tables::Tables;
 use thalweg_lease_tables::limits::REQUEST_BYTES_MAX;
 use thalweg_raft::{Payload, RestoreError, StateMachine, UnknownCommand};
-use thalweg_types::{BatchOffsets, Record, RecordBatch, UnixMillis, is_extended};
+use thalweg_types::{BatchFormat, BatchOffsets, Record, RecordBatch, UnixMillis, is_extended};
 use tokio::sync::watch;
 
 use crate::command::{CommandError, ShardCommand};
@@ -21,8 +21,10 @@ use crate::tables::state::TablesState;
 
 /// The memory of an unacknowledged record of a queue: in two trees, and in a checkpoint.
 const OPEN_RECORD_BYTES: usize = 160;
-/// How often lease tables are in memory: as they are, in a checkpoint, and on its way to the disk.
-const TABLE_COPIES: usize = 3;
+/// The memory of a commit of Kafka without its metadata: in a tree, and in a checkpoint.
+const COMMIT_BYTES: usize = 96;
+/// How often lease tables and the metadata of commits are in memory: as they are, in a checkpoint, and on its way to the disk.
+const SAVED_COPIES: usize = 3;
 
 /// The state of a shard, and a signal for the rare events in it.
 #[derive(Debug)]
@@ -82,10 +84,12 @@ impl SharedState {
         answers
     }
 
-    /// An estimate of the memory of its queues and lease tables.
+    /// An estimate of the memory of its queues, commits and lease tables.
     pub(crate) fn memory_bytes(&self) -> usize {
         let open_records = self.with(|state| state.queues().open_records());
-        open_records * OPEN_RECORD_BYTES + self.tables.lock().tables().bytes() * TABLE_COPIES
+        let commits = self.with(|state| state.cursors().commits_size(|_| true));
+        let copied_bytes = self.tables.lock().tables().bytes() + commits.metadata_bytes;
+        open_records * OPEN_RECORD_BYTES + commits.count * COMMIT_BYTES + copied_bytes * SAVED_COPIES
     }
 
     /// The saved state of the shard together with its lease tables, if it has any.
@@ -135,7 +139,7 @@ impl StateMachine for ShardMachine {
         let mut state = self.0.state.lock();
         let outcome = state.apply_counted(index, &command, offsets);
         if is_extended {
-            state.note_extended(index);
+            state.note_extended(index, BatchFormat::of(&payload.body));
         }
         if let Some(batch) = state.last().filter(|last| is_append && last.index == index) {
             self.0.ledger().append(batch, payload.body.len() as u64);

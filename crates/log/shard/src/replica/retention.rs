@@ -8,6 +8,8 @@
 //! previous retention would keep, once they are tiered. It recalls them if the retention rises, and otherwise trims them
 //! when the period ends.
 //!
+//! The leader also trims the batches of a topic whose records were all [deleted](crate::topic::removed).
+//!
 //! Holds: no record is trimmed too early because the wall clock of one node jumped, or was wrong when the
 //! node started. If there are other nodes, nothing is trimmed until a majority of the cluster agrees on
 //! the time.
@@ -16,9 +18,14 @@ use thalweg_catalog::{ReplicaSpec, RetentionHold};
 use thalweg_types::UnixMillis;
 
 use crate::command::EntryFacts;
-use crate::read::{ColdError, ReadError, Search, last_before};
+use crate::queue::Place;
+use crate::read::{ColdError, ReadError, Search, first_from, last_before};
 use crate::replica::Replica;
 use crate::state::{Extent, TierChange};
+
+/// How long after its arrival a batch stays although its records are deleted. A trim makes the shard forget the batch's
+/// producer, which may still retry it; Kafka's producers do so for up to five minutes.
+const DELETED_BATCH_KEPT_MS: u64 = 5 * 60 * 1_000;
 
 /// Why a sweep of one shard did not finish.
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +56,45 @@ pub(crate) async fn sweep(replica: &Replica, spec: &ReplicaSpec, now: UnixMillis
     {
         replica.hide(if last.index < tiered.index { last } else { tiered }).await?;
     }
-    Ok(deletable.is_some())
+    let deleted = last_deleted(replica, spec, now).await?;
+    if let Some(last) = deleted {
+        replica.trim(last).await?;
+    }
+    Ok(deletable.is_some() || deleted.is_some())
+}
+
+/// The newest batch up to which all records are deleted, and handled by the jobs that hold records.
+async fn last_deleted(replica: &Replica, spec: &ReplicaSpec, now: UnixMillis) -> Result<Option<EntryFacts>, ReadError> {
+    // A trim would also delete the hidden records, which a higher retention must be able to recall.
+    let is_due = replica
+        .state()
+        .with(|state| !state.start_offsets().is_empty() && !state.is_empty() && state.extent().last_hidden().is_none());
+    if !is_due {
+        return Ok(None);
+    }
+    let cutoff = now.minus_ms(DELETED_BATCH_KEPT_MS);
+    let first_kept = replica.topic().await?.first_kept_index().await?;
+    let mut last = last_below(replica, first_kept, cutoff).await?;
+    for hold in &spec.holds {
+        let Some(candidate) = last else { break };
+        match replica.first_unread(&hold.group, candidate).await {
+            (_, 1..) => last = None,
+            (next, 0) if next < Place::after_batch(candidate) => {
+                last = last_below(replica, next.index(), cutoff).await?
+            }
+            (_, 0) => {}
+        }
+    }
+    Ok(last)
+}
+
+/// The newest readable batch that arrived before `cutoff`, and before the batches from `index` on.
+async fn last_below(replica: &Replica, index: u64, cutoff: UnixMillis) -> Result<Option<EntryFacts>, ReadError> {
+    if index <= replica.extent().horizon() {
+        return Ok(None);
+    }
+    let cutoff = first_from(replica, index).await?.map_or(cutoff, |next| next.arrived.min(cutoff));
+    Ok(last_before(replica, cutoff).await?.filter(|last| last.index < index))
 }
 
 /// The newest readable batch that arrived before `cutoff`, and that no job holds.

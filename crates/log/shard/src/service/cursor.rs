@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 use super::{Directory, LeaderCheck};
 use crate::cursor::keeper::{Advance, Claim, CursorError};
 use crate::cursor::lag::{COUNTED_BYTES, CursorStart};
-use crate::cursor::{Cursor, DonePosition, NAME_BYTES_MAX, NOTE_BYTES_MAX, Note, ReaderKey};
+use crate::cursor::{Cursor, DonePosition, GROUP_BYTES_MAX, NAME_BYTES_MAX, NOTE_BYTES_MAX, Note, ReaderKey};
 use crate::host::ShardHost;
 use crate::replica::Replica;
 use crate::replica::spec::ReplicaRules;
@@ -46,7 +46,7 @@ impl CursorApi {
         let key = consumer_group_key(request.group)?;
         let claim = Claim {
             key: key.clone(),
-            member: name("member", request.member)?,
+            member: name("member", request.member, NAME_BYTES_MAX)?,
             only_free: request.only_free,
             token_floor: request.token_floor,
             start,
@@ -103,10 +103,15 @@ impl CursorApi {
         let key = consumer_group_key(request.group)?;
         let cursor = replica.newest_cursor(&key.group).filter(|cursor| cursor.generation == key.generation);
         let (since, spec) = ((request.start_ms > 0).then_some(UnixMillis(request.start_ms)), replica.spec());
+        let mut partitions = Vec::new();
         let lag = match request.with_lag {
             true => {
                 let start = CursorStart { after: number(&request.start_after, &spec)?, since };
                 let lag = replica.group_lag(&key, start, if request.without_count { 1 } else { COUNTED_BYTES }).await;
+                let lag = lag.map(|(lag, by_partition)| {
+                    partitions = by_partition;
+                    lag
+                });
                 Some(replica.or_least(lag).map_err(|error| self.0.read_error(&replica, error))?)
             }
             false => None,
@@ -114,20 +119,21 @@ impl CursorApi {
         Ok(DescribeCursorResponse {
             cursor: Some(cursor.map(|cursor| to_message(&cursor, &spec)).unwrap_or_default()),
             lag: lag.map(CursorLag::from),
+            partitions,
         })
     }
 }
 
 pub(super) fn consumer_group_key(group: Option<GroupRef>) -> Result<ReaderKey, WireError> {
     let GroupRef { group, generation } = group.unwrap_or_default();
-    Ok(ReaderKey { group: name("group", group)?, generation })
+    Ok(ReaderKey { group: name("group", group, GROUP_BYTES_MAX)?, generation })
 }
 
-fn name(field: &str, name: String) -> Result<String, WireError> {
+fn name(field: &str, name: String, bytes_max: usize) -> Result<String, WireError> {
     match name.len() {
-        1..=NAME_BYTES_MAX => Ok(name),
+        bytes if (1..=bytes_max).contains(&bytes) => Ok(name),
         bytes => {
-            let message = format!("`{field}` has {bytes} bytes; it must have 1 to {NAME_BYTES_MAX}");
+            let message = format!("`{field}` has {bytes} bytes; it must have 1 to {bytes_max}");
             Err(WireError::new(Reason::InvalidArgument, message))
         }
     }

@@ -13,14 +13,15 @@ use thalweg_proto::v1::{
     ReadUnconfirmedResponse, StoredBatch,
 };
 use thalweg_raft::LoadError as LogError;
-use thalweg_types::{Partition, ShardId, StreamId, UnixMillis};
+use thalweg_types::{ShardId, StreamId, UnixMillis};
 use tonic::{Request, Response, Status};
 
 use super::cursor::{consumer_group_key, to_message};
-use super::partition::{parse_commit, to_commits};
+use super::partition::{parse_commits, parse_start_offsets, to_commits, to_start_offsets};
 use super::wire::ErrorMapper;
 use super::{Directory, LeaderCheck, MESSAGE_BYTES_MAX, wire};
 use crate::cursor::ReaderKey;
+use crate::cursor::commits::commit_changes;
 use crate::cursor::{Cursor, CursorChange, DonePosition, NOTE_BYTES_MAX, Note};
 use crate::host::ShardHost;
 use crate::load::{LoadError, LoadedBatch, LoadedPage};
@@ -55,12 +56,9 @@ impl LoadApi {
             }
         }
         for GroupCommits { group, commits } in request.commits {
-            let reader = consumer_group_key(group)?;
-            for commit in commits {
-                // A commit of another shard does no harm, because no reader asks for it here.
-                let (partition, commit) = parse_commit(commit, &(0..Partition::MAX))?;
-                cursors.push(CursorChange::Commit { reader: reader.clone(), partition, commit });
-            }
+            // A commit of another shard does no harm, because no reader asks for it here.
+            let commits = parse_commits(commits, |_| true)?;
+            cursors.extend(commit_changes(&consumer_group_key(group)?, commits, self.host.host().node.feature_level()));
         }
         let page = LoadedPage {
             first_index: request.first_index,
@@ -68,6 +66,7 @@ impl LoadApi {
             closed: request.closed_ms.map(UnixMillis),
             cursors,
             queues,
+            start_offsets: parse_start_offsets(&request.start_offsets)?,
             continue_at: request.continue_at,
         };
         let loaded = self.host.load(stream, shard, page).await;
@@ -110,7 +109,7 @@ impl LoadApi {
             });
             commits.collect()
         });
-        Ok(ListPositionsResponse { positions, commits, applied_index })
+        Ok(ListPositionsResponse { positions, commits, applied_index, start_offsets: to_start_offsets(&replica) })
     }
 
     async fn job_positions(&self, request: GetJobPositionsRequest) -> Result<GetJobPositionsResponse, WireError> {

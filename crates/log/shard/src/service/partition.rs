@@ -1,7 +1,6 @@
-//! The PartitionService: reads by offset, commits and producers, for the nodes that serve Kafka's clients.
+//! The PartitionService: reads by offset, deletions, commits and producers, for the nodes that serve Kafka's clients.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,24 +8,29 @@ use thalweg_proto::convert;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::partition_service_server::{PartitionService, PartitionServiceServer};
 use thalweg_proto::v1::{
-    CommitOffsetsRequest, CommitOffsetsResponse, DescribeProducerRequest, DescribeProducerResponse, FindOffsetsRequest,
-    FindOffsetsResponse, FindTimeRequest, FindTimeResponse, ListCommitsRequest, ListCommitsResponse, OffsetCommit,
-    PartitionProgress, PartitionRead, ProducerBatch, ProducerTag, ReadPartitionsRequest, ReadPartitionsResponse,
+    CommitOffsetsRequest, CommitOffsetsResponse, DeleteRecordsRequest, DeleteRecordsResponse, DescribeProducerRequest,
+    DescribeProducerResponse, FindHighestTimeRequest, FindOffsetsRequest, FindOffsetsResponse, FindTimeRequest,
+    FindTimeResponse, ListCommitsRequest, ListCommitsResponse, ListStartOffsetsRequest, ListStartOffsetsResponse,
+    OffsetCommit, PartitionProgress, PartitionRead, ProducerBatch, ProducerTag, ReadPartitionsRequest,
+    ReadPartitionsResponse, StartOffset,
 };
 use thalweg_types::Partition;
 use thalweg_types::compression::uncompressed_len;
-use thalweg_types::limits::COMMIT_TEXT_BYTES_MAX;
+use thalweg_types::limits::{COMMIT_TEXT_BYTES_MAX, PARTITIONS_MAX};
 use tonic::{Request, Response, Status};
 
 use super::cursor::consumer_group_key;
 use super::{Directory, LeaderCheck, position};
 use crate::command::EntryFacts;
 use crate::cursor::Commit;
+use crate::cursor::commits::Commits;
 use crate::host::ShardHost;
-use crate::read::ReadError;
+use crate::read::{ReadError, StartPosition};
 use crate::replica::Replica;
-use crate::topic::commits::METADATA_BYTES_PER_SHARD_MAX;
+use crate::topic::commits::CommitError;
 use crate::topic::read::Progress;
+use crate::topic::starts::StartOffsets;
+use crate::topic::times::TimedOffset;
 
 const READ_BYTES_MAX: usize = 8 * 1024 * 1024;
 const READ_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -80,9 +84,11 @@ async fn read(replica: &Replica, request: ReadPartitionsRequest) -> Result<ReadP
     let metrics = &replica.node().metrics;
     metrics.read_pages.add(1);
     metrics.read_bytes.add(batches.iter().map(|entry| uncompressed_len(&entry.batch) as u64).sum());
-    let partitions = places.into_iter().map(|place| {
+    view.cache_trimmed_offsets().await;
+    let partitions = wanted.iter().zip(places).map(|(read, place)| {
         let Progress { offset, index, is_expired, .. } = progress[place];
-        PartitionProgress { offset, index: index.unwrap_or(0), end: view.ends[place].offset, is_expired }
+        let removed_until = replica.removed_until(read.partition as Partition);
+        PartitionProgress { offset, index: index.unwrap_or(0), end: view.ends[place].offset, is_expired, removed_until }
     });
     let (arrived_ms, batches) = batches.into_iter().map(|entry| (entry.facts.arrived.0, entry.batch)).unzip();
     Ok(ReadPartitionsResponse {
@@ -93,43 +99,52 @@ async fn read(replica: &Replica, request: ReadPartitionsRequest) -> Result<ReadP
     })
 }
 
-/// Checks that commits are of this shard, and that their texts fit.
-fn checked(replica: &Replica, commits: Vec<OffsetCommit>) -> Result<Vec<(Partition, Commit)>, WireError> {
-    let own = replica.spec().topic.as_ref().map(|shard| shard.own.clone()).unwrap_or_default();
-    let added: usize = commits.iter().map(|commit| commit.metadata.len()).sum();
-    if added > 0
-        && added + replica.state().with(|state| state.cursors().metadata_bytes()) > METADATA_BYTES_PER_SHARD_MAX
-    {
-        let text = format!(
-            "the metadata of all committed offsets in this shard would exceed the maximum of \
-             {METADATA_BYTES_PER_SHARD_MAX} bytes"
-        );
-        return Err(WireError::new(Reason::LimitExceeded, text));
+/// The last of these commits for each partition, if `is_own` accepts all partitions.
+pub(super) fn parse_commits(
+    commits: Vec<OffsetCommit>,
+    is_own: impl Fn(&Partition) -> bool,
+) -> Result<BTreeMap<Partition, Commit>, WireError> {
+    let mut parsed = BTreeMap::new();
+    for OffsetCommit { partition, offset, metadata } in commits {
+        let Some(partition) =
+            partition_of(partition).filter(|it| is_own(it) && metadata.len() <= COMMIT_TEXT_BYTES_MAX)
+        else {
+            let text = "a committed offset belongs to another shard, or its metadata is too long";
+            return Err(WireError::new(Reason::InvalidArgument, text));
+        };
+        parsed.insert(partition, Commit { offset, metadata });
     }
-    commits.into_iter().map(|commit| parse_commit(commit, &own)).collect()
+    Ok(parsed)
 }
 
-/// A commit of one of these partitions.
-pub(super) fn parse_commit(commit: OffsetCommit, own: &Range<Partition>) -> Result<(Partition, Commit), WireError> {
-    let OffsetCommit { partition, offset, metadata } = commit;
-    let partition =
-        Partition::try_from(partition).ok().filter(|it| own.contains(it) && metadata.len() <= COMMIT_TEXT_BYTES_MAX);
-    let invalid = || {
-        WireError::new(
-            Reason::InvalidArgument,
-            "a committed offset belongs to another shard, or its metadata is too long",
-        )
-    };
-    Ok((partition.ok_or_else(invalid)?, Commit { offset, metadata }))
-}
-
-pub(super) fn to_commits(commits: &BTreeMap<Partition, Commit>) -> Vec<OffsetCommit> {
+pub(super) fn to_commits(commits: &Commits) -> Vec<OffsetCommit> {
     let message = |(partition, commit): (&Partition, &Commit)| OffsetCommit {
         partition: (*partition).into(),
         offset: commit.offset,
         metadata: commit.metadata.clone(),
     };
     commits.iter().map(message).collect()
+}
+
+pub(super) fn parse_start_offsets(starts: &[StartOffset]) -> Result<StartOffsets, WireError> {
+    let parsed = starts.iter().map(|start| Some((partition_of(start.partition)?, start.offset)));
+    let invalid = || WireError::new(Reason::InvalidArgument, "a start offset names a partition that no topic has");
+    parsed.collect::<Option<_>>().ok_or_else(invalid)
+}
+
+pub(super) fn to_start_offsets(replica: &Replica) -> Vec<StartOffset> {
+    let message = |(partition, offset): (Partition, u64)| StartOffset { partition: partition.into(), offset };
+    replica.state().with(|state| state.start_offsets().iter().map(message).collect())
+}
+
+/// `None` if no topic has so many partitions.
+fn partition_of(number: u32) -> Option<Partition> {
+    (number < PARTITIONS_MAX).then_some(number as Partition)
+}
+
+fn to_found_time(found: Option<TimedOffset>) -> FindTimeResponse {
+    let (offset, time_ms) = found.unzip();
+    FindTimeResponse { offset, time_ms: time_ms.unwrap_or_default() }
 }
 
 #[tonic::async_trait]
@@ -153,7 +168,11 @@ impl PartitionService for PartitionApi {
             replica.read_barrier().await?;
             let index = replica.resolve(start).await?.index;
             let view = replica.topic().await?;
-            let offsets = view.offsets_at(index).await?;
+            let offsets = match start {
+                // The retry of a producer is answered with the offsets of its batch, even if they are deleted.
+                StartPosition::AtIndex(_) => view.stored_offsets_at(index).await?,
+                _ => view.offsets_at(index).await?,
+            };
             Ok(FindOffsetsResponse { offsets, ends: view.end_offsets(), is_sealed: view.extent.is_sealed })
         };
         self.answer(&replica, found.await)
@@ -164,10 +183,50 @@ impl PartitionService for PartitionApi {
         let replica = self.0.replica(shard.as_ref())?;
         let found = async {
             replica.read_barrier().await?;
-            let (offset, time_ms) = replica.topic().await?.first_since(partition, time_ms).await?.unzip();
-            Ok(FindTimeResponse { offset, time_ms: time_ms.unwrap_or_default() })
+            Ok(to_found_time(replica.topic().await?.first_since(partition, time_ms).await?))
         };
         self.answer(&replica, found.await)
+    }
+
+    async fn find_highest_time(
+        &self,
+        request: Request<FindHighestTimeRequest>,
+    ) -> Result<Response<FindTimeResponse>, Status> {
+        let FindHighestTimeRequest { shard, partition } = request.into_inner();
+        let replica = self.0.replica(shard.as_ref())?;
+        let found = async {
+            replica.read_barrier().await?;
+            Ok(to_found_time(replica.topic().await?.highest_time(partition).await?))
+        };
+        self.answer(&replica, found.await)
+    }
+
+    async fn delete_records(
+        &self,
+        request: Request<DeleteRecordsRequest>,
+    ) -> Result<Response<DeleteRecordsResponse>, Status> {
+        let DeleteRecordsRequest { shard, starts } = request.into_inner();
+        let replica = self.0.replica(shard.as_ref())?;
+        let raised = async {
+            // Start offsets are cut to the ends, and a new leader may not have applied the last batches yet.
+            replica.read_barrier().await?;
+            let view = replica.topic().await?;
+            view.cache_trimmed_offsets().await;
+            view.raised_starts(starts.iter().map(|start| (start.partition, start.offset)))
+        };
+        let raised = raised.await.map_err(|error| self.0.read_error(&replica, error))?;
+        replica.delete_records(&raised).await.map_err(|error| self.0.append_error(&replica, error))?;
+        let removed_until = starts.iter().map(|start| replica.removed_until(start.partition as Partition)).collect();
+        Ok(Response::new(DeleteRecordsResponse { removed_until }))
+    }
+
+    async fn list_start_offsets(
+        &self,
+        request: Request<ListStartOffsetsRequest>,
+    ) -> Result<Response<ListStartOffsetsResponse>, Status> {
+        let replica = self.0.replica(request.get_ref().shard.as_ref())?;
+        let listed = |_| ListStartOffsetsResponse { starts: to_start_offsets(&replica) };
+        self.answer(&replica, replica.read_barrier().await.map(listed))
     }
 
     async fn commit_offsets(
@@ -176,8 +235,13 @@ impl PartitionService for PartitionApi {
     ) -> Result<Response<CommitOffsetsResponse>, Status> {
         let CommitOffsetsRequest { shard, group, commits } = request.into_inner();
         let replica = self.0.replica(shard.as_ref())?;
-        let committed = replica.commit_offsets(&consumer_group_key(group)?, checked(&replica, commits)?).await;
-        committed.map_err(|error| self.0.append_error(&replica, error))?;
+        let spec = replica.spec();
+        let commits =
+            parse_commits(commits, |partition| spec.topic.as_ref().is_some_and(|it| it.own.contains(partition)))?;
+        replica.commit_offsets(&consumer_group_key(group)?, commits).await.map_err(|error| match error {
+            CommitError::TooLarge(error) => WireError::new(Reason::LimitExceeded, error.to_string()),
+            CommitError::NotReplicated(error) => self.0.append_error(&replica, error),
+        })?;
         Ok(Response::new(CommitOffsetsResponse {}))
     }
 

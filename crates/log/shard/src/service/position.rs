@@ -4,7 +4,7 @@ use thalweg_catalog::ReplicaSpec;
 use thalweg_proto::convert;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1;
-use thalweg_types::{RecordBatch, UnixMillis, compression, is_extended};
+use thalweg_types::{BatchFormat, RecordBatch, UnixMillis, compression};
 
 use crate::read::{Page, ReadBatch, StartPosition};
 
@@ -30,7 +30,15 @@ pub(super) fn start_position(position: Option<&v1::Position>) -> Result<StartPos
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Accepted {
     pub(super) compressed: bool,
-    pub(super) extended: bool,
+    pub(super) format: BatchFormat,
+}
+
+/// Whether a request is the one with which a backup program of feature level 4 finds the end of a shard. The other readers
+/// of that release always set `max_bytes`. Such a program would save copies without the large headers, and no start
+/// offsets.
+pub(super) fn is_of_earlier_backup(request: &v1::ReadRequest, start: StartPosition) -> bool {
+    let format = BatchFormat::accepted(request.accepts_extended, request.accepts_large_headers);
+    format == BatchFormat::Extended && start == StartPosition::Latest && request.max_bytes == 0 && request.wait_ms == 0
 }
 
 /// The message for a page.
@@ -44,14 +52,15 @@ pub(super) fn to_response(page: Page, spec: &ReplicaSpec, accepted: Accepted) ->
         shard_created_ms: spec.created_at.0,
         write_load_percent: 0,
         first_extended_index: 0,
+        has_large_headers: false,
     }
 }
 
 pub(super) fn to_stored_batch(batch: ReadBatch, accepted: Accepted) -> v1::StoredBatch {
     // The reader reports a damaged batch.
     let parsed = || RecordBatch::parse(batch.batch.clone()).ok();
-    let bytes = if is_extended(&batch.batch) && !accepted.extended {
-        parsed().map(|batch| batch.unextended().plain_bytes())
+    let bytes = if BatchFormat::of(&batch.batch) > accepted.format {
+        parsed().and_then(|batch| batch.downgraded(accepted.format).ok()).map(|copy| copy.plain_bytes())
     } else if compression::is_compressed(&batch.batch) && !accepted.compressed {
         parsed().map(|batch| batch.plain_bytes())
     } else {

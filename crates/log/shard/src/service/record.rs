@@ -14,6 +14,7 @@ use thalweg_proto::v1::{
     AppendRequest, AppendResponse, AppendStreamRequest, AppendStreamResponse, ChargeRequest, ChargeResponse,
     ReadRequest, ReadResponse, ShardLimits, TailRequest, TailResponse, TieredRecords,
 };
+use thalweg_types::BatchFormat;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
@@ -115,7 +116,8 @@ impl RecordApi {
             record_count: appended.record_count,
             arrived_ms: appended.arrived.0,
             duplicate: appended.duplicate,
-            first_offset: appended.first_offset,
+            first_offset: appended.first_offset.map(|(_, offset)| offset),
+            removed_until: appended.first_offset.map_or(0, |(partition, _)| replica.removed_until(partition)),
         })
     }
 
@@ -142,12 +144,28 @@ impl RecordApi {
         let max_bytes = page_bytes(request.max_bytes, READ_BYTES);
         let page = async { replica.read(replica.resolve(start).await?, max_bytes, wait).await };
         let page = page.await.map_err(|error| self.read_error(&replica, error))?;
-        let accepted = Accepted { compressed: request.accepts_compressed, extended: request.accepts_extended };
+        // Read after the page, so that it covers every batch before the end that a backup receives.
+        let has_large_headers = replica.state().with(|state| state.has_large_headers());
+        let has_deleted_records = replica.state().with(|state| !state.start_offsets().is_empty());
+        if (has_large_headers || has_deleted_records) && position::is_of_earlier_backup(&request, start) {
+            let what = if has_large_headers { "records with large headers" } else { "deleted records" };
+            let text = format!(
+                "the stream has {what}, which this version of the program cannot back up: upgrade the program (other \
+                 readers: set `accepts_large_headers` or `max_bytes`)"
+            );
+            return Err(WireError::new(Reason::InvalidArgument, text));
+        }
+        let format = BatchFormat::accepted(request.accepts_extended, request.accepts_large_headers);
+        let accepted = Accepted { compressed: request.accepts_compressed, format };
         let response = position::to_response(page, &replica.spec(), accepted);
         let tiered = if start == StartPosition::Latest { tiered_records(&replica) } else { None };
         let write_load_percent = (replica.write_load() * 100.0).round() as u32;
-        let first_extended_index = replica.state().with(|state| state.first_extended()).unwrap_or(0);
-        Ok(ReadResponse { write_load_percent, tiered, first_extended_index, ..response })
+        // A backup without a majority is not refused above. Without this index it does not mark its objects as having
+        // their headers, so later backups do not reuse them.
+        let is_complete = !has_large_headers || format == BatchFormat::LargeHeaders;
+        let first_extended = replica.state().with(|state| state.first_extended());
+        let first_extended_index = first_extended.filter(|_| is_complete).unwrap_or(0);
+        Ok(ReadResponse { write_load_percent, tiered, first_extended_index, has_large_headers, ..response })
     }
 
     fn charge_one(&self, permit: &CallerPermit, request: ChargeRequest) -> Result<ChargeResponse, WireError> {
@@ -166,7 +184,8 @@ impl RecordApi {
         request: TailRequest,
     ) -> Result<Responses<TailResponse>, WireError> {
         let name = request.subscriber.clone();
-        let accepted = Accepted { compressed: request.accepts_compressed, extended: request.accepts_extended };
+        let format = BatchFormat::accepted(request.accepts_extended, request.accepts_large_headers);
+        let accepted = Accepted { compressed: request.accepts_compressed, format };
         let record_use = if name.is_empty() { RecordUse::Read } else { RecordUse::Subscribe(&name) };
         let replica = self.replica(&permit, record_use, request.shard.as_ref())?;
         let start = position::start_position(request.position.as_ref())?;

@@ -14,6 +14,7 @@
 //! In a shard of a topic, the byte 6 and the [ends of its partitions](crate::topic::ends) precede all this. In a shard that
 //! has had an extended batch, the byte 7 and the index of the first one come first. Before even that, a shard that has hidden
 //! records or whose objects have moved has `8 │ generation u32 │ [index u64 │ deleted facts?]?`, see `tiered`.
+//! If records were deleted, the state begins with the byte 9 and the [start offsets](crate::topic::starts).
 
 use std::collections::VecDeque;
 
@@ -26,7 +27,11 @@ use crate::command::EntryFacts;
 use crate::cursor::{CursorTable, codec};
 use crate::queue::{self, QueueTable};
 use crate::topic::ends::PartitionEnds;
+use crate::topic::starts::StartOffsets;
 
+const WITH_START_OFFSETS: u8 = 9;
+/// Follows the index of the first extended batch, in a shard that has had large headers.
+const WITH_LARGE_HEADERS: u8 = 15;
 const WITH_HIDING: u8 = 8;
 const WITH_EXTENDED: u8 = 7;
 const WITH_PARTITIONS: u8 = 6;
@@ -46,6 +51,10 @@ impl ReplicatedState {
     /// The state as bytes.
     pub fn encode(&self) -> Bytes {
         let mut to = BytesMut::with_capacity(64);
+        if !self.start_offsets.is_empty() {
+            to.put_u8(WITH_START_OFFSETS);
+            self.start_offsets.encode(&mut to);
+        }
         if self.generation > 0 || self.hiding.is_some() {
             to.put_u8(WITH_HIDING);
             to.put_u32_le(self.generation);
@@ -57,6 +66,9 @@ impl ReplicatedState {
         if let Some(index) = self.first_extended {
             to.put_u8(WITH_EXTENDED);
             to.put_u64_le(index);
+        }
+        if self.has_large_headers {
+            to.put_u8(WITH_LARGE_HEADERS);
         }
         if !self.partitions.is_empty() {
             to.put_u8(WITH_PARTITIONS);
@@ -109,6 +121,11 @@ impl ReplicatedState {
 
     /// The state from the bytes that `encode` returned.
     pub fn decode(mut from: &[u8]) -> Result<ReplicatedState, StateCodecError> {
+        let mut start_offsets = StartOffsets::default();
+        if let Some(rest) = from.strip_prefix(&[WITH_START_OFFSETS]) {
+            from = rest;
+            start_offsets = StartOffsets::decode(&mut from).ok_or(StateCodecError("start offsets"))?;
+        }
         let mut generation = 0;
         let mut hiding = None;
         if let Some(rest) = from.strip_prefix(&[WITH_HIDING]) {
@@ -123,6 +140,8 @@ impl ReplicatedState {
             from = rest;
             first_extended = Some(get_index(&mut from)?);
         }
+        let has_large_headers = from.starts_with(&[WITH_LARGE_HEADERS]);
+        from.advance(usize::from(has_large_headers));
         let mut partitions = PartitionEnds::default();
         if let Some(rest) = from.strip_prefix(&[WITH_PARTITIONS]) {
             from = rest;
@@ -174,7 +193,9 @@ impl ReplicatedState {
             generation,
             producers_until,
             partitions,
+            start_offsets,
             first_extended,
+            has_large_headers,
         })
     }
 }

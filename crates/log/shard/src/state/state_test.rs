@@ -37,6 +37,7 @@ enum Step {
     Seal,
     Place { placement: u64 },
     Cursors { changes: Vec<CursorChange> },
+    DeleteRecords { partition: u16, offset: u64 },
 }
 
 fn any_step() -> impl Strategy<Value = Step> {
@@ -49,6 +50,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         1 => Just(Step::Seal),
         2 => (0u64..9).prop_map(|placement| Step::Place { placement }),
         3 => vec(any_change(), 0..3).prop_map(|changes| Step::Cursors { changes }),
+        1 => (0u16..3, 1u64..9).prop_map(|(partition, offset)| Step::DeleteRecords { partition, offset }),
     ]
 }
 
@@ -92,6 +94,9 @@ fn log_of(steps: &[Step]) -> Vec<(u64, ShardCommand)> {
             Step::Seal => ShardCommand::Seal { reshard: 1, at: arrived },
             Step::Place { placement } => ShardCommand::Place { placement: *placement, at: arrived },
             Step::Cursors { changes } => ShardCommand::Cursors { changes: changes.clone(), at: arrived },
+            Step::DeleteRecords { partition, offset } => {
+                ShardCommand::DeleteRecords { starts: [(*partition, *offset)].into_iter().collect(), at: arrived }
+            }
         };
         leader.apply(index, &command);
         log.push((index, command));
@@ -118,9 +123,10 @@ struct Model {
 impl Model {
     fn apply(&mut self, index: u64, command: &ShardCommand) -> ApplyOutcome {
         match command.clone() {
-            ShardCommand::Cursors { .. } | ShardCommand::Queues { .. } | ShardCommand::Tables { .. } => {
-                ApplyOutcome::Done
-            }
+            ShardCommand::Cursors { .. }
+            | ShardCommand::Queues { .. }
+            | ShardCommand::Tables { .. }
+            | ShardCommand::DeleteRecords { .. } => ApplyOutcome::Done,
             ShardCommand::Tier { change: TierChange::Cut { from, last, .. }, .. }
                 if from > self.tiered && last.index > self.tiered.max(self.trim) =>
             {
@@ -354,6 +360,10 @@ fn a_retry_of_a_producer_that_may_be_forgotten_is_not_written_again() {
 #[test]
 fn the_first_extended_batch_is_known_after_a_restart_and_on_a_new_replica() {
     let mut state = small();
-    [4, 9].into_iter().for_each(|index| state.note_extended(index));
+    state.note_extended(4, thalweg_types::BatchFormat::Extended);
+    assert!(!reread(&state).has_large_headers());
+    state.note_extended(9, thalweg_types::BatchFormat::LargeHeaders);
+    state.note_extended(10, thalweg_types::BatchFormat::Extended);
+    assert!(reread(&state).has_large_headers() && reread(&state.as_of_trim()).has_large_headers());
     assert_eq!([reread(&state).first_extended(), reread(&state.as_of_trim()).first_extended()], [Some(4); 2]);
 }

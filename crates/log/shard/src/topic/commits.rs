@@ -1,29 +1,39 @@
 //! The positions of Kafka's consumer groups in a shard, and how far they are behind.
 //!
 //! Such a group has no cursor, but an offset for each partition, and the last commit counts, also if it goes back. In a
-//! partition without a commit it stands at its start, as other groups do.
+//! partition without a commit, or with a negative one, it stands at its start, as other groups do.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_catalog::ConsumerGroup;
+use thalweg_proto::v1::PartitionLag;
 use thalweg_types::{Partition, ReaderCounts, Tally};
 
 use super::read::Progress;
-use super::seek::TopicView;
+use super::seek::{TopicView, higher};
 use crate::append::AppendError;
 use crate::command::EntryFacts;
+use crate::cursor::commits::{Commits, CommitsSize, CommitsTooLarge, commit_changes};
 use crate::cursor::lag::{CursorStart, Lag};
 use crate::cursor::{Commit, CursorChange, ReaderKey};
 use crate::read::{ReadError, first_since};
 use crate::replica::Replica;
 
-/// Most bytes of the texts of all commits in a shard. They are part of each checkpoint.
-pub(crate) const METADATA_BYTES_PER_SHARD_MAX: usize = 1024 * 1024;
+/// Why commits were not saved.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CommitError {
+    #[error(transparent)]
+    TooLarge(#[from] CommitsTooLarge),
+    #[error(transparent)]
+    NotReplicated(#[from] AppendError),
+}
 
 /// What a group has left to read in a shard.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Unread {
     pub(crate) lag: Lag,
+    /// The share of each partition in it.
+    pub(crate) partitions: Vec<PartitionLag>,
     /// The index of the oldest batch.
     pub(crate) index: Option<u64>,
     /// Whether records have expired that follow a commit.
@@ -35,10 +45,10 @@ impl Replica {
     pub(crate) fn is_kafka_group(&self, group: &str) -> bool {
         let (spec, catalog) = (self.spec(), self.node().catalog());
         let stream = catalog.as_ref().and_then(|catalog| catalog.stream_by_id(spec.stream_id));
-        spec.topic.is_some() && stream.and_then(|stream| stream.groups.get(group)).is_some_and(|group| group.is_kafka)
+        stream.and_then(|stream| stream.groups.get(group)).is_some_and(|group| group.is_kafka)
     }
 
-    pub(crate) fn commits(&self, reader: &ReaderKey) -> BTreeMap<Partition, Commit> {
+    pub(crate) fn commits(&self, reader: &ReaderKey) -> Commits {
         self.state().with(|state| state.cursors().commits(reader).cloned()).unwrap_or_default()
     }
 
@@ -46,25 +56,36 @@ impl Replica {
     pub(crate) async fn commit_offsets(
         &self,
         reader: &ReaderKey,
-        commits: Vec<(Partition, Commit)>,
-    ) -> Result<(), AppendError> {
+        mut commits: BTreeMap<Partition, Commit>,
+    ) -> Result<(), CommitError> {
         let _turn = self.cursor_keeper().claims.lock().await;
         // A commit whose outcome was unknown is applied after this, or lost.
         self.read_barrier().await.map_err(|error| AppendError::Unavailable { reason: error.to_string() })?;
         let known = self.commits(reader);
-        self.count_done(reader, &known, &commits).await;
-        let gone = if known.is_empty() { self.gone_readers() } else { Vec::new() };
-        let new = commits.into_iter().filter(|(partition, commit)| known.get(partition) != Some(commit));
-        let new = new.map(|(partition, commit)| CursorChange::Commit { reader: reader.clone(), partition, commit });
-        self.replicate(gone.into_iter().map(|reader| CursorChange::DropCounts { reader }).chain(new).collect()).await
+        commits.retain(|partition, commit| known.get(*partition) != Some(&*commit));
+        let size = known.size_with(&commits);
+        let mut changes = if size.bytes() > known.size().bytes() { self.make_room(reader, size)? } else { Vec::new() };
+        self.count_done(reader, known, &commits).await;
+        changes.extend(commit_changes(reader, commits, self.node().feature_level()));
+        Ok(self.replicate(changes).await?)
+    }
+
+    /// Checks that the commits of a group may grow to `size`, and returns the changes that drop those of deleted groups.
+    fn make_room(&self, reader: &ReaderKey, size: CommitsSize) -> Result<Vec<CursorChange>, CommitsTooLarge> {
+        let gone = BTreeSet::from_iter(self.gone_readers().into_iter().filter(|gone| gone != reader));
+        let stays = |other: &ReaderKey| other != reader && !gone.contains(other);
+        size.check(self.state().with(|state| state.cursors().commits_size(stays)), self.node().feature_level())?;
+        Ok(gone.into_iter().map(|reader| CursorChange::DropCounts { reader }).collect())
     }
 
     /// Counts the records between two commits as done. This also shows that a client reads which is no member.
-    async fn count_done(&self, reader: &ReaderKey, known: &BTreeMap<Partition, Commit>, new: &[(Partition, Commit)]) {
+    ///
+    /// It consumes `known`, because applying a commit has to copy commits that are still shared.
+    async fn count_done(&self, reader: &ReaderKey, known: Commits, new: &BTreeMap<Partition, Commit>) {
         let Ok(view) = self.topic().await else { return };
-        let passed = |(partition, commit): &(Partition, Commit)| {
+        let passed = |(partition, commit): (&Partition, &Commit)| {
             let end = view.ends[view.place((*partition).into()).ok()?].offset;
-            Some(view.records_between(*partition, known.get(partition)?.offset, commit.offset.min(end)))
+            Some(view.records_between(*partition, known.position(*partition)?, commit.position()?.min(end)))
         };
         if let records @ 1.. = new.iter().filter_map(passed).sum() {
             let more = ReaderCounts { done: Tally::new(records, self.node().clock.now()), ..ReaderCounts::default() };
@@ -74,26 +95,28 @@ impl Replica {
 
     /// What a group of Kafka has not read. It does not wait for storage that hangs.
     pub(crate) async fn unread(&self, reader: &ReaderKey, start: CursorStart) -> Result<Unread, ReadError> {
+        // Kafka's clients cannot read the shards that were closed before the stream became a topic.
+        if self.spec().topic.is_none() {
+            return Ok(Unread::default());
+        }
         let view = self.topic().await?;
-        self.glance(!view.extent.cold().is_empty(), async { view.unread(view.positions(reader, start).await?).await })
-            .await
+        self.glance(!view.extent.cold().is_empty(), view.unread(&self.commits(reader), start)).await
     }
 
     /// How many records up to this batch a group of Kafka has not read.
     pub(crate) async fn unread_until(&self, group: &ConsumerGroup, last: EntryFacts) -> Result<u64, ReadError> {
+        if self.spec().topic.is_none() {
+            return Ok(0);
+        }
         let (view, shard) = (self.topic().await?, self.spec().shard);
-        let start = CursorStart { after: group.starts_after(shard), since: group.since };
-        let positions = view.positions(&ReaderKey::of(group, shard), start).await?;
+        let start = CursorStart { after: group.starts_after(shard), since: group.unread_since() };
+        let positions = view.positions(&self.commits(&ReaderKey::of(group, shard)), start).await?;
         if view.between(&positions, view.end_offsets()) == 0 {
             return Ok(0);
         }
-        let retained = higher(positions, view.offsets_at(0).await?);
+        let retained = higher(positions, &view.offsets_at(0).await?);
         Ok(view.between(&retained, view.offsets_at(last.index + 1).await?))
     }
-}
-
-fn higher(offsets: Vec<u64>, others: Vec<u64>) -> Vec<u64> {
-    offsets.into_iter().zip(others).map(|(offset, other)| offset.max(other)).collect()
 }
 
 impl TopicView<'_> {
@@ -112,12 +135,11 @@ impl TopicView<'_> {
         to.saturating_sub(self.shard.inherited_offset(partition).max(self.shard.offset_floor(partition)).max(from))
     }
 
-    /// The next offset of a group in each partition.
-    async fn positions(&self, reader: &ReaderKey, start: CursorStart) -> Result<Vec<u64>, ReadError> {
-        let commits = self.replica.commits(reader);
-        let committed = |partition| commits.get(&partition).map(|commit| commit.offset);
+    /// The offset of the next record that a group reads in each partition. Deleted records are neither lag nor a loss.
+    async fn positions(&self, commits: &Commits, start: CursorStart) -> Result<Vec<u64>, ReadError> {
+        let committed = |partition| commits.position(partition);
         if let Some(all) = self.shard.own.clone().map(committed).collect() {
-            return Ok(all);
+            return Ok(higher(all, &self.starts));
         }
         let index = match (start.after, start.since) {
             (Some(after), _) => after.raft_index() + 1,
@@ -125,26 +147,34 @@ impl TopicView<'_> {
             (None, None) => 0,
         };
         let starts = self.shard.own.clone().zip(self.offsets_at(index).await?);
-        Ok(starts.map(|(partition, start)| committed(partition).unwrap_or(start)).collect())
+        Ok(higher(starts.map(|(partition, start)| committed(partition).unwrap_or(start)).collect(), &self.starts))
     }
 
-    async fn unread(&self, mut positions: Vec<u64>) -> Result<Unread, ReadError> {
+    async fn unread(&self, commits: &Commits, start: CursorStart) -> Result<Unread, ReadError> {
+        let mut positions = self.positions(commits, start).await?;
         let (mut oldest, has_lost) = self.oldest(&positions).await?;
         if has_lost {
-            positions = higher(positions, self.offsets_at(0).await?);
+            positions = higher(positions, &self.offsets_at(0).await?);
             (oldest, _) = self.oldest(&positions).await?;
         }
-        let Some(oldest) = oldest else { return Ok(Unread { has_lost, ..Unread::default() }) };
-        let records = self.between(&positions, self.end_offsets());
-        let all_records = self.between(&self.offsets_at(oldest.index).await?, self.end_offsets()).max(1);
+        let lag_of = |((partition, position), end): ((Partition, u64), u64)| PartitionLag {
+            partition: partition.into(),
+            committed_offset: commits.position(partition),
+            end_offset: end,
+            records_behind: oldest.map_or(0, |_| self.records_between(partition, position, end)),
+        };
+        let partitions = Vec::from_iter(self.shard.own.clone().zip(positions).zip(self.end_offsets()).map(lag_of));
+        let Some(oldest) = oldest else { return Ok(Unread { partitions, has_lost, ..Unread::default() }) };
+        let records: u64 = partitions.iter().map(|partition| partition.records_behind).sum();
+        let all_records = self.between(&self.stored_offsets_at(oldest.index).await?, self.end_offsets()).max(1);
         let bytes = u128::from(self.replica.bytes_after(oldest.index - 1).await) * u128::from(records)
             / u128::from(all_records);
         let lag = Lag { records, bytes: bytes as u64, oldest: Some(oldest.arrived), ..Lag::default() };
-        Ok(Unread { lag, index: Some(oldest.index), has_lost })
+        Ok(Unread { lag, partitions, index: Some(oldest.index), has_lost })
     }
 
     /// The oldest batch with a record at or after these offsets, and whether such records have expired.
-    async fn oldest(&self, positions: &[u64]) -> Result<(Option<EntryFacts>, bool), ReadError> {
+    pub(super) async fn oldest(&self, positions: &[u64]) -> Result<(Option<EntryFacts>, bool), ReadError> {
         let wanted = |offset: &u64| Progress { offset: *offset, bytes_left: 1, ..Progress::default() };
         let mut progress = Vec::from_iter(positions.iter().map(wanted));
         let batches = self.read(&mut progress, &Vec::from_iter(0..positions.len()), 1).await?;

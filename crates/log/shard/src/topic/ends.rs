@@ -53,13 +53,19 @@ impl PartitionEnds {
         }
     }
 
+    /// Lets a partition end at `offset` or later. A restored log may lack the records that a start offset has passed.
+    pub(crate) fn raise(&mut self, partition: Partition, offset: u64) {
+        let least = End { offset, latest_ms: i64::MIN };
+        self.ends.entry(partition).and_modify(|end| *end = end.max(least)).or_insert(least);
+    }
+
     /// The end of a partition of this shard.
     pub(crate) fn get(&self, shard: &TopicShard, partition: Partition) -> End {
         let inherited = || End { offset: shard.inherited_offset(partition), latest_ms: i64::MIN };
         self.ends.get(&partition).copied().unwrap_or_else(inherited)
     }
 
-    /// The ends of all its partitions, from the lowest.
+    /// The ends of all its partitions, in the order of [`TopicShard::own`].
     pub(crate) fn all(&self, shard: &TopicShard) -> Vec<End> {
         shard.own.clone().map(|partition| self.get(shard, partition)).collect()
     }

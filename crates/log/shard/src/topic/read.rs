@@ -1,7 +1,7 @@
 //! Reads many partitions of a shard by offset. One pass over the log serves all whose next records it meets.
 //!
-//! Holds: a partition gets its runs in order and leaves none out, and learns it if its next record has expired. The offsets
-//! of an abandoned object are skipped like those of a compacted topic.
+//! Holds: a partition gets its runs in order and leaves none out, and learns it if its next record has expired or was
+//! deleted. The offsets of an abandoned object are skipped like those of a compacted topic.
 
 use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{BatchOffsets, Run};
@@ -57,7 +57,8 @@ impl TopicView<'_> {
         order: &[usize],
         max_bytes: usize,
     ) -> Result<Vec<DataEntry>, ReadError> {
-        for (progress, end) in progress.iter_mut().zip(&self.ends) {
+        for ((progress, end), start) in progress.iter_mut().zip(&self.ends).zip(&self.starts) {
+            progress.is_expired = progress.bytes_left > 0 && progress.offset < *start;
             progress.index = match progress.offset == end.offset {
                 true => Some(self.end_index()),
                 false => progress.index.filter(|index| *index >= self.extent.horizon()),
@@ -120,9 +121,10 @@ impl Read<'_> {
             None if self.view.replica.spec().gap_at(self.view.extent.horizon()).is_some() => self.view.extent.horizon(),
             None => {
                 let starts = self.view.offsets_at(0).await?;
+                let partitions = Vec::from_iter(self.view.shard.own.clone());
                 for &place in &unknown {
                     let progress = &mut self.progress[place];
-                    progress.is_expired = self.view.has_expired(place, progress.offset, starts[place]);
+                    progress.is_expired = self.view.has_expired(partitions[place], progress.offset, starts[place]);
                 }
                 self.view.extent.horizon()
             }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use thalweg_catalog::TopicShard;
-use thalweg_types::{BatchOffsets, Partition, RecordBatch};
+use thalweg_types::{BatchOffsets, Partition};
 
 use super::ends::End;
 use crate::read::{DataEntry, Memo, ReadError, data_from};
@@ -14,9 +14,7 @@ use crate::replica::Replica;
 use crate::replica::spec::ReplicaRules;
 use crate::state::Extent;
 
-const PROBE_PAGE_BYTES: usize = 64 * 1024;
-/// How much a search by time reads after its probes. Only an expired record with a time in the future makes it read more.
-const TIME_SCAN_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(super) const PROBE_PAGE_BYTES: usize = 64 * 1024;
 
 /// The last probes of a replica. The offsets at an index never change.
 pub(crate) type Probes = Memo<u64, Arc<Probe>, 64>;
@@ -35,6 +33,8 @@ pub(crate) struct TopicView<'r> {
     pub(crate) shard: TopicShard,
     pub(crate) extent: Extent,
     pub(crate) ends: Vec<End>,
+    /// For each partition, the offset below which its records were deleted; otherwise 0.
+    pub(super) starts: Vec<u64>,
 }
 
 impl Replica {
@@ -48,8 +48,11 @@ impl Replica {
                 reason: "this node has not yet learned that the shard is open".to_owned(),
             });
         }
-        let (extent, ends) = self.state().with(|state| (state.extent(), state.partitions().all(&shard)));
-        let view = TopicView { replica: self, shard, extent, ends };
+        let view = self.state().with(|state| {
+            let ends = state.partitions().all(&shard);
+            let starts = shard.own.clone().map(|partition| state.start_offsets().get(partition)).collect();
+            TopicView { replica: self, shard, extent: state.extent(), ends, starts }
+        });
         self.applied_changes()
             .wait_for(|applied| *applied + 1 >= view.end_index())
             .await
@@ -63,6 +66,11 @@ pub(super) fn offsets_of(entry: &DataEntry) -> Result<BatchOffsets<'_>, ReadErro
         .map_err(|error| ReadError::Corrupt { index: entry.facts.index, reason: error.to_string() })
 }
 
+/// The higher of two offsets, for each partition.
+pub(super) fn higher(offsets: Vec<u64>, others: &[u64]) -> Vec<u64> {
+    offsets.into_iter().zip(others).map(|(offset, other)| offset.max(*other)).collect()
+}
+
 impl TopicView<'_> {
     /// The index after the newest batch.
     pub(crate) fn end_index(&self) -> u64 {
@@ -71,12 +79,19 @@ impl TopicView<'_> {
 
     /// The place of a partition in the lists of this shard.
     pub(crate) fn place(&self, partition: u32) -> Result<usize, ReadError> {
-        let own = Partition::try_from(partition).ok().filter(|partition| self.shard.own.contains(partition));
-        own.map(|partition| usize::from(partition - self.shard.own.start)).ok_or(ReadError::NoPartition)
+        Partition::try_from(partition)
+            .ok()
+            .and_then(|partition| self.shard.own.place(partition))
+            .ok_or(ReadError::NoPartition)
     }
 
-    /// For each partition, the offset of its first retained record from `index` on, or its end.
+    /// For each partition, the offset of its first record from `index` on that is retained and not deleted, or its end.
     pub(crate) async fn offsets_at(&self, index: u64) -> Result<Vec<u64>, ReadError> {
+        Ok(higher(self.stored_offsets_at(index).await?, &self.starts))
+    }
+
+    /// The same, with the deleted records that the log still has.
+    pub(crate) async fn stored_offsets_at(&self, index: u64) -> Result<Vec<u64>, ReadError> {
         let probe = self.probe(index.max(self.extent.horizon())).await?;
         let floors = self.shard.own.clone().map(|partition| self.shard.offset_floor(partition));
         let offset = |((at, end), floor): ((&End, &End), u64)| at.offset.max(floor).min(end.offset);
@@ -84,8 +99,7 @@ impl TopicView<'_> {
     }
 
     /// Whether records from `offset` on have expired, in a partition whose retained records begin at `start`.
-    pub(super) fn has_expired(&self, place: usize, offset: u64, start: u64) -> bool {
-        let partition = self.shard.own.start + place as Partition;
+    pub(super) fn has_expired(&self, partition: Partition, offset: u64, start: u64) -> bool {
         offset.max(self.shard.inherited_offset(partition)).max(self.shard.offset_floor(partition)) < start
     }
 
@@ -143,43 +157,6 @@ impl TopicView<'_> {
         }
         Ok(Some(low))
     }
-
-    /// The offset and the time of the first record of a partition whose time is not below `time_ms`.
-    pub(crate) async fn first_since(&self, partition: u32, time_ms: i64) -> Result<Option<(u64, i64)>, ReadError> {
-        let place = self.place(partition)?;
-        if self.ends[place].latest_ms < time_ms {
-            return Ok(None);
-        }
-        let mut next = self.search(|ends| ends[place].latest_ms < time_ms).await?.unwrap_or(self.extent.horizon());
-        let mut scanned = 0;
-        while next < self.end_index() {
-            let page = data_from(self.replica, next, PROBE_PAGE_BYTES).await?;
-            for entry in &page.entries {
-                scanned += entry.batch.len();
-                let time_ms = if scanned > TIME_SCAN_BYTES_MAX { i64::MIN } else { time_ms };
-                if let Some(found) = first_in(entry, partition, time_ms)? {
-                    return Ok(Some(found));
-                }
-            }
-            next = page.next_index.max(next + 1);
-        }
-        Ok(None)
-    }
-}
-
-fn first_in(entry: &DataEntry, partition: u32, time_ms: i64) -> Result<Option<(u64, i64)>, ReadError> {
-    let offsets = offsets_of(entry)?;
-    let run = offsets.runs().enumerate().find(|(_, run)| u32::from(run.partition) == partition);
-    let Some((place, run)) = run.filter(|(_, run)| run.records > 0 && run.latest_ms >= time_ms) else {
-        return Ok(None);
-    };
-    let damaged =
-        |error: thalweg_types::BatchError| ReadError::Corrupt { index: entry.facts.index, reason: error.to_string() };
-    let batch = RecordBatch::parse(entry.batch.clone()).map_err(damaged)?;
-    let records = batch.refs().zip(offsets.places()).filter(|(_, of)| *of == place);
-    let times =
-        records.map(|(record, _)| record.attributes.marks().producer_time_ms.unwrap_or(entry.facts.arrived.0 as i64));
-    Ok(run.offsets().zip(times).find(|(_, time)| *time >= time_ms))
 }
 
 /// The number with the most trailing zeros that is above `low` and below `high`.

@@ -40,7 +40,7 @@ impl Tally {
         let mut tally = Tally::default();
         for record in batch.refs() {
             // Most batches of Kafka's producers are of one partition, and need no hashing.
-            let partition = if within.len() == 1 { within.start } else { shard.partitions.of(record.hash_key()) };
+            let partition = if within.len() == 1 { within.first() } else { shard.partitions.of(record.hash_key()) };
             if !shard.own.contains(&partition) {
                 return Err(shard.partitions.range(partition));
             }
@@ -58,8 +58,8 @@ impl Tally {
 #[derive(Debug)]
 pub(crate) struct Stamped {
     pub(crate) batch: Bytes,
-    /// The first offset in the lowest of its partitions.
-    pub(crate) first_offset: u64,
+    /// The lowest of its partitions, and its first offset there.
+    pub(crate) first_offset: (Partition, u64),
     /// Names it for [`Stamper::settle`].
     pub(crate) number: u64,
 }
@@ -102,7 +102,11 @@ impl Stamper {
         let runs = Vec::from_iter(tally.parts.keys().copied().map(run));
         let is_due = self.batches_left == 0 || self.bytes_left < batch.bytes().len();
         // The largest batches have no room for a table.
-        let table = is_due.then(|| batch.with_offsets(&Vec::from_iter(shard.own.clone().map(run)), &tally.partitions));
+        let table = is_due.then(|| {
+            let mut runs = Vec::from_iter(shard.own.clone().map(run));
+            runs.sort_unstable_by_key(|run| run.partition);
+            batch.with_offsets(&runs, &tally.partitions)
+        });
         let stamped = match table {
             Some(Ok(table)) => {
                 self.batches_left = TABLE_AFTER_BATCHES;
@@ -114,7 +118,8 @@ impl Stamper {
         self.batches_left = self.batches_left.saturating_sub(1);
         self.bytes_left = self.bytes_left.saturating_sub(batch.bytes().len());
         self.proposed.extend(runs.iter().map(|run| (run.partition, End::of(*run))));
-        let (number, first_offset) = (self.next_number, runs.first().map_or(0, |run| run.first));
+        let number = self.next_number;
+        let first_offset = runs.first().map_or((0, 0), |run| (run.partition, run.first));
         self.next_number += 1;
         self.in_flight.insert(number, runs);
         Ok(Stamped { batch: stamped, first_offset, number })
@@ -159,7 +164,7 @@ mod tests {
 
     fn shard(floor: u64) -> TopicShard {
         let offsets = ShardOffsets { inherited: vec![5, 0, 9], floor, ..ShardOffsets::default() };
-        TopicShard { partitions: Partitions(3), own: 0..3, offsets }
+        TopicShard::new(Partitions(3).into(), HashRange::FULL, offsets)
     }
 
     fn stamp(stamper: &mut Stamper, shard: &TopicShard, state: &ReplicatedState, partitions: &[Partition]) -> Bytes {

@@ -3,6 +3,7 @@
 
 mod append;
 mod cursors;
+mod deleted_records;
 mod feature_levels;
 mod group_lag;
 mod load;

@@ -52,6 +52,7 @@ async fn an_append_reads_back_over_the_wire() {
         wait_ms: 0,
         accepts_compressed: true,
         accepts_extended: true,
+        accepts_large_headers: true,
     };
     let page = client.read(request).await.unwrap().into_inner();
     assert_eq!((page.batches.len(), page.shard_created_ms), (1, START.0));

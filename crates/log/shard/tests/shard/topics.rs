@@ -6,21 +6,25 @@ use thalweg_catalog::{ReplicaSpec, ShardOffsets, TopicShard};
 use thalweg_proto::v1::partition_service_client::PartitionServiceClient;
 use thalweg_proto::v1::position::At;
 use thalweg_proto::v1::{
-    FindOffsetsRequest, FindTimeRequest, PartitionRead, Position, ReadPartitionsRequest, ShardRef,
+    CommitOffsetsRequest, FindOffsetsRequest, FindTimeRequest, GroupRef, ListCommitsRequest, OffsetCommit,
+    PartitionRead, Position, ReadPartitionsRequest, ShardRef,
 };
 use thalweg_shard::Replica;
-use thalweg_types::{Attributes, BatchBuilder, BatchOffsets, Partition, Partitions, RecordBatch, RecordRef, crc32c};
+use thalweg_types::{
+    Attributes, BatchBuilder, BatchOffsets, HashRange, Partition, PartitionLayout, Partitions, RecordBatch, RecordRef,
+    crc32c,
+};
 use tonic::transport::Channel;
 
 use crate::support::*;
 
-const PARTITIONS: Partitions = Partitions(8);
-const SHARD: Option<ShardRef> = Some(ShardRef { stream_id: 1, shard: 1 });
-const INHERITED: u64 = 100;
+pub(crate) const PARTITIONS: Partitions = Partitions(8);
+pub(crate) const SHARD: Option<ShardRef> = Some(ShardRef { stream_id: 1, shard: 1 });
+pub(crate) const INHERITED: u64 = 100;
 
-fn topic(nodes: &[u64], floor: u64) -> ReplicaSpec {
+pub(crate) fn topic(nodes: &[u64], floor: u64) -> ReplicaSpec {
     let offsets = ShardOffsets { inherited: vec![INHERITED; 8], floor, ..ShardOffsets::default() };
-    ReplicaSpec { topic: Some(TopicShard { partitions: PARTITIONS, own: 0..8, offsets }), ..spec(1, nodes) }
+    ReplicaSpec { topic: Some(TopicShard::new(PARTITIONS.into(), HashRange::FULL, offsets)), ..spec(1, nodes) }
 }
 
 fn random(seed: usize, below: u32) -> u32 {
@@ -62,12 +66,15 @@ impl Model {
     }
 }
 
-async fn client(cluster: &Cluster, node: u64) -> PartitionServiceClient<Channel> {
+pub(crate) async fn client(cluster: &Cluster, node: u64) -> PartitionServiceClient<Channel> {
     PartitionServiceClient::connect(format!("http://{}", cluster.address(node))).await.unwrap()
 }
 
 /// Reads partitions together to their ends, in small pages. `None` stands for one whose offset has expired.
-async fn read(client: &mut PartitionServiceClient<Channel>, from: &[(u32, u64)]) -> Vec<Option<Vec<(u64, i64)>>> {
+pub(crate) async fn read(
+    client: &mut PartitionServiceClient<Channel>,
+    from: &[(u32, u64)],
+) -> Vec<Option<Vec<(u64, i64)>>> {
     let wanted = |(partition, offset): &(u32, u64)| PartitionRead {
         partition: *partition,
         offset: *offset,
@@ -153,4 +160,55 @@ async fn a_jump_to_the_floor_is_no_loss_and_an_expired_offset_is_one() {
     tokio::time::timeout(PATIENCE, trimmed).await.expect("the old records expire");
     let found = read(&mut client, &[(0, starts[0] - 1), (1, starts[1]), (6, INHERITED)]).await;
     assert_eq!(found, [None, Some(model.from(1, FLOOR, starts[1])), all(6)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shard_with_added_partitions_counts_the_offsets_of_each() {
+    let cluster = Cluster::start(1).await;
+    // In the order of their hash keys, its partitions are 0, 2, 1 and 3.
+    let layout = PartitionLayout { first: 2, count: 4 };
+    let offsets = ShardOffsets { inherited: vec![10, 0, 20, 0], ..ShardOffsets::default() };
+    cluster.apply(&[ReplicaSpec { topic: Some(TopicShard::new(layout, HashRange::FULL, offsets)), ..spec(1, &[1]) }]);
+    let (shard, mut client) = (cluster.leader(1).await, client(&cluster, 1).await);
+    let mut batch = BatchBuilder::with_capacity(0);
+    for partition in [2, 1, 0, 1] {
+        let (key, data) = (layout.range(partition).start(), &i64::from(partition).to_le_bytes());
+        let attributes = Attributes::NONE;
+        let record =
+            RecordRef { partition_key: "k", explicit_hash_key: Some(key), attributes: attributes.view(), data };
+        batch.push_ref(record, key).unwrap();
+    }
+    shard.append(batch.finish().unwrap().bytes().clone(), None, PATIENCE).await.unwrap();
+    let expected = [vec![(10, 0)], vec![(20, 1), (21, 1)], vec![(0, 2)], vec![]];
+    assert_eq!(read(&mut client, &[(0, 10), (1, 20), (2, 0), (3, 0)]).await, expected.map(Some));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_groups_commit_a_thousand_partitions_with_metadata_and_keep_them_through_a_restart() {
+    let mut cluster = Cluster::start(1).await;
+    let wide = TopicShard::new(Partitions(1_000).into(), HashRange::FULL, ShardOffsets::default());
+    let wide = [ReplicaSpec { topic: Some(wide), ..spec(1, &[1]) }];
+    cluster.apply(&wide);
+    cluster.leader(1).await;
+    let group = |nth: u64| Some(GroupRef { group: format!("{nth:0255}"), generation: 1 });
+    // The last offset is Kafka's -2.
+    let commits = |nth: u64| {
+        let offset = |partition| if partition == 999 { u64::MAX - 1 } else { nth };
+        let commit = |partition| OffsetCommit { partition, offset: offset(partition), metadata: format!("{nth:036}") };
+        Vec::from_iter((0..1_000).map(commit))
+    };
+    let mut before = client(&cluster, 1).await;
+    for nth in 0..40 {
+        let request = CommitOffsetsRequest { shard: SHARD, group: group(nth), commits: commits(nth) };
+        before.commit_offsets(request).await.unwrap();
+    }
+    drop(before);
+    cluster.restart(1).await;
+    cluster.apply(&wide);
+    cluster.leader(1).await;
+    let mut after = client(&cluster, 1).await;
+    for nth in [0, 39] {
+        let listed = after.list_commits(ListCommitsRequest { shard: SHARD, group: group(nth) }).await.unwrap();
+        assert!(listed.into_inner().commits == commits(nth), "group {nth}");
+    }
 }
