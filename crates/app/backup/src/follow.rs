@@ -76,7 +76,7 @@ impl SavedStream {
         let shard = self.content.shards.iter().find(|shard| shard.shard == id);
         let shard = shard.ok_or_else(|| damaged("the backup does not describe it".to_owned()))?;
         let writer = ShardWriter { target, first_index: shard.first_readable() };
-        let mut next = writer.next_index().await?;
+        let mut next = writer.follow_deletions(&shard.start_offsets).await?;
         let from = if known.log == next { next.max(known.objects) } else { next };
         let mut objects = batches_from(Reading { store, memory, skip_damaged: false }, &self.content, shard, from)?;
         while let Some(mut object) = objects.try_next().await? {

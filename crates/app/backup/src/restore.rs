@@ -289,7 +289,8 @@ impl ShardLoad<'_> {
         }
         let closed = self.content.definition.shards.iter().find(|shard| shard.id == self.shard.shard);
         let closed = closed.and_then(|shard| shard.closed).map_or(self.now, |closing| closing.at);
-        writer.seal(closed, &self.shard.positions, &self.shard.commits, &self.shard.jobs, &lacking).await?;
+        let ShardContent { positions, commits, start_offsets, jobs, .. } = self.shard;
+        writer.seal(closed, positions, commits, start_offsets, jobs, &lacking).await?;
         self.progress.add_shard();
         Ok(loaded)
     }

@@ -43,6 +43,14 @@ impl ShardWriter<'_> {
         self.load(LoadBatches::default()).await
     }
 
+    /// As [`next_index`](Self::next_index). If the source has deleted records, the shard also drops its batches below the
+    /// first index, because retention may never remove them.
+    pub(crate) async fn follow_deletions(&self, start_offsets: &BTreeMap<u32, u64>) -> Result<u64, BackupError> {
+        let ShardTarget { client, stream, to, .. } = self.target;
+        let load = LoadBatches { first_index: self.first_index, ..LoadBatches::default() };
+        Ok(client.backups().load_with_start_offsets(stream, to, load, Vec::new(), Vec::new(), start_offsets).await?)
+    }
+
     /// Writes those of the batches that are not below `next`, and returns the new next index.
     pub(crate) async fn write(&self, mut next: u64, batches: Vec<(StoredBatch, usize)>) -> Result<u64, BackupError> {
         let new: Vec<StoredBatch> =
@@ -56,12 +64,13 @@ impl ShardWriter<'_> {
         Ok(next)
     }
 
-    /// Ends the log with the positions of its readers. The batches at the indexes `lacking` are not in it.
+    /// Ends the log with its start offsets and the positions of its readers. It lacks the batches at the indexes `lacking`.
     pub(crate) async fn seal(
         &self,
         closed: UnixMillis,
         groups: &[GroupPosition],
         commits: &[GroupCommits],
+        start_offsets: &BTreeMap<u32, u64>,
         jobs: &[JobPosition],
         lacking: &BTreeSet<u64>,
     ) -> Result<(), BackupError> {
@@ -72,7 +81,7 @@ impl ShardWriter<'_> {
             Some((*generations.get(&job.cursor.group)?, jobs::without_batches(job.clone(), lacking)))
         };
         let jobs = jobs.iter().filter_map(restored).collect();
-        client.backups().load_with_commits(stream, to, last, jobs, commits.to_vec()).await?;
+        client.backups().load_with_start_offsets(stream, to, last, jobs, commits.to_vec(), start_offsets).await?;
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 //!
 //! Holds: after a shard has [failed](ShardSource::tolerate), the backup reads no positions from it.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -139,6 +140,8 @@ pub(crate) struct ShardEnd {
     pub(crate) tiered: Option<TieredRecords>,
     /// The index of its first batch that had headers or offsets.
     pub(crate) first_extended: Option<u64>,
+    /// Whether it has had a record with large headers.
+    pub(crate) has_large_headers: bool,
 }
 
 impl ShardSource<'_> {
@@ -209,12 +212,14 @@ impl ShardSource<'_> {
     pub(crate) async fn end(&self) -> Result<ShardEnd, BackupError> {
         if let Some(survivors) = &self.survivors {
             // Without this answer, the backup could reuse objects that lack the headers of their records.
-            let first_extended = survivors.read(Position::TrimHorizon, 1).await?.first_extended;
-            return Ok(ShardEnd { index: survivors.end().await.unwrap_or(u64::MAX), tiered: None, first_extended });
+            let BatchPage { first_extended, has_large_headers, .. } = survivors.read(Position::TrimHorizon, 1).await?;
+            let index = survivors.end().await.unwrap_or(u64::MAX);
+            return Ok(ShardEnd { index, tiered: None, first_extended, has_large_headers });
         }
         let page = self.read(Position::Latest, 0).await?;
         self.reads().cold_end = page.tiered.as_ref().map_or(0, |tiered| tiered.next_index);
-        Ok(ShardEnd { index: page.next_index, tiered: page.tiered, first_extended: page.first_extended })
+        let BatchPage { next_index, tiered, first_extended, has_large_headers, .. } = page;
+        Ok(ShardEnd { index: next_index, tiered, first_extended, has_large_headers })
     }
 
     pub(crate) async fn read(&self, position: Position, max_bytes: u32) -> Result<BatchPage, BackupError> {
@@ -292,6 +297,25 @@ impl ShardSource<'_> {
         }
     }
 
+    /// The offsets below which the records of partitions were deleted.
+    pub(crate) async fn start_offsets(&self) -> Result<BTreeMap<u32, u64>, BackupError> {
+        if self.is_lost() || !self.stream.definition().has_offsets(self.shard) {
+            return Ok(BTreeMap::new());
+        }
+        if let Some(survivors) = &self.survivors {
+            return Ok(survivors.start_offsets().await);
+        }
+        let client = self.stream.impatient();
+        let partitions = &client.partitions(self.stream.name, client.request_timeout());
+        let request = v1::ListStartOffsetsRequest { shard: Some(to_shard_ref(self.stream.stream_id(), self.shard)) };
+        let ask = || async move { Ok(partitions.start_offsets(request).await?) };
+        let starts = match unless_outdated(ask, || self.exists()).await {
+            Err(BackupError::Call(error)) if error.reason() == Some(Reason::ShardNotFound) => Vec::new(),
+            read => self.tolerate(read)?.unwrap_or_default(),
+        };
+        Ok(starts.into_iter().map(|start| (start.partition, start.offset)).collect())
+    }
+
     /// Up to where these consumer groups have handled the shard.
     pub(crate) async fn positions(&self, groups: &[ConsumerGroup]) -> Result<Vec<GroupPosition>, BackupError> {
         if self.is_lost() {
@@ -312,7 +336,8 @@ impl ShardSource<'_> {
 
     /// The same for the groups of Kafka among them.
     pub(crate) async fn commits(&self, groups: &[ConsumerGroup]) -> Result<Vec<GroupCommits>, BackupError> {
-        if self.is_lost() || !groups.iter().any(|group| group.is_kafka) {
+        let has_offsets = self.stream.definition().has_offsets(self.shard);
+        if self.is_lost() || !has_offsets || !groups.iter().any(|group| group.is_kafka) {
             return Ok(Vec::new());
         }
         if let Some(survivors) = &self.survivors {

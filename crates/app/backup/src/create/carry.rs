@@ -78,6 +78,7 @@ pub(super) fn carried(attempt: ShardContent, earlier: Option<Earlier<'_>>, strea
     carried.complete_until_ms = complete_until_ms;
     carried.positions = old.positions.iter().filter(|position| is_same(&position.group)).cloned().collect();
     carried.commits = old.commits.iter().filter(|commits| is_same(&commits.group)).cloned().collect();
+    carried.start_offsets.clone_from(&old.start_offsets);
     carried.jobs = old.jobs.iter().filter(|job| is_same(&job.cursor.group)).cloned().collect();
     carried
 }

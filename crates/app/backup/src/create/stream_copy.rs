@@ -103,6 +103,9 @@ impl StreamCopy<'_> {
         let commits: Vec<_> = copies.iter().map(|copy| copy.source.commits(&definition.groups)).collect();
         let commits: Vec<_> = futures::stream::iter(commits).buffered(POSITIONS_MAX).try_collect().await?;
         shards.iter_mut().zip(commits).for_each(|(shard, commits)| shard.commits = commits);
+        let starts: Vec<_> = copies.iter().map(|copy| copy.source.start_offsets()).collect();
+        let starts: Vec<_> = futures::stream::iter(starts).buffered(POSITIONS_MAX).try_collect().await?;
+        shards.iter_mut().zip(starts).for_each(|(shard, starts)| shard.start_offsets = starts);
         let mut content = StreamContent::new(source.cluster().to_owned(), source.stream_id(), definition, shards);
         content.scheduled = self.how.schedule.is_some();
         let sources: Vec<_> = copies.iter().map(|copy| &copy.source).collect();
@@ -121,10 +124,8 @@ impl StreamCopy<'_> {
         copies: &[ShardCopy<'_>],
         definition: &mut StreamDefinition,
     ) -> Result<(), BackupError> {
-        if definition.settings.partitions.is_none() {
-            return Ok(());
-        }
-        let open = definition.shards.iter_mut().zip(copies).filter(|(shard, _)| shard.closed.is_none());
+        let shards = definition.shards.iter_mut().zip(copies);
+        let open = shards.filter(|(shard, _)| shard.closed.is_none() && self.source.definition().has_offsets(shard.id));
         let queries = Vec::from_iter(open.map(|(shard, copy)| async move {
             let ends = copy.source.end_offsets().await?.or_else(|| self.earlier?.end_offsets(shard.id));
             shard.offsets.saved_ends = ends.unwrap_or_default();

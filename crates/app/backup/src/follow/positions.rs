@@ -2,6 +2,7 @@
 //!
 //! Holds: a queue that does not fit is moved back to its oldest open record. It then repeats records, and loses none.
 //! Commits of Kafka's groups cannot be moved back. If they do not fit, their texts are left out, and then whole groups.
+//! Start offsets are always kept, because deleted records would otherwise return.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,6 +38,8 @@ struct InShard {
     commits: Vec<GroupCommits>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     jobs: Vec<JobPosition>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    start_offsets: BTreeMap<u32, u64>,
 }
 
 impl Positions {
@@ -47,6 +50,7 @@ impl Positions {
                 groups: shard.positions.clone(),
                 commits: shard.commits.clone(),
                 jobs: shard.jobs.clone(),
+                start_offsets: shard.start_offsets.clone(),
             };
             (shard.shard, in_shard)
         });
@@ -108,12 +112,13 @@ impl Positions {
     /// Ends the log of a shard with its positions. Returns the index from which on it lacks batches of the source.
     pub async fn seal(&self, target: ShardTarget<'_>, closed: UnixMillis) -> Result<u64, BackupError> {
         let none = InShard { first_index: FIRST_INDEX, ..InShard::default() };
-        let InShard { first_index, groups, commits, jobs } = self.shards.get(&target.to.shard).unwrap_or(&none);
+        let InShard { first_index, groups, commits, jobs, start_offsets } =
+            self.shards.get(&target.to.shard).unwrap_or(&none);
         let writer = ShardWriter { target, first_index: *first_index };
         let loaded = *first_index..writer.next_index().await?;
         let lacking: BTreeSet<u64> =
             jobs::open_batches(jobs).into_iter().filter(|index| !loaded.contains(index)).collect();
-        writer.seal(closed, groups, commits, jobs, &lacking).await?;
+        writer.seal(closed, groups, commits, start_offsets, jobs, &lacking).await?;
         // Only now can no other node add batches.
         writer.next_index().await
     }

@@ -182,6 +182,16 @@ impl ShardSurvivors {
         newest.into_iter().flat_map(|answer| answer.commits).filter_map(present).collect()
     }
 
+    /// The offsets below which the records of partitions were deleted: the highest that any replica knows.
+    pub async fn start_offsets(&self) -> BTreeMap<u32, u64> {
+        let mut highest = BTreeMap::new();
+        for start in self.list_positions().await.into_iter().flat_map(|answer| answer.start_offsets) {
+            let known = highest.entry(start.partition).or_default();
+            *known = start.offset.max(*known);
+        }
+        highest
+    }
+
     /// Up to where these consumer groups have handled the shard: the furthest position that any replica knows.
     pub async fn positions(&self, groups: &[ConsumerGroup]) -> Vec<GroupPosition> {
         let mut furthest = BTreeMap::<String, GroupPosition>::new();
