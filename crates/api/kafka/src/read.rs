@@ -1,8 +1,9 @@
-//! Reads topics: [`fetch`] returns records by offset, and ListOffsets finds offsets.
+//! Reads topics: [`fetch`] returns records by offset, ListOffsets finds offsets, and [`delete`] removes the oldest records.
 //!
 //! A partition is a chain of shards, from the oldest that is retained to the open one. The catalog says at which offset each
 //! begins, so Kafka's clients never see a split or a merge.
 
+mod delete;
 mod fetch;
 mod records;
 
@@ -19,18 +20,24 @@ use thalweg_catalog::{Catalog, Shard, Stream};
 use thalweg_client::partitions::PartitionCalls;
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1::position::At;
-use thalweg_proto::v1::{FindOffsetsRequest, FindOffsetsResponse, FindTimeRequest, Position};
+use thalweg_proto::v1::{FindHighestTimeRequest, FindOffsetsRequest, FindOffsetsResponse, FindTimeRequest, Position};
 use thalweg_types::{Partition, Partitions, ShardId};
 use tokio::time::Instant;
 
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Result};
-pub(crate) use fetch::Bookmarks;
+pub(crate) use fetch::{FetchMemory, Fetcher};
 
 /// How long a call tries to reach the leader of a shard. An election takes less.
 pub(crate) const SHARD_TIMEOUT: Duration = Duration::from_secs(8);
 const LATEST: i64 = -1;
-pub(crate) const EARLIEST: i64 = -2;
+const EARLIEST: i64 = -2;
+const HIGHEST_TIME: i64 = -3;
+/// These two concern Kafka's own tiering. To its clients, all records of a topic are local.
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+/// The offset and the time in an answer that has found no record.
+const NOT_FOUND: (i64, i64) = (-1, -1);
 
 /// A stream with partitions.
 #[derive(Clone)]
@@ -44,8 +51,8 @@ impl Topic {
         let name = &stream.name;
         let refusal = || {
             Code::InvalidTopic.because(format!(
-                "stream `{name}` has no partitions, so Kafka clients can write to it but not read it: use a stream \
-                 created with `thalweg stream create NAME --partitions 12`"
+                "stream `{name}` has no partitions, so Kafka clients can write to it but not read it: convert it into \
+                 a topic with `thalweg stream change {name} --partitions 12`"
             ))
         };
         Ok(Topic { partitions: stream.settings.partitions.ok_or_else(refusal)?, stream })
@@ -53,6 +60,13 @@ impl Topic {
 
     pub(crate) fn partition(&self, given: i32) -> Result<Partition> {
         partition(&self.stream, self.partitions.0, given)
+    }
+
+    /// The first offset of a partition, given the highest `removed_until` that its shards have reported. It is too low if
+    /// a shard that was not queried has removed records, so a client never skips a record because of it.
+    pub(crate) fn log_start(&self, partition: Partition, removed_until: u64) -> u64 {
+        let oldest = self.stream.shards_of_partition(partition).last();
+        oldest.map_or(0, |shard| shard.inherited_offset(self.partitions, partition)).max(removed_until)
     }
 }
 
@@ -114,15 +128,19 @@ impl Session {
                     let partition = topic.partition(wanted.partition_index)?;
                     match wanted.timestamp {
                         LATEST => Ok((latest.end(partition).await? as i64, -1)),
-                        EARLIEST => Ok((earliest.first(partition, |_| At::TrimHorizon(true)).await? as i64, -1)),
-                        ..EARLIEST => Err(Code::UnsupportedVersion
-                            .because("unsupported offset lookup: use a timestamp, earliest or latest")),
+                        EARLIEST | EARLIEST_LOCAL => {
+                            Ok((earliest.first(partition, |_| At::TrimHorizon(true)).await? as i64, -1))
+                        }
+                        HIGHEST_TIME => earliest.highest_time(partition).await,
+                        LATEST_TIERED => Ok(NOT_FOUND),
+                        ..LATEST_TIERED => Err(Code::UnsupportedVersion
+                            .because("unsupported offset lookup: use a timestamp, earliest, latest or max-timestamp")),
                         time_ms => earliest.first_since(partition, time_ms).await,
                     }
                 };
                 let found = found.await;
                 let answer = ListOffsetsPartitionResponse::default().with_error_code(self.code(&found));
-                let (offset, time_ms) = found.unwrap_or((-1, -1));
+                let (offset, time_ms) = found.unwrap_or(NOT_FOUND);
                 partitions.push(
                     answer.with_partition_index(wanted.partition_index).with_offset(offset).with_timestamp(time_ms),
                 );
@@ -159,8 +177,7 @@ impl<'s> Shards<'s> {
             }
         };
         let answer = answer.as_ref().map_err(Clone::clone)?;
-        let place =
-            self.stream.settings.partitions.map_or(0, |all| usize::from(partition - all.of(shard.range.start())));
+        let place = self.stream.partitions_of(shard).and_then(|own| own.place(partition)).ok_or(Code::Unknown)?;
         Ok(*answer.offsets.get(place).ok_or(Code::Unknown)?..*answer.ends.get(place).ok_or(Code::Unknown)?)
     }
 
@@ -190,7 +207,7 @@ impl<'s> Shards<'s> {
         Ok(end)
     }
 
-    /// The offset and the time of the first record whose time is not below this one, or -1 for both.
+    /// The offset and the time of the first record whose time is not below this one.
     async fn first_since(&self, partition: Partition, time_ms: i64) -> Result<(i64, i64)> {
         for shard in oldest_first(&self.stream, partition) {
             self.session.check_quorum(&self.stream, shard.id)?;
@@ -204,7 +221,26 @@ impl<'s> Shards<'s> {
                 return Ok((offset as i64, found.time_ms));
             }
         }
-        Ok((-1, -1))
+        Ok(NOT_FOUND)
+    }
+
+    /// The offset and the time of the first record that has the highest time of its partition.
+    async fn highest_time(&self, partition: Partition) -> Result<(i64, i64)> {
+        let mut highest = None;
+        for shard in oldest_first(&self.stream, partition) {
+            self.session.check_quorum(&self.stream, shard.id)?;
+            let request = FindHighestTimeRequest {
+                shard: Some(to_shard_ref(self.stream.id, shard.id)),
+                partition: partition.into(),
+            };
+            let found = self.session.shard_calls(&self.stream).highest_time(request).await?;
+            if let Some(offset) = found.offset
+                && highest.is_none_or(|(_, highest_ms): (i64, i64)| highest_ms < found.time_ms)
+            {
+                highest = Some((offset as i64, found.time_ms));
+            }
+        }
+        Ok(highest.unwrap_or(NOT_FOUND))
     }
 }
 
