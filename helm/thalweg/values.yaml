@@ -21,6 +21,7 @@ labels: {}
 #   auth: required
 #   console: full
 #   kafka: false
+#   kafka_auto_create_topics: true
 #   node_dead_after: 10min
 # The chart itself sets the addresses, seeds, ids and the data directory.
 config:
@@ -97,9 +98,12 @@ ingress:
   tlsSecretName: ""
 
 external:
-  # Set a domain to expose the nodes to gRPC clients outside Kubernetes. Each pod gets its own Service, and all clients
-  # connect to it as POD.DOMAIN. Your DNS (for example external-dns) must resolve these names to the Services.
+  # Set a domain to expose the nodes to gRPC and Kafka clients outside Kubernetes. Each pod gets its own Service, and
+  # clients connect to it as POD.DOMAIN. Your DNS (for example external-dns) must resolve these names to the Services.
   domain: ""
+  # With a domain, Kafka clients inside Kubernetes connect to this port, which returns the pods' internal names.
+  # 0 closes the port. An image that lacks the setting `kafka_inner_address` needs that.
+  innerKafkaPort: 9092
   type: LoadBalancer
   annotations: {}
   # These have the same meaning as under `service`.

@@ -2,9 +2,11 @@
 
 import json
 import socket
+import struct
 import subprocess
 import tempfile
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +26,36 @@ def outer_names(trial: Trial) -> None:
             f"{NAME}-1", "thalweg", "tail", STREAM, "--from", "trim-horizon", "--no-follow", "-n", "100"
         )
         assert len(read.splitlines()) == 100
+
+
+def kafka_names(trial: Trial) -> None:
+    """With `external.domain`, each port tells Kafka clients the names that they can reach from their side."""
+    before = cluster.pods()
+    trial.upgrade(external={"domain": "streams.example"})
+    trial.roll(before)
+    pods = cluster.pods()
+    inner = {f"{pod}.{NAME}-nodes.{cluster.NAMESPACE}.svc:9092" for pod in pods}
+    outer = {f"{pod}.streams.example:4567" for pod in pods}
+    address = pods[f"{NAME}-0"]["status"]["podIP"]
+    with ThreadPoolExecutor(1, initializer=cluster.enter_network, initargs=("n4",)) as machine:
+        cluster.wait_until("the inner names", lambda: machine.submit(_brokers, address, 9092).result() == inner)
+        cluster.wait_until("the outer names", lambda: machine.submit(_brokers, address, 4567).result() == outer)
+    trial.upgrade(external={})
+    trial.roll(pods)
+
+
+def _brokers(address: str, port: int) -> set[str]:
+    """The brokers in the response to Kafka's Metadata request of version 0."""
+    request = struct.pack(">hhihi", 3, 0, 1, -1, 0)
+    with socket.create_connection((address, port), timeout=60) as connection, connection.makefile("rb") as response:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        _, _, count = struct.unpack(">iii", response.read(12))
+        brokers = set()
+        for _ in range(count):
+            _, length = struct.unpack(">ih", response.read(6))
+            host, number = struct.unpack(f">{length}si", response.read(length + 4))
+            brokers.add(f"{host.decode()}:{number}")
+    return brokers
 
 
 def late_names(trial: Trial) -> None:

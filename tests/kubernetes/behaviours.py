@@ -164,6 +164,7 @@ BEHAVIOURS: dict[str, Callable[[Trial], None]] = {
     "mistyped-image": upgrades.mistyped_image,
     "stop-starting": stop_while_starting,
     "outer-names": addresses.outer_names,
+    "kafka-names": addresses.kafka_names,
     "late-names": addresses.late_names,
     "service": addresses.service,
     "prometheus": addresses.prometheus,

@@ -139,7 +139,7 @@ groups:
           runbook_url: docs/operations.md#thalweggrouplosesrecords
       - alert: ThalwegGroupBehind
         # Deliveries collect records for as long as they are told.
-        expr: max by (stream, group) (thalweg_consumer_group_lag_seconds{group!~".*:.*"}) > 600
+        expr: max by (stream, group) (thalweg_consumer_group_lag_seconds{group!~"(deliver|trigger|queue):.*"}) > 600
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -149,7 +149,7 @@ groups:
       # A client of Kafka that chooses its partitions itself is no member, and shows only in its successes.
       - alert: ThalwegGroupWithoutWorkers
         expr: >-
-          min by (stream, group) (thalweg_consumer_group_members{group!~".*:.*"}) == 0
+          min by (stream, group) (thalweg_consumer_group_members{group!~"(deliver|trigger|queue):.*"}) == 0
           and max by (stream, group) (thalweg_consumer_group_lag_seconds) > 0
           unless on (stream, group) label_replace(
           time() - max_over_time(thalweg_reader_last_success_timestamp_seconds{kind="group"}[2m]) < 120,

@@ -62,6 +62,12 @@ change with the number of replicas, and scaling up restarts none.
 {{- join "," $seeds -}}
 {{- end }}
 
+{{/* The port at which Kafka clients are told the pods' internal names. Empty if port 4567 does that, or Kafka is off. */}}
+{{- define "thalweg.innerKafkaPort" -}}
+{{- $port := int (dig "innerKafkaPort" 9092 .Values.external) -}}
+{{- if and .Values.external.domain $port (dig "kafka" true (.Values.config | default dict)) }}{{ $port }}{{ end -}}
+{{- end }}
+
 {{/*
 The file of settings. Helm reads whole numbers as floating-point ones, which toToml would write as 1e+08,
 and `off` as false. The values have hosts as a text with commas, and the file needs a list.

@@ -32,6 +32,9 @@ spec:
     - {name: public, protocol: TCP, port: 4567, targetPort: public}
     - {name: peer, protocol: TCP, port: 4568, targetPort: peer}
     - {name: admin, protocol: TCP, port: 4569, targetPort: admin}
+    {{- with include "thalweg.innerKafkaPort" . }}
+    - {name: kafka, protocol: TCP, port: {{ . }}, targetPort: kafka}
+    {{- end }}
 {{- end }}
 {{- define "thalweg.podService" }}
 {{- $values := .root.Values.external }}

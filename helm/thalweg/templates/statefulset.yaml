@@ -19,6 +19,9 @@ env:
   # Nodes and commands in the cluster do not need the outer names.
   - {name: THALWEG_INNER_DOMAIN, value: {{ $name }}-nodes.{{ .Release.Namespace }}.svc}
   {{- end }}
+  {{- with include "thalweg.innerKafkaPort" . }}
+  - {name: THALWEG_KAFKA_INNER_ADDRESS, value: "[::]:{{ . }}"}
+  {{- end }}
   - {name: THALWEG_ADVERTISE_PEER, value: "$(POD).{{ $name }}-nodes.{{ .Release.Namespace }}.svc:4568"}
   - {name: THALWEG_SEEDS, value: {{ include "thalweg.seeds" . | quote }}}
   # Empty where Kubernetes (before 1.35) does not put the machine's zone on its pods.
@@ -47,6 +50,9 @@ ports:
   - {name: public, containerPort: 4567, protocol: TCP}
   - {name: peer, containerPort: 4568, protocol: TCP}
   - {name: admin, containerPort: 4569, protocol: TCP}
+  {{- with include "thalweg.innerKafkaPort" . }}
+  - {name: kafka, containerPort: {{ . }}, protocol: TCP}
+  {{- end }}
 # Liveness asks only whether the process answers; readiness only about this node.
 startupProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 2, failureThreshold: 300}
 livenessProbe: {httpGet: {path: /livez, port: admin}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}

@@ -5,6 +5,8 @@
 
 Clients in this Kubernetes cluster connect to https://streams-thalweg.default.svc:4567
 and must trust ca.crt from the secret streams-tls.
+Kafka clients in this Kubernetes cluster must use another port: bootstrap.servers=streams-thalweg-0.streams-thalweg-nodes.default.svc:9092,streams-thalweg-1.streams-thalweg-nodes.default.svc:9092,streams-thalweg-2.streams-thalweg-nodes.default.svc:9092
+Kafka clients outside use bootstrap.servers=streams-thalweg-0.streams.example:4567, and the other pods' names like it.
 The secret streams-key contains an admin access key. Create a separate access key for each application:
 `kubectl -n default exec streams-thalweg-0 -- thalweg admin access-key create --allow read,write --streams orders`
 
@@ -256,7 +258,7 @@ spec:
             runbook_url: https://handbook.example/thalweg#thalweggroupbehind
             summary: The consumer group {{ $labels.group }} of {{ $labels.stream }} is {{
               $value | humanizeDuration }} behind
-          expr: max by (stream, group) (thalweg_consumer_group_lag_seconds{namespace="default",job="streams-thalweg-nodes",group!~".*:.*"})
+          expr: max by (stream, group) (thalweg_consumer_group_lag_seconds{namespace="default",job="streams-thalweg-nodes",group!~"(deliver|trigger|queue):.*"})
             > 600
           for: 15m
           labels:
@@ -267,7 +269,7 @@ spec:
             runbook_url: https://handbook.example/thalweg#thalweggroupwithoutworkers
             summary: The consumer group {{ $labels.group }} of {{ $labels.stream }} has a
               backlog but no workers
-          expr: min by (stream, group) (thalweg_consumer_group_members{namespace="default",job="streams-thalweg-nodes",group!~".*:.*"})
+          expr: min by (stream, group) (thalweg_consumer_group_members{namespace="default",job="streams-thalweg-nodes",group!~"(deliver|trigger|queue):.*"})
             == 0 and max by (stream, group) (thalweg_consumer_group_lag_seconds{namespace="default",job="streams-thalweg-nodes"})
             > 0 unless on (stream, group) label_replace( time() - max_over_time(thalweg_reader_last_success_timestamp_seconds{namespace="default",job="streams-thalweg-nodes",kind="group"}[2m])
             < 120, "group", "$1", "reader", "(.*)")
@@ -1619,7 +1621,7 @@ spec:
   ingress:
     - ports: [{port: admin, protocol: TCP}]
     # Nodes forward requests to each other on the port for clients, and the chart's own jobs are clients.
-    - ports: [{port: public, protocol: TCP}]
+    - ports: [{port: public, protocol: TCP}, {port: kafka, protocol: TCP}]
       from:
         - podSelector:
             matchLabels:
@@ -1830,6 +1832,7 @@ spec:
     - {name: public, protocol: TCP, port: 4567, targetPort: public}
     - {name: peer, protocol: TCP, port: 4568, targetPort: peer}
     - {name: admin, protocol: TCP, port: 4569, targetPort: admin}
+    - {name: kafka, protocol: TCP, port: 9092, targetPort: kafka}
 ---
 # For clients outside of the cluster: each node at a name of its own.
 apiVersion: v1
@@ -2116,6 +2119,8 @@ spec:
           value: $(POD).streams.example:4567
         - name: THALWEG_INNER_DOMAIN
           value: streams-thalweg-nodes.default.svc
+        - name: THALWEG_KAFKA_INNER_ADDRESS
+          value: '[::]:9092'
         - name: THALWEG_ADVERTISE_PEER
           value: $(POD).streams-thalweg-nodes.default.svc:4568
         - name: THALWEG_SEEDS
@@ -2168,6 +2173,9 @@ spec:
           protocol: TCP
         - containerPort: 4569
           name: admin
+          protocol: TCP
+        - containerPort: 9092
+          name: kafka
           protocol: TCP
         readinessProbe:
           failureThreshold: 2

@@ -104,6 +104,39 @@ def test_nodes_and_backups_get_a_role_and_nodes_a_proxy(tmp_path: Path) -> None:
     assert check_configuration(toml, tmp_path).returncode == 0, toml
 
 
+@pytest.mark.parametrize("clients", [[], [{"podSelector": {}}]])
+def test_kafka_clients_inside_have_their_own_port_when_nodes_advertise_outer_names(clients: list[Any]) -> None:
+    """The network policy admits them, the certificate covers their addresses, and no load balancer has the port."""
+    values = {"external": {"domain": "streams.example"}, "networkPolicy": {"clients": clients}}
+    made = manifests(values)
+    (container,) = of_kind("StatefulSet", made)["spec"]["template"]["spec"]["containers"]
+    assert {"name": "THALWEG_KAFKA_INNER_ADDRESS", "value": "[::]:9092"} in container["env"]
+    assert {"name": "kafka", "containerPort": 9092, "protocol": "TCP"} in container["ports"]
+    services = {found["metadata"]["name"]: found["spec"]["ports"] for found in made if found["kind"] == "Service"}
+    having = [name for name, ports in services.items() if any(port["port"] == 9092 for port in ports)]
+    assert having == ["streams-thalweg-nodes"]
+    rules = [{port["port"] for port in rule["ports"]} for rule in of_kind("NetworkPolicy", made)["spec"]["ingress"]]
+    assert ["kafka" in ports for ports in rules] == ["public" in ports for ports in rules]
+    servers = ",".join(f"streams-thalweg-{number}.streams-thalweg-nodes.default.svc:9092" for number in range(3))
+    assert f"bootstrap.servers={servers}\n" in render(values)["NOTES.txt"]
+    certificate = x509.load_pem_x509_certificate(files(made)["streams-thalweg-tls"]["tls.crt"].encode())
+    names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    assert "*.streams-thalweg-nodes.default.svc" in names.get_values_for_type(x509.DNSName)
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        "{}",
+        "external: {domain: streams.example, innerKafkaPort: 0}",
+        "{external: {domain: streams.example}, config: {kafka: false}}",
+    ],
+)
+def test_the_port_for_kafka_clients_inside_exists_only_where_it_is_needed(typed: str) -> None:
+    """Other installations keep their pods as they are."""
+    assert not re.search(r"KAFKA_INNER|(name|port): kafka", "".join(render(read_values(typed)).values()))
+
+
 def test_an_upgrade_changes_only_what_kubernetes_lets_change() -> None:
     """An upgrade to any values is accepted; only the claims need the template of the existing StatefulSet."""
     specs = [of_kind("StatefulSet", manifests(values_of(file)))["spec"] for file in SETS]

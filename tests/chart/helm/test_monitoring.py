@@ -368,3 +368,21 @@ def test_an_alert_fires_for_its_trouble_only_and_in_time(tmp_path: Path, rules: 
     (tmp_path / "test.yaml").write_text(yaml.safe_dump(test))
     promtool("check", "rules", tmp_path / "rules.yaml")
     promtool("test", "rules", tmp_path / "test.yaml")
+
+
+@pytest.mark.parametrize(
+    ("metric", "values", "alerts"),
+    [
+        ('thalweg_consumer_group_lag_seconds stream="a",group="orders:billing"', "700x90", {"ThalwegGroupBehind": 1}),
+        ('thalweg_consumer_group_lag_seconds stream="a",group="deliver:lake"', "700x90", {}),
+        ('thalweg_reader_state stream="a",reader="b",kind="group",state="failing"', "1x90", {"ThalwegJobFails": 1}),
+    ],
+)
+def test_alerts_cover_kafka_groups(tmp_path: Path, metric: str, values: str, alerts: dict[str, int]) -> None:
+    """A colon in its name does not make a group a job, and refused commits raise an alert."""
+    watched = [rule for rule in plain_rules() if rule["alert"] in ("ThalwegGroupBehind", "ThalwegJobFails")]
+    (tmp_path / "rules.yaml").write_text(yaml.safe_dump({"groups": [{"name": "alerts", "rules": watched}]}))
+    inputs = [{"series": series(metric, 1), "values": values}]
+    tests = [{"interval": "1m", "input_series": inputs, "promql_expr_test": [firing(15, alerts)]}]
+    (tmp_path / "test.yaml").write_text(yaml.safe_dump({"rule_files": ["rules.yaml"], "tests": tests}))
+    promtool("test", "rules", tmp_path / "test.yaml")

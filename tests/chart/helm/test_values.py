@@ -38,13 +38,14 @@ REFUSED = [
     ("config: {node_dead_after: 300}", "/config/node_dead_after"),
     ("config: {cache_bytes: 128Mi}", "/config/cache_bytes"),
     ("config: {account: 123}", "/config/account"),
+    ("external: {innerKafkaPort: 4568}", "/external/innerKafkaPort"),
 ]
 # Settings that the chart sets itself, that need a file in the pod, or that are for pages of the node's own machine.
 NOT_IN_CONFIG = {
     "node_id", "data_dir", "inner_domain", "public_address", "peer_address", "admin_address", "advertise_public",
     "advertise_peer", "seeds", "zone", "tls.certificate", "tls.key",
     "tls.authority", "tls.nodes", "tls.clients", "tls.node_name", "metrics_token_file", "web_origins",
-    "access_key_file", "sealing_key_file", "memory_bytes",
+    "access_key_file", "sealing_key_file", "memory_bytes", "kafka_inner_address",
 }  # fmt: skip
 
 
