@@ -12,7 +12,7 @@ use thalweg_proto::v1::{self, MemberState};
 use thalweg_proto::wire;
 use thalweg_types::{SequenceNumber, ShardId, StreamName, UnixMillis};
 
-pub use self::kafka::KafkaClient;
+pub use self::kafka::{GroupPartition, KafkaClient, KafkaGroup};
 pub use self::lag::{GroupShard, Lag, MoveEffect};
 use crate::client::Client;
 use crate::transport::retry::{CallError, Idempotency};
@@ -144,6 +144,16 @@ impl Groups {
         stream: &StreamName,
         group: &str,
     ) -> Result<(GroupDescription, Vec<KafkaClient>), CallError> {
+        let (described, kafka) = self.describe_with_partitions(stream, group).await?;
+        Ok((described, kafka.clients))
+    }
+
+    /// The same, and in a group of Kafka's clients also the offsets and the lag of each partition.
+    pub async fn describe_with_partitions(
+        &self,
+        stream: &StreamName,
+        group: &str,
+    ) -> Result<(GroupDescription, KafkaGroup), CallError> {
         self.description(stream, group, None, None).await
     }
 
@@ -174,20 +184,19 @@ impl Groups {
         group: &str,
         if_moved_to: Option<GroupStart>,
         if_shard_moved_to: Option<v1::ShardStart>,
-    ) -> Result<(GroupDescription, Vec<KafkaClient>), CallError> {
+    ) -> Result<(GroupDescription, KafkaGroup), CallError> {
         let (stream_name, group) = (stream.to_string(), group.to_owned());
         let if_moved_to = if_moved_to.map(wire::to_group_start);
         let needs = if_shard_moved_to.is_some().then_some(SHARD_MOVES);
         let request = v1::DescribeGroupRequest { stream_name, group, if_moved_to, if_shard_moved_to };
         let answer = call!(self, Idempotent, describe_group, request, needs)?;
-        let group = known(answer.group)?;
-        let clients = answer.members.iter().filter(|_| group.is_kafka).map(KafkaClient::of).collect();
+        let kafka = KafkaGroup::of(&answer);
         let described = GroupDescription {
-            group,
+            group: known(answer.group)?,
             members: answer.members.into_iter().map(GroupMember::from).collect(),
             shards: answer.shards.into_iter().map(GroupShard::try_from).collect::<Result<_, _>>()?,
         };
-        Ok((described, clients))
+        Ok((described, kafka))
     }
 
     /// Moves a group to another position in all shards. Its members continue there.

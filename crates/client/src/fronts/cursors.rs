@@ -33,6 +33,17 @@ impl Client {
     pub fn cursors(&self, stream: &StreamName, timeout: Duration) -> Cursors {
         Cursors { client: self.clone(), stream: stream.clone(), timeout }
     }
+
+    /// The groups of Kafka whose commits are being refused. It queries their coordinator at `address`, once.
+    pub async fn refused_commits(
+        &self,
+        address: &str,
+        timeout: Duration,
+    ) -> Result<Vec<v1::RefusedCommits>, CallError> {
+        let list =
+            |line| async move { stub::advisers(line).list_refused_commits(v1::ListRefusedCommitsRequest {}).await };
+        Ok(ask_line_at(self, address, "answer", Instant::now() + timeout, list).await?.refused)
+    }
 }
 
 impl Cursors {

@@ -18,7 +18,8 @@ use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::adviser_service_server::{AdviserService, AdviserServiceServer};
 use thalweg_proto::v1::{
     AdviseRequest, AdviseResponse, Cursor, GroupMember, GroupRef, ListKafkaMembersRequest, ListKafkaMembersResponse,
-    ListMembersRequest, ListMembersResponse, ShardRef,
+    ListMembersRequest, ListMembersResponse, ListRefusedCommitsRequest, ListRefusedCommitsResponse, RefusedCommits,
+    ShardRef,
 };
 use thalweg_types::{ShardId, StreamId};
 use tokio::time::Instant;
@@ -102,6 +103,11 @@ impl AdviserApi {
     /// The members of each of these groups of Kafka; `None` if their coordinator does not answer.
     pub async fn kafka_members(&self, stream: &Stream, groups: Vec<String>) -> Option<Vec<Vec<GroupMember>>> {
         kafka::members(&self.context, stream, groups).await
+    }
+
+    /// The groups of Kafka whose commits are being refused; `None` if their coordinator does not answer.
+    pub async fn refused_commits(&self) -> Option<Vec<RefusedCommits>> {
+        kafka::refused_commits(&self.context).await
     }
 
     /// The members of a group, if this node advises or coordinates it.
@@ -209,11 +215,14 @@ impl AdviserApi {
         let listed = |group: &String| {
             kafka::local_members(&self.context, stream, group).map(|members| ListMembersResponse { members })
         };
-        let other = || WireError::new(Reason::Unavailable, "this node is not the Kafka group coordinator");
         Ok(ListKafkaMembersResponse {
-            groups: request.groups.iter().map(listed).collect::<Option<_>>().ok_or_else(other)?,
+            groups: request.groups.iter().map(listed).collect::<Option<_>>().ok_or_else(not_coordinator)?,
         })
     }
+}
+
+fn not_coordinator() -> WireError {
+    WireError::new(Reason::Unavailable, "this node is not the Kafka group coordinator")
 }
 
 impl AdvisedConsumerGroup {
@@ -315,5 +324,13 @@ impl AdviserService for AdviserApi {
         request: Request<ListKafkaMembersRequest>,
     ) -> Result<Response<ListKafkaMembersResponse>, Status> {
         Ok(Response::new(self.list_kafka(request.get_ref())?))
+    }
+
+    async fn list_refused_commits(
+        &self,
+        _: Request<ListRefusedCommitsRequest>,
+    ) -> Result<Response<ListRefusedCommitsResponse>, Status> {
+        let refused = self.context.parts.kafka.refused_commits().ok_or_else(not_coordinator)?;
+        Ok(Response::new(ListRefusedCommitsResponse { refused }))
     }
 }

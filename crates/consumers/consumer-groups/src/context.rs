@@ -10,7 +10,7 @@ use thalweg_client::{Cursors, Position};
 use thalweg_node_handles::{NodeHandles, catalog_with};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{DescribeCursorRequest, GroupRef, ShardRef};
-use thalweg_types::{HashKey, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
+use thalweg_types::{HashKey, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis, visible};
 
 use crate::acknowledger::Acknowledger;
 use crate::counts::ConsumerGroupCounts;
@@ -96,7 +96,8 @@ impl ConsumerGroupImage {
         let found = stream.groups.get(group).cloned().ok_or_else(|| {
             let or_commit =
                 stream.settings.partitions.map_or("", |_| ", or commit an offset for it from a Kafka client");
-            let text = format!("stream `{name}` has no consumer group `{group}`; create it first{or_commit}");
+            let text =
+                format!("stream `{name}` has no consumer group `{}`; create it first{or_commit}", visible(group));
             WireError::new(Reason::GroupNotFound, text)
         })?;
         Ok(ConsumerGroupImage { stream: stream.clone(), group: found, revision: catalog.revision() })

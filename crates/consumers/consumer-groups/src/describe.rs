@@ -5,29 +5,40 @@ use std::collections::BTreeSet;
 use futures::StreamExt;
 use futures::future::join;
 use thalweg_proto::v1::{
-    CursorLag, DescribeCursorRequest, DescribeCursorResponse, GroupMember, GroupShard, GroupShardState,
-    ListMembersRequest,
+    CursorLag, DescribeCursorRequest, DescribeCursorResponse, DescribeGroupResponse, GroupMember, GroupShard,
+    GroupShardState, ListMembersRequest,
 };
+use thalweg_proto::wire;
 use thalweg_types::{ShardId, UnixMillis};
 
 use crate::context::{ConsumerGroupImage, Context};
 use crate::kafka;
+use crate::kafka::partitions::Reports;
 
 /// Shards that are asked at the same time.
 const READS_MAX: usize = 32;
 
-/// The members of a group, and its shards as they are in `moved`, which may be the group itself.
+/// The members of a group, and its shards and partitions as they are in `moved`, which may be the group itself.
 pub(crate) async fn group(
     context: &Context,
     image: &ConsumerGroupImage,
     moved: &ConsumerGroupImage,
-) -> (Vec<GroupMember>, Vec<GroupShard>) {
+) -> DescribeGroupResponse {
+    let group = Some(wire::to_group(&image.stream.name, &image.group));
     if !image.group.is_kafka {
-        return join(members(context, image), shards(context, moved)).await;
+        let (members, (shards, _)) = join(members(context, image), shards(context, moved)).await;
+        return DescribeGroupResponse { group, members, shards, ..DescribeGroupResponse::default() };
     }
-    let (members, mut shards) = join(kafka::members_of(context, image), shards(context, moved)).await;
+    let (members, (mut shards, reports)) = join(kafka::members_of(context, image), shards(context, moved)).await;
     shards.iter_mut().for_each(|shard| kafka::describe(&image.stream, members.as_deref(), shard));
-    (members.unwrap_or_default(), shards)
+    let partitions = reports.by_partition(&image.stream);
+    DescribeGroupResponse {
+        group,
+        members: members.unwrap_or_default(),
+        shards,
+        unknown_partitions: partitions.iter().filter(|lag| lag.is_none()).count() as u32,
+        partitions: partitions.into_iter().flatten().collect(),
+    }
 }
 
 /// The members of a group; none if the adviser does not answer.
@@ -37,11 +48,11 @@ async fn members(context: &Context, image: &ConsumerGroupImage) -> Vec<GroupMemb
     context.cursors(&image.stream.name).members(request).await.unwrap_or_default()
 }
 
-/// The position of a group in each shard.
-async fn shards(context: &Context, image: &ConsumerGroupImage) -> Vec<GroupShard> {
+/// The position of a group in each shard, and for a group of Kafka in their partitions.
+async fn shards(context: &Context, image: &ConsumerGroupImage) -> (Vec<GroupShard>, Reports) {
     let shards: Vec<ShardId> = image.stream.visible_shards().map(|shard| shard.id).collect();
     let reads = shards.into_iter().map(|shard| async move {
-        let start_ms = image.group.since.map_or(0, |time| time.0);
+        let start_ms = image.group.unread_since().map_or(0, |time| time.0);
         let request = DescribeCursorRequest { with_lag: true, start_ms, ..image.cursor_request(shard) };
         (shard, context.cursors(&image.stream.name).describe(request).await.ok())
     });
@@ -52,7 +63,13 @@ async fn shards(context: &Context, image: &ConsumerGroupImage) -> Vec<GroupShard
     let finished: BTreeSet<ShardId> =
         answers.iter().filter(|(_, answer)| is_finished(answer)).map(|(shard, _)| *shard).collect();
     let now = context.parts.node.clock.now();
-    answers.into_iter().map(|(shard, answer)| describe(image, shard, answer, &finished, now)).collect()
+    let mut reports = Reports::default();
+    for (shard, answer) in &answers {
+        if let Some(answer) = answer {
+            reports.add(*shard, &answer.partitions);
+        }
+    }
+    (answers.into_iter().map(|(shard, answer)| describe(image, shard, answer, &finished, now)).collect(), reports)
 }
 
 fn describe(
@@ -89,7 +106,7 @@ fn describe(
         records_behind: lag.records,
         has_more_records: lag.has_more,
         millis_behind,
-        millis_to_loss,
+        millis_to_loss: millis_to_loss.filter(|_| !image.stream.has_unlimited_retention()),
         bytes_behind: lag.bytes,
     }
 }

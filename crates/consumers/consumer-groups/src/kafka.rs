@@ -5,19 +5,24 @@
 //!
 //! Holds: if the coordinator does not answer, the members are unknown. They are never taken for absent.
 
+pub(crate) mod partitions;
+
 use std::collections::BTreeSet;
 
 use thalweg_catalog::{Refusal, Stream};
 use thalweg_proto::errors::{Reason, WireError};
-use thalweg_proto::v1::{GroupMember, GroupShard, GroupShardState};
+use thalweg_proto::v1::{GroupMember, GroupShard, GroupShardState, RefusedCommits};
 use thalweg_types::{Partition, ShardId, StreamName};
 
-use crate::context::{ConsumerGroupImage, Context};
+use crate::context::{CALL_TIMEOUT, ConsumerGroupImage, Context, Parts};
 
 /// The coordinator of Kafka's groups, as one node sees it.
 pub trait KafkaCoordinator: Send + Sync {
     /// The members of a group that subscribe to a stream, without their shards; `None` if this node is not the coordinator.
     fn members(&self, stream: &StreamName, group: &str) -> Option<Vec<GroupMember>>;
+
+    /// The groups whose commits are being refused, in all streams; `None` if this node is not the coordinator.
+    fn refused_commits(&self) -> Option<Vec<RefusedCommits>>;
 
     /// Its public address; `None` while there is none.
     fn address(&self) -> Option<String>;
@@ -28,8 +33,7 @@ pub(crate) fn local_members(context: &Context, stream: &Stream, group: &str) -> 
     let mut members = context.parts.kafka.members(&stream.name, group)?;
     for member in &mut members {
         let partitions = member.partitions.iter().filter_map(|partition| Partition::try_from(*partition).ok());
-        let known = partitions.filter(|it| stream.settings.partitions.is_some_and(|count| u32::from(*it) < count.0));
-        let open = known.filter_map(|partition| Some(stream.shards_of_partition(partition).next()?.id.0));
+        let open = partitions.filter_map(|partition| Some(stream.shards_of_partition(partition).next()?.id.0));
         member.shards = BTreeSet::from_iter(open).into_iter().collect();
     }
     Some(members)
@@ -43,6 +47,15 @@ pub(crate) async fn members(context: &Context, stream: &Stream, groups: Vec<Stri
     context.cursors(&stream.name).kafka_members(&context.parts.kafka.address()?, groups).await.ok()
 }
 
+/// The groups whose commits are being refused, with at most one call; `None` if the coordinator does not answer.
+pub(crate) async fn refused_commits(context: &Context) -> Option<Vec<RefusedCommits>> {
+    let Parts { kafka, node, .. } = &context.parts;
+    if let Some(local) = kafka.refused_commits() {
+        return Some(local);
+    }
+    node.client.refused_commits(&kafka.address()?, CALL_TIMEOUT).await.ok()
+}
+
 /// The members of one group.
 pub(crate) async fn members_of(context: &Context, image: &ConsumerGroupImage) -> Option<Vec<GroupMember>> {
     members(context, &image.stream, vec![image.group.name.clone()]).await?.pop()
@@ -50,9 +63,9 @@ pub(crate) async fn members_of(context: &Context, image: &ConsumerGroupImage) ->
 
 /// The members that have a partition of a shard.
 pub(crate) fn readers<'m>(stream: &Stream, shard: ShardId, members: &'m [GroupMember]) -> Vec<&'m GroupMember> {
-    let own = stream.shards.get(shard).and_then(|shard| stream.topic_shard(shard)).map(|shard| shard.own);
-    let own = own.map_or(0..0, |own| u32::from(own.start)..u32::from(own.end));
-    members.iter().filter(|member| member.partitions.iter().any(|partition| own.contains(partition))).collect()
+    let Some(own) = stream.shards.get(shard).and_then(|shard| stream.partitions_of(shard)) else { return Vec::new() };
+    let is_own = |partition: &u32| Partition::try_from(*partition).is_ok_and(|partition| own.contains(&partition));
+    members.iter().filter(|member| member.partitions.iter().any(is_own)).collect()
 }
 
 /// Replaces what a cursor would say of a shard, and keeps its lag.

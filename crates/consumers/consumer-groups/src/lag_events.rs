@@ -24,7 +24,7 @@ pub(crate) struct Behind {
     pub(crate) generation: u64,
     pub(crate) shard: ShardId,
     pub(crate) waiting: GroupBacklog,
-    pub(crate) millis_to_loss: u64,
+    pub(crate) millis_to_loss: Option<u64>,
     /// Whether its members are nodes, which collect records for a while.
     pub(crate) is_job: bool,
 }
@@ -54,7 +54,9 @@ impl LagEvents {
             let found = [
                 (!is_job && now.duration_since(since) >= STALLED_AFTER)
                     .then(|| GroupTrouble::Stalled { shard, member: waiting.member.clone() }),
-                (millis_to_loss < LOSES_WITHIN_MS).then_some(GroupTrouble::LosesRecords { shard }),
+                millis_to_loss
+                    .is_some_and(|left| left < LOSES_WITHIN_MS)
+                    .then_some(GroupTrouble::LosesRecords { shard }),
                 waiting.has_lost.then_some(GroupTrouble::LostRecords { shard }),
             ];
             for trouble in found.into_iter().flatten() {
@@ -80,7 +82,14 @@ mod tests {
         let name = ConsumerGroupName { stream: "orders".parse().unwrap(), group: "billing".to_owned() };
         let (oldest, member) = (Some(UnixMillis(1_000)), Some("host-7".to_owned()));
         let waiting = GroupBacklog { oldest, done: Some((done, 0)), member, ..GroupBacklog::default() };
-        Behind { name, generation: 1, shard: ShardId(shard), waiting, millis_to_loss: 20 * HOUR_MS, is_job: false }
+        Behind {
+            name,
+            generation: 1,
+            shard: ShardId(shard),
+            waiting,
+            millis_to_loss: Some(20 * HOUR_MS),
+            is_job: false,
+        }
     }
 
     fn begun(lag_events: &mut LagEvents, behind: Vec<Behind>, now: Instant) -> Vec<GroupTrouble> {
@@ -103,7 +112,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn records_that_expire_soon_and_those_that_have_expired_are_reported() {
         let (mut lag_events, now) = (LagEvents::default(), Instant::now());
-        let soon = Behind { millis_to_loss: HOUR_MS - 1, ..behind(1, 5) };
+        let soon = Behind { millis_to_loss: Some(HOUR_MS - 1), ..behind(1, 5) };
         let in_shard = ShardId(1);
         assert_eq!(begun(&mut lag_events, vec![soon.clone()], now), [GroupTrouble::LosesRecords { shard: in_shard }]);
         let lost =

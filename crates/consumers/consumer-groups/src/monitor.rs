@@ -34,8 +34,8 @@ pub struct ConsumerGroupName {
 pub struct ConsumerLag {
     /// Age of the oldest record that is not done; 0 if there is none.
     pub millis_behind: u64,
-    /// Time until it expires, or until a record that arrives now would.
-    pub millis_to_loss: u64,
+    /// Time until it expires, or until a record that arrives now would; `None` if the retention is unlimited.
+    pub millis_to_loss: Option<u64>,
     /// About how many bytes are not done.
     pub bytes_behind: u64,
 }
@@ -171,7 +171,8 @@ impl ConsumerGroupMonitor {
                     // Without an answer, the earlier value of another shard may be the largest.
                     let waiting = (parts.waiting)(stream.id, shard, group.clone(), begun).await;
                     let Some(waiting) = waiting else { continue };
-                    let lag = lag(&waiting, group.keeps_records_ms(stream), parts.node.clock.now());
+                    let retention_ms = (!stream.has_unlimited_retention()).then(|| group.keeps_records_ms(stream));
+                    let lag = lag(&waiting, retention_ms, parts.node.clock.now());
                     lags.entry(name.clone()).and_modify(|sum| *sum = sum.with(lag)).or_insert(lag);
                     // If all that was not handled has expired, nothing waits any more, and yet records are lost.
                     if waiting.oldest.is_some() || waiting.has_lost {
@@ -201,9 +202,9 @@ impl ConsumerLag {
     }
 }
 
-fn lag(waiting: &GroupBacklog, retention_ms: u64, now: UnixMillis) -> ConsumerLag {
+fn lag(waiting: &GroupBacklog, retention_ms: Option<u64>, now: UnixMillis) -> ConsumerLag {
     let millis_behind = waiting.oldest.map_or(0, |oldest| now.0.saturating_sub(oldest.0));
-    let millis_to_loss = retention_ms.saturating_sub(millis_behind);
+    let millis_to_loss = retention_ms.map(|retention_ms| retention_ms.saturating_sub(millis_behind));
     ConsumerLag { millis_behind, millis_to_loss, bytes_behind: waiting.bytes }
 }
 
@@ -236,15 +237,16 @@ mod tests {
 
     #[test]
     fn a_group_that_is_behind_has_what_retention_leaves_of_its_oldest_record() {
-        let (retention, now) = (60_000, UnixMillis(21_000));
+        let (retention, now) = (Some(60_000), UnixMillis(21_000));
         let behind = lag(
             &GroupBacklog { oldest: Some(UnixMillis(1_000)), bytes: 70, ..GroupBacklog::default() },
             retention,
             now,
         );
-        assert_eq!(behind, ConsumerLag { millis_behind: 20_000, millis_to_loss: 40_000, bytes_behind: 70 });
+        assert_eq!(behind, ConsumerLag { millis_behind: 20_000, millis_to_loss: Some(40_000), bytes_behind: 70 });
         let done = lag(&GroupBacklog::default(), retention, now);
-        assert_eq!(done, ConsumerLag { millis_behind: 0, millis_to_loss: 60_000, bytes_behind: 0 });
+        assert_eq!(done, ConsumerLag { millis_behind: 0, millis_to_loss: Some(60_000), bytes_behind: 0 });
+        assert_eq!(lag(&GroupBacklog::default(), None, now).millis_to_loss, None);
         assert_eq!(done.with(behind).with(behind), ConsumerLag { bytes_behind: 140, ..behind });
     }
 }

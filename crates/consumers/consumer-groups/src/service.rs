@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures::Stream;
-use thalweg_catalog::{CatalogOperation, FeatureLevel, GroupStart, HandledRecords, Refusal};
+use thalweg_catalog::{CatalogOperation, FeatureLevel, GroupStart, HandledRecords, Refusal, is_job_group};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::permit::CallerPermit;
@@ -47,8 +47,7 @@ impl ConsumerGroupApi {
     /// The state of a group: its members, and its position in each shard.
     pub async fn describe_image(&self, stream: &StreamName, group: &str) -> Result<DescribeGroupResponse, WireError> {
         let image = self.0.find_soon(stream, group).await?;
-        let (members, shards) = describe::group(&self.0, &image, &image).await;
-        Ok(DescribeGroupResponse { group: Some(wire::to_group(stream, &image.group)), members, shards })
+        Ok(describe::group(&self.0, &image, &image).await)
     }
 
     /// Adds to the counts of a group what no owner of a shard has done.
@@ -158,15 +157,17 @@ impl ConsumerGroupApi {
             }
             None => request.if_moved_to.map(|start| image.after_move_to(wire::group_start(Some(start)), now)),
         };
-        let (members, shards) = describe::group(&self.0, &image, moved.as_ref().unwrap_or(&image)).await;
-        Ok(DescribeGroupResponse { group: Some(wire::to_group(&stream, &image.group)), members, shards })
+        Ok(describe::group(&self.0, &image, moved.as_ref().unwrap_or(&image)).await)
     }
 }
 
 /// The name of a group that is no job. Jobs have calls of their own.
 pub(crate) fn of_application(group: String) -> Result<String, WireError> {
-    if group.contains(':') {
-        let text = format!("there is no consumer group `{}`: group names cannot contain a colon", visible(&group));
+    if is_job_group(&group) {
+        let text = format!(
+            "there is no consumer group `{}`: such names are reserved for deliveries, triggers and queues",
+            visible(&group)
+        );
         return Err(WireError::new(Reason::GroupNotFound, text));
     }
     Ok(group)

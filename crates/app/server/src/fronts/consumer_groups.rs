@@ -35,7 +35,7 @@ pub(super) fn parts(core: &Core, calling: &Calling, node: NodeHandles, kafka: Ar
         leads: Arc::new(move |stream, shard| leaders.check(stream, shard)),
         waiting: Arc::new(move |stream, shard, group, begun| {
             let replica = host.replica(stream, shard);
-            let start = CursorStart { after: group.starts_after(shard), since: group.since };
+            let start = CursorStart { after: group.starts_after(shard), since: group.unread_since() };
             Box::pin(async move { replica?.waiting(&group.name, group.generation_in(shard), start, begun).await.ok() })
         }),
         kafka,

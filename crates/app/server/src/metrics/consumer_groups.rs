@@ -26,7 +26,7 @@ impl Collector for ConsumerGroupMetrics {
         let values = lags.iter().map(|(name, lag)| (labels(name), (lag.millis_behind / 1_000) as i64));
         gauges(to, "lag", help, seconds, values)?;
         let help = "Time until the oldest unprocessed record expires, in the shards that this node leads";
-        let values = lags.iter().map(|(name, lag)| (labels(name), (lag.millis_to_loss / 1_000) as i64));
+        let values = lags.iter().filter_map(|(name, lag)| Some((labels(name), (lag.millis_to_loss? / 1_000) as i64)));
         gauges(to, "loses_records_in", help, seconds, values)?;
         let help = "Size of the group's unprocessed records, in the shards that this node leads";
         let values = lags.iter().map(|(name, lag)| (labels(name), lag.bytes_behind as i64));

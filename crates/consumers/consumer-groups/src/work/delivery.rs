@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use thalweg_client::{HashRange, Position, TailError, TailOptions, UnopenedBatch, UserRecord};
+use thalweg_proto::attributes;
 use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{Batch, WorkRecord};
 use thalweg_sql_filter::Filter;
@@ -230,7 +231,11 @@ impl Lease {
             form: Form::Part,
             bytes: u32::try_from(bytes).unwrap_or(u32::MAX).min(self.outbox.room.bytes()),
         };
-        (delivery, Some(record.into()))
+        let mut record = WorkRecord::from(record);
+        if !self.accepts_large_headers {
+            attributes::downgrade(&mut record);
+        }
+        (delivery, Some(record))
     }
 }
 

@@ -33,6 +33,8 @@ pub(super) struct Lease {
     pub(super) whole_records: bool,
     /// Whether the client opens record batches itself.
     pub(super) opens_batches: bool,
+    /// Whether the client accepts records with large headers.
+    pub(super) accepts_large_headers: bool,
     pub(super) outbox: Outbox,
     pub(super) progress: Mutex<Progress>,
     pub(super) changed: Notify,

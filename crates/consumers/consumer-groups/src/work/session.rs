@@ -373,6 +373,7 @@ impl MemberSession {
                 only_free: advice.only_free,
                 whole_records: self.join.whole_records,
                 opens_batches: self.join.opens_batches,
+                accepts_large_headers: self.join.accepts_large_headers,
                 outbox: self.outbox.clone(),
                 progress: Default::default(),
                 changed: Notify::new(),
