@@ -85,6 +85,7 @@ impl Readers {
             let page = self.client.call(Idempotency::IdempotentAndSlow, list).await?;
             report.readers.extend(page.readers);
             report.problems.extend(page.problems);
+            report.problems.dedup();
             if page.next.is_empty() {
                 return Ok(report);
             }

@@ -42,6 +42,8 @@ pub(crate) struct Observation {
     pub(crate) has_partial_counts: bool,
     /// Why its last attempt has failed.
     pub(crate) problem: Option<String>,
+    /// Why the commits of a Kafka group are refused. Unlike `problem`, it never quotes a record.
+    pub(crate) commit_refusal: Option<String>,
     pub(crate) lacks_workers: bool,
     /// The longest time for which a worker has not acknowledged a record.
     pub(crate) oldest_unacked_ms: u64,
@@ -66,7 +68,7 @@ const RULES: [(ReaderState, Rule); 13] = [
     (ReaderState::Expiring, expiring),
     (ReaderState::Held, held),
     (ReaderState::Paused, paused),
-    (ReaderState::Failing, |seen, _| seen.problem.clone().filter(|_| seen.should_work())),
+    (ReaderState::Failing, failing),
     (ReaderState::Full, full),
     (ReaderState::NoWorkers, no_workers),
     (ReaderState::Refusing, refusing),
@@ -160,6 +162,12 @@ fn paused(seen: &Observation, _: UnixMillis) -> Option<String> {
     };
     let remedy = || format!("resume it with `thalweg {command} resume {}`", seen.name);
     seen.is_paused.then(|| seen.obstacle.clone().unwrap_or_else(remedy))
+}
+
+fn failing(seen: &Observation, _: UnixMillis) -> Option<String> {
+    let refusal = seen.commit_refusal.as_ref().map(|reason| format!("its commits are refused: {reason}"));
+    let problem = seen.problem.clone().filter(|_| seen.should_work());
+    refusal.into_iter().chain(problem).reduce(|one, other| format!("{one}; {other}"))
 }
 
 fn full(seen: &Observation, _: UnixMillis) -> Option<String> {

@@ -7,13 +7,14 @@
 //! ```
 //! Holds: only [`assess`] decides a state, and a reader that was not measured in all its shards is never called active.
 //!
-//! Read in this order: [`assess`], [`measure`], [`observe`], [`schedules`], [`service`], [`monitor`].
+//! Read in this order: [`assess`], [`measure`], [`observe`], [`refused_commits`], [`schedules`], [`service`], [`monitor`].
 
 mod assess;
 mod measure;
 mod monitor;
 mod observe;
 mod parts;
+mod refused_commits;
 mod schedules;
 mod service;
 mod unmapped;

@@ -17,8 +17,9 @@ use thalweg_types::ShardId;
 
 use crate::Health;
 
-/// How long another node may take.
+/// How long another node may take for each [`GROUPS_PER_TIMEOUT`] groups. A topic can have thousands of Kafka groups.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+const GROUPS_PER_TIMEOUT: usize = 1_000;
 
 /// What the leaders of a stream's shards have answered.
 pub(crate) struct Measured {
@@ -59,10 +60,11 @@ impl Health {
         };
         let elsewhere = stream.visible_shards().filter(|shard| !self.shards.leads(stream.id, shard.id));
         let hosts: BTreeSet<_> = elsewhere.flat_map(|shard| shard.hosts()).filter(|host| *host != self.id).collect();
+        let timeout = CALL_TIMEOUT * (1 + groups.len() / GROUPS_PER_TIMEOUT) as u32;
         let mut answers = FuturesUnordered::new();
         answers.push(self.measure_led(stream, groups, counted_bytes).map(Ok).boxed());
         for node in hosts.into_iter().filter_map(|host| catalog.node(host)) {
-            answers.push(self.node.client.measure_readers(&node.public_address, request.clone(), CALL_TIMEOUT).boxed());
+            answers.push(self.node.client.measure_readers(&node.public_address, request.clone(), timeout).boxed());
         }
         let mut measured = Measured { facts: vec![ReaderFacts::default(); groups.len()], missing };
         while !measured.missing.is_empty()

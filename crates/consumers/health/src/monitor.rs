@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::join;
 use parking_lot::Mutex;
 use thalweg_catalog::Stream;
 use thalweg_proto::permit::CallerPermit;
@@ -14,6 +15,7 @@ use thalweg_types::HashKey;
 
 use crate::Health;
 use crate::assess::{Observation, assess};
+use crate::refused_commits::add_refusals;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Streams that are measured at the same time.
@@ -45,7 +47,8 @@ async fn reported(health: &Health) -> Vec<Observation> {
     let reports = |stream: &&Arc<Stream>| {
         stream.serves() && stream.shard_for(HashKey::MIN).is_some_and(|shard| health.shards.leads(stream.id, shard.id))
     };
-    let streams: Vec<Arc<Stream>> = catalog.streams().filter(reports).cloned().collect();
+    let streams: Vec<&Arc<Stream>> = catalog.streams().filter(reports).collect();
+    let owned: Vec<Arc<Stream>> = streams.iter().copied().cloned().collect();
     let catalog = &catalog;
     let observe = |stream: Arc<Stream>| async move {
         match stream.name.is_internal() {
@@ -53,5 +56,9 @@ async fn reported(health: &Health) -> Vec<Observation> {
             false => health.observe(catalog, &stream, &|_, _| true, &CallerPermit::everything(), 0).await,
         }
     };
-    futures::stream::iter(streams).map(observe).buffered(STREAMS_AT_ONCE).concat().await
+    let observing = futures::stream::iter(owned).map(observe).buffered(STREAMS_AT_ONCE).concat();
+    let (mut seen, refused) = join(observing, health.refused_commits(catalog, &streams)).await;
+    // A controller without a leader has an alert of its own.
+    add_refusals(&mut seen, refused.unwrap_or_default());
+    seen
 }

@@ -135,7 +135,9 @@ fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFacts, now: Uni
         records_behind: waiting.records,
         has_more_records: waiting.has_more,
         records_uncounted: facts.records_uncounted,
-        millis_to_loss: age(facts.oldest_undone_ms).map(|age| group.keeps_records_ms(stream).saturating_sub(age)),
+        millis_to_loss: age(facts.oldest_undone_ms)
+            .filter(|_| !stream.has_unlimited_retention())
+            .map(|age| group.keeps_records_ms(stream).saturating_sub(age)),
         counts: reader_counts(facts.counts.as_ref()),
         has_partial_counts: group.has_partial_counts(),
         lacks_workers: facts.workers == Some(0),
@@ -195,7 +197,8 @@ fn of_kcl(application: KclApplication, stream: &Stream, now: UnixMillis) -> Obse
         stream: stream.name.to_string(),
         millis_behind,
         has_more_records: millis_behind > 0,
-        millis_to_loss: (millis_behind > 0).then(|| stream.retention_ms().saturating_sub(millis_behind)),
+        millis_to_loss: (millis_behind > 0 && !stream.has_unlimited_retention())
+            .then(|| stream.retention_ms().saturating_sub(millis_behind)),
         counts: ReaderCounts { done: Tally::new(records, now.minus_ms(silent_ms)), ..ReaderCounts::default() },
         lacks_workers,
         ..Observation::default()

@@ -52,7 +52,13 @@ fn of_schedule(
     let millis_behind = now.minus_ms(delay_ms).0.saturating_sub(progress.end.0);
     let oldest_needed = progress.end.minus_ms(over_ms).minus_ms(delay_ms);
     let needed_age_ms = now.0.saturating_sub(oldest_needed.0);
-    let retention_ms = schedule.tables.keys().filter_map(|name| Some(catalog.stream(name)?.retention_ms())).min();
+    let retention_ms = schedule
+        .tables
+        .keys()
+        .filter_map(|name| catalog.stream(name))
+        .filter(|stream| !stream.has_unlimited_retention())
+        .map(|stream| stream.retention_ms())
+        .min();
     let done_at = progress.done_at.unwrap_or(progress.end.minus_ms(every_ms));
     Observation {
         kind: ReaderKind::Schedule,

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use thalweg_catalog::{Catalog, ConsumerGroup, Stream};
 use thalweg_node_handles::catalog_with;
 use thalweg_proto::convert::stream_name;
@@ -19,9 +19,12 @@ use tonic::{Request, Response, Status};
 use crate::Health;
 use crate::assess::{Observation, assess};
 use crate::observe::{kind_of, name_of};
+use crate::refused_commits::add_refusals;
 
 /// Streams of one page. They are measured at the same time.
 const PAGE_STREAMS: usize = 32;
+/// A page ends early with the stream at which it reaches this many groups, so that it fits into one message.
+const PAGE_GROUPS: usize = 2_000;
 /// How much of a stream is read to count the waiting records of one reader, and of each reader in a list.
 const COUNTED_BYTES_NAMED: usize = 4 * 1024 * 1024;
 const COUNTED_BYTES_LISTED: usize = 256 * 1024;
@@ -68,22 +71,51 @@ impl Selection {
         stream.serves()
             && !stream.name.is_internal()
             && self.has_stream(stream.name.as_str())
-            && (stream.groups.values().any(is_selected) || self.has_kind(ReaderKind::Kcl, Some(stream)))
+            && (stream.groups.values().any(is_selected)
+                || self.has_kind(ReaderKind::Kcl, Some(stream))
+                || self.may_have_kafka_groups(stream))
     }
+
+    /// The catalog lacks the groups that have never been able to commit.
+    fn may_have_kafka_groups(&self, stream: &Stream) -> bool {
+        stream.settings.partitions.is_some() && self.has_kind(ReaderKind::Group, Some(stream))
+    }
+}
+
+/// The streams of one page, and the token of the next page.
+fn page<'c>(streams: impl Iterator<Item = &'c Arc<Stream>>) -> (Vec<&'c Arc<Stream>>, String) {
+    let mut page = Vec::new();
+    let mut groups = 0;
+    for stream in streams {
+        page.push(stream);
+        groups += stream.groups.len();
+        if page.len() == PAGE_STREAMS || groups >= PAGE_GROUPS {
+            return (page, stream.name.to_string());
+        }
+    }
+    (page, String::new())
 }
 
 impl Health {
     async fn list(&self, selection: Selection) -> Result<ListReadersResponse, WireError> {
         let catalog = self.node.catalog.borrow().clone();
         let is_selected = |stream: &&Arc<Stream>| selection.may_have_readers(stream);
-        let streams: Vec<_> = match selection.request.after.as_str() {
-            "" => catalog.streams().filter(is_selected).take(PAGE_STREAMS).collect(),
-            after => catalog.streams_after(&stream_name(after)?).filter(is_selected).take(PAGE_STREAMS).collect(),
+        let (streams, next) = match selection.request.after.as_str() {
+            "" => page(catalog.streams().filter(is_selected)),
+            after => page(catalog.streams_after(&stream_name(after)?).filter(is_selected)),
         };
         let observing: Vec<_> = streams.iter().map(|stream| self.selected(&catalog, stream, &selection)).collect();
-        let mut seen = join_all(observing).await.concat();
-        let next = streams.get(PAGE_STREAMS - 1).map(|last| last.name.to_string()).unwrap_or_default();
+        let topics: Vec<_> = streams.iter().copied().filter(|stream| selection.may_have_kafka_groups(stream)).collect();
+        let (seen, refused) = join(join_all(observing), self.refused_commits(&catalog, &topics)).await;
+        let mut seen = seen.concat();
         let mut problems = Vec::new();
+        match refused {
+            Ok(mut refused) => {
+                refused.retain(|refused| selection.has_name(&refused.group));
+                add_refusals(&mut seen, refused);
+            }
+            Err(problem) => problems.push(problem),
+        }
         if next.is_empty() && selection.has_kind(ReaderKind::Schedule, None) {
             let is_selected = |seen: &Observation| selection.has_name(&seen.name) && selection.has_stream(&seen.stream);
             match self.schedules(&catalog).await {
