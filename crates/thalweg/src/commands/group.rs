@@ -7,9 +7,9 @@ mod show;
 
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
-use thalweg_client::readers::ReaderKind;
-use thalweg_client::{GroupStart, MoveEffect, SequenceNumber, ShardId, ShardStart, StartPosition, StreamName};
-use thalweg_types::{Clock, SystemClock};
+use thalweg_client::readers::{ReaderKind, ReaderState};
+use thalweg_client::{GroupStart, MoveEffect, Reason, SequenceNumber, ShardId, ShardStart, StartPosition, StreamName};
+use thalweg_types::{Clock, SystemClock, visible};
 
 use super::job::LsArgs;
 use crate::cli::{ConnectArgs, OutputArgs};
@@ -30,7 +30,7 @@ pub(crate) enum GroupCommand {
     /// The table also shows KCL applications.
     #[command(visible_alias = "list")]
     Ls(LsArgs),
-    /// Show a group's members, its position in each shard and its lag
+    /// Show a group's members, and its position and lag in each shard or partition
     #[command(visible_alias = "show")]
     #[command(override_usage = usage("describe"))]
     Describe(NameArgs),
@@ -52,7 +52,7 @@ fn usage(verb: &str) -> String {
 /// Names a group, as `NAME --stream STREAM`, `STREAM NAME` or `STREAM/NAME`.
 #[derive(Args, Debug)]
 struct GroupArgs {
-    /// Name of the group, which is unique within its stream (letters, digits, `_`, `-` and `.`)
+    /// Name of the group, which is unique within its stream (letters, digits, `_`, `-` and `.`; Kafka clients may use others)
     #[arg(value_name = "GROUP", value_parser = names::plain)]
     first: String,
     #[arg(value_name = "GROUP", value_parser = names::plain, hide = true, conflicts_with = "stream")]
@@ -67,7 +67,7 @@ impl GroupArgs {
         let (stream, name) = match (&self.stream, &self.second) {
             (Some(stream), _) => return Ok((stream.clone(), self.first.clone())),
             (None, Some(name)) => (self.first.as_str(), name.as_str()),
-            (None, None) => self.first.rsplit_once('/').ok_or_else(|| {
+            (None, None) => split_stream(&self.first).ok_or_else(|| {
                 Failure::usage(
                     "the group's stream is missing: add --stream STREAM; `thalweg group ls` lists all groups",
                 )
@@ -75,6 +75,12 @@ impl GroupArgs {
         };
         Ok((stream.parse::<StreamArg>().map_err(Failure::usage)?, name.to_owned()))
     }
+}
+
+/// Splits `STREAM/NAME`. The ARN of a stream contains one slash, and the name of a Kafka group any number.
+fn split_stream(both: &str) -> Option<(&str, &str)> {
+    let (slash, _) = both.match_indices('/').nth(usize::from(both.starts_with("arn:")))?;
+    Some((&both[..slash], &both[slash + 1..]))
 }
 
 /// Arguments of `thalweg group create`.
@@ -172,16 +178,7 @@ pub(crate) async fn run(command: GroupCommand) -> anyhow::Result<()> {
             show::groups(&[(StreamName::clone(&stream), created)], None, output.format())
         }
         GroupCommand::Ls(args) => list::run(args).await,
-        GroupCommand::Describe(args) => {
-            let (stream, group) = args.group.stream_and_name()?;
-            let cluster = args.connect.open_for(&stream).await?;
-            let doing = format!("describing the consumer group `{group}`");
-            let groups = cluster.client().groups();
-            let (described, clients) = cluster.wait(doing, groups.describe_with_clients(&stream, &group)).await?;
-            let health =
-                cluster.health(|all| all.of_kind(ReaderKind::Group).of_stream(Some(&stream)).named(&group)).await;
-            show::group(&described, &clients, health.first(), args.output.format())
-        }
+        GroupCommand::Describe(args) => describe(args).await,
         GroupCommand::Seek(args) => seek(args).await,
         GroupCommand::Delete(args) => {
             let (stream, group) = args.group.stream_and_name()?;
@@ -199,6 +196,22 @@ pub(crate) async fn run(command: GroupCommand) -> anyhow::Result<()> {
             Ok(())
         }
     }
+}
+
+async fn describe(args: NameArgs) -> anyhow::Result<()> {
+    let (stream, group) = args.group.stream_and_name()?;
+    let cluster = args.connect.open_for(&stream).await?;
+    let doing = format!("describing the consumer group `{group}`");
+    let groups = cluster.client().groups();
+    let health = || cluster.health(|all| all.of_kind(ReaderKind::Group).of_stream(Some(&stream)).named(&group));
+    let described = cluster.wait(doing, groups.describe_with_partitions(&stream, &group)).await;
+    if described.as_ref().is_err_and(|error| error.reason() == Some(Reason::GroupNotFound))
+        && let Some(refused) = health().await.iter().find(|health| health.state() == ReaderState::Failing)
+    {
+        tell(&format!("Kafka clients use this group, but {}", visible(refused.reason())));
+    }
+    let (described, kafka) = described?;
+    show::group(&described, &kafka, health().await.first(), args.output.format())
 }
 
 /// Where a group is moved.
@@ -249,7 +262,13 @@ async fn seek(args: SeekArgs) -> anyhow::Result<()> {
         let effect = format!("{}; starting from {}, {effect}", show::summary(&present), shown(to));
         confirm::by_typing("move the consumer group", &group, &effect, yes)?;
     }
-    let (doing, look) = (format!("moving `{group}`"), format!("thalweg group describe {group} --stream {stream}"));
+    let doing = format!("moving `{group}`");
+    // The name of a Kafka group may contain characters that a shell interprets.
+    let is_plain = group.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.:".contains(&byte));
+    let look = match is_plain && !group.starts_with('-') {
+        true => format!("thalweg group describe {group} --stream {stream}"),
+        false => format!("thalweg group ls --stream {stream}"),
+    };
     let moved = match to {
         Move::InAll(start) => cluster.change(doing, &look, groups.seek(&stream, &group, start)).await?,
         Move::In(shard, start) => {
@@ -265,5 +284,18 @@ fn shown(to: Move) -> String {
         Move::In(shard, ShardStart::Common(start)) => format!("{} in {shard}", show::start(start)),
         Move::In(shard, ShardStart::At(_)) => format!("the specified record in {shard}"),
         Move::In(shard, ShardStart::After(_)) => format!("the record after the specified one in {shard}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_group_may_contain_slashes_after_its_stream() {
+        assert_eq!(split_stream("orders/eu/billing"), Some(("orders", "eu/billing")));
+        let arn = "arn:aws:kinesis:eu-west-1:123456789012:stream/orders";
+        assert_eq!(split_stream(&format!("{arn}/eu/billing")), Some((arn, "eu/billing")));
+        assert_eq!([split_stream("billing"), split_stream(arn)], [None, None]);
     }
 }

@@ -5,7 +5,7 @@ use thalweg_client::history::HistoryOf;
 use thalweg_client::readers::{ReaderHealth, ReaderKind, ReaderState};
 use thalweg_client::traffic::{KeysOf, StreamTraffic};
 use thalweg_client::triggers::RETRIES_ENDLESS;
-use thalweg_client::{GroupShard, GroupShardState, KafkaClient, MemberState, ShardId, StreamName};
+use thalweg_client::{GroupShard, GroupShardState, KafkaClient, KafkaGroup, MemberState, Reason, ShardId, StreamName};
 
 use super::{charts, functions, record};
 use crate::answer::{Answer, PageError};
@@ -33,17 +33,33 @@ struct Subject {
 }
 
 pub(super) async fn group(visit: &Visit) -> Result<Answer, PageError> {
-    let (stream, name) = (visit.query.stream()?, visit.query.required::<String>("name")?);
-    let (described, clients) = visit.client.groups().describe_with_clients(&stream, &name).await?;
+    let (stream, name) = (visit.query.stream()?, visit.query.group()?);
+    let described = visit.client.groups().describe_with_partitions(&stream, &name).await;
+    let health = visit.health(ReaderKind::Group, &stream, &name).await;
+    let (described, kafka) = match described {
+        Err(error) if error.reason() == Some(Reason::GroupNotFound) && health.is_kafka => {
+            return Ok(never_committed(visit, &stream, &health));
+        }
+        described => described?,
+    };
     let facts = html! {
         @if described.group.is_kafka { (fact("Protocol", "Kafka")) }
         (fact("Created", units::instant(described.group.created_at)))
         @if let Some(filter) = &described.group.filter { (fact("Filter", html! { code { (text::line(filter)) } })) }
     };
     let buttons = changes::button(visit, Action::Seek, Some(&stream), |link| link.with("name", &name));
-    let health = visit.health(ReaderKind::Group, &stream, &name).await;
-    let progress = Progress::of_group(described, clients);
+    let progress = Progress::of_group(described, kafka);
     Ok(render(visit, Subject { kind: ReaderKind::Group, health, name, stream, progress, facts, buttons }).await)
+}
+
+/// A Kafka group whose commits have all been refused, so that it was never created.
+fn never_committed(visit: &Visit, stream: &StreamName, health: &ReaderHealth) -> Answer {
+    let content = html! {
+        div.heading { h2 { span.faint { "Kafka group " } (text::line(&health.name)) " " (health::label(health)) } }
+        (health::section(health))
+        p { "The group has no saved offsets. When its consumers restart, they begin where " code { "auto.offset.reset" } " tells them to." }
+    };
+    Frame::of_reader(stream, &health.name).refreshed(10).around(visit, content)
 }
 
 pub(super) async fn delivery(visit: &Visit) -> Result<Answer, PageError> {
@@ -125,7 +141,7 @@ async fn render(visit: &Visit, subject: Subject) -> Answer {
         _ => visit.command("trigger describe"),
     };
     let content = html! {
-        div.heading { h2 { span.faint { (text::message(if progress.clients.is_some() { "Kafka group" } else { kind.name() })) " " } (text::line(name)) " " (health::label(health)) } p.buttons { (buttons) } }
+        div.heading { h2 { span.faint { (text::message(if progress.kafka.is_some() { "Kafka group" } else { kind.name() })) " " } (text::line(name)) " " (health::label(health)) } p.buttons { (buttons) } }
         dl.figures {
             (parts::figure("Behind", units::duration(lag.millis_behind)))
             (parts::figure("Records waiting", if health.name.is_empty() { units::waiting(lag.records, true) } else { health::waiting(health) }))
@@ -140,7 +156,7 @@ async fn render(visit: &Visit, subject: Subject) -> Answer {
             }
         }
         (charts::section(visit, kind.name(), HistoryOf::Reader(stream, *kind, name)).await)
-        @if let Some(clients) = &progress.clients { (kafka_clients(clients)) } @else { (members(&subject)) }
+        @if let Some(kafka) = &progress.kafka { (kafka_clients(&kafka.clients)) (partitions(kafka)) } @else { (members(&subject)) }
         (shards(visit, &subject))
         div.columns { section { h2 { "Settings" } dl.facts { (facts) } } (parts::commands(&[command.argument(name)])) }
     };
@@ -163,7 +179,7 @@ fn sentences(visit: &Visit, Subject { kind, name, stream, progress, .. }: &Subje
             Cause::Problem { node, text: problem } => { strong { (text::line(node)) } ": " (text::message(problem)) }
             Cause::NoLeader(shards) => { strong { "No leader is responding for " (list(shards)) "." } " See the " a href="cluster" { "cluster" } "." }
             Cause::NoCoordinator => { strong { "Its members are unknown." } " The controller’s leader, which tracks them, is not responding. See the " a href="cluster" { "cluster" } "." }
-            Cause::NoMember if progress.clients.is_some() => {
+            Cause::NoMember if progress.kafka.is_some() => {
                 strong { "No Kafka client is a member." } " Start a consumer with " code { "group.id=" (text::line(name)) } ". It resumes from the committed offsets. A consumer that assigns its partitions manually is not a member, so its activity appears only under “Last success”."
             }
             Cause::NoMember => { strong { "No worker is connected." } " Start the program that reads as this group. It resumes where the group stopped." }
@@ -179,9 +195,9 @@ fn sentences(visit: &Visit, Subject { kind, name, stream, progress, .. }: &Subje
             Cause::Slow(shards) => {
                 strong { "It has not caught up in " (list(shards)) "." } " If the lag shown below is falling, it is catching up. "
                 @if progress.is_job { "Otherwise the receiver is too slow for the stream." }
-                @else if let Some(clients) = &progress.clients {
+                @else if let Some(kafka) = &progress.kafka {
                     "Otherwise check that the consumers commit, and make them faster"
-                    @if clients.iter().any(|client| client.partitions.len() > 1) { " or start more: some read several partitions" } "."
+                    @if kafka.clients.iter().any(|client| client.partitions.len() > 1) { " or start more: some read several partitions" } "."
                 }
                 @else if progress.members.iter().any(|member| member.shards.len() > 1) { "Otherwise start more workers: some read several shards." }
                 @else { "Otherwise make the handler faster, or split these shards: additional workers would be idle." }
@@ -248,6 +264,32 @@ fn kafka_clients(clients: &[KafkaClient]) -> Markup {
                 h2 { "Members" }
                 (parts::table("Members", &["Name", "Host", "Partitions"], rows))
                 @if clients.len() > ROWS_SHOWN { p.caption { "The first " (ROWS_SHOWN) " of " (clients.len()) "." } }
+            }
+        }
+    }
+}
+
+fn partitions(kafka: &KafkaGroup) -> Markup {
+    let rows = html! {
+        @for partition in kafka.furthest_behind(ROWS_SHOWN) {
+            tr {
+                th scope="row" { (partition.partition) }
+                td.clip.short { @if let Some(member) = &partition.member { (text::line(member)) } @else { span.faint { "none" } } }
+                td.n { @if let Some(offset) = partition.committed_offset { (offset) } @else { span.faint { "none" } } }
+                td.n { (partition.end_offset) }
+                td.n { (units::number(partition.records_behind)) }
+            }
+        }
+    };
+    let headings = ["Partition", "Read by", "#Committed offset", "#End offset", "#Records waiting"];
+    html! {
+        section #partitions {
+            h2 { "Partitions" }
+            (parts::table("Partitions", &headings, rows))
+            @if kafka.partitions.len() > ROWS_SHOWN { p.caption { "The " (ROWS_SHOWN) " of " (kafka.partitions.len()) " with the most records waiting." } }
+            @if kafka.unknown_partitions > 0 { p.caption { "Partitions not shown, because a leader did not report them: " (kafka.unknown_partitions) "." } }
+            @if kafka.uncommitted_partitions() > 0 {
+                p.caption { "In a partition without a commit, all records count as waiting. If the consumers skip them on purpose (" code { "auto.offset.reset=latest" } "), move the group to the latest record." }
             }
         }
     }

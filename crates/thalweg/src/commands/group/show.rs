@@ -1,17 +1,22 @@
 //! Prints consumer groups, their members and their positions.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use thalweg_cli::health::{self, ReaderListing};
-use thalweg_client::readers::ReaderHealth;
+use thalweg_client::readers::{ReaderHealth, ReaderState};
 use thalweg_client::{
-    ConsumerGroup, GroupDescription, GroupMember, GroupShard, GroupShardState, GroupStart, KafkaClient, KclApplication,
-    Lag, MemberState, StreamName,
+    ConsumerGroup, GroupDescription, GroupMember, GroupPartition, GroupShard, GroupShardState, GroupStart, KafkaClient,
+    KafkaGroup, KclApplication, Lag, MemberState, StreamName,
 };
 use thalweg_types::visible;
 
 use crate::cli::Format;
 use crate::human;
-use crate::output::{Listing, print_facts, print_text};
+use crate::output::{Listing, print_facts, print_text, tell};
+
+/// Most partitions in the table. JSON has all.
+const PARTITIONS_SHOWN: usize = 100;
 
 /// Where a group starts, as the command line takes it.
 pub(super) fn start(start: GroupStart) -> String {
@@ -39,8 +44,16 @@ pub(super) fn groups(
     health: Option<&[ReaderHealth]>,
     format: Format,
 ) -> anyhow::Result<()> {
+    // A Kafka group is created by its first accepted commit. Until then, only its health reports it.
+    let created = BTreeSet::from_iter(groups.iter().map(|(stream, group)| (stream.as_str(), group.name.as_str())));
+    let is_refused = |it: &&ReaderHealth| {
+        it.is_kafka
+            && it.state() == ReaderState::Failing
+            && !created.contains(&(it.stream_name.as_str(), it.name.as_str()))
+    };
+    let refused = Vec::from_iter(health.unwrap_or_default().iter().filter(is_refused));
     // Scripts cut the table at spaces, so the column is there only where it says something.
-    let has_kafka = groups.iter().any(|(_, group)| group.is_kafka);
+    let has_kafka = !refused.is_empty() || groups.iter().any(|(_, group)| group.is_kafka);
     let mut header = vec!["GROUP", "STREAM", "START", "CREATED"];
     header.extend(has_kafka.then_some("PROTOCOL"));
     let mut listing = ReaderListing::new(&header, health);
@@ -51,6 +64,21 @@ pub(super) fn groups(
         let mut object = object(group);
         object["stream"] = stream.as_str().into();
         listing.push(cells, object, false);
+    }
+    for ReaderHealth { name, stream_name, .. } in refused {
+        let cells = [name.as_str(), stream_name.as_str(), "-", "-", "kafka"].map(str::to_owned);
+        // Each field keeps the type that scripts expect.
+        let object = json!({
+            "group": name,
+            "stream": stream_name,
+            "start": "",
+            "start_time": null,
+            "created": "",
+            "generation": 0,
+            "where": null,
+            "is_kafka": true,
+        });
+        listing.push(cells.to_vec(), object, false);
     }
     Ok(listing.print(format)?)
 }
@@ -117,7 +145,7 @@ fn counted(records: u64, has_more: bool) -> String {
 
 pub(super) fn group(
     described: &GroupDescription,
-    clients: &[KafkaClient],
+    kafka: &KafkaGroup,
     health: Option<&ReaderHealth>,
     format: Format,
 ) -> anyhow::Result<()> {
@@ -131,16 +159,20 @@ pub(super) fn group(
     whole["bytes_behind"] = json!(lag.bytes);
     whole["seconds_to_loss"] = json!(lag.millis_to_loss.map(|millis| millis / 1_000));
     whole["members"] = members.iter().map(member_object).collect();
-    for (place, client) in clients.iter().enumerate() {
+    for (place, client) in kafka.clients.iter().enumerate() {
         whole["members"][place]["host"] = json!(client.host);
         whole["members"][place]["partitions"] = json!(client.partitions);
     }
     whole["shards"] = shards.iter().map(shard_object).collect();
+    if group.is_kafka {
+        whole["partitions"] = kafka.partitions.iter().map(partition_object).collect();
+        whole["unknown_partitions"] = json!(kafka.unknown_partitions);
+    }
     if format == Format::Json {
         return Ok(print_text(&format!("{whole}\n"))?);
     }
     let mut facts = vec![
-        ("group", group.name.clone()),
+        ("group", visible(&group.name).to_string()),
         ("start", start(group.start)),
         ("behind", if lag.records == 0 { "no".to_owned() } else { duration(lag.millis_behind) }),
         ("records left", counted(lag.records, lag.has_more)),
@@ -152,7 +184,7 @@ pub(super) fn group(
     facts.extend(health::facts(health, false));
     print_facts(format, &facts, &whole)?;
     print_text("\n")?;
-    if group.is_kafka { kafka_clients(clients) } else { workers(members) }.print(format)?;
+    if group.is_kafka { kafka_clients(&kafka.clients) } else { workers(members) }.print(format)?;
     print_text("\n")?;
     let mut listing =
         Listing::new(&["SHARD", "STATE", "MEMBER", "BEHIND", "RECORDS LEFT", "BYTES LEFT", "FIRST LOSS IN"]);
@@ -171,7 +203,53 @@ pub(super) fn group(
             shard_object(shard),
         );
     }
-    Ok(listing.print(format)?)
+    listing.print(format)?;
+    if group.is_kafka {
+        print_partitions(kafka)?;
+    }
+    Ok(())
+}
+
+fn print_partitions(kafka: &KafkaGroup) -> std::io::Result<()> {
+    let mut listing = Listing::new(&["PARTITION", "COMMITTED OFFSET", "END OFFSET", "RECORDS LEFT", "MEMBER"]);
+    for partition in kafka.furthest_behind(PARTITIONS_SHOWN) {
+        let cells = vec![
+            partition.partition.to_string(),
+            partition.committed_offset.map_or_else(|| "none".to_owned(), |offset| offset.to_string()),
+            partition.end_offset.to_string(),
+            partition.records_behind.to_string(),
+            visible(partition.member.as_deref().unwrap_or("-")).to_string(),
+        ];
+        listing.push(cells, Value::Null);
+    }
+    print_text("\n")?;
+    listing.print(Format::Table)?;
+    let all = kafka.partitions.len();
+    if all > PARTITIONS_SHOWN {
+        tell(&format!(
+            "these are the {PARTITIONS_SHOWN} of {all} partitions with the most records left; -o json lists all"
+        ));
+    }
+    if kafka.unknown_partitions > 0 {
+        tell(&format!("partitions not shown, because a leader did not report them: {}", kafka.unknown_partitions));
+    }
+    if kafka.uncommitted_partitions() > 0 {
+        tell(
+            "in a partition without a commit, all records count as left. If the consumers skip them on purpose \
+             (`auto.offset.reset=latest`), move the group with `thalweg group seek --to latest`",
+        );
+    }
+    Ok(())
+}
+
+fn partition_object(partition: &GroupPartition) -> Value {
+    json!({
+        "partition": partition.partition,
+        "committed_offset": partition.committed_offset,
+        "end_offset": partition.end_offset,
+        "records_behind": partition.records_behind,
+        "member": partition.member,
+    })
 }
 
 fn workers(members: &[GroupMember]) -> Listing {
