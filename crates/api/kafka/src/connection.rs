@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
-use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest, FetchRequest, OffsetFetchRequest, ProduceRequest};
+use kafka_protocol::messages::{
+    ApiKey, ConsumerGroupHeartbeatResponse, DescribeConfigsRequest, FetchRequest, OffsetFetchRequest, ProduceRequest,
+};
 use kafka_protocol::protocol::StrBytes;
 use thalweg_access::{Peer, cut_for_log};
 use thalweg_catalog::{Catalog, Stream};
@@ -18,13 +20,13 @@ use thalweg_types::{StreamName, visible};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::time::timeout;
 
-use crate::Kafka;
 use crate::failure::{Code, Failure, Result};
 use crate::login::Login;
 use crate::produce::Producers;
-use crate::read::Bookmarks;
+use crate::read::Fetcher;
 use crate::wire::parts::Parts;
-use crate::wire::{Request, text};
+use crate::wire::{Api, Request, text};
+use crate::{Kafka, Listener};
 
 /// The largest record and some more. Its first byte is 0.
 const FRAME_BYTES_MAX: usize = 12 * 1024 * 1024;
@@ -39,11 +41,12 @@ const LOG_LINES_PER_SECOND: u32 = 2;
 pub(crate) struct Session {
     pub(crate) front: Arc<Kafka>,
     pub(crate) peer: Peer,
+    pub(crate) listener: Listener,
     pub(crate) login: Login,
     pub(crate) producers: Producers,
-    pub(crate) bookmarks: Bookmarks,
-    /// The name and the version of the request that is being carried out, and how its client calls itself.
-    pub(crate) api: &'static str,
+    pub(crate) fetcher: Fetcher,
+    /// The kind and the version of the request that is being carried out, and how its client calls itself.
+    api: Option<&'static Api>,
     pub(crate) version: i16,
     pub(crate) client_id: StrBytes,
     /// The memory of the answer that is being written.
@@ -56,6 +59,7 @@ impl Kafka {
         self: Arc<Self>,
         io: impl AsyncRead + AsyncWrite + Unpin,
         peer: Peer,
+        listener: Listener,
         lacking: Option<&'static str>,
         stop: impl Future<Output = ()>,
     ) {
@@ -63,15 +67,16 @@ impl Kafka {
             producers: Producers::new(self.draw()),
             front: self,
             peer,
+            listener,
             login: Login::new(lacking),
-            bookmarks: Bookmarks::default(),
-            api: "",
+            fetcher: Fetcher::default(),
+            api: None,
             version: 0,
             client_id: StrBytes::default(),
             answer_memory: None,
         };
         if let Err(why) = session.run(BufReader::new(io), stop).await {
-            session.code::<()>(&Err(Code::InvalidRequest.because(format!("closing the connection: {why}"))));
+            session.report(Code::InvalidRequest, &format!("closing the connection: {why}"));
         }
     }
 }
@@ -91,7 +96,7 @@ impl Session {
                 length = timeout(IDLE_TIMEOUT, io.read_u32()) => length,
             };
             let Ok(Ok(length)) = length else { break };
-            self.api = "";
+            self.api = None;
             let Some((frame, memory)) = self.read_frame(&mut io, length as usize).await? else { break };
             let answer = match self.login.expects_bare_token() {
                 true => self.bare_token(&frame).await,
@@ -134,7 +139,7 @@ impl Session {
 
     /// The frame with the answer; empty if the client expects none.
     async fn answer(&mut self, request: Request) -> Result<Bytes, String> {
-        (self.api, self.version) = (request.api.name, request.version);
+        (self.api, self.version) = (Some(request.api), request.version);
         // A copy, so that the frame is not kept.
         if self.client_id != request.client_id {
             self.client_id = text(cut_for_log(&request.client_id));
@@ -164,35 +169,59 @@ impl Session {
             ApiKey::LeaveGroup => answer!(self.leave_group(request.decode()?)),
             ApiKey::SyncGroup => answer!(self.sync_group(request.decode()?).await),
             ApiKey::DescribeGroups => answer!(self.describe_groups(request.decode()?)),
-            ApiKey::ListGroups => answer!(self.list_groups()),
+            ApiKey::ListGroups => answer!(self.list_groups(&request.decode()?)),
             ApiKey::DeleteGroups => answer!(self.delete_groups(request.decode()?).await),
             ApiKey::SaslHandshake => answer!(self.handshake(&request.decode()?)),
             ApiKey::SaslAuthenticate => answer!(self.authenticate(&request.decode()?).await),
             ApiKey::CreateTopics => answer!(self.create_topics(request.decode()?).await),
             ApiKey::DeleteTopics => answer!(self.delete_topics(request.decode()?).await),
-            ApiKey::CreatePartitions => answer!(self.create_partitions(request.decode()?)),
+            ApiKey::CreatePartitions => answer!(self.create_partitions(request.decode()?).await),
+            ApiKey::AlterConfigs => answer!(self.alter_configs(request.decode()?).await),
+            ApiKey::IncrementalAlterConfigs => answer!(self.alter_configs_incrementally(request.decode()?).await),
+            ApiKey::DescribeAcls => answer!(self.describe_acls(&request.decode()?)),
+            ApiKey::DeleteRecords => answer!(self.delete_records(request.decode()?).await),
+            ApiKey::OffsetDelete => answer!(self.delete_offsets(request.decode()?).await),
+            ApiKey::ConsumerGroupHeartbeat => answer!(self.refuse_consumer_protocol()),
             ApiKey::DescribeConfigs => {
-                answer!(self.describe_configs(request.decode::<DescribeConfigsRequest>()?.distinct()?))
+                answer!(self.describe_configs(request.decode::<DescribeConfigsRequest>()?.distinct()?).await)
             }
             ApiKey::InitProducerId => answer!(self.init_producer(&request.decode()?)),
             _ => crate::metadata::api_versions(&request),
         };
-        self.front.calls.note(self.api, None);
+        self.front.calls.note(request.api.name, None);
         answer
     }
 
-    /// The error code of an outcome. A failure is counted and logged.
-    pub(crate) fn code<T>(&self, outcome: &Result<T>) -> i16 {
-        let Err(Failure { code, text }) = outcome else { return 0 };
-        self.front.calls.note_part(self.api, code.name());
-        if let Some(left_out) = (!text.is_empty()).then(|| self.front.log.take_line(LOG_LINES_PER_SECOND)).flatten() {
-            let (request, client, error) = (self.api, self.client_id.as_str(), code.name());
-            tracing::warn!(request, client, from = %self.peer.ip, error, why = text, left_out, "a Kafka request failed");
-        }
-        *code as i16
+    /// A Kafka broker on which that protocol is switched off gives the same code, so clients treat it as final.
+    fn refuse_consumer_protocol(&self) -> ConsumerGroupHeartbeatResponse {
+        let why = "Thalweg does not support `group.protocol=consumer`: set `group.protocol=classic`";
+        let (code, why) = self.code_and_text::<()>(&Err(Code::UnsupportedVersion.because(why)));
+        ConsumerGroupHeartbeatResponse::default().with_error_code(code).with_error_message(why)
     }
 
-    /// The same with its text, for the answers that have room for one.
+    /// The name of the request that is being carried out; empty between requests.
+    pub(crate) fn api_name(&self) -> &'static str {
+        self.api.map_or("", |api| api.name)
+    }
+
+    /// The error code of an outcome, as clients accept it for the current request. A failure is counted and logged.
+    pub(crate) fn code<T>(&self, outcome: &Result<T>) -> i16 {
+        let Err(Failure { code, text }) = outcome else { return 0 };
+        let code = self.api.map_or(*code, |api| code.in_response_to(api.key));
+        self.report(code, text);
+        code as i16
+    }
+
+    /// Counts a failure, and logs it if it has a text.
+    pub(crate) fn report(&self, code: Code, text: &str) {
+        self.front.calls.note_part(self.api_name(), code.name());
+        if let Some(left_out) = (!text.is_empty()).then(|| self.front.log.take_line(LOG_LINES_PER_SECOND)).flatten() {
+            let (request, client, error) = (self.api_name(), self.client_id.as_str(), code.name());
+            tracing::warn!(request, client, from = %self.peer.ip, error, why = text, left_out, "a Kafka request failed");
+        }
+    }
+
+    /// The error code of an outcome with its text, for the answers that have room for one.
     pub(crate) fn code_and_text<T>(&self, outcome: &Result<T>) -> (i16, Option<StrBytes>) {
         (self.code(outcome), outcome.as_ref().err().map(|failure| text(&failure.text)))
     }
@@ -211,9 +240,26 @@ impl Session {
     /// Runs a change in the name of the caller, and writes it to the audit log.
     pub(crate) async fn audited<T>(&self, stream: &StreamName, change: impl Future<Output = Result<T>>) -> Result<T> {
         let caller = thalweg_access::caller_name(self.login.key(), Some(self.peer));
+        let mut pending = PendingChange { session: self, stream: Some(stream) };
         let outcome = Origin { request_id: None, caller }.run(change).await;
+        pending.stream = None;
         self.audit(Some(stream), outcome.as_ref().map(drop).map_err(|failure| &*failure.text));
         outcome
+    }
+}
+
+/// Audits a change whose outcome the request has not waited for.
+struct PendingChange<'s> {
+    session: &'s Session,
+    /// `None` once the outcome is known.
+    stream: Option<&'s StreamName>,
+}
+
+impl Drop for PendingChange<'_> {
+    fn drop(&mut self) {
+        if self.stream.is_some() {
+            self.session.audit(self.stream, Err("the request ended first; the change may still be applied"));
+        }
     }
 }
 
@@ -234,8 +280,8 @@ pub(crate) fn serving(catalog: &Catalog, name: &StreamName) -> Result<Arc<Stream
         // A node that has just started knows no stream yet.
         None if catalog.cluster().is_none() => Err(Code::LeaderNotAvailable.into()),
         None => Err(Code::UnknownTopic.because(format!(
-            "stream `{name}` does not exist, and topics are not created automatically: run `thalweg stream create \
-             {name} --partitions 12`"
+            "stream `{name}` does not exist: run `thalweg stream create {name} --partitions 12`, or let clients create \
+             topics with the node setting `kafka_auto_create_topics`"
         ))),
     }
 }

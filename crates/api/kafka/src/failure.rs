@@ -1,6 +1,9 @@
 //! Errors as Kafka's clients know them, and the one place where those of the cluster become such errors.
 //!
-//! Most answers of the protocol have room for a code only. So the text also goes into the node's log.
+//! Most answers of the protocol have room for a code only. So the text also goes into the node's log. Handlers
+//! return the code that describes a failure best, and [`accepted`] translates it for the request.
+
+mod accepted;
 
 use thalweg_client::CallError;
 use thalweg_proto::errors::{Reason, WireError};
@@ -13,6 +16,9 @@ macro_rules! codes {
         pub(crate) enum Code { $($variant = $number,)* }
 
         impl Code {
+            #[cfg(test)]
+            const ALL: &[Code] = &[$(Code::$variant,)*];
+
             /// Its name in Kafka's documentation.
             pub(crate) fn name(self) -> &'static str {
                 match self { $(Code::$variant => $name,)* }
@@ -51,11 +57,14 @@ codes! {
     TopicExists = 36 "TOPIC_ALREADY_EXISTS",
     InvalidPartitions = 37 "INVALID_PARTITIONS",
     InvalidReplication = 38 "INVALID_REPLICATION_FACTOR",
+    InvalidAssignment = 39 "INVALID_REPLICA_ASSIGNMENT",
     InvalidConfig = 40 "INVALID_CONFIG",
     InvalidRequest = 42 "INVALID_REQUEST",
     PolicyViolation = 44 "POLICY_VIOLATION",
     OutOfOrder = 45 "OUT_OF_ORDER_SEQUENCE_NUMBER",
+    InvalidProducerEpoch = 47 "INVALID_PRODUCER_EPOCH",
     TransactionDenied = 53 "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
+    SecurityDisabled = 54 "SECURITY_DISABLED",
     Storage = 56 "KAFKA_STORAGE_ERROR",
     LoginFailed = 58 "SASL_AUTHENTICATION_FAILED",
     GroupNotEmpty = 68 "NON_EMPTY_GROUP",
@@ -64,6 +73,7 @@ codes! {
     MemberIdRequired = 79 "MEMBER_ID_REQUIRED",
     GroupFull = 81 "GROUP_MAX_SIZE_REACHED",
     FencedInstance = 82 "FENCED_INSTANCE_ID",
+    GroupSubscribed = 86 "GROUP_SUBSCRIBED_TO_TOPIC",
     InvalidRecord = 87 "INVALID_RECORD",
 }
 
@@ -95,15 +105,6 @@ impl Failure {
             "Thalweg does not support transactions: remove `transactional.id`; an idempotent producer still writes \
              each record once",
         )
-    }
-
-    /// The same as the answer of a coordinator, whose clients retry after other codes.
-    pub(crate) fn of_coordinator(self) -> Failure {
-        let code = match self.code {
-            Code::NotLeader | Code::LeaderNotAvailable | Code::TimedOut | Code::Storage => Code::CoordinatorLoading,
-            code => code,
-        };
-        Failure { code, ..self }
     }
 }
 

@@ -10,7 +10,7 @@
 //! coordinates all groups. Read in this order: [`connection`], [`produce`], [`read`], [`groups`].
 //!
 //! Holds: the requests of a connection are carried out one after the other, as in Kafka. The front has no task, timer or
-//! memory for a client that is not connected, except for the members of groups.
+//! memory for a client that is not connected, except for the members of groups and the raised epochs of producers.
 
 mod connection;
 mod failure;
@@ -25,14 +25,16 @@ mod wire;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use thalweg_access::{Access, CallCounts};
-use thalweg_memory::Budget;
+use thalweg_memory::{Budget, Purpose};
 use thalweg_node_handles::NodeHandles;
 use thalweg_proto::failure_log::LineLimit;
+use thalweg_types::Partitions;
 
-pub use groups::KafkaMember;
-pub use metadata::ClusterView;
+pub use groups::{KafkaMember, RefusedCommit};
+pub use metadata::{ClusterView, Listener, NodeAddresses};
 
 /// The first byte of a connection that speaks Kafka's protocol: that of the length of its first request.
 pub const FIRST_BYTE: u8 = 0;
@@ -47,12 +49,31 @@ pub struct KafkaParts {
     pub memory: Budget,
     /// Returns the nodes and the leaders as of now.
     pub cluster: Arc<dyn Fn() -> Arc<dyn ClusterView> + Send + Sync>,
+    /// How topics are created.
+    pub topics: TopicDefaults,
+}
+
+/// The node's settings for new topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TopicDefaults {
+    /// Whether a topic is created when a client first asks for it.
+    pub auto_create: bool,
+    /// The partitions of a topic whose creator specifies no count.
+    pub default_partitions: Partitions,
+}
+
+impl Default for TopicDefaults {
+    fn default() -> TopicDefaults {
+        TopicDefaults { auto_create: false, default_partitions: Partitions(1) }
+    }
 }
 
 /// The front of one node.
 pub struct Kafka {
     parts: KafkaParts,
     coordinator: groups::Coordinator,
+    fetch_memory: read::FetchMemory,
+    epochs: Mutex<produce::Epochs>,
     calls: Arc<CallCounts>,
     log: LineLimit,
     draws: AtomicU64,
@@ -62,8 +83,9 @@ impl Kafka {
     /// A front without connections.
     pub fn new(parts: KafkaParts) -> Arc<Kafka> {
         let calls = Arc::new(CallCounts::new(wire::APIS.iter().map(|api| api.name)));
-        let (coordinator, log, draws) = Default::default();
-        Arc::new(Kafka { parts, coordinator, calls, log, draws })
+        let (coordinator, epochs, log, draws) = Default::default();
+        let fetch_memory = read::FetchMemory::new(parts.memory.share(Purpose::Answers));
+        Arc::new(Kafka { parts, coordinator, fetch_memory, epochs, calls, log, draws })
     }
 
     /// The answered requests and their errors.

@@ -202,7 +202,7 @@ impl Session {
     }
 
     pub(crate) fn audit(&self, stream: Option<&StreamName>, outcome: Result<(), &str>) {
-        let (action, stream) = (&format!("kafka:{}", self.api), stream.map(StreamName::as_str));
+        let (action, stream) = (&format!("kafka:{}", self.api_name()), stream.map(StreamName::as_str));
         self.front
             .parts
             .access

@@ -4,7 +4,8 @@
 //! checked first. Record [`batch`]es are read and written here, because that crate keeps only one header of each name and
 //! [unpacks](codecs) without a bound.
 //!
-//! The versions end before the protocol's compact encoding. Clients ask which ones a server has, and all still know these.
+//! Clients ask which versions a server has, and all still know the older ones. A newer version is listed only if a client
+//! or a feature needs it.
 
 pub(crate) mod batch;
 mod codecs;
@@ -14,11 +15,11 @@ mod shape;
 
 use std::ops::RangeInclusive;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
-use shape::Field::{self, Blob, Fixed, List, Since, Text, Until};
+use shape::Field::{self, Blob, Fixed, List, Since, Text, Until, Values};
 
 /// One kind of request.
 pub(crate) struct Api {
@@ -28,6 +29,12 @@ pub(crate) struct Api {
     shape: &'static [Field],
 }
 
+impl Api {
+    fn is_flexible(&self, version: i16) -> bool {
+        self.key.request_header_version(version) >= 2
+    }
+}
+
 macro_rules! apis {
     ($($key:ident $versions:expr, $shape:expr;)*) => {
         pub(crate) const APIS: &[Api] =
@@ -35,20 +42,20 @@ macro_rules! apis {
     };
 }
 
-const NUMBERS: Field = List(&[Fixed(4)]);
-const NAMES: Field = List(&[Text]);
+const NUMBERS: Field = Values(&Fixed(4));
+const NAMES: Field = Values(&Text);
 
 apis! {
     Produce 3..=8, [Text, Fixed(6), List(&[Text, List(&[Fixed(4), Blob])])];
-    Fetch 4..=11, [
+    Fetch 4..=12, [
         Fixed(17),
         Since(7, &Fixed(8)),
-        List(&[Text, List(&[Fixed(16), Since(5, &Fixed(8)), Since(9, &Fixed(4))])]),
+        List(&[Text, List(&[Fixed(16), Since(5, &Fixed(8)), Since(9, &Fixed(4)), Since(12, &Fixed(4))])]),
         Since(7, &List(&[Text, NUMBERS])),
         Since(11, &Text),
     ];
-    ListOffsets 1..=5, [Fixed(4), Since(2, &Fixed(1)), List(&[Text, List(&[Fixed(12), Since(4, &Fixed(4))])])];
-    Metadata 0..=8, [NAMES, Since(4, &Fixed(1)), Since(8, &Fixed(2))];
+    ListOffsets 1..=7, [Fixed(4), Since(2, &Fixed(1)), List(&[Text, List(&[Fixed(12), Since(4, &Fixed(4))])])];
+    Metadata 0..=8, [List(&[Text]), Since(4, &Fixed(1)), Since(8, &Fixed(2))];
     OffsetCommit 2..=7, [
         Text,
         Fixed(4),
@@ -64,16 +71,23 @@ apis! {
     LeaveGroup 0..=3, [Text, Until(2, &Text), Since(3, &List(&[Text, Text]))];
     SyncGroup 0..=3, [Text, Fixed(4), Text, Since(3, &Text), List(&[Text, Blob])];
     DescribeGroups 0..=4, [NAMES, Since(3, &Fixed(1))];
-    ListGroups 0..=2, [];
+    ListGroups 0..=5, [Since(4, &NAMES), Since(5, &NAMES)];
     SaslHandshake 0..=1, [Text];
     ApiVersions 0..=3, [];
-    CreateTopics 2..=4, [List(&[Text, Fixed(6), List(&[Fixed(4), NUMBERS]), List(&[Text, Text])]), Fixed(5)];
+    CreateTopics 2..=5, [List(&[Text, Fixed(6), List(&[Fixed(4), NUMBERS]), List(&[Text, Text])]), Fixed(5)];
     DeleteTopics 1..=3, [NAMES, Fixed(4)];
     InitProducerId 0..=1, [Text, Fixed(4)];
     DescribeConfigs 1..=3, [List(&[Fixed(1), Text, NAMES]), Fixed(1), Since(3, &Fixed(1))];
     SaslAuthenticate 0..=1, [Blob];
     CreatePartitions 0..=1, [List(&[Text, Fixed(4), List(&[NUMBERS])]), Fixed(5)];
     DeleteGroups 0..=1, [NAMES];
+    DeleteRecords 0..=2, [List(&[Text, List(&[Fixed(12)])]), Fixed(4)];
+    DescribeAcls 1..=3, [Fixed(1), Text, Fixed(1), Text, Text, Fixed(2)];
+    AlterConfigs 0..=2, [List(&[Fixed(1), Text, List(&[Text, Text])]), Fixed(1)];
+    IncrementalAlterConfigs 0..=1, [List(&[Fixed(1), Text, List(&[Text, Fixed(1), Text])]), Fixed(1)];
+    OffsetDelete 0..=0, [Text, List(&[Text, List(&[Fixed(4)])])];
+    // It is never decoded, and always refused. If it is not listed, librdkafka waits for ever without an error.
+    ConsumerGroupHeartbeat 0..=1, [];
 }
 
 /// A request whose header is read.
@@ -99,6 +113,10 @@ impl Request {
         if !api.versions.contains(&version) && api.key != ApiKey::ApiVersions {
             return Err(format!("version {version} of {} is not supported: upgrade the client", api.name));
         }
+        if api.versions.contains(&version) && api.is_flexible(version) {
+            let tagged = shape::tagged_bytes(&frame).map_err(|why| format!("malformed request header: {why}"))?;
+            frame.advance(tagged);
+        }
         let client_id = header.client_id.unwrap_or_default();
         Ok(Request { api, version, client_id, correlation_id: header.correlation_id, body: frame })
     }
@@ -106,17 +124,21 @@ impl Request {
     /// The message. Its texts and blobs share the memory of the frame.
     pub(crate) fn decode<M: Decodable>(&self) -> Result<M, String> {
         let malformed = |why: &dyn std::fmt::Display| format!("malformed {} request: {why}", self.api.name);
-        shape::check(&self.body, self.api.shape, self.version).map_err(|why| malformed(&why))?;
+        shape::check(&self.body, self.api.shape, self.version, self.api.is_flexible(self.version))
+            .map_err(|why| malformed(&why))?;
         M::decode(&mut self.body.clone(), self.version).map_err(|error| malformed(&error))
     }
 
     /// The frame with an answer in this version.
     pub(crate) fn answer(&self, message: &impl Encodable, version: i16) -> Result<Bytes, String> {
         let failed = |error| format!("cannot encode the {} response: {error}", self.api.name);
-        let bytes = message.compute_size(version).map_err(failed)? + size_of::<i32>();
+        // A flexible header ends with its number of tagged fields.
+        let tagged: &[u8] = if self.api.key.response_header_version(version) > 0 { &[0] } else { &[] };
+        let bytes = size_of::<i32>() + tagged.len() + message.compute_size(version).map_err(failed)?;
         let mut frame = BytesMut::with_capacity(size_of::<i32>() + bytes);
         frame.put_u32(bytes as u32);
         frame.put_i32(self.correlation_id);
+        frame.put_slice(tagged);
         message.encode(&mut frame, version).map_err(failed)?;
         Ok(frame.freeze())
     }
@@ -134,6 +156,9 @@ mod tests {
 
     use super::*;
 
+    /// The count, a tag that no message knows, the size and the value.
+    const ONE_TAGGED_FIELD: [u8; 4] = [1, 99, 1, 7];
+
     /// How many bytes the library leaves, if it decodes the message.
     fn rest(api: &Api, version: i16, body: &[u8]) -> Option<usize> {
         macro_rules! by_key {
@@ -141,7 +166,7 @@ mod tests {
                 let mut body = Bytes::copy_from_slice(body);
                 let is_decoded = match api.key {
                     $(ApiKey::$key => $message::decode(&mut body, version).is_ok(),)*
-                    ApiKey::ApiVersions => true,
+                    ApiKey::ApiVersions | ApiKey::ConsumerGroupHeartbeat => return Some(0),
                     key => panic!("{key:?} is not tested"),
                 };
                 is_decoded.then_some(body.len())
@@ -155,28 +180,36 @@ mod tests {
             CreateTopics CreateTopicsRequest DeleteTopics DeleteTopicsRequest InitProducerId InitProducerIdRequest
             DescribeConfigs DescribeConfigsRequest SaslAuthenticate SaslAuthenticateRequest
             CreatePartitions CreatePartitionsRequest DeleteGroups DeleteGroupsRequest
+            DeleteRecords DeleteRecordsRequest DescribeAcls DescribeAclsRequest AlterConfigs AlterConfigsRequest
+            IncrementalAlterConfigs IncrementalAlterConfigsRequest OffsetDelete OffsetDeleteRequest
         )
     }
 
     /// A message whose numbers would be huge lists if a decoder took them for counts.
-    fn example(fields: &[Field], version: i16) -> Vec<u8> {
-        let bytes = |field: &Field| match *field {
+    fn example(fields: &[Field], version: i16, is_flexible: bool) -> Vec<u8> {
+        let tagged = if is_flexible { &ONE_TAGGED_FIELD[..] } else { &[] };
+        fields.iter().flat_map(|field| example_of(*field, version, is_flexible)).chain(tagged.to_vec()).collect()
+    }
+
+    fn example_of(field: Field, version: i16, is_flexible: bool) -> Vec<u8> {
+        let twice = |entry: Vec<u8>| [if is_flexible { vec![3] } else { vec![0, 0, 0, 2] }, entry.repeat(2)].concat();
+        match field {
             Fixed(bytes) => vec![0x7f; bytes],
-            Text => vec![0, 1, b't'],
-            Blob => vec![0, 0, 0, 1, 9],
-            List(inner) => [vec![0, 0, 0, 2], example(inner, version).repeat(2)].concat(),
-            Since(first, field) if version >= first => example(&[*field], version),
-            Until(last, field) if version <= last => example(&[*field], version),
+            Text if !is_flexible => vec![0, 1, b't'],
+            Text | Blob => twice(vec![b't']),
+            List(fields) => twice(example(fields, version, is_flexible)),
+            Values(field) => twice(example_of(*field, version, is_flexible)),
+            Since(first, field) if version >= first => example_of(*field, version, is_flexible),
+            Until(last, field) if version <= last => example_of(*field, version, is_flexible),
             Since(..) | Until(..) => Vec::new(),
-        };
-        fields.iter().flat_map(bytes).collect()
+        }
     }
 
     #[test]
     fn each_shape_is_what_the_library_decodes() {
         for (api, version) in APIS.iter().flat_map(|api| api.versions.clone().map(move |version| (api, version))) {
-            let body = example(api.shape, version);
-            assert_eq!(shape::check(&body, api.shape, version), Ok(()));
+            let body = example(api.shape, version, api.is_flexible(version));
+            assert_eq!(shape::check(&body, api.shape, version, api.is_flexible(version)), Ok(()));
             assert_eq!(rest(api, version, &body), Some(0), "{} {version}", api.name);
         }
     }
@@ -186,22 +219,39 @@ mod tests {
         let frame = [&[0, 3, 0, 4, 0, 0, 0, 1, 0, 0][..], &i32::MAX.to_be_bytes(), &[0]].concat();
         let error = Request::parse(frame.into()).unwrap().decode::<MetadataRequest>().unwrap_err();
         assert_eq!(error, "malformed Metadata request: its lists have more than 100,000 entries");
+        let flexible = [&[0, 16, 0, 4, 0, 0, 0, 1, 0, 0, 0][..], &[0xff, 0xff, 0xff, 0xff, 0x07]].concat();
+        let error = Request::parse(flexible.into()).unwrap().decode::<ListGroupsRequest>().unwrap_err();
+        assert_eq!(error, "malformed ListGroups request: its lists have more than 100,000 entries");
+    }
+
+    #[test]
+    fn flexible_headers_have_tagged_fields_except_in_the_answer_to_api_versions() {
+        let frame = |key, version, body: &[u8]| {
+            let frame = [&[0, key, 0, version, 0, 0, 0, 9, 0, 1, b'c'][..], &ONE_TAGGED_FIELD, body].concat();
+            Request::parse(frame.into()).unwrap()
+        };
+        let request = frame(16, 4, &[2, 2, b'x', 0]);
+        assert_eq!(request.decode::<ListGroupsRequest>().unwrap().states_filter, [text("x")]);
+        let answer = request.answer(&ListGroupsResponse::default(), 4).unwrap();
+        assert_eq!(answer[..], [0, 0, 0, 13, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 1, 0]);
+        let answer = frame(18, 3, &[]).answer(&ApiVersionsResponse::default(), 3).unwrap();
+        assert_eq!(answer[..], [0, 0, 0, 12, 0, 0, 0, 9, 0, 0, 1, 0, 0, 0, 0, 0]);
     }
 
     proptest! {
         #[test]
         fn a_changed_message_is_refused_or_decoded_whole(
             api: prop::sample::Index,
-            version in 0i16..12,
+            version in 0i16..=12,
             changes in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 0..4),
         ) {
             let api = api.get(APIS);
             let version = version.clamp(*api.versions.start(), *api.versions.end());
-            let mut body = example(api.shape, version);
+            let mut body = example(api.shape, version, api.is_flexible(version));
             for (at, byte) in changes.iter().take(body.len()) {
                 *at.get_mut(&mut body) = *byte;
             }
-            if shape::check(&body, api.shape, version).is_ok() {
+            if shape::check(&body, api.shape, version, api.is_flexible(version)).is_ok() {
                 rest(api, version, &body);
             }
         }
