@@ -13,9 +13,11 @@ use crate::wire::batch::{BatchWriter, KafkaRecord};
 pub(super) fn convert(
     batches: impl Iterator<Item = (Bytes, u64)>,
     wanted: BTreeMap<Partition, Range<u64>>,
+    has_append_time: bool,
 ) -> Result<BTreeMap<Partition, Bytes>> {
-    let mut outputs =
-        Vec::from_iter(wanted.into_iter().map(|(partition, offsets)| (partition, offsets, BatchWriter::default())));
+    let mut outputs = Vec::from_iter(
+        wanted.into_iter().map(|(partition, offsets)| (partition, offsets, BatchWriter::new(has_append_time))),
+    );
     let damaged = |error: thalweg_types::BatchError| Code::CorruptMessage.because(error.to_string());
     for (batch, arrived_ms) in batches {
         let batch = RecordBatch::parse(batch).map_err(damaged)?;

@@ -1,0 +1,237 @@
+//! Decides which shards a fetch calls, and when it answers.
+//!
+//! Each round collects the calls that have finished, and starts calls for the partitions that have none. A partition at its
+//! end only waits for records, so a consumer that has all records costs one open call to each shard.
+//!
+//! Holds: a partition is in at most one call, whose result is used only for the offset at which it was started. The
+//! partitions that have waited longest are served first.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use thalweg_memory::Reservation;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+use super::bookmarks::{BOOKMARKS_MAX, Bookmarks, Cursor, Key};
+use super::call::{Call, Collected, FetchMemory, Question, SLOW_AFTER, Served, Source};
+use crate::failure::Result;
+
+/// Shards that are read at the same time, not counting slow ones.
+const READS_MAX: usize = 8;
+/// How long an answer that is ready waits for the other reads.
+const GATHER: Duration = Duration::from_millis(50);
+/// A call waits at least this long for records, because it also serves the following fetches.
+const WAIT_MIN: Duration = Duration::from_millis(500);
+
+/// What a connection keeps between its fetches.
+#[derive(Default)]
+pub(crate) struct Fetcher {
+    pub(super) bookmarks: Bookmarks,
+    /// The call of each partition that has one, with the client's offset when it was started.
+    calls: BTreeMap<Key, (u64, Arc<Call>)>,
+    finished: Arc<Notify>,
+    fetches: u64,
+}
+
+/// One partition of a fetch.
+pub(super) struct Wanted {
+    pub(super) cursor: Cursor,
+    /// Empty while there is no news.
+    pub(super) outcome: Result<Bytes>,
+    /// When this fetch last started to read it, and whether that read is still running.
+    read_at: Option<Instant>,
+    is_reading: bool,
+}
+
+/// The limits of one fetch.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    pub(super) max_bytes: usize,
+    pub(super) wait: Duration,
+    pub(super) deadline: Instant,
+    /// Whether other partitions of the request were refused. The client must learn that without delay.
+    pub(super) has_errors: bool,
+}
+
+/// A fetch that is being answered.
+struct Rounds<'f> {
+    fetcher: &'f mut Fetcher,
+    source: &'f Source,
+    memory: &'f FetchMemory,
+    /// Sorted by priority.
+    wanted: Vec<&'f mut Wanted>,
+    limits: Limits,
+    bytes: usize,
+    is_full: bool,
+    answer_memory: Reservation,
+}
+
+impl Wanted {
+    pub(super) fn new(cursor: Cursor) -> Wanted {
+        Wanted { cursor, outcome: Ok(Bytes::new()), read_at: None, is_reading: false }
+    }
+
+    fn has_news(&self) -> bool {
+        !self.outcome.as_ref().is_ok_and(Bytes::is_empty)
+    }
+
+    /// When its running read counts as slow; `None` if it already does, or has no such read.
+    fn slow_at(&self, now: Instant) -> Option<Instant> {
+        let slow_at = self.read_at? + SLOW_AFTER;
+        (self.is_reading && !self.cursor.from.is_slow && now < slow_at).then_some(slow_at)
+    }
+
+    fn take(&mut self, outcome: Result<Served>, is_slow: bool, fetch: u64) {
+        match outcome {
+            Ok(Served { records, next }) => {
+                if !records.is_empty() {
+                    self.cursor.offset = next.offset;
+                }
+                self.cursor.from = next;
+                self.outcome = Ok(records);
+            }
+            Err(failure) => {
+                self.cursor.from.is_at_end = false;
+                self.outcome = Err(failure);
+            }
+        }
+        self.is_reading = false;
+        self.cursor.from.is_slow = is_slow;
+        if self.has_news() || self.cursor.from.is_at_end {
+            self.cursor.from.served_in = fetch;
+        }
+    }
+}
+
+impl Fetcher {
+    /// Sets the outcomes of `wanted`, and returns the memory of their records.
+    pub(super) async fn fetch(
+        &mut self,
+        source: &Source,
+        memory: &FetchMemory,
+        wanted: &mut [Wanted],
+        mut limits: Limits,
+    ) -> Reservation {
+        self.fetches += 1;
+        self.calls.retain(|_, (_, call)| !call.has_expired());
+        for Wanted { cursor, .. } in wanted.iter_mut() {
+            if self.calls.get(&cursor.key).is_some_and(|(offset, _)| *offset != cursor.offset) {
+                self.calls.remove(&cursor.key);
+            }
+            // A client that does not wait expects the records that exist now.
+            cursor.from.is_at_end &= !limits.wait.is_zero();
+        }
+        let of_partitions = wanted.iter().map(|one| one.cursor.max_bytes as usize).sum::<usize>();
+        limits.max_bytes = limits.max_bytes.min(of_partitions).min(memory.answer_bytes_max());
+        let mut wanted = Vec::from_iter(wanted);
+        wanted.sort_by_key(|one| one.cursor.from.served_in);
+        let answer_memory = memory.nothing();
+        Rounds { fetcher: self, source, memory, wanted, limits, bytes: 0, is_full: false, answer_memory }.run().await
+    }
+}
+
+impl Rounds<'_> {
+    async fn run(mut self) -> Reservation {
+        let began = Instant::now();
+        // Even the shortest wait allows for one read.
+        let mut due = self.limits.deadline.max(began + SLOW_AFTER);
+        loop {
+            self.collect();
+            let now = Instant::now();
+            let has_news = self.limits.has_errors || self.wanted.iter().any(|one| one.has_news());
+            if has_news {
+                due = due.min(now + GATHER);
+            }
+            let is_waiting = !has_news && now < self.limits.deadline;
+            if self.is_full || now >= due {
+                break;
+            }
+            self.start_calls(is_waiting, now);
+            let slow_at = self.wanted.iter().filter_map(|one| one.slow_at(now)).min();
+            let until = match (slow_at, is_waiting) {
+                (Some(slow_at), _) => slow_at.min(due),
+                (None, true) => self.limits.deadline,
+                (None, false) => break,
+            };
+            let _ = timeout_at(until, self.fetcher.finished.notified()).await;
+        }
+        self.wanted.iter().for_each(|one| self.fetcher.bookmarks.note(&one.cursor));
+        // This bounds a client that asks for other partitions in each fetch.
+        while self.fetcher.calls.len() > BOOKMARKS_MAX.max(self.wanted.len()) {
+            self.fetcher.calls.pop_first();
+        }
+        self.answer_memory
+    }
+
+    fn collect(&mut self) {
+        for one in &mut self.wanted {
+            let key = one.cursor.key;
+            let Some((_, call)) = self.fetcher.calls.get(&key) else { continue };
+            // As in Kafka, the first records are returned whatever their size.
+            let room = if self.bytes == 0 { usize::MAX } else { self.limits.max_bytes.saturating_sub(self.bytes) };
+            match call.collect(key.1, room, &mut self.answer_memory) {
+                Collected::Running => {}
+                Collected::TooLarge => self.is_full = true,
+                Collected::Done { outcome, is_slow } => {
+                    self.fetcher.calls.remove(&key);
+                    one.take(outcome, is_slow, self.fetcher.fetches);
+                    self.bytes += one.outcome.as_ref().map_or(0, Bytes::len);
+                }
+            }
+        }
+        self.is_full |= self.bytes >= self.limits.max_bytes;
+    }
+
+    /// Once the fetch no longer waits for news, it reads no partition a second time.
+    fn start_calls(&mut self, is_waiting: bool, now: Instant) {
+        let shard_of = |one: &Wanted| (one.cursor.key.0, one.cursor.from.shard);
+        let mut running =
+            BTreeSet::from_iter(self.wanted.iter().filter(|one| one.slow_at(now).is_some()).map(|one| shard_of(one)));
+        let mut shards = BTreeMap::<_, Vec<usize>>::new();
+        for (place, one) in self.wanted.iter().enumerate() {
+            let places = shards.entry(shard_of(one)).or_default();
+            // A wait is replaced together with the other partitions of its shard, so that they keep sharing one call.
+            let is_free = self.fetcher.calls.get(&one.cursor.key).is_none_or(|(_, call)| call.is_wait);
+            if is_free && !one.has_news() && (is_waiting || one.read_at.is_none()) {
+                places.push(place);
+            }
+        }
+        let shard_bytes = self.limits.max_bytes.div_ceil(shards.len().clamp(1, READS_MAX));
+        let mut shards = Vec::from_iter(shards);
+        shards.sort_by_key(|(_, places)| places.first().copied());
+        for (shard, places) in shards {
+            let cursors = Vec::from_iter(places.iter().map(|place| self.wanted[*place].cursor));
+            if cursors.iter().all(|cursor| self.fetcher.calls.contains_key(&cursor.key) && cursor.from.is_at_end) {
+                continue;
+            }
+            if cursors.iter().all(|cursor| cursor.from.is_at_end) {
+                self.start(Question { cursors, max_bytes: 0, wait: self.limits.wait.max(WAIT_MIN) });
+                continue;
+            }
+            if !cursors.iter().all(|cursor| cursor.from.is_slow) {
+                if running.len() >= READS_MAX {
+                    continue;
+                }
+                running.insert(shard);
+            }
+            for place in places {
+                self.wanted[place].read_at = Some(now);
+                self.wanted[place].is_reading = true;
+            }
+            self.start(Question { cursors, max_bytes: shard_bytes, wait: Duration::ZERO });
+        }
+    }
+
+    fn start(&mut self, question: Question) {
+        let starts = Vec::from_iter(question.cursors.iter().map(|cursor| (cursor.key, cursor.offset)));
+        let finished = self.fetcher.finished.clone();
+        let call = Arc::new(Call::start(self.source.clone(), self.memory.clone(), question, finished));
+        self.fetcher.calls.extend(starts.into_iter().map(|(key, offset)| (key, (offset, call.clone()))));
+    }
+}
+
+#[cfg(test)]
+mod rounds_test;
