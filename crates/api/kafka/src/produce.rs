@@ -12,6 +12,7 @@
 //! Holds: no part of a batch is written before all parts of its predecessor are, on whichever node either arrives.
 
 mod divide;
+mod epochs;
 mod sequence;
 
 use std::collections::BTreeMap;
@@ -39,9 +40,10 @@ use tokio::time::Instant;
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Failure, Result};
 use crate::first_bits;
-use crate::read::Shards;
+use crate::read::{Shards, Topic};
 use crate::wire::batch::Batch;
 use divide::Division;
+pub(crate) use epochs::Epochs;
 use sequence::{Known, Numbered, OpenShards, Start, Windows};
 
 /// The partitions that producers see in a stream that is no topic. The number is fixed, so that a key stays in its
@@ -53,6 +55,8 @@ const CALLS_MAX: usize = 64;
 const REMEMBERED_MAX: usize = 16_384;
 /// A shard that closed earlier is not asked about a producer. No client retries for so long.
 const CLOSED_SHARDS_MS: u64 = 3_600_000;
+/// After this silence, a producer may have raised its epoch at another node. Clients give up on a batch much later.
+const EPOCH_CHECK_AFTER: Duration = Duration::from_secs(30);
 /// Shorter than clients wait by default, so that they get the reason.
 const TIMEOUT_MAX: Duration = Duration::from_secs(20);
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
@@ -62,7 +66,8 @@ pub(crate) struct Producers {
     /// The id and the sequence for batches that have none, so that the node's own retries write nothing twice.
     random: u128,
     records: AtomicU64,
-    known: Mutex<BTreeMap<u128, Known>>,
+    /// With the arrival of the producer's last batch, unless the shards have yet to confirm its epoch.
+    known: Mutex<BTreeMap<u128, (Known, Option<Instant>)>>,
 }
 
 impl Producers {
@@ -79,7 +84,25 @@ struct Write<'s> {
     batch: Batch,
     /// Stands for the producer, its epoch, the stream and the partition.
     producer: u128,
+    append_time_ms: Option<i64>,
     deadline: Instant,
+}
+
+/// Where a batch is in a topic. A stream without partitions has no offsets.
+#[derive(Clone, Copy, Default)]
+struct Written {
+    offset: Option<u64>,
+    log_start: Option<u64>,
+    append_time_ms: Option<i64>,
+}
+
+/// The id under which the shards know a producer in one epoch and one partition.
+fn producer_key(id: u128, partition: i32, topic: &str) -> u128 {
+    first_bits(&[&id.to_le_bytes()[..], &partition.to_le_bytes(), topic.as_bytes()].concat())
+}
+
+fn with_epoch(id: i64, epoch: i16) -> u128 {
+    (id as u128) << 16 | u128::from(epoch as u16)
 }
 
 impl Session {
@@ -108,11 +131,15 @@ impl Session {
                 .extend(topic.partition_data.into_iter().map(|data| (place, topic.name.clone(), stream.clone(), data)));
         }
         let written = futures::stream::iter(writes).map(|(place, name, stream, data)| async move {
-            let answer = PartitionProduceResponse::default().with_index(data.index).with_log_start_offset(-1);
-            let offset = self.write_batch(&name, stream, data, deadline).await;
-            let (code, why) = self.code_and_text(&offset);
-            let offset = offset.ok().flatten().map_or(-1, |offset| offset as i64);
-            (place, answer.with_error_code(code).with_error_message(why).with_base_offset(offset))
+            let answer = PartitionProduceResponse::default().with_index(data.index);
+            let written = self.write_batch(&name, stream, data, deadline).await;
+            let (code, why) = self.code_and_text(&written);
+            let Written { offset, log_start, append_time_ms } = written.unwrap_or_default();
+            let answer = answer
+                .with_base_offset(offset.map_or(-1, u64::cast_signed))
+                .with_log_start_offset(log_start.map_or(-1, u64::cast_signed))
+                .with_log_append_time_ms(append_time_ms.unwrap_or(-1));
+            (place, answer.with_error_code(code).with_error_message(why))
         });
         let written: Vec<_> = written.buffered(CALLS_MAX).collect().await;
         if request.acks == 0 {
@@ -123,32 +150,36 @@ impl Session {
         Ok(Some(ProduceResponse::default().with_responses(responses)))
     }
 
-    /// Returns the offset of the first record, in a topic. Whatever makes the batch fail, the connection remembers it, so that
-    /// the batches behind it do not overtake it.
+    /// Whatever makes the batch fail, the connection remembers it, so that the batches behind it do not overtake it.
     async fn write_batch(
         &self,
         name: &str,
         stream: Result<Arc<Stream>>,
         data: PartitionProduceData,
         deadline: Instant,
-    ) -> Result<Option<u64>> {
+    ) -> Result<Written> {
         let batch = Batch::parse(&data.records.unwrap_or_default())?;
-        let id = batch.producer.map(|(id, epoch)| (id as u128) << 16 | u128::from(epoch as u16));
-        let producer =
-            [&id.unwrap_or(self.producers.random).to_le_bytes()[..], &data.index.to_le_bytes(), name.as_bytes()];
-        let producer = first_bits(&producer.concat());
-        let known = self.producers.known.lock().get(&producer).copied();
+        let id = batch.producer.map(|(id, epoch)| with_epoch(id, epoch));
+        let producer = producer_key(id.unwrap_or(self.producers.random), data.index, name);
+        let (known, heard) = self.producers.known.lock().get(&producer).copied().unzip();
+        let is_recent = heard.flatten().is_some_and(|heard| heard.elapsed() < EPOCH_CHECK_AFTER);
+        let arrived = Instant::now();
+        let mut heard = None;
         let mut numbered = Numbered::at(batch.first_sequence as u64, batch.record_count);
         let outcome = async {
             let stream = stream?;
             let count = stream.settings.partitions.map_or(WRITE_PARTITIONS, |partitions| partitions.0);
             let partition = crate::read::partition(&stream, count, data.index)?;
-            let mut write = Write { session: self, stream, partition, batch, producer, deadline };
+            let append_time_ms =
+                stream.settings.kafka.uses_append_time().then(|| self.front.parts.node.clock.now().0 as i64);
+            let mut write = Write { session: self, stream, partition, batch, producer, append_time_ms, deadline };
+            write.check_epoch(is_recent).await?;
+            heard = Some(arrived);
             let mut start = write.start(known).await?;
             numbered = start.numbered;
-            let offset = write.write(&mut start).await?;
+            let written = write.write(&mut start).await?;
             Ok((
-                offset,
+                written,
                 if start.has_successor { Known::Repeated } else { Known::Written(numbered, write.open_shards()) },
             ))
         };
@@ -158,10 +189,10 @@ impl Session {
             if remembered.len() >= REMEMBERED_MAX {
                 remembered.pop_first();
             }
-            remembered
-                .insert(producer, outcome.as_ref().map_or(Known::after_failure(known, numbered), |(_, known)| *known));
+            let known = outcome.as_ref().map_or(Known::after_failure(known, numbered), |(_, known)| *known);
+            remembered.insert(producer, (known, heard));
         }
-        outcome.map(|(offset, _)| offset)
+        outcome.map(|(written, _)| written)
     }
 }
 
@@ -176,6 +207,15 @@ fn check_request(acks: i16, level: FeatureLevel) -> Result<()> {
 }
 
 impl Write<'_> {
+    /// Fails if the producer has a later epoch. The shards are asked unless the connection has recently heard from it.
+    async fn check_epoch(&self, is_recent: bool) -> Result<()> {
+        let Some((id, epoch)) = self.batch.producer else { return Ok(()) };
+        self.session.front.epochs.lock().admit((id, epoch), self.stream.id, self.partition)?;
+        let Some(next) = epoch.checked_add(1).filter(|_| !is_recent) else { return Ok(()) };
+        let successor = producer_key(with_epoch(id, next), self.partition.into(), self.stream.name.as_str());
+        if self.ask_shards(successor).await?.is_empty() { Ok(()) } else { Err(epochs::fenced(id, epoch)) }
+    }
+
     /// Decides whether the batch may be written. `known` is what the connection has seen of its producer.
     async fn start(&mut self, known: Option<Known>) -> Result<Start> {
         let (first, count) = (self.batch.first_sequence, self.batch.record_count);
@@ -212,7 +252,7 @@ impl Write<'_> {
     /// What the shards know of the producer. This node's catalog may lack the newest ones, so it follows each seal.
     async fn windows(&mut self) -> Result<Windows> {
         loop {
-            let windows = self.ask_shards().await?;
+            let windows = self.ask_shards(self.producer).await?;
             let mut sealed = windows.shards.iter().filter(|(.., window)| window.is_sealed).map(|(shard, ..)| *shard);
             match sealed.find(|shard| self.stream.shards.get(*shard).is_some_and(Shard::is_open)) {
                 Some(shard) => self.stream = self.session.after_closing(&self.stream, shard, self.deadline).await?,
@@ -221,24 +261,26 @@ impl Write<'_> {
         }
     }
 
-    /// Asks all shards that may have a part of the producer's last batches.
-    async fn ask_shards(&self) -> Result<Windows> {
+    /// Asks all shards that may have a part of a producer's last batches.
+    async fn ask_shards(&self, producer: u128) -> Result<Windows> {
         let node = &self.session.front.parts.node;
-        let shards = match self.stream.settings.partitions {
-            Some(_) => Vec::from_iter(self.stream.shards_of_partition(self.partition)),
-            None => self.stream.visible_shards().collect(),
+        let since = node.clock.now().minus_ms(CLOSED_SHARDS_MS);
+        let is_old = |shard: &Shard| shard.closed_at().is_some_and(|closed| closed < since);
+        // Until the stream became a topic, its batches were divided by key.
+        let may_have_parts = self.stream.settings.partitions.is_none()
+            || self.stream.visible_shards().any(|shard| !is_old(shard) && self.stream.partitions_of(shard).is_none());
+        let shards = match may_have_parts {
+            true => Vec::from_iter(self.stream.visible_shards()),
+            false => self.stream.shards_of_partition(self.partition).collect(),
         };
-        let since = Some(node.clock.now().minus_ms(CLOSED_SHARDS_MS));
-        let (old, asked) = shards
-            .into_iter()
-            .partition::<Vec<&Shard>, _>(|shard| shard.closed_at().is_some() && shard.closed_at() < since);
+        let (old, asked) = shards.into_iter().partition::<Vec<&Shard>, _>(|shard| is_old(shard));
         asked.iter().try_for_each(|shard| self.session.check_quorum(&self.stream, shard.id))?;
         let calls = &node.client.partitions(&self.stream.name, self.left());
         let asks = Vec::from_iter(asked.into_iter().map(|shard| {
             let (id, range) = (shard.id, shard.range);
             let request = DescribeProducerRequest {
                 shard: Some(to_shard_ref(self.stream.id, id)),
-                producer_id: self.producer.to_le_bytes().to_vec().into(),
+                producer_id: producer.to_le_bytes().to_vec().into(),
             };
             async move { calls.producer(request).await.map(|window| (id, range, window)) }
         }));
@@ -248,12 +290,14 @@ impl Write<'_> {
     }
 
     /// Writes the parts that no shard has yet.
-    async fn write(&mut self, start: &mut Start) -> Result<Option<u64>> {
+    async fn write(&mut self, start: &mut Start) -> Result<Written> {
         loop {
-            let mut place = start.written.first().map(|(shard, _, index)| (*shard, *index));
-            if start.has_successor {
-                return self.offset_at(place).await;
+            if start.is_whole() {
+                let is_one_part = start.written.len() == 1;
+                let place = start.written.first().filter(|_| is_one_part).map(|(shard, _, index)| (*shard, *index));
+                return self.written_at(place).await;
             }
+            let has_offsets = self.division(start).partition_hash_key().is_some();
             let (parts, _memory) = self.divide(start).await?;
             parts.iter().try_for_each(|(shard, _)| self.session.check_quorum(&self.stream, *shard))?;
             let tag = ProducerTag {
@@ -266,10 +310,18 @@ impl Write<'_> {
             let appends = parts
                 .iter()
                 .map(|(shard, part)| client.append_numbered(&self.stream.name, *shard, part, &tag, self.left()));
+            let mut place = None;
             let mut closed = None;
-            for ((shard, _), answer) in parts.iter().zip(join_all(appends).await) {
+            for ((shard, part), answer) in parts.iter().zip(join_all(appends).await) {
                 match answer {
-                    Ok(answer) if answer.first_offset.is_some() => return Ok(answer.first_offset),
+                    // Another attempt has divided the batch differently. The retry finds out what is missing.
+                    Ok(answer) if answer.record_count as usize != part.record_count() => {
+                        return Err(Code::TimedOut.because(format!("`{}` is becoming a topic", self.stream.name)));
+                    }
+                    Ok(_) if !has_offsets => {}
+                    Ok(answer) if answer.first_offset.is_some() => {
+                        return Ok(self.written(answer.first_offset, answer.removed_until));
+                    }
                     Ok(answer) => place = Some((*shard, sequence_number(&answer.first_sequence_number)?.raft_index())),
                     Err(failed) if failed.error.reason() == Some(Reason::ShardClosed) => closed = Some(*shard),
                     Err(failed) if failed.perhaps_applied => {
@@ -278,14 +330,19 @@ impl Write<'_> {
                     Err(failed) => return Err(failed.error.into()),
                 }
             }
-            let Some(closed) = closed else { return self.offset_at(place).await };
+            let Some(closed) = closed else { return self.written_at(place).await };
             self.stream = self.session.after_closing(&self.stream, closed, self.deadline).await?;
             *start = self.decide(|windows| windows.start(start.numbered)).await?;
         }
     }
 
+    fn division<'d>(&'d self, start: &'d Start) -> Division<'d> {
+        let Write { partition, producer, append_time_ms, .. } = *self;
+        Division { stream: &self.stream, partition, producer, start, append_time_ms }
+    }
+
     async fn divide(&self, start: &Start) -> Result<(Vec<(ShardId, RecordBatch)>, Reservation)> {
-        let division = Division { stream: &self.stream, partition: self.partition, producer: self.producer, start };
+        let division = self.division(start);
         let share = self.session.front.parts.memory.share(Purpose::PlainRecords);
         let parts = division.parts(&self.batch)?;
         let bytes = parts.iter().map(|(_, part)| part.bytes().len()).sum();
@@ -300,12 +357,21 @@ impl Write<'_> {
         Ok((division.parts(&self.batch)?, memory))
     }
 
-    /// The offset of a batch that an earlier attempt has written.
-    async fn offset_at(&self, place: Option<(ShardId, u64)>) -> Result<Option<u64>> {
+    fn written(&self, offset: Option<u64>, removed_until: u64) -> Written {
+        let topic = offset.and_then(|_| Topic::of(self.stream.clone()).ok());
+        let log_start = topic.map(|topic| topic.log_start(self.partition, removed_until));
+        Written { offset, log_start, append_time_ms: self.append_time_ms }
+    }
+
+    /// Looks up the offset of a batch that an earlier attempt has written at this log index.
+    async fn written_at(&self, place: Option<(ShardId, u64)>) -> Result<Written> {
         let shard = place.and_then(|(shard, index)| Some((self.stream.shards.get(shard)?, index)));
-        let Some((shard, index)) = shard.filter(|_| self.stream.settings.partitions.is_some()) else { return Ok(None) };
+        let has_partition = |shard: &Shard| self.stream.shards_of_partition(self.partition).any(|it| it.id == shard.id);
+        let Some((shard, index)) = shard.filter(|(shard, _)| has_partition(shard)) else {
+            return Ok(self.written(None, 0));
+        };
         let offsets =
             Shards::new(self.session, self.stream.clone()).offsets(shard, self.partition, At::AtIndex(index)).await?;
-        Ok(Some(offsets.start))
+        Ok(self.written(Some(offsets.start), 0))
     }
 }

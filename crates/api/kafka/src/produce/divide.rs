@@ -26,15 +26,25 @@ pub(super) struct Division<'d> {
     pub(super) partition: Partition,
     pub(super) producer: u128,
     pub(super) start: &'d Start,
+    /// Replaces the producer's times.
+    pub(super) append_time_ms: Option<i64>,
 }
 
 impl Division<'_> {
+    /// The hash key of all records, or `None` if their own keys decide. The first key of the partition will do, because no
+    /// shard ends within it. It also compresses well.
+    ///
+    /// A batch that was begun before its stream became a topic is completed by key.
+    pub(super) fn partition_hash_key(&self) -> Option<HashKey> {
+        let layout = self.stream.partition_layout().filter(|layout| u32::from(self.partition) < layout.count)?;
+        self.start.written.is_empty().then(|| layout.range(self.partition).start())
+    }
+
     /// The parts for the open shards, without the records that other shards have. They are compressed if the batch was.
     pub(super) fn parts(&self, batch: &Batch) -> Result<Vec<(ShardId, RecordBatch)>> {
         let unpacked = batch.unpack()?;
-        // The first key of the partition will do, because no shard ends within it. It also compresses well.
-        let explicit_hash_key =
-            self.stream.settings.partitions.map(|partitions| partitions.range(self.partition).start());
+        let explicit_hash_key = self.partition_hash_key();
+        let needs_keys = self.stream.settings.kafka.is_compacted();
         let shards = if explicit_hash_key.is_some() { 1 } else { self.stream.shards.open_count().max(1) };
         let capacity =
             (unpacked.len() + (batch.record_count as usize).min(unpacked.len() / 7) * RECORD_OVERHEAD_BYTES) / shards;
@@ -43,15 +53,15 @@ impl Division<'_> {
         batch.each(&unpacked, |record, headers| {
             let (partition_key, key) = match record.key {
                 Some(key) => partition_key(key, &mut digest),
+                None if needs_keys => return Err(self.key_is_missing()),
                 None => (&*without_key, OriginalKey::Null),
             };
             let marks = Marks {
-                producer_time_ms: Some(record.time_ms).filter(|time| *time != -1),
+                producer_time_ms: self.append_time_ms.or(Some(record.time_ms).filter(|time| *time != -1)),
                 key,
                 is_tombstone: record.value.is_none(),
             };
-            let attributes =
-                AttributeView::encode(&mut attributes, marks, headers.iter().copied()).map_err(BatchError::from)?;
+            let attributes = AttributeView::encode(&mut attributes, marks, headers).map_err(BatchError::from)?;
             let record =
                 RecordRef { partition_key, explicit_hash_key, attributes, data: record.value.unwrap_or_default() };
             if record.counted_bytes() > limit {
@@ -71,10 +81,17 @@ impl Division<'_> {
         Ok(parts.into_iter().filter_map(|(shard, part)| Some((shard, packed(part.finish()?)))).collect())
     }
 
+    fn key_is_missing(&self) -> Failure {
+        Code::InvalidRecord.because(format!(
+            "topic `{}` is compacted, so every record needs a key: set a key, or use `cleanup.policy=delete`",
+            self.stream.name
+        ))
+    }
+
     /// In a topic, records without a key share one, so that handlers keep the order of the partition. Elsewhere each batch has
     /// its own, which spreads them over the shards.
     fn key_of_keyless(&self) -> String {
-        match self.stream.settings.partitions {
+        match self.partition_hash_key() {
             Some(_) => format!("p{}", self.partition),
             None => format!("{:x}", self.producer as u64 ^ self.start.numbered.tag()),
         }
@@ -103,10 +120,7 @@ impl From<BatchError> for Failure {
             BatchError::Full { .. } => {
                 Code::TooLarge.because("the uncompressed batch exceeds the maximum of 10 MiB: lower `batch.size`")
             }
-            BatchError::Attributes(AttributeError::TooLarge) => Code::InvalidRecord.because(
-                "the record's headers exceed the maximum of 64 KiB (a long or binary record key counts towards this \
-                 limit)",
-            ),
+            BatchError::Attributes(AttributeError::TooLarge) => Code::TooLarge.because(error.to_string()),
             error => Code::InvalidRecord.because(error.to_string()),
         }
     }

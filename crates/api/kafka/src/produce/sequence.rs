@@ -102,13 +102,20 @@ pub(super) struct Start {
     pub(super) numbered: Numbered,
     /// The shards that have their part, each with its range and the log index of the part.
     pub(super) written: Vec<(ShardId, HashRange, u64)>,
+    /// The records of these parts.
+    written_records: u32,
     /// Whether a later batch is written. Then this one is whole, even if some shards have forgotten their parts.
     pub(super) has_successor: bool,
 }
 
 impl Start {
     pub(super) fn new(numbered: Numbered) -> Start {
-        Start { numbered, written: Vec::new(), has_successor: false }
+        Start { numbered, written: Vec::new(), written_records: 0, has_successor: false }
+    }
+
+    /// Whether earlier attempts have written all records.
+    pub(super) fn is_whole(&self) -> bool {
+        self.has_successor || self.written_records >= self.numbered.count
     }
 }
 
@@ -124,13 +131,23 @@ impl Windows {
         self.shards.iter().flat_map(|(.., window)| &window.batches)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.parts().next().is_none()
+    }
+
+    /// How many records the shards have of the batch with this tag.
+    fn records_of(&self, tag: u64) -> u32 {
+        self.parts().filter(|part| part.sequence == tag).map(|part| part.record_count).sum()
+    }
+
     /// Where a batch stands that is in order.
     pub(super) fn start(&self, numbered: Numbered) -> Result<Start> {
         let written = self.shards.iter().filter_map(|(shard, range, window)| {
             window.batches.iter().find(|part| part.sequence == numbered.tag()).map(|part| (*shard, *range, part.index))
         });
         let has_successor = self.parts().any(|part| part.sequence > numbered.tag());
-        let start = Start { numbered, written: written.collect(), has_successor };
+        let written_records = self.records_of(numbered.tag());
+        let start = Start { numbered, written: written.collect(), written_records, has_successor };
         if has_successor && start.written.is_empty() { Err(Code::OutOfOrder.into()) } else { Ok(start) }
     }
 }
@@ -145,8 +162,7 @@ pub(super) fn judge(first: i32, count: u32, known: Option<Known>, windows: &Wind
     let first = start.numbered.first();
     let has_overtaken = matches!(known, Some(Known::Failed(failed)) if failed.first() < first);
     let Some((newest, last)) = newest.zip(last) else { return if has_overtaken { out_of_order() } else { Ok(start) } };
-    let records: u32 =
-        windows.parts().filter(|part| part.sequence == newest.sequence).map(|part| part.record_count).sum();
+    let records = windows.records_of(newest.sequence);
     let forgotten =
         windows.shards.iter().map(|(.., window)| window.forgotten_until_ms).fold(windows.unasked_until.0, u64::max);
     let follows = first == last.end && records == last.count;
@@ -213,6 +229,14 @@ mod tests {
         assert!(later.start(Numbered::at(0, 5)).unwrap().has_successor);
         assert_eq!(later.start(Numbered::at(5, 5)), Err(Code::OutOfOrder.into()));
         assert!(!later.start(Numbered::at(80, 5)).unwrap().has_successor);
+    }
+
+    /// A node that takes the stream for a topic writes one part, and a node that does not yet would divide it by key.
+    #[test]
+    fn a_batch_is_whole_when_its_records_are_written_however_they_were_divided() {
+        let is_whole = |shards: &[&[(u64, u32, u32)]]| windows(shards, 0).start(Numbered::at(0, 5)).unwrap().is_whole();
+        assert!(is_whole(&[&[(0, 5, 5)], &[]]) && is_whole(&[&[(0, 5, 2)], &[(0, 5, 3)]]));
+        assert!(!is_whole(&[&[(0, 5, 2)], &[]]) && !is_whole(&[&[], &[]]));
     }
 
     proptest! {
