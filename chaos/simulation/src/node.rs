@@ -13,7 +13,7 @@ use thalweg_access::{Access, AccessConfig, Auth, Peer};
 use thalweg_client::{Client, Options};
 use thalweg_controller::Advertised;
 use thalweg_delivery::{Outside, PlacelessBuckets, Storage};
-use thalweg_kafka::Kafka;
+use thalweg_kafka::{Kafka, Listener};
 use thalweg_server::core::{Core, CoreOptions, CoreParts};
 use thalweg_server::{Calling, Data, serve, without_access_control};
 use thalweg_storage::{Driver, RecordStore};
@@ -133,7 +133,8 @@ fn open_access(core: &Core) -> Arc<Access> {
 async fn serve_kafka(kafka: Arc<Kafka>, connections: impl Stream<Item = io::Result<Accepted>>) {
     let peer = Peer { ip: Ipv4Addr::LOCALHOST.into(), secure: false };
     let accepted = connections.filter_map(async |connection| connection.ok());
-    accepted.for_each_concurrent(None, |connection| kafka.clone().serve(connection, peer, None, pending())).await;
+    let serve = |connection| kafka.clone().serve(connection, peer, Listener::Public, None, pending());
+    accepted.for_each_concurrent(None, serve).await;
 }
 
 /// A copy of a node may reach as much as its original, and must hold its jobs by itself.

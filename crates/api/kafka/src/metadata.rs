@@ -3,9 +3,11 @@
 //! Every node serves every partition. So its leader is that of its shard, which saves a hop, or else any node that is up. It
 //! has none while its shard lacks a quorum: clients then leave it out of their requests, which would all wait for it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -13,10 +15,12 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, BrokerId, MetadataRequest, MetadataResponse, TopicName};
 use thalweg_access::OneOf;
 use thalweg_catalog::{Catalog, Shard, Stream};
-use thalweg_types::{GroupId, NodeId, Partition, ShardId};
+use thalweg_types::{GroupId, NodeId, Partition, ShardId, StreamName};
+use tokio::time::{Instant, timeout, timeout_at};
 
+use crate::Kafka;
 use crate::connection::{Session, serving, stream_name};
-use crate::failure::{Code, Result};
+use crate::failure::{Code, Failure, Result};
 use crate::produce::WRITE_PARTITIONS;
 use crate::wire::{APIS, Request, text};
 
@@ -24,11 +28,58 @@ use crate::wire::{APIS, Request, text};
 pub(crate) const KNOWS_STREAM: &[OneOf] = &[thalweg_access::KNOWS_STREAM];
 /// How long a request waits for a stream that another node may just have created. Clients ask again.
 const UNKNOWN_STREAM_WAIT: Duration = Duration::from_millis(200);
+/// About how many topics one request creates, and how long it waits for them to open. Clients ask again for the others.
+const CREATIONS_MAX: usize = 16;
+const CREATION_WAIT: Duration = Duration::from_secs(5);
+
+/// The port through which a client has connected. It decides which addresses of the nodes the client can reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listener {
+    /// The public port. Clients get the public addresses.
+    Public,
+    /// The port for clients in the nodes' own network. They get the hosts of the peer addresses.
+    Inner {
+        /// It is the same on all nodes.
+        port: u16,
+    },
+}
+
+/// What a node has registered about its location.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeAddresses {
+    /// The node.
+    pub id: NodeId,
+    /// The `host:port` that clients dial.
+    pub public: String,
+    /// The `host:port` that other nodes dial.
+    pub peer: String,
+    /// Its failure domain; may be empty.
+    pub zone: String,
+}
+
+/// A node as one client reaches it.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Broker {
+    pub(crate) node: NodeId,
+    pub(crate) host: String,
+    pub(crate) port: i32,
+    pub(crate) zone: String,
+}
+
+impl Broker {
+    fn of(node: NodeAddresses, listener: Listener) -> Broker {
+        let (host, port) = match listener {
+            Listener::Public => host_and_port(&node.public),
+            Listener::Inner { port } => (host_and_port(&node.peer).0, port.into()),
+        };
+        Broker { node: node.id, host: host.to_owned(), port, zone: node.zone }
+    }
+}
 
 /// The nodes and the leaders, as this node knows them at one moment.
 pub trait ClusterView: Send + Sync {
-    /// This node and the others that are up, each with its public address.
-    fn nodes(&self) -> Vec<(NodeId, String)>;
+    /// This node and the others that are up, by rising id.
+    fn nodes(&self) -> Vec<NodeAddresses>;
     /// Whether it is one of these.
     fn is_up(&self, node: NodeId) -> bool;
     /// The leader of a shard's group.
@@ -45,8 +96,7 @@ pub(crate) fn broker_id(node: NodeId) -> BrokerId {
     BrokerId(i32::try_from(node.0).unwrap_or(i32::MAX))
 }
 
-/// The host and the port of a public address.
-pub(crate) fn host_and_port(address: &str) -> (&str, i32) {
+fn host_and_port(address: &str) -> (&str, i32) {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     (host.trim_start_matches('[').trim_end_matches(']'), port.parse().unwrap_or(0))
 }
@@ -67,31 +117,44 @@ pub(crate) fn api_versions(request: &Request) -> Result<Bytes, String> {
     }
 }
 
+impl Kafka {
+    /// Fails at once if a shard cannot elect a leader, so that the other partitions of the request do not wait for it.
+    pub(crate) fn check_quorum(&self, stream: &Stream, shard: ShardId) -> Result<()> {
+        match stream.shards.get(shard).is_none_or(|shard| has_quorum(&*(self.parts.cluster)(), shard)) {
+            true => Ok(()),
+            false => Err(Code::NotLeader
+                .because(format!("{shard} of `{}` has no quorum: too few of its replicas are up", stream.name))),
+        }
+    }
+}
+
 impl Session {
     pub(crate) async fn metadata(&self, request: MetadataRequest) -> MetadataResponse {
         let named = request.topics.filter(|topics| self.version > 0 || !topics.is_empty());
         let mut named = named.map(|topics| Vec::from_iter(topics.into_iter().filter_map(|topic| topic.name)));
+        let mut uncreated = BTreeMap::new();
         if let Some(names) = &mut named {
             names.sort_unstable();
             names.dedup();
-            let _ =
-                tokio::time::timeout(UNKNOWN_STREAM_WAIT, self.catalog_with(names.iter().map(|name| name.as_str())))
-                    .await;
+            let _ = timeout(UNKNOWN_STREAM_WAIT, self.catalog_with(names.iter().map(|name| name.as_str()))).await;
+            if request.allow_auto_topic_creation && self.front.parts.topics.auto_create {
+                uncreated = self.create_missing(names).await;
+            }
         }
         let (catalog, cluster) = (self.catalog(), (self.front.parts.cluster)());
-        let nodes = cluster.nodes();
-        let up = Vec::from_iter(nodes.iter().map(|(node, _)| *node));
+        let brokers = self.brokers(&*cluster);
+        let up = Vec::from_iter(brokers.iter().map(|broker| broker.node));
         let topics = named.unwrap_or_else(|| self.known_streams(&catalog)).into_iter().map(|name| {
             let stream = stream_name(&name).and_then(|name| {
                 self.permit(Code::TopicDenied, KNOWS_STREAM, Some(&name))?;
-                serving(&catalog, &name)
+                serving(&catalog, &name).map_err(|failure| uncreated.remove(&name).unwrap_or(failure))
             });
             let topic = MetadataResponseTopic::default().with_name(Some(name)).with_error_code(self.code(&stream));
             topic.with_partitions(stream.map(|stream| partitions(&stream, &*cluster, &up)).unwrap_or_default())
         });
-        let brokers = nodes.iter().map(|(node, address)| {
-            let (host, port) = host_and_port(address);
-            MetadataResponseBroker::default().with_node_id(broker_id(*node)).with_host(text(host)).with_port(port)
+        let brokers = brokers.into_iter().map(|Broker { node, host, port, zone }| {
+            let broker = MetadataResponseBroker::default().with_node_id(broker_id(node));
+            broker.with_host(text(host)).with_port(port).with_rack((!zone.is_empty()).then(|| text(zone)))
         });
         // Clients send CreateTopics to the controller. Any node takes it.
         let controller = cluster.controller().filter(|node| up.contains(node)).or(up.first().copied());
@@ -102,19 +165,55 @@ impl Session {
             .with_topics(topics.collect())
     }
 
-    /// Fails at once if a shard cannot elect a leader, so that the other partitions of the request do not wait for it.
-    pub(crate) fn check_quorum(&self, stream: &Stream, shard: ShardId) -> Result<()> {
-        match stream.shards.get(shard).is_none_or(|shard| has_quorum(&*(self.front.parts.cluster)(), shard)) {
-            true => Ok(()),
-            false => Err(Code::NotLeader
-                .because(format!("{shard} of `{}` has no quorum: too few of its replicas are up", stream.name))),
+    /// The nodes that are up, at the addresses that this client can reach.
+    pub(crate) fn brokers(&self, cluster: &dyn ClusterView) -> Vec<Broker> {
+        cluster.nodes().into_iter().map(|node| Broker::of(node, self.listener)).collect()
+    }
+
+    /// Creates the topics that do not exist, and waits for them, so that the client's first write needs no retry. Returns
+    /// for each of them the error to report if it is still not open.
+    async fn create_missing(&self, names: &[TopicName]) -> BTreeMap<StreamName, Failure> {
+        let catalog = self.catalog();
+        let missing = names.iter().flat_map(|name| stream_name(name)).filter(|name| catalog.stream(name).is_none());
+        let missing = Vec::from_iter(missing.filter(|name| self.denial(KNOWS_STREAM, Some(name)).is_none()));
+        let mut failures =
+            BTreeMap::from_iter(missing.iter().map(|name| (name.clone(), Code::LeaderNotAvailable.into())));
+        // Without the controller, the attempt would only delay the other requests of the connection.
+        if missing.is_empty() || (self.front.parts.cluster)().controller().is_none() {
+            return failures;
         }
+        let deadline = Instant::now() + CREATION_WAIT;
+        let mut created = Vec::new();
+        for names in missing.chunks(CREATIONS_MAX) {
+            let creations = Vec::from_iter(names.iter().map(|name| timeout_at(deadline, self.auto_create(name))));
+            for (name, outcome) in names.iter().zip(join_all(creations).await) {
+                match outcome {
+                    Ok(Ok(())) => created.push(name),
+                    Ok(Err(failure)) => drop(failures.insert(name.clone(), failure)),
+                    Err(_) => {}
+                }
+            }
+            if created.len() >= CREATIONS_MAX || Instant::now() >= deadline {
+                break;
+            }
+        }
+        let mut catalog = self.front.parts.node.catalog.clone();
+        let opened = catalog.wait_for(|catalog| created.iter().all(|name| serving(catalog, name).is_ok()));
+        let _ = timeout_at(deadline, opened).await;
+        failures
+    }
+
+    /// See [`Kafka::check_quorum`].
+    pub(crate) fn check_quorum(&self, stream: &Stream, shard: ShardId) -> Result<()> {
+        self.front.check_quorum(stream, shard)
     }
 
     /// Only topics, because a consumer that subscribes by a pattern would fail at another stream. Producers ask by name.
     fn known_streams(&self, catalog: &Catalog) -> Vec<TopicName> {
         // A client without its login only gets an empty list. The log says why.
-        self.code(&self.permit(Code::ClusterDenied, &[], None));
+        if let Err(denied) = self.permit(Code::ClusterDenied, &[], None) {
+            self.report(denied.code, &denied.text);
+        }
         let streams = catalog
             .streams()
             .filter(|stream| stream.serves() && stream.settings.partitions.is_some() && stream.name.region().is_none());
@@ -142,4 +241,22 @@ fn partitions(stream: &Stream, cluster: &dyn ClusterView, up: &[NodeId]) -> Vec<
             .with_offline_replicas(ids(offline))
     };
     (0..count).map(partition).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_gets_the_addresses_of_the_network_through_which_it_came() {
+        let reached = |peer: &str, listener| {
+            let public = "pod-1.streams.example:4567".to_owned();
+            let node = NodeAddresses { id: NodeId(1), public, peer: peer.to_owned(), zone: String::new() };
+            let Broker { host, port, .. } = Broker::of(node, listener);
+            format!("{host} {port}")
+        };
+        assert_eq!(reached("pod-1.nodes.svc:4568", Listener::Public), "pod-1.streams.example 4567");
+        assert_eq!(reached("pod-1.nodes.svc:4568", Listener::Inner { port: 9092 }), "pod-1.nodes.svc 9092");
+        assert_eq!(reached("[fd00::1]:4568", Listener::Inner { port: 9092 }), "fd00::1 9092");
+    }
 }

@@ -15,6 +15,10 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use thalweg_kafka::TopicDefaults;
+use thalweg_types::Partitions;
+use thalweg_types::limits::PARTITIONS_MAX;
+
 use crate::{NodeIdSetting, TlsSettings};
 use layers::Layers;
 pub use settings::{Config, Setting};
@@ -45,6 +49,12 @@ impl Config {
         self.rate_window() / 12
     }
 
+    /// How Kafka clients create topics.
+    pub(crate) fn topic_defaults(&self) -> TopicDefaults {
+        let default_partitions = Partitions(self.kafka_default_partitions as u32);
+        TopicDefaults { auto_create: self.kafka_auto_create_topics, default_partitions }
+    }
+
     /// Makes `host:port` of addresses that are given as URLs.
     fn take_urls(&mut self) -> Result<(), ConfigError> {
         let between_nodes = match self.tls.as_ref().is_some_and(|tls| tls.authority.is_some()) {
@@ -56,7 +66,9 @@ impl Config {
         for address in self.seeds.iter_mut().chain(advertised).chain([&mut self.peer_address]) {
             take_url(address, between_nodes)?;
         }
-        take_url(&mut self.public_address, for_clients)?;
+        for address in self.kafka_inner_address.iter_mut().chain([&mut self.public_address]) {
+            take_url(address, for_clients)?;
+        }
         take_url(&mut self.admin_address, Err("TLS, which the admin port does not support"))
     }
 
@@ -86,6 +98,9 @@ impl Config {
         }
         if self.on_demand_merge_after < self.on_demand_split_after {
             return refuse("`on_demand_merge_after` must be at least as long as `on_demand_split_after`");
+        }
+        if !(1..=PARTITIONS_MAX as usize).contains(&self.kafka_default_partitions) {
+            return refuse(&format!("`kafka_default_partitions` must be between 1 and {PARTITIONS_MAX}"));
         }
         if self.video_endpoint.as_deref().is_some_and(|url| !is_origin(url)) {
             return refuse("`video_endpoint` must be a URL without a path, such as https://video.example");

@@ -159,6 +159,7 @@ impl DevCluster {
                 outgoing_hosts: [DEV_HOSTS.map(str::to_owned).as_slice(), &options.outgoing_hosts].concat(),
                 outgoing_dir: Some(data_dir.join(DELIVERED)),
                 buckets_as_folders: true,
+                kafka_auto_create_topics: true,
                 // The ports change at each start.
                 confirm_move: true,
                 memory_bytes: Some(available_memory_bytes() / u64::from(options.nodes.max(1))),

@@ -166,7 +166,8 @@ pub(crate) fn build(
         calls_end,
         seed: calling.seed,
     };
-    let kafka = kafka_access.map(|access| kafka::kafka(core, calling, access.clone(), node.clone()));
+    let topics = http.map(|http| http.config.topic_defaults()).unwrap_or_default();
+    let kafka = kafka_access.map(|access| kafka::kafka(core, calling, access.clone(), node.clone(), topics));
     let consumer_groups =
         consumer_groups::parts(core, calling, node.clone(), kafka::coordinator(core, calling, kafka.clone()));
     let functions = functions::dispatcher(core, calling, http);

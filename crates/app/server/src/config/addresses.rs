@@ -53,22 +53,20 @@ pub(super) fn check(config: &Config) -> Result<(), String> {
         ("peer_address", &config.peer_address),
         ("admin_address", &config.admin_address),
     ];
-    let listened = listened.map(|(key, address)| parse(key, address).map(|parsed| (key, parsed)));
-    let [public, peer, admin] = listened;
-    let (public, peer, admin) = (public?, peer?, admin?);
-    for (one, other) in [(public, peer), (public, admin), (peer, admin)] {
-        if one.1.excludes(&other.1) {
-            let port = one.1.port;
-            return Err(format!(
-                "`{}` and `{}` both use port {port}: choose a different port for each",
-                one.0, other.0
-            ));
+    let inner = config.kafka_inner_address.as_ref().map(|address| ("kafka_inner_address", address));
+    let mut earlier = Vec::<(&str, HostPort<'_>)>::new();
+    for (key, address) in listened.into_iter().chain(inner) {
+        let address = parse(key, address)?;
+        if let Some((other, _)) = earlier.iter().find(|(_, other)| other.excludes(&address)) {
+            let port = address.port;
+            return Err(format!("`{other}` and `{key}` both use port {port}: choose a different port for each"));
         }
+        earlier.push((key, address));
     }
     let seeds = config.seeds.iter().map(|seed| ("seeds", seed));
     let advertised = [("advertise_public", &config.advertise_public), ("advertise_peer", &config.advertise_peer)];
     let advertised = advertised.into_iter().filter_map(|(key, address)| Some((key, address.as_ref()?)));
-    for (key, address) in seeds.chain(advertised) {
+    for (key, address) in seeds.chain(advertised).chain(inner) {
         if parse(key, address)?.port == 0 {
             return Err(format!("`{key}` {address} has port 0: specify the port at which the node can be reached"));
         }
@@ -110,6 +108,8 @@ mod tests {
                 checked(|config| config.peer_address = config.public_address.clone()),
                 ["`public_address` and `peer_address`", "port 4567"],
             ),
+            (checked(|config| config.kafka_inner_address = set("[::]:4567")), ["`kafka_inner_address`", "port 4567"]),
+            (checked(|config| config.kafka_inner_address = set("[::]:0")), ["`kafka_inner_address`", "has port 0"]),
             (checked(|config| config.admin_address = "0.0.0.0:4568".into()), ["`admin_address`", "port 4568"]),
             (checked(|config| config.admin_address = "localhost:4568".into()), ["`admin_address`", "port 4568"]),
             (

@@ -12,6 +12,7 @@ use thalweg_access::Auth;
 use thalweg_aws_api::{AccountLimits, GatewayConfig, Regions};
 use thalweg_console::ConsoleMode;
 use thalweg_input::{duration, size};
+use thalweg_kafka::TopicDefaults;
 
 use super::value::{ReadAs, SettingValue, TableKey};
 use crate::{NodeIdSetting, ShardMetrics, TlsSettings};
@@ -172,6 +173,16 @@ settings! {
     console: ConsoleMode = ConsoleMode::Read;
     /// Whether the public port accepts Kafka clients. Use the same value on all nodes.
     kafka: bool = true;
+    /// An additional listen address for Kafka clients in the nodes' own network, for when they cannot reach
+    /// `advertise_public`. They are directed to this port at the host of each node's `advertise_peer`, so use the same
+    /// port on all nodes.
+    kafka_inner_address: Option<String> as "HOST:PORT" = None;
+    /// Whether a Kafka client creates a missing topic by using it. Its access key must allow `CreateStream`. Use the
+    /// same value on all nodes.
+    kafka_auto_create_topics: bool = TopicDefaults::default().auto_create;
+    /// The number of partitions of a topic that a Kafka client creates automatically, or without specifying a number.
+    /// Use the same value on all nodes.
+    kafka_default_partitions: usize = TopicDefaults::default().default_partitions.0 as usize, bound = "1 to 10000";
     /// Origins of web pages that are allowed to call this node from its own machine without an access key, such as
     /// `https://app.example`, or `*` for all origins. Pages served from this machine are always allowed. The console is
     /// also served under the host names of these origins.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use thalweg_access::Access;
 use thalweg_consumer_groups::KafkaCoordinator;
 use thalweg_controller::ClusterImage;
-use thalweg_kafka::{ClusterView, Kafka, KafkaMember, KafkaParts};
+use thalweg_kafka::{ClusterView, Kafka, KafkaMember, KafkaParts, NodeAddresses, TopicDefaults};
 use thalweg_node_handles::NodeHandles;
-use thalweg_proto::v1::{GroupMember, MemberState};
+use thalweg_proto::v1::{GroupMember, MemberState, RefusedCommits};
 use thalweg_shard::partition_service;
 use thalweg_types::{GroupId, NodeId, StreamName};
 use tokio::sync::watch;
@@ -27,13 +27,20 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     }
 }
 
-pub(super) fn kafka(core: &Core, calling: &Calling, access: Arc<Access>, node: NodeHandles) -> Arc<Kafka> {
+pub(super) fn kafka(
+    core: &Core,
+    calling: &Calling,
+    access: Arc<Access>,
+    node: NodeHandles,
+    topics: TopicDefaults,
+) -> Arc<Kafka> {
     let (image, own) = (core.image(), (core.id(), calling.address.clone()));
     Kafka::new(KafkaParts {
         node,
         access,
         memory: core.host().memory().clone(),
         cluster: Arc::new(move || Arc::new(View { image: image.borrow().clone(), own: own.clone() })),
+        topics,
     })
 }
 
@@ -67,6 +74,19 @@ impl KafkaCoordinator for Coordinator {
         Some(kafka.members(stream, group)?.into_iter().map(member).collect())
     }
 
+    fn refused_commits(&self) -> Option<Vec<RefusedCommits>> {
+        let Some(kafka) = &self.kafka else {
+            return (self.image.borrow().controller_leader == Some(self.id)).then(Vec::new);
+        };
+        let refused = kafka.refused_commits()?.into_iter().map(|refused| RefusedCommits {
+            stream_name: refused.stream.to_string(),
+            group: refused.group,
+            reason: refused.reason,
+            last_ms: refused.last.0,
+        });
+        Some(refused.collect())
+    }
+
     fn address(&self) -> Option<String> {
         let image = self.image.borrow();
         image.public_address(image.controller_leader?).map(str::to_owned)
@@ -79,12 +99,18 @@ struct View {
 }
 
 impl ClusterView for View {
-    fn nodes(&self) -> Vec<(NodeId, String)> {
+    fn nodes(&self) -> Vec<NodeAddresses> {
         let others = self.image.connected.iter().filter(|node| **node != self.own.0);
         let others = others.filter_map(|node| Some((*node, self.image.public_address(*node)?.to_owned())));
         let mut nodes = Vec::from_iter(others.chain([self.own.clone()]));
         nodes.sort_unstable();
-        nodes
+        let located = |(id, public): (NodeId, String)| {
+            // A new node is not registered yet.
+            let registered = self.image.catalog.node(id);
+            let peer = registered.map_or(&public, |node| &node.peer_address).clone();
+            NodeAddresses { id, public, peer, zone: registered.map(|node| node.zone.clone()).unwrap_or_default() }
+        };
+        nodes.into_iter().map(located).collect()
     }
 
     fn is_up(&self, node: NodeId) -> bool {

@@ -1,4 +1,4 @@
-//! The sockets of the three ports.
+//! The sockets of a node's ports.
 
 use std::net::SocketAddr;
 
@@ -12,15 +12,21 @@ pub struct Listeners {
     pub(super) public: TcpListener,
     pub(super) peer: TcpListener,
     pub(super) admin: TcpListener,
+    /// For Kafka clients in the nodes' own network.
+    pub(super) kafka_inner: Option<TcpListener>,
 }
 
 impl Listeners {
-    /// Binds the three ports.
+    /// Binds all ports.
     pub async fn bind(config: &Config) -> Result<Listeners, StartError> {
         Ok(Listeners {
             public: bind("public_address", &config.public_address).await?,
             peer: bind("peer_address", &config.peer_address).await?,
             admin: bind("admin_address", &config.admin_address).await?,
+            kafka_inner: match config.kafka_inner_address.as_ref().filter(|_| config.kafka) {
+                Some(address) => Some(bind("kafka_inner_address", address).await?),
+                None => None,
+            },
         })
     }
 

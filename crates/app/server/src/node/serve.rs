@@ -1,7 +1,10 @@
-//! Serves the three ports of a node.
+//! Serves the ports of a node.
 
 use std::sync::Arc;
 
+use axum::Router;
+use futures::future::OptionFuture;
+use thalweg_kafka::Listener;
 use tokio::sync::watch;
 
 use crate::access::grpc_access::{GrpcAccess, NodeKeyCheck};
@@ -35,6 +38,12 @@ pub(super) fn start(core: &mut Core, listeners: Listeners, fronts: PublicService
     let (public, left_for_nodes) = port(listeners.public, DescriptorShare::Clients).with_reserve(connections.clone());
     let peers = port(listeners.peer, DescriptorShare::Nodes);
     let monitoring = port(listeners.admin, DescriptorShare::Monitoring);
+    let kafka_inner = listeners.kafka_inner.map(|listener| {
+        let inner = Listener::Inner { port: listener.local_addr().expect("the socket is bound").port() };
+        let kafka = kafka.clone().map(|kafka| (kafka, inner));
+        let port = port(listener, DescriptorShare::Clients);
+        public::serve(port, connections.clone(), Router::new(), kafka, tls.clone(), core.stopping())
+    });
     let sources = Sources {
         node: core.id(),
         log: core.log().clone(),
@@ -61,9 +70,10 @@ pub(super) fn start(core: &mut Core, listeners: Listeners, fronts: PublicService
     }
     let nodes = NodeKeyCheck::new(core.image(), core.clock());
     let for_nodes = node_calls::serve(left_for_nodes, router.clone(), nodes, tls.clone(), core.stopping());
+    let kafka = kafka.map(|kafka| (kafka, Listener::Public));
     let for_clients = public::serve(public, connections, router, kafka, tls.clone(), core.stopping());
     core.serve_clients(tokio::spawn(async move {
-        tokio::join!(for_clients, for_nodes);
+        tokio::join!(for_clients, for_nodes, OptionFuture::from(kafka_inner));
     }));
     core.add_task(tokio::spawn(grpc::serve(peer_sockets(peers, tls), core.peer_routes(), core.ending())));
     core.add_task(tokio::spawn(admin));

@@ -24,7 +24,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use thalweg_access::Peer;
-use thalweg_kafka::Kafka;
+use thalweg_kafka::{Kafka, Listener};
 use thalweg_lambda::ConnectionEnd;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -100,7 +100,7 @@ pub(crate) async fn serve(
     port: Port,
     room: Connections,
     router: Router,
-    kafka: Option<Arc<Kafka>>,
+    kafka: Option<(Arc<Kafka>, Listener)>,
     tls: Option<Tls>,
     mut stop: watch::Receiver<bool>,
 ) {
@@ -137,7 +137,8 @@ async fn accept(port: &Port, room: &Connections) -> (TcpStream, OwnedSemaphorePe
 
 struct Serving {
     router: Router,
-    kafka: Option<Arc<Kafka>>,
+    /// With the port that this is for its clients.
+    kafka: Option<(Arc<Kafka>, Listener)>,
     tls: Option<Tls>,
     http: auto::Builder<TokioExecutor>,
     open: OpenRequests,
@@ -208,7 +209,7 @@ impl Serving {
         judged_anew: impl Future<Output = ()> + Send,
         mut stop: watch::Receiver<bool>,
     ) {
-        let Some(kafka) = self.kafka.clone() else {
+        let Some((kafka, listener)) = self.kafka.clone() else {
             return tracing::debug!("a Kafka client connected, but the `kafka` setting is off");
         };
         // The connection ends as soon as its request is answered.
@@ -220,7 +221,7 @@ impl Serving {
             }
         };
         // On the heap, so that other connections do not have its size.
-        Box::pin(kafka.serve(io, peer, lacking.map(Lacking::for_kafka), end)).await;
+        Box::pin(kafka.serve(io, peer, listener, lacking.map(Lacking::for_kafka), end)).await;
     }
 
     async fn http_on(
