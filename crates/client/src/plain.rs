@@ -8,8 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use thalweg_catalog::{FeatureLevel, GroupStart};
 use thalweg_proto::errors::{Reason, WireError};
 pub use thalweg_proto::v1::error::Reason as PutReason;
+pub use thalweg_proto::v1::seek_partition_request::At as SeekTo;
 use thalweg_proto::v1::{FollowEnd, FollowPosition, FollowRequest, FollowResponse, follow_end};
-pub use thalweg_proto::v1::{PutRecord, PutRequest, PutResult};
+pub use thalweg_proto::v1::{PutRecord, PutRequest, PutResult, SeekPartitionRequest, SeekPartitionResponse};
 use thalweg_proto::wire;
 use thalweg_types::{ShardId, StreamName, UnixMillis};
 use tonic::Streaming;
@@ -62,6 +63,15 @@ impl Client {
             ..FollowRequest::default()
         };
         Follow { client: self.clone(), request, positions: BTreeMap::new(), responses: None, trouble: None }
+    }
+
+    /// Finds the shard and the position at which to read a partition of a topic from an offset.
+    pub async fn seek_partition(&self, request: SeekPartitionRequest) -> Result<SeekPartitionResponse, CallError> {
+        let seek = |line| {
+            let request = request.clone();
+            async move { version::or_not_upgraded(stub::plain(line).seek_partition(request).await, "reads by offset") }
+        };
+        self.call(Idempotency::Idempotent, seek).await
     }
 
     /// Writes a request once, although it may be sent again: the shards recognise its producer id and its number.

@@ -11,13 +11,26 @@ use thalweg_proto::convert::{optional_hash_key, sequence_number};
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1;
 use thalweg_types::{
-    Attributes, HashKey, HashRange, Header, RecordView, SequenceNumber, ShardId, TRACEPARENT, UnixMillis,
+    Attributes, BatchFormat, HashKey, HashRange, Header, Partition, RecordView, SequenceNumber, ShardId, TRACEPARENT,
+    UnixMillis,
 };
 
 use crate::shard::record::ConsumedRecord;
 
 /// The partition key under which the Kinesis Producer Library writes the records in which it packs others.
 const LIBRARY_KEY: &str = "a";
+
+/// The most bytes that a [`PartitionOffset`] adds to a gRPC message.
+const OFFSET_MESSAGE_BYTES: usize = 16;
+
+/// The position of a record in a topic, as Kafka consumers see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionOffset {
+    /// The partition, from 0.
+    pub partition: Partition,
+    /// The offset within the partition.
+    pub offset: u64,
+}
 
 /// A record as the application wrote it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +52,9 @@ pub struct UserRecord {
     pub data: Bytes,
     /// Its headers and its producer's time. A packed record has those of the record that contains it.
     pub attributes: Attributes,
+    /// Its partition and offset, if it was written to a topic. A packed record has those of the record that contains it.
+    /// Queues and dead letters do not report them.
+    pub partition_offset: Option<PartitionOffset>,
 }
 
 /// The user records of one record.
@@ -60,8 +76,12 @@ impl UserRecord {
 
     /// The record of a message, which names its shard elsewhere.
     pub fn from_wire(shard: ShardId, record: v1::WorkRecord) -> Result<UserRecord, WireError> {
+        let partition = record.partition.and_then(|partition| Partition::try_from(partition).ok());
         Ok(UserRecord {
             shard,
+            partition_offset: partition
+                .zip(record.offset)
+                .map(|(partition, offset)| PartitionOffset { partition, offset }),
             attributes: attributes::of_work(&record)?,
             sequence_number: sequence_number(&record.sequence_number)?,
             sub_sequence_number: record.sub_sequence_number,
@@ -111,7 +131,9 @@ impl UserRecord {
     /// Bytes of the record in a gRPC message, at most.
     pub fn message_bytes(&self) -> usize {
         // Attributes take up to a quarter more in a message than in a batch.
-        self.counted_bytes() + self.attributes.counted_bytes().div_ceil(4) + UserRecord::OVERHEAD_BYTES
+        let attribute_overhead = self.attributes.counted_bytes().div_ceil(4);
+        let offset_bytes = self.partition_offset.map_or(0, |_| OFFSET_MESSAGE_BYTES);
+        self.counted_bytes() + attribute_overhead + offset_bytes + UserRecord::OVERHEAD_BYTES
     }
 
     /// The user records in a record of the shard that has, or had, this range.
@@ -132,7 +154,9 @@ impl UserRecord {
 
     /// As [`UserRecord::packed_in`], for a record that was read with its headers.
     pub fn parts(&self, range: &HashRange) -> Option<UserRecords> {
-        let packed = unpack(&self.data)?;
+        // Each part gets a copy of the headers, so large ones would multiply the size of the record without bound. The
+        // Kinesis Producer Library writes no headers at all.
+        let packed = unpack(&self.data).filter(|_| self.attributes.view().format() <= BatchFormat::Extended)?;
         let (all, by_library) = (packed.len(), is_placed_by_library(self, &packed));
         let placed = (0u32..).zip(packed).filter(|(_, packed)| !by_library || range.contains(packed.hash_key()));
         let records: Vec<_> = placed.map(|(place, packed)| UserRecord::packed(self, place, packed)).collect();
@@ -150,6 +174,7 @@ impl UserRecord {
             explicit_hash_key,
             data,
             attributes: record.attributes.clone(),
+            partition_offset: record.partition_offset,
         }
     }
 }
@@ -166,12 +191,13 @@ impl From<ConsumedRecord> for UserRecord {
             explicit_hash_key: record.explicit_hash_key,
             data: record.data,
             attributes: Attributes::NONE,
+            partition_offset: None,
         }
     }
 }
 
 impl From<UserRecord> for ConsumedRecord {
-    /// Without the sub-sequence number and the attributes.
+    /// Without the sub-sequence number, the attributes and the offset.
     fn from(record: UserRecord) -> ConsumedRecord {
         ConsumedRecord {
             shard: record.shard,
@@ -193,6 +219,8 @@ impl From<UserRecord> for v1::WorkRecord {
             data: record.data,
             explicit_hash_key: record.explicit_hash_key.map(|key| key.to_string()).unwrap_or_default(),
             sub_sequence_number: record.sub_sequence_number,
+            partition: record.partition_offset.map(|at| at.partition.into()),
+            offset: record.partition_offset.map(|at| at.offset),
             ..attributes::to_work(record.attributes.view())
         }
     }
@@ -261,6 +289,22 @@ mod tests {
         for record in [packed_under("a", Some(7)), packed_under("k", Some(5)), packed_under("k", None)] {
             assert_eq!(returned(record, &range), (vec![0, 1, 2], 0));
         }
+    }
+
+    #[test]
+    fn the_offset_survives_unpacking_and_a_message() {
+        let partition_offset = Some(PartitionOffset { partition: 0, offset: 0 });
+        let record = UserRecord { partition_offset, ..packed_under("k", None).into() };
+        for part in record.unpack(&HashRange::FULL).records {
+            assert_eq!(UserRecord::from_wire(part.shard, part.into()).unwrap().partition_offset, partition_offset);
+        }
+    }
+
+    #[test]
+    fn a_record_with_large_headers_is_not_unpacked() {
+        let attributes = Attributes::NONE.with_header(Header::new("trace", &vec![0; 70_000])).unwrap();
+        let record = UserRecord { attributes, ..packed_under("k", None).into() };
+        assert_eq!(record.clone().unpack(&HashRange::FULL).records, [record]);
     }
 
     #[test]

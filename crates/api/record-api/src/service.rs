@@ -13,7 +13,11 @@ use thalweg_node_handles::NodeHandles;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::plain_record_service_server::{PlainRecordService, PlainRecordServiceServer};
-use thalweg_proto::v1::{FollowRequest, FollowResponse, PutRequest, PutResponse, PutResult, PutSize};
+use thalweg_proto::v1::{
+    FollowRequest, FollowResponse, PutRequest, PutResponse, PutResult, PutSize, SeekPartitionRequest,
+    SeekPartitionResponse,
+};
+use thalweg_types::BatchFormat;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -21,7 +25,7 @@ use crate::catalog::{find_stream, must_be_upgraded};
 use crate::request::{Placed, Put, complete, failed};
 use crate::turns::Turns;
 use crate::writer::Writer;
-use crate::{put_stream, reader, size};
+use crate::{put_stream, reader, seek, size};
 
 /// Largest message: 10 MiB of records and their frames.
 const MESSAGE_BYTES_MAX: usize = 12 * 1024 * 1024;
@@ -60,13 +64,16 @@ impl Shared {
         permit.check(stream.id, RecordUse::Append)?;
         put.refuse_above(stream.record_bytes_max as usize);
         // A trace alone is not worth waiting for the feature level.
-        let knows_headers = match put.has_attributes() {
+        let knows_headers = match put.needs(BatchFormat::Extended) {
             true => self.node.has_level(FeatureLevel::MANAGED_JOBS).await,
             false => self.node.catalog.borrow().feature_level() >= FeatureLevel::MANAGED_JOBS,
         };
         match knows_headers {
             true => put.add_traces(stream.record_bytes_max as usize),
-            false => put.refuse_attributes(),
+            false => put.refuse(BatchFormat::Extended),
+        }
+        if put.needs(BatchFormat::LargeHeaders) && !self.node.has_level(FeatureLevel::OWNERSHIP).await {
+            put.refuse(BatchFormat::LargeHeaders);
         }
         let bytes = put.records.iter().map(|one| one.whole().counted_bytes()).sum::<usize>();
         let advised = self.advice(&stream);
@@ -163,6 +170,14 @@ impl PlainRecordService for PlainRecordApi {
         let permit = CallerPermit::of(&request);
         let mut responses = reader::serve(self.0.node.clone(), permit, request.into_inner()).await?;
         Ok(Response::new(Box::pin(futures::stream::poll_fn(move |context| responses.poll_recv(context)))))
+    }
+
+    async fn seek_partition(
+        &self,
+        request: Request<SeekPartitionRequest>,
+    ) -> Result<Response<SeekPartitionResponse>, Status> {
+        let permit = CallerPermit::of(&request);
+        Ok(Response::new(seek::serve(&self.0.node, &permit, request.into_inner()).await?))
     }
 }
 

@@ -136,6 +136,7 @@ impl DeadLetter {
                 explicit_hash_key: stored.hash_key.map(|key| key.parse()).transpose().ok()?,
                 data: data.unwrap_or_default().into(),
                 attributes: with_tombstone(&Attributes::NONE, stored.tombstone),
+                partition_offset: None,
             },
             cause: CAUSES.iter().find(|(_, name)| *name == stored.cause)?.0,
             reason: stored.reason.into_owned(),
@@ -167,6 +168,7 @@ mod tests {
             explicit_hash_key: None,
             data: data.into(),
             attributes: Attributes::NONE,
+            partition_offset: None,
         };
         let given_up = GivenUp { record, cause: Cause::Failed, reason: "no".into(), attempts: 3 };
         DeadLetter::new(&"orders".parse().unwrap(), "billing", given_up)

@@ -13,7 +13,7 @@ use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_proto::v1::{self, position::At};
 use thalweg_types::compression::uncompressed_len;
-use thalweg_types::{RecordBatch, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
+use thalweg_types::{BatchOffsets, RecordBatch, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
@@ -24,7 +24,7 @@ use crate::transport::backoff::Backoff;
 use crate::transport::call::ask_at;
 use crate::transport::connect::MESSAGE_BYTES_MAX;
 use crate::transport::retry::{CATALOG_DELAY_MAX, Idempotency, RetryDecision, may_be_outdated, retry_decision};
-use crate::user_record::UserRecord;
+use crate::user_record::{PartitionOffset, UserRecord};
 
 /// How long a second node may take after an empty page that may lack records.
 const SECOND_NODE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -192,6 +192,7 @@ pub(crate) fn records_of(
     arrived: UnixMillis,
 ) -> impl Iterator<Item = UserRecord> {
     let shard = first.shard();
+    let mut offsets = offsets_of(batch);
     (0u32..).zip(batch.records().with_attributes()).map(move |(place, (record, attributes))| UserRecord {
         shard,
         sequence_number: first.later_in_batch(place),
@@ -201,6 +202,21 @@ pub(crate) fn records_of(
         explicit_hash_key: record.explicit_hash_key,
         data: record.data,
         attributes,
+        partition_offset: offsets.next(),
+    })
+}
+
+/// The partition and offset of each record of a batch; nothing if the batch was not written to a topic.
+fn offsets_of(batch: &RecordBatch) -> impl Iterator<Item = PartitionOffset> {
+    // Parsing the batch has validated its offsets.
+    let offsets = BatchOffsets::of(batch.bytes()).unwrap_or_default();
+    let mut next: Vec<_> =
+        offsets.runs().map(|run| PartitionOffset { partition: run.partition, offset: run.first }).collect();
+    offsets.places().map_while(move |place| {
+        let next = next.get_mut(place)?;
+        let current = *next;
+        next.offset = next.offset.saturating_add(1);
+        Some(current)
     })
 }
 
@@ -497,14 +513,32 @@ pub(crate) fn request(stream: StreamId, shard: ShardId, position: Position, opti
         wait_ms: u32::try_from(options.wait.as_millis()).unwrap_or(u32::MAX),
         accepts_compressed: true,
         accepts_extended: true,
+        accepts_large_headers: true,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use thalweg_types::{BatchBuilder, Record, Run};
 
     use super::*;
+
+    #[test]
+    fn each_record_of_a_topic_has_the_next_offset_of_its_partition() {
+        let mut builder = BatchBuilder::with_capacity(0);
+        (0..3).for_each(|_| builder.push(&Record::new("k", "x")).unwrap());
+        let plain = builder.finish().unwrap();
+        let offsets = |batch: &RecordBatch| {
+            let records = records_of(batch, SequenceNumber::shard_start(UnixMillis(0), ShardId(0)), UnixMillis(0));
+            Vec::from_iter(records.map(|record| record.partition_offset.map(|at| (at.partition, at.offset))))
+        };
+        let run = |partition, records, first| Run { partition, records, first, latest_ms: 0 };
+        let with = |runs: &[Run], of: &[u16]| RecordBatch::parse(plain.with_offsets(runs, of).unwrap()).unwrap();
+        assert_eq!(offsets(&plain), [None; 3]);
+        assert_eq!(offsets(&with(&[run(1, 0, 9), run(2, 3, 5)], &[])), [(2, 5), (2, 6), (2, 7)].map(Some));
+        assert_eq!(offsets(&with(&[run(1, 1, 9), run(4, 2, 0)], &[4, 1, 4])), [(4, 0), (1, 9), (4, 1)].map(Some));
+    }
 
     fn page(next_index: u64) -> ReadPage {
         let shard_created = UnixMillis(1_000_000);
