@@ -4,8 +4,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use thalweg_client::UnixMillis;
-use thalweg_input::{duration, size, time};
-use thalweg_types::limits::{RETENTION_HOURS_MAX, RETENTION_HOURS_MIN};
+pub use thalweg_input::retention::parse as parse_hours;
+use thalweg_input::{duration, retention, size, time};
+use thalweg_types::limits::{RETENTION_HOURS_MAX, RETENTION_HOURS_UNLIMITED};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -78,21 +79,6 @@ impl Rate {
     }
 }
 
-/// Hours of retention: `48`, `48h`, `7d`, `1 year`.
-pub fn parse_hours(given: &str) -> Result<u32, String> {
-    let is_number = given.bytes().all(|byte| byte.is_ascii_digit()) && !given.is_empty();
-    let with_unit = if is_number { format!("{given}h") } else { given.to_owned() };
-    let retention = duration::parse(&with_unit).map_err(|error| error.to_string())?;
-    if !retention.as_nanos().is_multiple_of(HOUR.as_nanos()) {
-        return Err(format!("`{given}` is not a whole number of hours; use a value such as 48h or 7d"));
-    }
-    let hours = u32::try_from(retention.as_secs() / HOUR.as_secs()).ok();
-    hours.filter(|hours| (RETENTION_HOURS_MIN..=RETENTION_HOURS_MAX).contains(hours)).ok_or_else(|| {
-        let days = RETENTION_HOURS_MAX / 24;
-        format!("`{given}` is out of range: the retention must be from {RETENTION_HOURS_MIN}h to {days}d")
-    })
-}
-
 /// Whole seconds, from 1 second to 365 days: `90s`, `24h`, `7d`.
 pub fn parse_seconds(given: &str) -> Result<u64, String> {
     let parsed = duration::parse(given).map_err(|error| error.to_string())?;
@@ -109,9 +95,13 @@ pub fn seconds(secs: u64) -> String {
     duration::format(Duration::from_secs(secs))
 }
 
-/// Hours as people say them: `24 h`, `7 d`.
+/// Hours as people say them: `24 h`, `7 d`, `unlimited`.
 pub fn hours(hours: u32) -> String {
-    if hours > 24 && hours.is_multiple_of(24) { format!("{} d", hours / 24) } else { format!("{hours} h") }
+    match hours {
+        RETENTION_HOURS_UNLIMITED => retention::UNLIMITED.to_owned(),
+        25.. if hours.is_multiple_of(24) => format!("{} d", hours / 24),
+        _ => format!("{hours} h"),
+    }
 }
 
 /// Bytes with a binary unit.
@@ -148,38 +138,9 @@ mod tests {
     }
 
     #[test]
-    fn retention_is_taken_as_it_was_written() {
-        for (given, hours_expected) in [
-            ("48", 48),
-            ("48h", 48),
-            ("24H", 24),
-            ("7d", 168),
-            ("7D", 168),
-            ("365d", 8_760),
-            ("1y", 8_760),
-            ("1 year", 8_760),
-            ("1 month", 720),
-            ("2 days 12 hours", 60),
-        ] {
-            assert_eq!(parse_hours(given), Ok(hours_expected), "{given}");
-        }
-        assert_eq!((hours(24), hours(168), hours(36)), ("24 h".to_owned(), "7 d".to_owned(), "36 h".to_owned()));
-    }
-
-    #[test]
-    fn retention_that_there_is_not_is_refused_instead_of_cut() {
-        for (given, cause) in [
-            ("400 days", "365d"),
-            ("2y", "365d"),
-            ("9000", "365d"),
-            ("1h", "24h"),
-            ("1day 30min", "whole number of hours"),
-            ("5M", "5 months"),
-            ("long", "7d"),
-            ("", "7d"),
-        ] {
-            let error = parse_hours(given).unwrap_err();
-            assert!(error.contains(cause), "{given}: {error}");
-        }
+    fn a_retention_is_shown_as_it_can_be_typed() {
+        let retentions = [24, 168, 36, RETENTION_HOURS_UNLIMITED];
+        assert_eq!(retentions.map(hours), ["24 h", "7 d", "36 h", "unlimited"]);
+        assert_eq!(retentions.map(|retention| parse_hours(&hours(retention))), retentions.map(Ok));
     }
 }

@@ -10,6 +10,7 @@ pub mod access_key;
 pub mod duration;
 pub mod lines;
 mod number;
+pub mod retention;
 pub mod size;
 pub mod text;
 pub mod time;
