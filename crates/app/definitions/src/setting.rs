@@ -3,11 +3,15 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use thalweg_input::{duration, size};
+use thalweg_input::{duration, retention, size};
+use thalweg_types::limits::RETENTION_HOURS_UNLIMITED;
 use thalweg_types::secrets::{MASK, is_masked, masked_address};
 use thalweg_types::{trim_invisible, visible};
 
 use crate::Kind;
+
+/// The value of a [`Form::Retention`] without a limit. It is higher than all others.
+pub(crate) const UNLIMITED_MS: u64 = RETENTION_HOURS_UNLIMITED as u64 * 3_600_000;
 
 /// Checks a text, and returns it as the cluster describes it.
 pub(crate) type Parse = fn(&str) -> Result<String, String>;
@@ -43,6 +47,8 @@ pub(crate) enum Form {
     /// With its least and its greatest value.
     Number(u32, u32),
     Time,
+    /// A time, or `unlimited`.
+    Retention,
     Size,
     /// A text of JSON, which may also be written as YAML.
     Json,
@@ -99,6 +105,8 @@ impl Form {
                 let number = word.parse::<u32>().ok().filter(|number| (min..=max).contains(number));
                 number.map(Value::from).ok_or_else(|| wrong(&format!("a whole number from {min} to {max}")))
             }
+            Form::Retention if retention::is_unlimited(word) => Ok(UNLIMITED_MS.into()),
+            Form::Retention => Form::Time.parse(word),
             Form::Time if word == "0" => Ok(0.into()),
             Form::Time => Ok((duration::parse(word).map_err(|error| error.to_string())?.as_millis() as u64).into()),
             Form::Size => size::parse(word).map(Value::from).map_err(|error| error.to_string()),
@@ -127,7 +135,8 @@ impl Form {
             ("kB", 1_000),
         ];
         match (self, UNITS.iter().find(|(_, bytes)| number > 0 && number.is_multiple_of(*bytes))) {
-            (Form::Time, _) => duration::format(Duration::from_millis(number)),
+            (Form::Retention, _) if number == UNLIMITED_MS => retention::UNLIMITED.to_owned(),
+            (Form::Time | Form::Retention, _) => duration::format(Duration::from_millis(number)),
             (Form::Size, Some((unit, bytes))) => format!("{}{unit}", number / bytes),
             _ => number.to_string(),
         }

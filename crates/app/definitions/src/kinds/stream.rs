@@ -5,15 +5,18 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use thalweg_client::sizes::{SizeLimit, WhenFull};
 use thalweg_client::{
-    CallError, CreateStream, Distribution, Durability, LimitsProfile, ShardLimits, ShardMetric, StreamDescription,
-    StreamMode, StreamName, StreamPatch, StreamSettings, StreamStatus, Streams, VideoPatch, VideoSettings,
+    CallError, CreateStream, Distribution, Durability, KafkaPatch, KafkaSettings, LimitsProfile, ShardLimits,
+    ShardMetric, StreamDescription, StreamMode, StreamName, StreamPatch, StreamSettings, StreamStatus, Streams,
+    VideoPatch, VideoSettings,
 };
 use thalweg_types::Partitions;
-use thalweg_types::limits::{PARTITIONS_MAX, RECORD_BYTES_DEFAULT_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN};
+use thalweg_types::limits::{
+    PARTITIONS_MAX, RECORD_BYTES_DEFAULT_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN, TOPIC_RETENTION_HOURS_MAX,
+};
 
 use super::forms::{self, TAGS, edit};
 use super::{Kind, Listed, Needed, Settled, Table, refuse, storage};
-use crate::setting::{Form, Rule, Setting, setting};
+use crate::setting::{Form, Rule, Setting, UNLIMITED_MS, setting};
 use crate::values::{Typed, Values, removed};
 use crate::{Action, ApplyError, Cluster, Step};
 
@@ -31,11 +34,13 @@ const SHARD_LIMITS: &[Setting] = &[
 const SETTINGS: &[Setting] = &[
     setting("shards", Form::Number(1, 100_000)).with(Rule::Kept),
     setting("video", Form::Flag).with(Rule::Fixed),
-    setting("partitions", Form::Number(1, PARTITIONS_MAX)).with(Rule::Fixed),
+    setting("partitions", Form::Number(1, PARTITIONS_MAX)).with(Rule::Kept),
+    // Kafka's programs set these on their own topics, and rely on them.
+    setting("kafka_settings", Form::Map(&Form::Text)).with(Rule::Kept),
     setting("device_name", Form::Text),
     setting("media_type", Form::Text),
     setting("asked_retention_hours", Form::Number(0, RETENTION_HOURS_MIN - 1)),
-    setting("retention", Form::Time),
+    setting("retention", Form::Retention),
     setting("keep_local", Form::Time),
     setting("replication", Form::Number(1, 7)).with(Rule::Kept),
     setting("durability", Form::Choice(&["fsync", "os"])).with(Rule::Fixed),
@@ -66,9 +71,9 @@ fn metric(given: &str) -> Result<String, String> {
     given.parse::<ShardMetric>().map(|metric| metric.to_string()).map_err(|error| error.to_string())
 }
 
-fn defaults(_: &Values) -> Values {
+fn defaults(values: &Values) -> Values {
     json!({
-        "retention": 24 * HOUR_MS,
+        "retention": if kafka(values).forbids_deletion() { UNLIMITED_MS } else { 24 * HOUR_MS },
         "durability": "fsync",
         "mode": "provisioned",
         "distribution": "user-partition-key",
@@ -84,7 +89,10 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         after["shards"] = before["shards"].clone();
     }
     after["shard_metrics"] = json!(settings(after).monitoring);
-    let is_retention = hours(after).is_some_and(|hours| (RETENTION_HOURS_MIN..=RETENTION_HOURS_MAX).contains(&hours));
+    let is_topic = !after["partitions"].is_null();
+    let is_unlimited = after["retention"] == UNLIMITED_MS;
+    let has_retention_up_to = |max: u32| hours(after).is_some_and(|hours| (RETENTION_HOURS_MIN..=max).contains(&hours));
+    let kafka = kafka(after);
     let is_video = after["video"] == true;
     let has_small_records = after["max_record_size"].as_u64() < Some(RECORD_BYTES_DEFAULT_MAX as u64);
     refuse(&[
@@ -96,11 +104,22 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
             "`asked_retention_hours` is only for a video stream with a `retention` of 24h",
         ),
         (is_video && after["shards"].count() > Some(1), "shards", "a video stream must have exactly one shard"),
-        (is_video && !after["partitions"].is_null(), "partitions", "a video stream cannot have partitions"),
+        (is_video && is_topic, "partitions", "a video stream cannot have partitions"),
+        (
+            after["partitions"].count() < before["partitions"].count(),
+            "partitions",
+            "`partitions` is lower than in the cluster, and partitions can only be added: raise it, or leave it out",
+        ),
+        (!is_topic && !kafka.is_empty(), "kafka_settings", "`kafka_settings` needs `partitions`"),
+        (
+            kafka.values.keys().any(|name| KafkaSettings::is_native(name)),
+            "kafka_settings",
+            "write retention.ms as `retention`, retention.bytes as `max_size`, and max.message.bytes as `max_record_size`",
+        ),
         (
             after["partitions"].count().is_some_and(|partitions| Some(partitions) < after["shards"].count()),
             "shards",
-            "a topic cannot have more shards than `partitions`",
+            "a topic cannot have more shards than `partitions`: lower `shards`, or raise `partitions`",
         ),
         (is_video && after["mode"] == "on-demand", "mode", "a video stream must use the provisioned mode"),
         (
@@ -113,7 +132,22 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
             "video",
             "a video stream cannot have throughput limits: use `max_size` instead",
         ),
-        (!is_retention, "retention", "`retention` must be between 24h and 365d, in whole hours"),
+        (
+            !is_topic && !has_retention_up_to(RETENTION_HOURS_MAX),
+            "retention",
+            "`retention` must be between 24h and 365d, in whole hours; only a topic may keep records for longer",
+        ),
+        (
+            !is_unlimited && !has_retention_up_to(TOPIC_RETENTION_HOURS_MAX),
+            "retention",
+            "`retention` must be between 24h and 100 years, in whole hours, or `unlimited`",
+        ),
+        (
+            !is_unlimited && kafka.forbids_deletion(),
+            "retention",
+            "the topic's `cleanup.policy` lacks `delete`, so its retention is unlimited: leave `retention` out, or set \
+             `cleanup.policy: compact,delete` under `kafka_settings`",
+        ),
         (
             after["keep_local"].as_u64().is_some_and(|millis| !storage::is_duration(millis)),
             "keep_local",
@@ -143,6 +177,10 @@ fn hours(values: &Values) -> Option<u32> {
     u32::try_from(millis / HOUR_MS).ok()
 }
 
+fn kafka(values: &Values) -> KafkaSettings {
+    KafkaSettings { values: values["kafka_settings"].pairs(), ..KafkaSettings::default() }
+}
+
 /// Whether a file has a stream.
 pub(super) fn is_defined(stream: &&StreamDescription) -> bool {
     !stream.name.is_internal() && stream.status != StreamStatus::Deleting
@@ -161,6 +199,7 @@ fn values(stream: &StreamDescription) -> Values {
         "shards": Some(stream.open_shard_count).filter(|count| *count > 0),
         "video": settings.video.is_some(),
         "partitions": settings.partitions,
+        "kafka_settings": settings.kafka.values,
         "device_name": settings.video.as_ref().map(|video| &video.device_name),
         "media_type": settings.video.as_ref().map(|video| &video.media_type),
         "asked_retention_hours": settings.video.as_ref().and_then(|video| video.retention_hours),
@@ -222,6 +261,7 @@ fn settings(values: &Values) -> StreamSettings {
         size_limit: values["max_size"].as_u64().map(|bytes| SizeLimit { bytes, when_full }),
         keep_local_secs: values["keep_local"].as_u64().map(|millis| millis / 1_000),
         partitions: values["partitions"].count().map(Partitions),
+        kafka: kafka(values),
     }
 }
 
@@ -245,7 +285,7 @@ async fn create(streams: &Streams, name: &StreamName, values: &Values) -> Result
         settings: settings(values),
     };
     match streams.create(name, wanted).await {
-        Err(CallError::Refused(error)) if error.is_under_way() => active(streams, name, None).await,
+        Err(CallError::Refused(error)) if error.is_under_way() => active(streams, name, |_| true).await,
         created => Ok(created.map(drop)?),
     }
 }
@@ -276,10 +316,18 @@ async fn change(streams: &Streams, name: &StreamName, step: &Step) -> Result<(),
                 .filter(|_| step.sends("asked_retention_hours")),
             expected_version: None,
         }),
+        kafka: KafkaPatch::between(&before.kafka, &after.kafka),
     };
     // An earlier run may have begun to scale it.
-    active(streams, name, None).await?;
-    if let Some(hours) = hours(&step.after).filter(|_| step.sends("retention")) {
+    active(streams, name, |_| true).await?;
+    // Only a topic accepts Kafka settings and a long retention.
+    if let Some(count) = changed("partitions") {
+        streams.set_partitions(name, Partitions(count)).await?;
+        active(streams, name, |stream| stream.settings.partitions.is_some_and(|now| now.0 >= count)).await?;
+    }
+    // The present cleanup policy may forbid the new retention.
+    let retention = hours(&step.after).filter(|_| step.sends("retention"));
+    if let Some(hours) = retention.filter(|_| !patch.kafka.changes_policy()) {
         streams.set_retention(name, hours).await?;
     }
     if step.sends("tags") {
@@ -288,21 +336,30 @@ async fn change(streams: &Streams, name: &StreamName, step: &Step) -> Result<(),
     if patch != StreamPatch::default() {
         streams.update(name, &patch).await?;
     }
-    if let Some(shards) = changed("shards")
+    if let Some(hours) = retention.filter(|_| patch.kafka.changes_policy()) {
+        streams.set_retention(name, hours).await?;
+    }
+    // New partitions may bring more shards than the plan has shown.
+    let may_differ = step.sends("shards") || step.sends("partitions") && after.mode == StreamMode::Provisioned;
+    if let Some(shards) = step.after["shards"].count().filter(|_| may_differ)
         && streams.describe(name).await?.open_shard_count != shards
     {
         streams.scale(name, shards).await?;
-        active(streams, name, Some(shards)).await?;
+        active(streams, name, |stream| stream.open_shard_count == shards).await?;
     }
     Ok(())
 }
 
-/// Waits until a stream is active, with so many shards if that is given.
-async fn active(streams: &Streams, name: &StreamName, shards: Option<u32>) -> Result<(), ApplyError> {
+/// Waits until a stream is active and meets a condition.
+async fn active(
+    streams: &Streams,
+    name: &StreamName,
+    is_ready: impl Fn(&StreamDescription) -> bool,
+) -> Result<(), ApplyError> {
     let deadline = tokio::time::Instant::now() + ACTIVE_TIMEOUT;
     while tokio::time::Instant::now() < deadline {
         let stream = streams.describe(name).await?;
-        if stream.status == StreamStatus::Active && shards.is_none_or(|shards| shards == stream.open_shard_count) {
+        if stream.status == StreamStatus::Active && is_ready(&stream) {
             return Ok(());
         }
         tokio::time::sleep(ACTIVE_INTERVAL).await;

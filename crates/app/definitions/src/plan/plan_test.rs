@@ -107,15 +107,46 @@ fn pruning_leaves_the_storage_of_tiered_records() {
     assert_eq!(actions(&both, stream, true), [(Kind::Stream, Action::Keep)]);
 }
 
+fn stream(settings: &str) -> String {
+    format!("streams: {{a: {{{settings}}}}}")
+}
+
 #[test]
-fn the_partitions_of_a_topic_are_fixed() {
-    let topic = "streams: {a: {partitions: 4}}";
-    assert_eq!(actions(topic, topic, false), [(Kind::Stream, Action::Keep)]);
-    for (before, after) in
-        [(topic, "streams: {a: {partitions: 8}}"), (topic, "streams: {a: }"), ("streams: {a: }", topic)]
-    {
-        let text = refusal(before, after, false);
-        assert!(text.contains("`partitions` is ") && text.contains("cannot be changed"), "{text}");
+fn partitions_are_added_or_kept_and_never_removed() {
+    let topic = stream("partitions: 4");
+    for (before, after, action) in [
+        (&topic, "partitions: 4", Action::Keep),
+        (&topic, "", Action::Keep),
+        (&topic, "partitions: 8", Action::Change),
+        (&stream(""), "partitions: 4", Action::Change),
+    ] {
+        assert_eq!(actions(before, &stream(after), false), [(Kind::Stream, action)], "{after}");
     }
-    assert!(refusal("", "streams: {a: {partitions: 4, shards: 5}}", false).contains("cannot have more shards"));
+    assert!(refusal(&topic, &stream("partitions: 3"), false).contains("can only be added"));
+    assert!(refusal("", &stream("partitions: 4, shards: 5"), false).contains("cannot have more shards"));
+}
+
+#[test]
+fn only_a_topic_keeps_records_without_a_limit_and_a_new_limit_is_a_loss() {
+    let unlimited = stream("partitions: 1, retention: unlimited");
+    for retention in ["unlimited", "2y"] {
+        assert!(refusal("", &stream(&format!("retention: {retention}")), false).contains("only a topic"));
+    }
+    let step = plan(&unlimited, &stream("retention: 10y"), false).unwrap().steps.remove(0);
+    assert!(step.loss.is_some());
+    assert_eq!(step.changes[0].before.as_deref(), Some("unlimited"));
+    assert!(plan(&stream("partitions: 1"), &unlimited, false).unwrap().steps[0].loss.is_none());
+}
+
+#[test]
+fn a_file_that_does_not_name_the_cleanup_policy_keeps_it_and_its_records() {
+    let compacted = stream("partitions: 1, kafka_settings: {cleanup.policy: compact, segment.ms: 5}");
+    for after in ["", "retention: unlimited", "kafka_settings: {segment.ms: 5}"] {
+        assert_eq!(actions(&compacted, &stream(after), true), [(Kind::Stream, Action::Keep)], "{after}");
+    }
+    assert!(refusal(&compacted, &stream("retention: 7d"), false).contains("compact,delete"));
+    let deleting = stream("kafka_settings: {cleanup.policy: delete}");
+    assert!(plan(&compacted, &deleting, false).unwrap().steps[0].loss.is_some());
+    assert!(refusal("", &deleting, false).contains("needs `partitions`"));
+    assert!(refusal(&compacted, &stream("kafka_settings: {retention.ms: 1}"), false).contains("as `retention`"));
 }
