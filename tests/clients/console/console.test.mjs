@@ -365,6 +365,11 @@ promise("each change shows its command, asks, and is made", async () => {
   await shows("stream?stream=parcels", /Open shards2Stateactive.*Retention7\sdays/);
   await shows("change?action=create&name=parcels", /already exists/);
   await shows("change?action=create&name=other&retention=1h", /between 24h and 365d/);
+  await shows("change?action=create&name=other&retention=unlimited", /only a topic/i);
+  await page.goto("./");
+  const topic = { Name: "clicks", Partitions: "6", Retention: "unlimited" };
+  await change("Create a stream", topic, /^thalweg stream create clicks --partitions 6 --retention unlimited /, /was created/);
+  await shows("stream?stream=clicks", /Partitions6State.*Retentionunlimited/);
   await shows(PAGES.delete, /billing will be deleted too.*revenue will fail.*You will lose/);
   await page.goto("stream?stream=parcels");
   await change("Delete", {}, /^thalweg stream delete parcels /, /was deleted/);

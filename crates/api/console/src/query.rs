@@ -52,11 +52,12 @@ impl Query {
     }
 
     pub(crate) fn required<T: FromStr<Err: fmt::Display>>(&self, name: &str) -> Result<T, PageError> {
-        self.parsed(name)?.ok_or_else(|| {
-            PageError::invalid(format!(
-                "the URL is missing the parameter `{name}`: follow a link from the list of streams"
-            ))
-        })
+        self.parsed(name)?.ok_or_else(|| missing(name))
+    }
+
+    /// The consumer group that the field `name` names. The name of a Kafka group may begin or end with a blank.
+    pub(crate) fn group(&self) -> Result<String, PageError> {
+        self.exact("name").map(str::to_owned).ok_or_else(|| missing("name"))
     }
 
     /// A time of the past, in the zone that the script has put into the field `zone`: minutes ahead of UTC.
@@ -85,6 +86,10 @@ impl Query {
     pub(crate) fn link(&self, page: &'static str) -> Link {
         Link { page, query: Query(self.0.iter().filter(|(_, value)| !value.is_empty()).cloned().collect()) }
     }
+}
+
+fn missing(name: &str) -> PageError {
+    PageError::invalid(format!("the URL is missing the parameter `{name}`: follow a link from the list of streams"))
 }
 
 /// A relative address.

@@ -7,7 +7,7 @@ pub(crate) mod causes;
 use thalweg_client::deliveries::DeliveryDescription;
 use thalweg_client::readers::{KAFKA_COMMIT_INTERVAL_MS, LATE_AFTER_MS};
 use thalweg_client::triggers::TriggerDescription;
-use thalweg_client::{GroupDescription, GroupMember, GroupShard, KafkaClient, Lag, MemberState, ShardId};
+use thalweg_client::{GroupDescription, GroupMember, GroupShard, KafkaGroup, Lag, MemberState, ShardId};
 
 /// How far a group, a delivery or a trigger is, and which members work on it.
 #[derive(Clone, Debug, Default)]
@@ -17,8 +17,8 @@ pub(crate) struct Progress {
     pub(crate) shards: Vec<GroupShard>,
     /// What keeps nodes from a job, by member.
     pub(crate) problems: Vec<(String, String)>,
-    /// The members once more, if it is a group of Kafka.
-    pub(crate) clients: Option<Vec<KafkaClient>>,
+    /// The members once more and the partitions, if it is a group of Kafka.
+    pub(crate) kafka: Option<KafkaGroup>,
     pub(crate) is_job: bool,
     pub(crate) is_paused: bool,
     /// How long its settings make a record wait for others.
@@ -34,10 +34,10 @@ impl Progress {
         millis > self.gathers_ms + LATE_AFTER_MS
     }
 
-    pub(crate) fn of_group(described: GroupDescription, clients: Vec<KafkaClient>) -> Progress {
+    pub(crate) fn of_group(described: GroupDescription, kafka: KafkaGroup) -> Progress {
         let GroupDescription { group, members, shards } = described;
         let gathers_ms = if group.is_kafka { KAFKA_COMMIT_INTERVAL_MS } else { 0 };
-        Progress { members, shards, clients: group.is_kafka.then_some(clients), gathers_ms, ..Progress::default() }
+        Progress { members, shards, kafka: group.is_kafka.then_some(kafka), gathers_ms, ..Progress::default() }
     }
 
     fn of_job(shards: Vec<thalweg_client::deliveries::GroupShard>, is_paused: bool, gathers_ms: u64) -> Progress {

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use regex::bytes::{Regex, RegexBuilder};
+use thalweg_client::PartitionOffset;
 use thalweg_sql_filter::{Filter as Condition, FilterError};
 use thalweg_types::RecordView;
 
@@ -20,6 +21,8 @@ pub(crate) struct Filter {
     /// A word of the key.
     word: Option<String>,
     text: Option<Text>,
+    /// A partition of a topic, with the lowest offset.
+    first: Option<PartitionOffset>,
 }
 
 /// A record passes if it has the text in its key or data, or meets it as a condition.
@@ -64,12 +67,26 @@ impl Filter {
             )));
         }
         let text = text.map(Text::new);
-        Ok(Filter { key: key.map(str::to_owned), word: None, text })
+        Ok(Filter { key: key.map(str::to_owned), word: None, text, first: None })
     }
 
     /// For the keys that a viewer may have meant by this word.
     pub(crate) fn of_word(word: &str) -> Filter {
         Filter { word: Some(word.to_owned()), ..Filter::default() }
+    }
+
+    /// Also requires a record to be in this partition, at this offset or a higher one.
+    pub(crate) fn in_partition(self, first: Option<PartitionOffset>) -> Filter {
+        Filter { first, ..self }
+    }
+
+    pub(super) fn accepts_offset(&self, at: Option<PartitionOffset>) -> bool {
+        self.first.is_none_or(|first| at.is_some_and(|at| at.partition == first.partition && at.offset >= first.offset))
+    }
+
+    /// Whether much may have to be read for few results.
+    pub(crate) fn is_selective(&self) -> bool {
+        self.is_search() || self.first.is_some()
     }
 
     pub(crate) fn is_search(&self) -> bool {

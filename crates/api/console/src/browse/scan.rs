@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use thalweg_client::{SequenceNumber, ShardDescription, ShardId, UserRecord};
+use thalweg_client::{PartitionOffset, SequenceNumber, ShardDescription, ShardId, UserRecord};
 use thalweg_types::RecordView;
 use tokio::time::Instant;
 
@@ -53,6 +53,7 @@ pub(crate) struct Row {
     pub(crate) place: Place,
     pub(crate) number: SequenceNumber,
     pub(crate) packed: Option<u32>,
+    pub(crate) partition_offset: Option<PartitionOffset>,
     pub(crate) key: String,
     pub(crate) data_bytes: usize,
     pub(crate) excerpt: Excerpt,
@@ -152,6 +153,7 @@ impl Scan<'_> {
         let rank = self.direction.rank(place);
         if rank <= self.direction.rank(self.from)
             || rank >= self.direction.rank(self.until)
+            || !self.filter.accepts_offset(record.partition_offset)
             || !self.filter.accepts(RecordView {
                 shard: record.shard,
                 arrived: record.arrived,
@@ -170,7 +172,10 @@ impl Scan<'_> {
             self.filter.place_in(data).filter(|at| *at > 2 * CONTEXT_BYTES).map_or(0, |at| at - CONTEXT_BYTES);
         let excerpt = Excerpt::of(data, excerpt_at);
         let (number, key, data_bytes) = (record.sequence_number, key.to_owned(), data.len());
-        rows.insert(rank, Row { place, number, packed, key, data_bytes, excerpt });
+        rows.insert(
+            rank,
+            Row { place, number, packed, partition_offset: record.partition_offset, key, data_bytes, excerpt },
+        );
         if rows.len() > self.rows_max {
             rows.pop_last();
         }

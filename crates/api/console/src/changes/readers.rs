@@ -19,7 +19,7 @@ const HIDDEN_FOR: Duration = Duration::from_secs(30);
 const RECEIVE_WAIT: Duration = Duration::from_secs(3);
 
 pub(super) async fn seek(visit: &Visit) -> Result<Draft, PageError> {
-    let (stream, group) = (visit.query.stream()?, visit.query.required::<String>("name")?);
+    let (stream, group) = (visit.query.stream()?, visit.query.group()?);
     let (back, after) = (Link::of_stream("group", &stream).with("name", &group), visit.query.parsed("after")?);
     let to = input(&visit.query, "to", "Resume at", "oldest, latest, -1h, 12:00 or 2026-12-20 08:30");
     let plan = plan_seek(visit, stream, group.clone(), after, back.clone()).await;

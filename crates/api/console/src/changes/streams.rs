@@ -6,9 +6,11 @@ use maud::html;
 use thalweg_client::readers::{ReaderHealth, ReaderKind};
 use thalweg_client::sizes::LossSubject;
 use thalweg_client::{
-    CreateStream, HashKey, Record, ShardId, StreamDescription, StreamId, StreamName, Streams, WireError,
+    CreateStream, HashKey, Partitions, Record, ShardId, StreamDescription, StreamId, StreamName, StreamSettings,
+    Streams, WireError,
 };
-use thalweg_types::limits::{RETENTION_HOURS_MAX, RETENTION_HOURS_MIN};
+use thalweg_input::retention;
+use thalweg_types::limits::{PARTITIONS_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN, RETENTION_HOURS_UNLIMITED};
 
 use super::readers::without_inputs;
 use super::{Draft, Plan, fields, input};
@@ -37,42 +39,66 @@ pub(super) async fn create(visit: &Visit) -> Draft {
     let inputs = vec![
         input(&visit.query, "name", "Name", "Letters, digits, hyphens, underscores and dots."),
         input(&visit.query, "shards", "Shards", "Defaults to 1. You can scale the stream later."),
-        input(&visit.query, "retention", "Retention", "How long records are kept, from 24h to 365d. Defaults to 24h."),
+        input(
+            &visit.query,
+            "partitions",
+            "Partitions",
+            "Makes the stream a topic. Kafka consumers can read only topics.",
+        ),
+        input(
+            &visit.query,
+            "retention",
+            "Retention",
+            "How long records are kept: 24h to 365d; for a topic also longer, or unlimited. Defaults to 24h.",
+        ),
     ];
     Draft { title: "create a stream".to_owned(), inputs, plan: plan_create(visit).await, back: Link::to("") }
 }
 
-fn retention_hours(text: &str) -> Result<u32, PageError> {
-    let seconds = thalweg_input::duration::parse(text).map_err(PageError::invalid)?.as_secs();
-    let hours = u32::try_from(seconds / 3_600)
-        .ok()
-        .filter(|hours| (RETENTION_HOURS_MIN..=RETENTION_HOURS_MAX).contains(hours) && seconds.is_multiple_of(3_600));
-    hours.ok_or_else(|| {
-        PageError::invalid(format!("invalid retention `{text}`: enter a whole number of hours between 24h and 365d"))
-    })
-}
-
 async fn plan_create(visit: &Visit) -> Result<Option<Plan>, PageError> {
     let Some(name) = visit.query.parsed::<StreamName>("name")? else {
-        let is_begun = visit.query.has("shards") || visit.query.has("retention");
+        let is_begun = ["shards", "partitions", "retention"].iter().any(|field| visit.query.has(field));
         return if is_begun { Err(PageError::invalid("a stream needs a name")) } else { Ok(None) };
     };
     let no_count = |_| PageError::invalid("the number of shards must be a whole number, 1 or more");
     let shard_count = visit.query.parsed::<NonZeroU32>("shards").map_err(no_count)?.map(NonZeroU32::get);
-    let retention_hours = visit.query.get("retention").map(retention_hours).transpose()?;
+    let least = shard_count.unwrap_or(1);
+    let no_partitions = || {
+        PageError::invalid(format!(
+            "the number of partitions must be a whole number from {least} to {PARTITIONS_MAX}, because each shard needs one"
+        ))
+    };
+    let partitions = visit.query.parsed::<u32>("partitions").map_err(|_| no_partitions())?;
+    if partitions.is_some_and(|count| !(least..=PARTITIONS_MAX).contains(&count)) {
+        return Err(no_partitions());
+    }
+    let retention_hours = visit.query.get("retention").map(retention::parse).transpose().map_err(PageError::invalid)?;
+    if partitions.is_none() && retention_hours > Some(RETENTION_HOURS_MAX) {
+        return Err(PageError::invalid("only a topic can keep records for more than 365d: enter its partitions"));
+    }
     let streams = visit.client.streams();
     if visit.may("DescribeStreamSummary", Some(&name)) && streams.exists(&name).await? {
         return Err(PageError::invalid(format!("stream `{name}` already exists: choose another name")));
     }
     let effect = html! {
-        "The stream " code { (name) } " will have " (units::count(shard_count.unwrap_or(1), "shard")) " and keep each record for "
-        (units::count(retention_hours.unwrap_or(RETENTION_HOURS_MIN), "hour")) "."
+        @if let Some(count) = partitions { "The topic " code { (name) } " will have " (units::count(count, "partition")) " in " }
+        @else { "The stream " code { (name) } " will have " }
+        (units::count(least, "shard")) " and keep each record "
+        @if retention_hours == Some(RETENTION_HOURS_UNLIMITED) { "without a time limit." }
+        @else { "for " (units::count(retention_hours.unwrap_or(RETENTION_HOURS_MIN), "hour")) "." }
+        @if partitions.is_none() { " It has no partitions, so Kafka consumers cannot read it." }
     };
     let command = visit.command("stream create").argument(&name);
-    let command =
-        command.flag_if("retention", retention_hours.map(|hours| format!("{hours}h"))).flag_if("shards", shard_count);
+    let typed = retention_hours.map(|hours| match hours {
+        RETENTION_HOURS_UNLIMITED => retention::UNLIMITED.to_owned(),
+        _ => format!("{hours}h"),
+    });
+    let command = command.flag_if("retention", typed).flag_if("partitions", partitions).flag_if("shards", shard_count);
+    let settings = StreamSettings { partitions: partitions.map(Partitions), ..StreamSettings::default() };
     let run = async move {
-        streams.create(&name, CreateStream { shard_count, retention_hours, ..CreateStream::default() }).await?;
+        streams
+            .create(&name, CreateStream { shard_count, retention_hours, settings, ..CreateStream::default() })
+            .await?;
         Ok(Link::of_stream("stream", &name))
     };
     Ok(Some(Plan::new(effect, command, fields(visit), run)))

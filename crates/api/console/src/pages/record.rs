@@ -70,7 +70,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
             p.buttons {
                 a.button href=(in_shard.with("before", just_after)) { "Show in shard" }
                 a.button href=(visit.query.link(super::DOWNLOAD)) { "Download" }
-                @if let Some(group) = visit.query.get("group") {
+                @if let Some(group) = visit.query.exact("group") {
                     (changes::button(visit, Action::Seek, Some(&name), |link| link.with("name", group).with("after", number)))
                 }
             }
@@ -79,6 +79,10 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
             (fact("Partition key", traffic::key_link(&name, &record.partition_key)))
             (fact("Arrived", units::exact_instant(record.arrived)))
             (fact("Shard", html! { a href=(parts::shard_link(&name, record.shard)) { (record.shard.0) } }))
+            @if let Some(at) = record.partition_offset {
+                (fact("Partition", html! { a href=(Link::of_stream("records", &name).with("partition", at.partition)) { (at.partition) } }))
+                (fact("Offset", at.offset))
+            }
             (fact("Sequence number", html! { code { (number) } }))
             @if let Some(inner) = record.sub_sequence_number { (fact("KPL sub-sequence number", inner)) }
             @if let Some(key) = record.explicit_hash_key { (fact("Explicit hash key", html! { code { (key) } })) }

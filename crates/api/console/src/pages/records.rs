@@ -1,9 +1,10 @@
-//! The records of a stream at a position: the newest, around a time, of one shard or key, or with a text.
+//! The records of a stream at a position: the newest, around a time, of one shard, partition or key, or with a text.
 //!
 //! Holds: the page says what it has read, and offers to go on wherever it has not read everything.
 
 mod form;
 mod listing;
+mod partition;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use maud::html;
 use thalweg_client::{Distribution, HashKey, Image, SequenceNumber, ShardDescription, ShardId, UnixMillis};
 
 use self::listing::Listing;
+use self::partition::Chosen;
 use super::record;
 use crate::answer::{Answer, PageError};
 use crate::browse::filter::{Filter, has_word};
@@ -83,7 +85,12 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
 }
 
 /// The shards that may have the wanted records, the newest first. A key has one open shard, and that one's ancestors.
-fn candidates<'i>(query: &Query, image: &'i Image) -> Result<Vec<&'i ShardDescription>, PageError> {
+/// So has a partition.
+fn candidates<'i>(
+    query: &Query,
+    image: &'i Image,
+    partition: Option<&Chosen>,
+) -> Result<Vec<&'i ShardDescription>, PageError> {
     if let Some(id) = query.parsed::<ShardId>("shard")? {
         let unknown =
             || PageError::not_found(format!("the stream has no shard {}: leave the field empty for all shards", id.0));
@@ -91,6 +98,7 @@ fn candidates<'i>(query: &Query, image: &'i Image) -> Result<Vec<&'i ShardDescri
     }
     let is_by_key = !query.has("everywhere") && image.stream().settings.distribution != Distribution::Auto;
     let hash_key = query.exact("key").filter(|_| is_by_key).map(HashKey::of_partition_key);
+    let hash_key = partition.map(|chosen| chosen.hash_key).or(hash_key);
     let mut shards: Vec<_> =
         image.shards().filter(|shard| hash_key.is_none_or(|key| shard.range.contains(key))).collect();
     shards.sort_by_key(|shard| (shard.closed.map(std::cmp::Reverse), shard.id));
@@ -99,14 +107,20 @@ fn candidates<'i>(query: &Query, image: &'i Image) -> Result<Vec<&'i ShardDescri
 
 async fn list<'v>(visit: &'v Visit, image: &'v Image) -> Result<Listing<'v>, PageError> {
     let query = &visit.query;
-    let (filter, start) = (Filter::new(query.exact("key"), query.get("text"))?, Start::of(query, visit.now)?);
-    let all = candidates(query, image)?;
+    let partition = Chosen::find(visit, image).await?;
+    let filter =
+        Filter::new(query.exact("key"), query.get("text"))?.in_partition(partition.as_ref().map(|chosen| chosen.first));
+    let start = match partition.as_ref().and_then(|chosen| chosen.requested) {
+        Some((_, start)) => start,
+        None => Start::of(query, visit.now)?,
+    };
+    let all = candidates(query, image, partition.as_ref())?;
     let skipped = query.parsed("skip")?.filter(|skip| *skip < all.len()).unwrap_or(0);
     let shards = &all[skipped..all.len().min(skipped + SHARDS_MAX)];
     let is_following = query.has("follow") && start == Start::NEWEST;
     let since = query.parsed("since")?.filter(|_| is_following).map(|ms| Place::at(UnixMillis(ms)).min(Place::END));
     // A page that follows waits for new records. It reads only briefly, and leaves the permits to searches.
-    let _permit = (filter.is_search() && !is_following)
+    let _permit = (filter.is_selective() && !is_following)
         .then(|| visit.console.reading().begin_search(&visit.viewer))
         .transpose()?;
     let (source, rows_max) =
@@ -149,6 +163,7 @@ async fn list<'v>(visit: &'v Visit, image: &'v Image) -> Result<Listing<'v>, Pag
         candidates: all.len(),
         follow_since,
         similar_keys,
+        partition,
     })
 }
 
@@ -180,12 +195,17 @@ async fn keys_like(
 
 /// The command that reads the same shards at the same place.
 fn command(visit: &Visit, listing: &Listing<'_>) -> Command {
+    let partition = listing.partition.as_ref();
     let shard = Some(&listing.shards)
-        .filter(|_| listing.candidates == 1 && listing.image.shards().nth(1).is_some())
+        .filter(|_| partition.is_none() && listing.candidates == 1 && listing.image.shards().nth(1).is_some())
         .map(|shards| shards[0].0);
     let tail = visit.command("tail").argument(&listing.image.stream().name).flag_if("shard", shard);
     let key = visit.query.exact("key");
     let tail = tail.flag_if("key", key).flag_if("where", listing.condition.as_ref());
+    let tail = tail.flag_if("partition", partition.map(|chosen| chosen.first.partition));
+    if let Some((offset, _)) = partition.and_then(|chosen| chosen.requested) {
+        return tail.flag("limit", ROWS).flag("offset", offset);
+    }
     match listing.start {
         // `--last` takes no filter.
         Start::NEWEST if key.is_some() || listing.condition.is_some() => match listing.follow_since {

@@ -1,10 +1,13 @@
 //! One stream: its hot shards and keys, its readers, and its settings.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
 use thalweg_client::history::HistoryOf;
 use thalweg_client::sizes::WhenFull;
 use thalweg_client::traffic::{KeysOf, StreamTraffic};
-use thalweg_client::{Distribution, Durability, StreamDescription, StreamMode};
+use thalweg_client::{Distribution, Durability, ShardId, StreamDescription, StreamMode};
+use thalweg_types::Partition;
 
 use super::{charts, readers, streams};
 use crate::answer::{Answer, PageError};
@@ -18,6 +21,8 @@ use crate::visit::Visit;
 /// The busiest shards that are listed, and the hot ones among them that get sentences.
 const SHARDS_SHOWN: usize = 20;
 const VERDICTS_MAX: usize = 3;
+/// Most ranges of partitions that are listed for one shard.
+const RANGES_SHOWN: usize = 6;
 /// The list names a key from this part of its shard on.
 const KEY_PART_MIN: f64 = 0.1;
 
@@ -74,6 +79,9 @@ fn shards(visit: &Visit, measured: &StreamTraffic) -> Markup {
     let StreamTraffic { image, total, shards, .. } = measured;
     let name = &image.stream().name;
     let partitions = image.stream().settings.partitions;
+    // The routing image does not say how a shard is divided into partitions.
+    let topic = visit.console.parts().catalog.borrow().stream_by_id(image.stream_id()).cloned();
+    let partitions_of = |id: ShardId| topic.as_ref().and_then(|topic| topic.partitions_of(topic.shards.get(id)?));
     let hot: Vec<_> = shards.iter().filter(|shard| shard.heat.is_some()).collect();
     let rows = html! {
         @for shard in shards.iter().take(SHARDS_SHOWN) {
@@ -88,10 +96,8 @@ fn shards(visit: &Visit, measured: &StreamTraffic) -> Markup {
                     } @else if shard.advice.is_some() { span.faint { "none stands out" } }
                 }
                 td.n {
-                    @match partitions.map(|partitions| partitions.within(shard.range)) {
-                        Some(own) => { (own.start) @if own.len() > 1 { "-" (own.end - 1) } }
-                        None => { (strip::range_text(shard.range)) }
-                    }
+                    @if partitions.is_none() { (strip::range_text(shard.range)) }
+                    @else if let Some(own) = partitions_of(shard.shard) { (partition_list(own.collect())) }
                 }
             }
         }
@@ -110,6 +116,21 @@ fn shards(visit: &Visit, measured: &StreamTraffic) -> Markup {
                 @if shards.len() > SHARDS_SHOWN { "These are the " (SHARDS_SHOWN) " busiest of " a href=(Link::of_stream("shards", name)) { (units::count(shards.len(), "shard")) } "." }
             }
         }
+    }
+}
+
+/// Such as `0-2, 6`. The partitions of a shard are not consecutive once partitions were added to the topic.
+fn partition_list(mut partitions: Vec<Partition>) -> String {
+    partitions.sort_unstable();
+    let ranges = partitions.chunk_by(|low, high| high - low == 1).map(|run| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    });
+    match Vec::from_iter(ranges) {
+        ranges if ranges.len() > RANGES_SHOWN => {
+            format!("{}, … ({} in all)", ranges[..RANGES_SHOWN].join(", "), partitions.len())
+        }
+        ranges => ranges.join(", "),
     }
 }
 
@@ -133,7 +154,7 @@ fn settings(stream: &StreamDescription) -> Markup {
                 @if !video.media_type.is_empty() { (fact("Media type", text::line(&video.media_type))) }
                 @if settings.size_limit.is_none() { (fact("Size limit", "none")) }
             }
-            (fact("Retention", units::duration(u64::from(stream.retention_hours) * 3_600_000)))
+            (fact("Retention", units::retention(stream.retention_hours)))
             @if let Some(secs) = settings.keep_local_secs { (fact("Local retention", units::duration(secs * 1_000))) }
             @if let Some(limit) = settings.size_limit {
                 (fact("Size limit", units::bytes(limit.bytes)))
@@ -146,10 +167,14 @@ fn settings(stream: &StreamDescription) -> Markup {
             @if settings.video.is_none() { (fact("Maximum record size", units::bytes(stream.record_bytes_max.into()))) }
             @if settings.distribution == Distribution::Auto { (fact("Distribution", "even, regardless of the partition key")) }
             @if stream.consumer_count > 0 { (fact("Fan-out consumers", stream.consumer_count)) }
+            @if !settings.kafka.values.is_empty() { (fact("Kafka settings", pairs(&settings.kafka.values))) }
+            @if settings.kafka.is_compacted() { (fact("Compaction", "does not run yet: every record is kept for the retention")) }
             (fact("Created", units::instant(stream.created)))
-            @if !settings.tags.is_empty() {
-                (fact("Tags", html! { @for (key, value) in &settings.tags { div { code { (text::line(key)) " = " (text::line(value)) } } } }))
-            }
+            @if !settings.tags.is_empty() { (fact("Tags", pairs(&settings.tags))) }
         }
     }
+}
+
+fn pairs(pairs: &BTreeMap<String, String>) -> Markup {
+    html! { @for (key, value) in pairs { div { code { (text::line(key)) " = " (text::line(value)) } } } }
 }

@@ -138,7 +138,7 @@ fn row(
     let (unusual, hot) = (state(stream, size), hot_shard(stream, summary));
     html! {
         tr {
-            th scope="row" { a href=(link("stream")) { (stream.name) } @if is_video { " " (Tone::Plain.label("video")) } }
+            th scope="row" { a href=(link("stream")) { (stream.name) } @if is_video { " " (Tone::Plain.label("video")) } @if stream.settings.partitions.is_some() { " " (Tone::Plain.label("topic")) } }
             td.state {
                 @if unusual.is_none() && hot.is_none() && troubled_readers == 0 { span.faint { "active" } }
                 (unusual.unwrap_or_default())
@@ -149,7 +149,7 @@ fn row(
             td.n data-label="written" { (units::bytes_rate(total)) }
             td.n data-label="size" { (size_text(size)) @if let Some(limit) = stream.settings.size_limit { span.faint { " of " (units::bytes(limit.bytes)) } } @if let Some(tiered) = tiered_text(stream, size) { span.faint { " + " (tiered) " tiered" } } }
             td.n data-label="shards" { (units::number(stream.open_shard_count.into())) }
-            td.n data-label="retention" { (units::duration(u64::from(stream.retention_hours) * 3_600_000)) }
+            td.n data-label="retention" { (units::retention(stream.retention_hours)) }
             td { @if is_video { a href=(link("video")) { "Video" } } @else { a href=(link("records")) { "Records" } } }
         }
     }

@@ -8,6 +8,8 @@ use super::{text, units};
 
 /// The end of the year 9999. A later time is shown as its number.
 const TIME_MS_MAX: i64 = 253_402_000_000_000;
+/// Most rows of the table of headers. A record may have a hundred thousand.
+const HEADERS_SHOWN_MAX: usize = 1_000;
 
 /// Entries for a list of facts.
 pub(crate) fn facts(attributes: AttributeView<'_>) -> Markup {
@@ -29,9 +31,13 @@ pub(crate) fn facts(attributes: AttributeView<'_>) -> Markup {
 
 /// A table of the headers, if there are any.
 pub(crate) fn headers(attributes: AttributeView<'_>) -> Markup {
+    let hidden = attributes.headers().skip(HEADERS_SHOWN_MAX).count();
     let rows = html! {
-        @for header in attributes.headers() {
+        @for header in attributes.headers().take(HEADERS_SHOWN_MAX) {
             tr { th.wrap scope="row" { (text::line(header.name)) } td.wrap { (value(header.value)) } }
+        }
+        @if hidden > 0 {
+            tr { td.faint colspan="2" { (hidden) " more headers are not shown. Use " code { "thalweg tail" } " to see all." } }
         }
     };
     html! { @if attributes.headers().next().is_some() { (parts::table("Headers", &["Header", "Value"], rows)) } }

@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use thalweg_client::traffic::Traffic;
 use thalweg_input::{size, time};
 use thalweg_types::UnixMillis;
+use thalweg_types::limits::RETENTION_HOURS_UNLIMITED;
 
 pub(crate) use size::format as bytes;
 
@@ -62,6 +63,14 @@ pub(crate) fn duration(millis: u64) -> String {
         seconds @ ..7_200 => format!("{}\u{a0}min", seconds / 60),
         seconds @ ..259_200 => format!("{}\u{a0}h", seconds / 3_600),
         seconds => format!("{}\u{a0}days", seconds / 86_400),
+    }
+}
+
+/// The retention of a stream.
+pub(crate) fn retention(hours: u32) -> String {
+    match hours {
+        RETENTION_HOURS_UNLIMITED => thalweg_input::retention::UNLIMITED.to_owned(),
+        _ => duration(u64::from(hours) * 3_600_000),
     }
 }
 

@@ -8,7 +8,7 @@ use crate::query::Query;
 pub(super) fn render(query: &Query, image: &Image) -> Markup {
     let field = |name: &str, label: &str, value: Option<&str>, example: &str| {
         html! {
-            label.shard[name == "shard"] { (label) input name=(name) value=[value] placeholder=(example) spellcheck="false" autocomplete="off"; }
+            label.shard[matches!(name, "shard" | "partition" | "offset")] { (label) input name=(name) value=[value] placeholder=(example) spellcheck="false" autocomplete="off"; }
         }
     };
     html! {
@@ -18,6 +18,10 @@ pub(super) fn render(query: &Query, image: &Image) -> Markup {
             (field("key", "Partition key", query.exact("key"), "exact match"))
             (field("text", "Text or condition", query.get("text"), "any text, or total > 80 AND item = 'lamp'"))
             (field("at", "Around", query.get("at"), "12:00, -1h, 2026-12-20 08:30, oldest"))
+            @if image.stream().settings.partitions.is_some() {
+                (field("partition", "Partition", query.get("partition"), "all"))
+                (field("offset", "Offset", query.get("offset"), "newest"))
+            }
             (field("shard", "Shard", query.get("shard"), "all"))
             button.primary { "Show" }
             label.check { input type="checkbox" name="packed" checked[query.has("packed")]; "Do not unpack aggregated records (Kinesis Producer Library)" }

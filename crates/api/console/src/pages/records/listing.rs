@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use maud::{Markup, html};
 use thalweg_client::{Image, ShardId};
 
+use super::partition::Chosen;
 use super::{SHARDS_MAX, Start};
 use crate::browse::scan::{Found, Row};
 use crate::browse::{Direction, Place};
@@ -15,7 +16,7 @@ use crate::view::{text, traffic, units};
 use crate::visit::Visit;
 
 /// The fields of the address that say where the list begins.
-const POSITION: [&str; 6] = ["at", "zone", "before", "after", "follow", "since"];
+const POSITION: [&str; 7] = ["at", "offset", "zone", "before", "after", "follow", "since"];
 
 const SUGGESTIONS_MAX: usize = 5;
 /// How a dead letter begins.
@@ -39,9 +40,19 @@ pub(super) struct Listing<'i> {
     pub(super) follow_since: Option<u64>,
     /// Keys that the viewer may have meant.
     pub(super) similar_keys: BTreeSet<String>,
+    pub(super) partition: Option<Chosen>,
 }
 
 impl Listing<'_> {
+    fn is_topic(&self) -> bool {
+        self.image.stream().settings.partitions.is_some()
+    }
+
+    fn headings(&self) -> Vec<&'static str> {
+        let position: &[&str] = if self.is_topic() { &["#Shard", "#Partition", "#Offset"] } else { &["#Shard"] };
+        [&["Arrived"][..], position, &["Partition key", "#Size", "Data"]].concat()
+    }
+
     fn found(&self) -> impl Iterator<Item = &Found> {
         self.newer.iter().chain(&self.older)
     }
@@ -79,7 +90,12 @@ impl Listing<'_> {
     }
 
     pub(super) fn render(&self, visit: &Visit) -> Markup {
-        let newest = visit.query.link("records").without(&POSITION);
+        let partition = self.partition.as_ref();
+        let newest = visit
+            .query
+            .link("records")
+            .without(&POSITION)
+            .with_some("partition", partition.map(|it| it.first.partition));
         let (newer, older) = (
             self.newer.iter().flat_map(|found| found.rows.iter().rev()),
             self.older.iter().flat_map(|found| &found.rows),
@@ -88,7 +104,7 @@ impl Listing<'_> {
         let stale = self.stale();
         let rows = html! {
             @for row in newer { (self.row(visit, row)) }
-            @if let Start::Around(time) = self.start { tr.moment { td colspan="5" { "↑ later\u{2003}" (units::instant(time)) "\u{2003}earlier ↓" } } }
+            @if let Start::Around(time) = self.start { tr.moment { td colspan=(self.headings().len()) { "↑ later\u{2003}" (units::instant(time)) "\u{2003}earlier ↓" } } }
             @for row in older { (self.row(visit, row)) }
         };
         let ways_on = html! {
@@ -109,6 +125,7 @@ impl Listing<'_> {
                 }
             }
             @if self.candidates > SHARDS_MAX { (self.other_shards(visit)) }
+            @if let Some(note) = partition.and_then(Chosen::note) { (Tone::Plain.note(note)) }
             @if let Some(mistake) = &self.mistake {
                 (Tone::Warn.note(html! { strong { "This was searched as plain text, not as a condition. " } (text::message(mistake)) }))
             }
@@ -121,7 +138,7 @@ impl Listing<'_> {
             @if !self.similar_keys.is_empty() { (self.suggestions(visit)) }
             @else if count == 0 && self.follow_since.is_none() { (self.hints(visit)) }
             @if count > 0 || self.follow_since.is_some() {
-                div #records data-since=[self.follow_since] { (parts::table("Records", &["Arrived", "#Shard", "Partition key", "#Size", "Data"], rows)) }
+                div #records data-since=[self.follow_since] { (parts::table("Records", &self.headings(), rows)) }
                 p.pager { (ways_on) }
             }
         }
@@ -134,6 +151,10 @@ impl Listing<'_> {
             tr id=(format!("r{}", row.place.sortable())) {
                 th scope="row" { a href=(link) { (units::exact_instant(row.place.time())) } }
                 td.n { (row.number.shard().0) }
+                @if self.is_topic() {
+                    td.n { @if let Some(at) = row.partition_offset { (at.partition) } }
+                    td.n { @if let Some(at) = row.partition_offset { (at.offset) } }
+                }
                 td.clip.short { (traffic::key_link(name, &row.key)) }
                 td.n { (units::bytes(row.data_bytes as u64)) }
                 td.excerpt { (row.excerpt.unfolding_from(&link, visit.query.get("text"))) }
@@ -196,7 +217,7 @@ impl Listing<'_> {
             @if let Some(key) = visit.query.exact("key") {
                 (Tone::Plain.note(html! {
                     p { "No record here has exactly the partition key “" code { (text::line(key)) } "”. " a href=(here.clone().without(&["key"]).with("text", key)) { "Search for it as text" } "." }
-                    @if self.candidates < self.image.shards().count() && !visit.query.has("shard") {
+                    @if self.candidates < self.image.shards().count() && !visit.query.has("shard") && self.partition.is_none() {
                         p { "Only the shards that this partition key hashes to were read. A producer can choose a different shard with an explicit hash key. " a href=(here.with("everywhere", "on")) { "Search all shards" } "." }
                     }
                 }))
