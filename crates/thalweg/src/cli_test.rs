@@ -83,7 +83,10 @@ fn wrong_arguments_are_refused() {
         "thalweg tail orders --from recently",
         "thalweg tail orders --from 20261220",
         "thalweg tail orders --timeout 5M",
-        "thalweg stream retention orders 400days",
+        "thalweg stream retention orders 101years",
+        "thalweg tail orders --offset 5",
+        "thalweg tail orders --partition 0 --offset 5 --from oldest",
+        "thalweg tail orders --partition 0 --shard 0",
         "thalweg work orders --group billing",
         "thalweg group seek orders billing",
     ] {

@@ -12,6 +12,7 @@ mod json_output;
 #[allow(dead_code, unreachable_pub, reason = "shared with other test programs")]
 #[path = "../../../chaos/sandbox/src/notice.rs"]
 mod notice;
+mod offsets;
 mod queues;
 mod released;
 mod rolled_back;

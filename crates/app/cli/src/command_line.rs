@@ -143,7 +143,8 @@ fn tip_for_guess(error: &clap::Error, root: &Command, words: &[OsString]) -> Opt
     }
     let has = |long: &str| command.get_arguments().any(|option| option.get_long() == Some(long));
     Some(match (unknown.to_string().as_str(), path.as_slice()) {
-        ("--shards" | "--partitions" | "--shard-count", ["stream", "change"]) => "use 'thalweg stream scale'",
+        ("--shards" | "--shard-count", ["stream", "change"]) => "use 'thalweg stream scale'",
+        ("--partitions" | "--add-partitions", ["stream", "scale"]) => "use 'thalweg stream change --partitions'",
         ("--partitions" | "--shard-count", _) if has("shards") => "use '--shards'",
         ("--partition", _) if has("shard") => "use '--shard'",
         ("--since", _) if has("from") => "use '--from', as in '--from -1h' for the last hour",
@@ -154,6 +155,7 @@ fn tip_for_guess(error: &clap::Error, root: &Command, words: &[OsString]) -> Opt
         // In these two, `-o` does not accept `json`.
         ("--json", ["export"] | ["video", "clip"]) => return None,
         ("--json", _) if has("output") || command.is_subcommand_required_set() => "use '-o json'",
+        ("convert" | "add-partitions", ["stream"]) => "use 'thalweg stream change STREAM --partitions N'",
         ("version", []) => "use '--version'",
         ("read" | "get" | "cat", []) | ("read" | "cat", ["stream"]) => "to read records, use 'thalweg tail STREAM'",
         ("write" | "send", [] | ["stream"]) => "to write records, use 'thalweg put STREAM'",

@@ -56,6 +56,11 @@ impl<'a> ReaderListing<'a> {
         let health = measured.iter().filter(|health| row.first() == Some(&health.name)).find(is_of_stream);
         row.extend(health.map_or_else(|| [unmeasured(is_paused), String::new(), String::new()], cells));
         fields["health"] = health.map(member).into();
+        // Kafka clients choose the names of their groups freely.
+        if let Some(name) = row.first_mut() {
+            let shown = visible(name).to_string();
+            *name = shown;
+        }
         self.listing.push(row, fields);
     }
 

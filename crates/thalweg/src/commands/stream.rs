@@ -3,7 +3,7 @@
 //! This file has the arguments and the dispatch. [`show`] prints results, [`confirm`] asks before
 //! something is deleted, [`create`] waits for new shards, [`scale`] waits for many splits and merges,
 //! [`set`] changes settings, [`check`] looks for missing replicas, [`hot`] for heavy keys, [`trim`] deletes old records,
-//! and [`retention`](mod@retention) warns before a lower retention does.
+//! [`retention`](mod@retention) warns before a lower retention does, and [`topic`] adds partitions.
 
 mod check;
 mod create;
@@ -12,6 +12,7 @@ pub(crate) mod retention;
 mod scale;
 mod set;
 mod show;
+mod topic;
 mod trim;
 
 use std::time::Duration;
@@ -59,8 +60,8 @@ pub(crate) enum StreamCommand {
     Retention(RetentionArgs),
     /// Delete the records that arrived before a given time; works even if the disk is full
     Trim(trim::TrimArgs),
-    /// Change retention, mode, limits, tags and other settings
-    #[command(alias = "update")]
+    /// Change retention, partitions, mode, limits, tags and other settings
+    #[command(aliases = ["update", "alter"])]
     Change(set::SetArgs),
     /// The same as `change`
     Set(set::SetArgs),
@@ -104,8 +105,8 @@ pub(crate) struct CreateArgs {
     #[arg(long, default_value_t = 1, value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARDS_PER_STREAM_MAX)))]
     shards: u32,
-    /// Create a topic with N partitions, which Kafka clients can read. The number cannot be changed, and is also the
-    /// maximum number of shards
+    /// Create a topic with N partitions, which Kafka clients can read. N is also the maximum number of shards;
+    /// `thalweg stream change --partitions` raises it
     #[arg(long, value_name = "N", conflicts_with = "video")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(PARTITIONS_MAX)))]
     partitions: Option<u32>,
@@ -113,9 +114,10 @@ pub(crate) struct CreateArgs {
     /// [default: 3]
     #[arg(long, visible_alias = "replicas", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=7))]
     replication: Option<u32>,
-    /// How long records stay readable: 24h to 365d
-    #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_hours)]
-    retention: u32,
+    /// How long records stay readable: 24h to 365d; for a topic also longer, or unlimited. It is always unlimited with
+    /// cleanup.policy=compact [default: 24h]
+    #[arg(long, value_name = "DURATION", value_parser = parse_hours, allow_negative_numbers = true)]
+    retention: Option<u32>,
     /// Where a write is stored before it is acknowledged
     #[arg(long, value_enum, default_value_t = DurabilityArg::Fsync)]
     durability: DurabilityArg,
@@ -232,8 +234,8 @@ pub(crate) struct ScaleArgs {
 pub(crate) struct RetentionArgs {
     /// The stream
     stream: StreamArg,
-    /// How long records stay readable: 24h to 365d
-    #[arg(value_name = "DURATION", value_parser = parse_hours)]
+    /// How long records stay readable: 24h to 365d; for a topic also longer, or unlimited
+    #[arg(value_name = "DURATION", value_parser = parse_hours, allow_negative_numbers = true)]
     retention: u32,
     /// Do not ask for confirmation if a lower retention deletes records
     #[arg(short, long)]

@@ -3,12 +3,13 @@
 //! Following uses the client's consumer, and so do `--last` and `--until`: it reads all shards, parents before their
 //! children, and continues through splits and merges. `--no-follow` alone reads the records that exist at the start, shard
 //! by shard in the same order ([`page_through`]). With `--where` or `--key`, a node reads for the command
-//! ([`filtered`]).
+//! ([`filtered`]). `--partition` reads the shards of one partition of a topic ([`partition`]).
 
 mod args;
 mod ends;
 mod filtered;
 mod page_through;
+mod partition;
 mod print;
 mod record_filter;
 mod template;
@@ -16,19 +17,20 @@ mod template;
 use std::io::IsTerminal;
 
 use thalweg_client::{
-    Client, ConsumeError, ConsumerBuilder, EndPosition, HashRange, ShardId, StartPosition, TailOptions,
-    UserRecordConsumer,
+    Client, ConsumeError, ConsumerBuilder, EndPosition, Position, ShardDescription, ShardId, StartPosition, StreamId,
+    TailOptions, UserRecordConsumer,
 };
 use thalweg_sql_filter::Filter;
 use thalweg_types::{Clock, SystemClock, UnixMillis};
 
+use crate::condition;
 use crate::connection::Connection;
 use crate::exit::Failure;
 use crate::output::tell;
 use crate::start::Start;
 pub(crate) use args::TailArgs;
 use args::following;
-use ends::{Shards, lacks_leader};
+use ends::{Shards, lacks_leader, no_shard};
 use print::Printer;
 pub(super) use print::{add_attributes, object};
 use record_filter::RecordFilter;
@@ -50,11 +52,18 @@ pub(crate) async fn run(args: TailArgs) -> anyhow::Result<()> {
     }
     if args.from == Start::Latest
         && args.last.is_none()
+        && args.offset.is_none()
         && let Some(limit) = args.limit.filter(|_| !args.no_follow && std::io::stderr().is_terminal())
     {
         tell(&format!(
             "waiting for up to {limit} new records; use --last {limit} to print the newest existing records"
         ));
+    }
+    if let Some(filter) = &args.filter {
+        condition::note_data_prefix(filter.text());
+    }
+    if let Some(partition) = args.partition {
+        return partition::run(&connection, (&args, partition), end, sieve, printer, now).await;
     }
     // All shards are read: with an explicit hash key, a record is not in the shard of its partition key.
     let of_key =
@@ -153,19 +162,37 @@ async fn follow_shard(
 ) -> anyhow::Result<()> {
     let client = connection.watcher();
     let found = connection.wait(format!("looking for {shard}"), Shards::find(client, args)).await?;
-    let range = found.list.first().map_or(HashRange::FULL, |shard| shard.range);
-    let options = TailOptions { incarnation: Some(found.incarnation), heartbeats: false, ..TailOptions::default() };
-    let mut tail = client.tail(&args.stream, shard, args.from.of_shard(shard, now), options);
+    let described = found.list.first().ok_or_else(|| no_shard(&args.stream, shard))?;
+    let from = args.from.of_shard(shard, now);
+    if let Some(children) =
+        follow(connection, args, (found.incarnation, described), from, &mut sieve, &mut printer).await?
+    {
+        let children: Vec<_> = children.iter().map(ToString::to_string).collect();
+        tell(&format!("{shard} is closed; later records are in {}", children.join(" and ")));
+    }
+    Ok(())
+}
+
+/// Prints the records of one shard until the limit is reached or the shard ends. Returns its children in the latter case.
+async fn follow(
+    connection: &Connection,
+    args: &TailArgs,
+    (incarnation, shard): (StreamId, &ShardDescription),
+    from: Position,
+    sieve: &mut RecordFilter,
+    printer: &mut Printer,
+) -> anyhow::Result<Option<Vec<ShardId>>> {
+    let options = TailOptions { incarnation: Some(incarnation), heartbeats: false, ..TailOptions::default() };
+    let mut tail = connection.watcher().tail(&args.stream, shard.id, from, options);
     while let Some(page) = connection.attend(following(args), tail.next_with_headers()).await {
         let page = page?;
-        printer.print(&sieve.pass(page.records, &range))?;
+        printer.print(&sieve.pass(page.records, &shard.range))?;
         if sieve.is_done() {
             break;
         }
-        if let Some(children) = page.end {
-            let children: Vec<_> = children.iter().map(ToString::to_string).collect();
-            tell(&format!("{shard} is closed; later records are in {}", children.join(" and ")));
+        if page.end.is_some() {
+            return Ok(page.end);
         }
     }
-    Ok(())
+    Ok(None)
 }

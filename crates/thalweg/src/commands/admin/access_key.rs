@@ -118,7 +118,7 @@ const LEASES: [&str; 11] = [
 ];
 
 /// The actions for which Kinesis Data Streams has no operations.
-const OWN: [&str; 23] = [
+const OWN: [&str; 24] = [
     "TrimStream",
     "UpdateStream",
     "UpdateStreamLimits",
@@ -127,6 +127,7 @@ const OWN: [&str; 23] = [
     "DescribeGroup",
     "ListGroups",
     "SeekGroup",
+    "JoinWorkerGroup",
     "CreateDelivery",
     "DeleteDelivery",
     "DescribeDelivery",

@@ -7,9 +7,10 @@ use thalweg_client::{
     CallError, CreateStream, ListShards, Partitions, StreamDescription, StreamName, StreamSettings, StreamStatus,
     VideoSettings,
 };
+use thalweg_types::limits::{RETENTION_HOURS_MIN, RETENTION_HOURS_UNLIMITED};
 use tokio::time::{Duration, Instant, sleep};
 
-use super::{CreateArgs, describe_command, show};
+use super::{CreateArgs, describe_command, show, topic};
 use crate::connection::Connection;
 use crate::exit;
 
@@ -22,16 +23,18 @@ const STALL_MAX: Duration = Duration::from_secs(60);
 /// as shards go on to open: a busy machine takes its time for a thousand of them.
 pub(super) async fn run(args: CreateArgs) -> anyhow::Result<()> {
     let (name, shards, is_timed) = (args.stream, args.shards as usize, args.common.connect.timeout.is_some());
+    let given = args.settings.settings()?;
+    let default_hours = if given.kafka.forbids_deletion() { RETENTION_HOURS_UNLIMITED } else { RETENTION_HOURS_MIN };
     let settings = CreateStream {
         shard_count: Some(args.shards),
         replication: args.replication,
-        retention_hours: Some(args.retention),
+        retention_hours: Some(args.retention.unwrap_or(default_hours)),
         durability: Some(args.durability.into()),
         record_bytes_max: Some(args.max_record_size),
         settings: StreamSettings {
             video: args.video.then(VideoSettings::default),
             partitions: args.partitions.map(Partitions),
-            ..args.settings.settings()?
+            ..given
         },
     };
     let cluster = args.common.connect.open_for(&name).await?;
@@ -56,8 +59,10 @@ pub(super) async fn run(args: CreateArgs) -> anyhow::Result<()> {
         led => format!("{doing}: {led} of them have a leader"),
     };
     let created = cluster.watch(said, created).await;
-    let created = created.map_err(|error| exit::while_changing(error.into(), said(), &describe_command(&name)));
-    show::stream(&created?, Some(&StreamSize::default()), None, args.common.output.format())
+    let created = created.map_err(|error| exit::while_changing(error.into(), said(), &describe_command(&name)))?;
+    show::stream(&created, Some(&StreamSize::default()), None, args.common.output.format())?;
+    topic::warn_unless_topic(&created);
+    Ok(())
 }
 
 /// Keeps `led` at the number of shards that have a leader.

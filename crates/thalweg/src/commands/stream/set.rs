@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 
 use clap::{Args, ValueEnum};
 use thalweg_client::sizes::{SizeLimit, WhenFull};
-use thalweg_client::{Distribution, Edit, LimitsProfile, ShardLimits, StreamMode, StreamPatch, StreamSettings};
+use thalweg_client::{
+    Distribution, Edit, KafkaPatch, KafkaSettings, LimitsProfile, ShardLimits, StreamMode, StreamPatch, StreamSettings,
+};
+use thalweg_types::limits::PARTITIONS_MAX;
 
-use super::{Common, describe_command, described, retention, show_with_size};
+use super::{Common, describe_command, described, retention, scale, show_with_size, topic};
 use crate::exit::Failure;
 use crate::human::{Size, parse_hours, parse_seconds, parse_size_u32};
 use crate::names::StreamArg;
@@ -34,6 +37,9 @@ pub(crate) struct SettingArgs {
     /// A tag to set; may be given several times
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_tag)]
     tag: Vec<(String, String)>,
+    /// A Kafka setting of a topic, such as cleanup.policy=compact; may be given several times
+    #[arg(long, aliases = ["config", "add-config"], value_name = "NAME=VALUE", value_parser = topic::parse_setting)]
+    kafka_setting: Vec<(String, String)>,
 }
 
 /// How the number of shards is chosen.
@@ -104,10 +110,15 @@ impl SettingArgs {
         Ok(bytes.map(|bytes| SizeLimit { bytes, when_full }))
     }
 
+    fn kafka(&self) -> KafkaSettings {
+        KafkaSettings { values: self.kafka_setting.iter().cloned().collect(), ..KafkaSettings::default() }
+    }
+
     /// The settings of a new stream.
     pub(super) fn settings(self) -> Result<StreamSettings, Failure> {
         Ok(StreamSettings {
             size_limit: self.size_limit(None)?,
+            kafka: self.kafka(),
             keep_local_secs: self.keep_local.and_then(|KeepLocal(secs)| secs),
             mode: self.mode.map(Into::into).unwrap_or_default(),
             limits: self.limits.unwrap_or_default(),
@@ -121,15 +132,22 @@ impl SettingArgs {
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true)
     .args(["mode", "limits", "tag", "untag", "max_record_size", "distribution", "warm_throughput", "replication"])
-    .args(["max_size", "when_full", "retention", "keep_local"]))]
+    .args(["max_size", "when_full", "retention", "keep_local", "partitions", "kafka_setting", "remove_kafka_setting"]))]
 pub(crate) struct SetArgs {
     /// The stream
     stream: StreamArg,
-    /// How long records stay readable: 24h to 365d
-    #[arg(long, value_name = "DURATION", value_parser = parse_hours)]
+    /// How long records stay readable: 24h to 365d; for a topic also longer, or unlimited
+    #[arg(long, value_name = "DURATION", value_parser = parse_hours, allow_negative_numbers = true)]
     retention: Option<u32>,
+    /// Add partitions to a topic until it has N, or convert a stream into a topic whose later records Kafka consumers
+    /// can read. This cannot be undone
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(PARTITIONS_MAX)))]
+    partitions: Option<u32>,
     #[command(flatten)]
     settings: SettingArgs,
+    /// A Kafka setting to reset to its default; may be given several times
+    #[arg(long, alias = "delete-config", value_name = "NAME", value_parser = topic::parse_setting_name)]
+    remove_kafka_setting: Vec<String>,
     /// A tag to remove; may be given several times
     #[arg(long, value_name = "KEY")]
     untag: Vec<String>,
@@ -169,12 +187,17 @@ impl SetArgs {
                 Some(0) => Edit::Clear,
                 Some(mibps) => Edit::Set(mibps),
             },
+            kafka: KafkaPatch {
+                remove: self.remove_kafka_setting.iter().cloned().collect(),
+                set: self.settings.kafka(),
+            },
             ..StreamPatch::default()
         }
     }
 }
 
-/// Changes the settings, then the tags. Retention comes last, so that a refused command has hidden no records.
+/// Changes the partitions first, because only a topic accepts some of the other settings. Retention comes last, so that a
+/// refused command has hidden no records.
 pub(super) async fn run(args: SetArgs) -> anyhow::Result<()> {
     if let Some(hours) = args.retention {
         retention::confirm(&args.common.connect, &args.stream, hours, args.yes).await?;
@@ -185,6 +208,10 @@ pub(super) async fn run(args: SetArgs) -> anyhow::Result<()> {
     if args.settings.max_size.is_some() || args.settings.when_full.is_some() {
         let current = described(&cluster, &args.stream).await?.settings.size_limit;
         patch.size_limit = args.settings.size_limit(current)?.map_or(Edit::Clear, Edit::Set);
+    }
+    if let Some(partitions) = args.partitions {
+        let patience = args.common.connect.patience(None, scale::WAIT_DEFAULT);
+        topic::set_partitions(&cluster, &args.stream, partitions, patience).await?;
     }
     if patch != StreamPatch::default() {
         cluster.change(&doing, &look, cluster.streams().update(&args.stream, &patch)).await?;

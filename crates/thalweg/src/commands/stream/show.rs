@@ -8,6 +8,7 @@ use thalweg_client::{
     Distribution, Durability, FanOutConsumer, HashKey, HashRange, ReplicaCounts, ShardDescription, ShardId,
     StreamDescription, StreamId, StreamMode, StreamSettings, StreamStatus,
 };
+use thalweg_types::limits::RETENTION_HOURS_UNLIMITED;
 
 use super::set::said_limits;
 
@@ -28,7 +29,7 @@ pub(super) fn streams(
         let cells = vec![
             stream.name.to_string(),
             status(stream.status).to_owned(),
-            stream.open_shard_count.to_string() + if stream.settings.video.is_some() { " (video)" } else { "" },
+            stream.open_shard_count.to_string() + &kind(&stream.settings),
             replicas_of(stream)
                 .map_or_else(|| stream.replication.to_string(), |(there, wanted)| human::part(there, wanted)),
             human::hours(stream.retention_hours),
@@ -39,6 +40,16 @@ pub(super) fn streams(
         listing.push(cells, stream_object(stream, size));
     }
     Ok(listing.print(format)?)
+}
+
+/// What follows the number of shards in a listing.
+fn kind(settings: &StreamSettings) -> String {
+    match settings.partitions.map(|partitions| partitions.0) {
+        _ if settings.video.is_some() => " (video)".to_owned(),
+        Some(1) => " (1 partition)".to_owned(),
+        Some(count) => format!(" ({count} partitions)"),
+        None => String::new(),
+    }
 }
 
 /// What follows the local size in a listing.
@@ -103,7 +114,13 @@ fn tiered_bytes(size: Option<&StreamSize>) -> Option<String> {
 fn rare_facts(settings: &StreamSettings) -> Vec<(&'static str, String)> {
     let metrics: Vec<_> = settings.monitoring.iter().map(|metric| metric.as_str()).collect();
     let video = settings.video.as_ref();
+    let kafka = &settings.kafka;
     let facts = [
+        ("kafka settings", (!kafka.values.is_empty()).then(|| tags(&kafka.values))),
+        (
+            "compaction",
+            kafka.is_compacted().then(|| "does not run yet: every record is kept for the retention".to_owned()),
+        ),
         ("video", video.map(|_| "yes".to_owned())),
         ("device", video.map(|video| video.device_name.clone()).filter(|name| !name.is_empty())),
         ("media type", video.map(|video| video.media_type.clone()).filter(|name| !name.is_empty())),
@@ -168,7 +185,9 @@ fn stream_object(stream: &StreamDescription, size: Option<&StreamSize>) -> Value
         "abandoned_records": size.map(|size| size.abandoned_records),
         "tiering_behind_seconds": size.map(|size| size.tiering_behind_seconds),
         "keep_local_seconds": settings.keep_local_secs,
+        "unlimited_retention": stream.retention_hours == RETENTION_HOURS_UNLIMITED,
         "partitions": settings.partitions,
+        "kafka_settings": settings.kafka.values,
         "unmeasured_shards": size.map(|size| size.unknown_shards),
         "size_limit_bytes": settings.size_limit.map(|limit| limit.bytes),
         "when_full": settings.size_limit.map(|limit| limit.when_full.as_str()),

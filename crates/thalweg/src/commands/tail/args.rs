@@ -3,9 +3,12 @@
 use clap::Args;
 use thalweg_cli::args::ConnectArgs;
 use thalweg_client::ShardId;
+use thalweg_client::plain::SeekTo;
 use thalweg_input::time::{self, Moment};
 use thalweg_sql_filter::Filter;
+use thalweg_types::Partition;
 
+use super::partition::parse_offset;
 use super::print::Form;
 use super::template::Template;
 use crate::names::{self, StreamArg};
@@ -21,6 +24,7 @@ Examples:
   thalweg tail orders --from oldest -n 5        the oldest five records
   thalweg tail orders --from -1h --no-follow    the last hour, then exit
   thalweg tail orders --from 2026-12-20T14:00+01:00 --until 2026-12-20T15:00+01:00
+  thalweg tail orders --partition 3 --offset 1200
   thalweg tail orders --where \"status = 'failed'\"
   thalweg tail orders --key customer-42 --from oldest --format '{time} {data.total}'
   thalweg tail orders -o json | jq .data")]
@@ -54,6 +58,13 @@ pub(crate) struct TailArgs {
     /// Read only this shard; if a split or merge has closed it, exit after its last record
     #[arg(long, value_parser = names::shard)]
     pub(super) shard: Option<ShardId>,
+    /// Read only this partition of a topic
+    #[arg(short, long, value_name = "N", conflicts_with = "shard")]
+    pub(super) partition: Option<Partition>,
+    /// Start at this offset of --partition, or at the next record if there is none with this offset
+    #[arg(long, requires = "partition", conflicts_with_all = ["from", "last"], allow_negative_numbers = true)]
+    #[arg(value_parser = parse_offset)]
+    pub(super) offset: Option<SeekTo>,
     /// Do not unpack records that the Kinesis Producer Library has aggregated
     #[arg(long)]
     pub(super) aggregated: bool,
@@ -61,8 +72,8 @@ pub(crate) struct TailArgs {
     #[arg(short, long, value_enum)]
     pub(super) output: Option<Form>,
     /// Output template for each record. Placeholders are {time}, {key}, {shard}, {seq}, {data}, {header.NAME},
-    /// {producer_time} and JSON fields such as {data.items.0.price}. \t is a tab, \n is a newline, and {{ and }} are
-    /// literal braces
+    /// {producer_time}, {partition}, {offset} and JSON fields such as {data.items.0.price}. \t is a tab, \n is a newline,
+    /// and {{ and }} are literal braces
     #[arg(long, value_name = "TEMPLATE", conflicts_with = "output")]
     pub(super) format: Option<Template>,
     #[command(flatten)]

@@ -8,7 +8,6 @@ use thalweg_types::UnixMillis;
 use super::args::{TailArgs, following};
 use super::print::Printer;
 use super::record_filter::RecordFilter;
-use crate::condition;
 use crate::connection::Connection;
 
 pub(super) async fn run(
@@ -19,7 +18,6 @@ pub(super) async fn run(
     mut printer: Printer,
     now: UnixMillis,
 ) -> anyhow::Result<()> {
-    condition::note_data_prefix(filter.text());
     let options = FollowOptions {
         start: match args.from.of_stream(now) {
             StartPosition::Latest => GroupStart::Latest,

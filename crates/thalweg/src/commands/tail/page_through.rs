@@ -5,7 +5,7 @@
 //! meanwhile, the command fails instead of reading the new one.
 
 use thalweg_client::internal::Step;
-use thalweg_client::{Client, Position};
+use thalweg_client::{Client, Position, ShardId};
 use thalweg_types::UnixMillis;
 
 use super::args::TailArgs;
@@ -24,8 +24,19 @@ pub(super) async fn run(
     now: UnixMillis,
 ) -> anyhow::Result<()> {
     let shards = Shards::find(client, args).await?;
+    read(&shards, args, |shard| args.from.of_shard(shard, now), &mut sieve, &mut printer).await
+}
+
+/// Prints the records of these shards, each from its `start` to its present end.
+pub(super) async fn read(
+    shards: &Shards<'_>,
+    args: &TailArgs,
+    start: impl Fn(ShardId) -> Position,
+    sieve: &mut RecordFilter,
+    printer: &mut Printer,
+) -> anyhow::Result<()> {
     for (shard, end) in shards.list.iter().zip(shards.ends().await?) {
-        let from = args.from.of_shard(shard.id, now);
+        let from = start(shard.id);
         // No existing record follows this position.
         if from == Position::Latest {
             continue;

@@ -5,7 +5,7 @@ use std::io::{IsTerminal, Write};
 use base64_simd::STANDARD as BASE64;
 use clap::ValueEnum;
 use serde_json::{Value, json};
-use thalweg_client::{AttributeView, UserRecord};
+use thalweg_client::{AttributeView, PartitionOffset, UserRecord};
 use thalweg_types::AttributeFields;
 
 use super::template::Template;
@@ -15,7 +15,7 @@ use crate::output::{is_control, json_line};
 /// How to print records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Form {
-    /// Time, shard, partition key, headers and data
+    /// Time, shard, PARTITION@OFFSET in a topic, partition key, headers and data
     Text,
     /// One JSON object per line; data that is not UTF-8 is printed as `data_base64`
     Json,
@@ -61,7 +61,9 @@ fn render(form: Form, record: &UserRecord, out: &mut Vec<u8>) {
         Form::Text => {
             let (time, shard, key) =
                 (human::instant(record.arrived), record.shard, record.partition_key.escape_debug());
-            out.extend_from_slice(format!("{time}  {shard}  {key}  ").as_bytes());
+            let offset =
+                record.partition_offset.map(|at| format!("{}@{}  ", at.partition, at.offset)).unwrap_or_default();
+            out.extend_from_slice(format!("{time}  {shard}  {offset}{key}  ").as_bytes());
             for header in record.headers() {
                 let value = header.value.map(|value| format!("={}", shown(value))).unwrap_or_default();
                 out.extend_from_slice(format!("[{}{value}]  ", shown(header.name.as_bytes())).as_bytes());
@@ -92,6 +94,10 @@ pub(crate) fn object(record: &UserRecord) -> Value {
     });
     if let Some(place) = record.sub_sequence_number {
         object["sub_sequence_number"] = Value::from(place);
+    }
+    if let Some(PartitionOffset { partition, offset }) = record.partition_offset {
+        object["partition"] = Value::from(partition);
+        object["offset"] = Value::from(offset);
     }
     if let Some(key) = record.explicit_hash_key {
         object["hash_key"] = Value::from(key.to_string());

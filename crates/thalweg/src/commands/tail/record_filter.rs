@@ -1,6 +1,7 @@
-//! Applies `--from`, `--key`, `--limit` and `--aggregated` to the records that were read.
+//! Applies `--from`, `--key`, `--partition`, `--limit` and `--aggregated` to the records that were read.
 
-use thalweg_client::{HashRange, UserRecord, UserRecords};
+use thalweg_client::{HashRange, PartitionOffset, UnixMillis, UserRecord, UserRecords};
+use thalweg_sql_filter::Filter;
 
 use super::args::TailArgs;
 use crate::output::tell;
@@ -14,13 +15,45 @@ pub(super) struct RecordFilter {
     /// Whether aggregated records are unpacked.
     unpacks: bool,
     misplaced: bool,
+    selection: Option<Selection>,
+}
+
+/// The records of one partition.
+struct Selection {
+    first: PartitionOffset,
+    before: Option<UnixMillis>,
+    filter: Option<Filter>,
+}
+
+impl Selection {
+    fn is_past(&self, record: &UserRecord) -> bool {
+        self.before.is_some_and(|end| record.arrived >= end)
+    }
+
+    fn includes(&self, record: &UserRecord) -> bool {
+        record.partition_offset.is_some_and(|at| at.partition == self.first.partition && at.offset >= self.first.offset)
+            && !self.is_past(record)
+            && self.filter.as_ref().is_none_or(|filter| filter.passes(record.view()))
+    }
 }
 
 impl RecordFilter {
     pub(super) fn new(args: &TailArgs) -> RecordFilter {
         let left = args.limit.unwrap_or(u64::MAX);
 
-        RecordFilter { start: args.from, key: args.key.clone(), left, unpacks: !args.aggregated, misplaced: false }
+        RecordFilter {
+            start: args.from,
+            key: args.key.clone(),
+            left,
+            unpacks: !args.aggregated,
+            misplaced: false,
+            selection: None,
+        }
+    }
+
+    /// Passes only the records of one partition from `first` on that match the filter, and ends at the time `before`.
+    pub(super) fn select(&mut self, first: PartitionOffset, before: Option<UnixMillis>, filter: Option<Filter>) {
+        self.selection = Some(Selection { first, before, filter });
     }
 
     /// Returns the records of a page that are to be printed. `range` is the hash key range of their shard.
@@ -42,9 +75,13 @@ impl RecordFilter {
     pub(super) fn wanted(&mut self, records: Vec<UserRecord>) -> Vec<UserRecord> {
         let left = usize::try_from(self.left).unwrap_or(usize::MAX);
         let has_key = |record: &UserRecord| self.key.as_deref().is_none_or(|key| key == &*record.partition_key);
-        let wanted: Vec<_> =
-            records.into_iter().filter(has_key).filter(|record| self.start.includes(record)).take(left).collect();
-        self.left -= wanted.len() as u64;
+        let selection = self.selection.as_ref();
+        let is_selected = |record: &UserRecord| {
+            self.start.includes(record) && selection.is_none_or(|selection| selection.includes(record))
+        };
+        let is_over = selection.zip(records.last()).is_some_and(|(selection, last)| selection.is_past(last));
+        let wanted: Vec<_> = records.into_iter().filter(has_key).filter(is_selected).take(left).collect();
+        self.left = if is_over { 0 } else { self.left - wanted.len() as u64 };
         wanted
     }
 

@@ -15,7 +15,8 @@ use crate::human;
 
 /// The last moment that can be written as a date, in the year 9999. A later time is shown as a number.
 const DATE_MS_MAX: u64 = 253_402_207_200_000;
-const FIELDS: &str = "{time}, {key}, {shard}, {seq}, {data}, {data.FIELD}, {header.NAME} or {producer_time}";
+const FIELDS: &str =
+    "{time}, {key}, {shard}, {seq}, {data}, {data.FIELD}, {header.NAME}, {producer_time}, {partition} or {offset}";
 const ESCAPES: [(&str, char); 5] = [("{{", '{'), ("}}", '}'), (r"\t", '\t'), (r"\n", '\n'), (r"\\", '\\')];
 
 /// Each field with the text before it, and the text after the last field.
@@ -35,6 +36,8 @@ enum Field {
     Member(Vec<String>),
     Header(String),
     ProducerTime,
+    Partition,
+    Offset,
 }
 
 impl FromStr for Template {
@@ -94,6 +97,8 @@ impl Field {
             ["seq" | "sequence_number"] => Field::SequenceNumber,
             ["data"] => Field::Data,
             ["producer_time"] => Field::ProducerTime,
+            ["partition"] => Field::Partition,
+            ["offset"] => Field::Offset,
             ["header" | "headers", name @ ..] if !name.is_empty() => Field::Header(name.join(".")),
             _ if name.contains('[') => {
                 return Err("select an array element with a dot, as in {data.items.0}".to_owned());
@@ -122,6 +127,8 @@ impl Field {
                 };
                 record.producer_time_ms().map(shown).unwrap_or_default()
             }
+            Field::Partition => record.partition_offset.map(|at| at.partition.to_string()).unwrap_or_default(),
+            Field::Offset => record.partition_offset.map(|at| at.offset.to_string()).unwrap_or_default(),
             Field::Time => human::instant(record.arrived),
             Field::Shard => record.shard.to_string(),
             Field::SequenceNumber => record.sequence_number.to_string(),
