@@ -1,7 +1,7 @@
 //! The headers and the producer's time of a record, to and from the messages that carry single records.
 
 use bytes::Bytes;
-use thalweg_types::{AttributeView, Attributes, Header, Marks, OriginalKey};
+use thalweg_types::{AttributeView, Attributes, BatchFormat, Header, Marks, OriginalKey};
 
 use crate::errors::{Reason, WireError};
 use crate::v1;
@@ -47,6 +47,16 @@ pub fn to_work(attributes: AttributeView<'_>) -> v1::WorkRecord {
     }
 }
 
+/// Shortens the large headers of a record, for a client that would refuse them. See [`AttributeView::downgraded`].
+pub fn downgrade(record: &mut v1::WorkRecord) {
+    let Ok(attributes) = of_work(record) else { return };
+    if attributes.view().format() > BatchFormat::Extended {
+        let copy = to_work(attributes.view().downgraded(BatchFormat::Extended, &mut Vec::new()));
+        record.headers = copy.headers;
+        record.binary_key = copy.binary_key;
+    }
+}
+
 fn original_key(binary_key: Option<&[u8]>, has_null_key: bool) -> OriginalKey<'_> {
     match binary_key {
         Some(key) => OriginalKey::Binary(key),
@@ -76,6 +86,16 @@ mod tests {
         let without_key = v1::PutRecord { has_null_key: true, ..v1::PutRecord::default() };
         assert_eq!(of_put(&without_key).unwrap().view().marks().key, OriginalKey::Null);
         assert!(of_put(&v1::PutRecord { data: "x".into(), ..tombstone }).is_err());
+    }
+
+    #[test]
+    fn only_a_record_with_large_headers_is_downgraded() {
+        for (given, kept) in [(128, 128), (129, 2)] {
+            let attributes = Attributes::new(Marks::default(), vec![Header::new("n", "v"); given]).unwrap();
+            let mut record = v1::WorkRecord { data: "data".into(), ..to_work(attributes.view()) };
+            downgrade(&mut record);
+            assert_eq!((record.headers.len(), &record.data[..]), (kept, &b"data"[..]));
+        }
     }
 
     #[test]

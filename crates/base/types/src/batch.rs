@@ -14,8 +14,8 @@
 //! record: data length u32 │ key length u16 │ flags u8 │ key │ [hash key u128 when flag 1]
 //!         │ [length u32 │ attributes when flag 2] │ data
 //! ```
-//! The records may be compressed: see [`compression`]. [`BatchSummary`] explains the flags of the header. Only an
-//! *extended* batch, with the magic "TWB3", has [`attributes`] or [`offsets`]. Earlier releases cannot read one.
+//! The records may be compressed: see [`compression`]. [`BatchSummary`] explains the flags of the header. The magic number
+//! names the [`BatchFormat`], which determines whether the batch may have [`attributes`] or [`offsets`].
 //!
 //! Holds: a [`RecordBatch`] always has a correct checksum and well-formed records, and never changes.
 //! Arrival time and sequence numbers are not part of it; they come from the entry of the shard's log
@@ -24,6 +24,8 @@
 mod attributes;
 mod builder;
 pub mod compression;
+mod downgrade;
+mod format;
 mod frame;
 mod offsets;
 mod summary;
@@ -36,13 +38,13 @@ use crate::limits::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, PARTITION_KEY_CHARS_MAX,
 use crate::{HashKey, HashRange, Partition};
 pub use attributes::{AttributeError, AttributeView, Attributes, Header, Marks, OriginalKey, TRACEPARENT};
 pub use builder::BatchBuilder;
+pub use downgrade::OMITTED_HEADERS;
+pub use format::BatchFormat;
 use frame::{Frame, RECORD_HEADER_BYTES};
 pub use frame::{RecordRef, Records};
 pub use offsets::{BatchOffsets, Run};
 pub use summary::{BatchSummary, PACKED_MAGIC, looks_packed};
 
-const MAGIC: [u8; 4] = *b"TWB1";
-const MAGIC_EXTENDED: [u8; 4] = *b"TWB3";
 const HEADER_BYTES: usize = 64;
 /// Where the header of an extended batch has the length of the offsets.
 const OFFSET_BYTES_AT: usize = 56;
@@ -138,7 +140,7 @@ fn check_partition_key(key: &str) -> Result<(), BatchError> {
 
 /// Whether these are the bytes of a batch that may have attributes or offsets.
 pub fn is_extended(batch: &[u8]) -> bool {
-    batch.starts_with(&MAGIC_EXTENDED) || batch.starts_with(&compression::MAGIC_EXTENDED_COMPRESSED)
+    BatchFormat::of(batch) >= BatchFormat::Extended
 }
 
 /// How many bytes follow the records, by the header.
@@ -228,33 +230,29 @@ impl RecordBatch {
         compression::uncompressed_len(&self.bytes)
     }
 
-    /// The same records without attributes and offsets, and not compressed, for readers of earlier releases.
-    pub fn unextended(&self) -> RecordBatch {
-        let mut builder = BatchBuilder::with_capacity(self.uncompressed_len());
-        for record in self.refs() {
-            let record = RecordRef { attributes: AttributeView::default(), ..record };
-            builder.push_ref(record, self.hash_range().start()).expect("it had room with its attributes");
-        }
-        builder.reach(self.hash_range().end());
-        builder.finish().expect("a batch has a record")
-    }
-
     /// The encoded batch with these offsets in place of its own. `partitions` has that of each record, or nothing if all
     /// are of one.
     pub fn with_offsets(&self, runs: &[Run], partitions: &[Partition]) -> Result<Bytes, BatchError> {
-        let (records, offsets) = (&self.bytes[..record_area(&self.bytes).end], offsets::encode(runs, partitions));
+        self.with_encoded_offsets(&offsets::encode(runs, partitions))
+    }
+
+    fn with_encoded_offsets(&self, offsets: &[u8]) -> Result<Bytes, BatchError> {
+        let records = &self.bytes[..record_area(&self.bytes).end];
         if self.uncompressed_len() + offsets.len() > BATCH_BYTES_MAX {
             return Err(BatchError::Full { bytes: self.uncompressed_len(), records: self.record_count() });
         }
-        let mut bytes = [records, &offsets].concat();
+        let mut bytes = [records, offsets].concat();
         bytes[OFFSET_BYTES_AT..][..4].copy_from_slice(&(offsets.len() as u32).to_le_bytes());
-        let is_compressed = compression::is_compressed(records);
-        finish_header(&mut bytes, if is_compressed { compression::MAGIC_EXTENDED_COMPRESSED } else { MAGIC_EXTENDED });
+        let format = self.format().max(BatchFormat::Extended);
+        let magic = if compression::is_compressed(records) { format.compressed_magic() } else { format.magic() };
+        finish_header(&mut bytes, magic);
         Ok(bytes.into())
     }
 
     fn check_records(&self) -> Result<(), BatchError> {
-        let (mut rest, is_extended) = (self.record_slice(), is_extended(&self.bytes));
+        let mut rest = self.record_slice();
+        let format = self.format();
+        let is_extended = format >= BatchFormat::Extended;
         for _ in 0..self.record_count() {
             let frame = Frame::read(rest).filter(|frame| is_extended || frame.attributes().is_empty());
             let frame = frame.ok_or(BatchError::Malformed("a record extends past the end of the batch"))?;
@@ -263,8 +261,8 @@ impl RecordBatch {
             if frame.counted_bytes() > RECORD_BYTES_MAX && is_extended {
                 return Err(BatchError::RecordTooLarge { bytes: frame.counted_bytes(), limit: RECORD_BYTES_MAX });
             }
-            if !frame.attributes().is_empty() {
-                AttributeView::parse(&rest[frame.attributes()])?;
+            if !frame.attributes().is_empty() && AttributeView::parse(&rest[frame.attributes()])?.format() > format {
+                return Err(BatchError::Malformed("a record's headers exceed the limits of the batch's format"));
             }
             rest = &rest[frame.end()..];
         }
@@ -314,8 +312,7 @@ impl RecordBatch {
 }
 
 fn check_header(bytes: &[u8]) -> Result<(), BatchError> {
-    let is_batch = bytes.starts_with(&MAGIC) || is_extended(bytes) || compression::is_compressed(bytes);
-    if bytes.len() < HEADER_BYTES + offset_bytes(bytes) || !is_batch {
+    if bytes.len() < HEADER_BYTES + offset_bytes(bytes) || BatchFormat::named_by(bytes).is_none() {
         return Err(BatchError::Malformed("no batch header"));
     }
     let uncompressed_len = compression::uncompressed_len(bytes);
@@ -357,6 +354,9 @@ mod tests {
 
     use super::attributes::tests::any_attributes;
     use super::*;
+
+    const MAGIC: [u8; 4] = BatchFormat::Basic.magic();
+    const MAGIC_COMPRESSED: [u8; 4] = BatchFormat::Basic.compressed_magic();
 
     fn packed(records: &[Record]) -> RecordBatch {
         let mut builder = BatchBuilder::with_capacity(0);
@@ -418,7 +418,7 @@ mod tests {
             let found = read.records().with_attributes().zip(offsets.places());
             prop_assert_eq!(Vec::from_iter(found.map(|((r, a), place)| (r, a, place as u16))), given);
             prop_assert_eq!(read.uncompressed_len(), batch.uncompressed_len());
-            prop_assert_eq!(read.unextended(), packed(&Vec::from_iter(batch.records())));
+            prop_assert_eq!(read.downgraded(BatchFormat::Basic).unwrap(), packed(&Vec::from_iter(batch.records())));
         }
 
         #[test]
@@ -428,9 +428,9 @@ mod tests {
             let run = Run { partition: 1, records: 1, first: 0, latest_ms: 0 };
             let mut bytes = builder.finish().unwrap().with_offsets(&[run], &[]).unwrap().to_vec();
             *at.get_mut(&mut bytes) = byte;
-            finish_header(&mut bytes, MAGIC_EXTENDED);
+            finish_header(&mut bytes, BatchFormat::Extended.magic());
             if let Ok(batch) = RecordBatch::parse(bytes.into()) {
-                prop_assert_eq!(batch.unextended().record_count(), batch.refs().count());
+                prop_assert_eq!(batch.downgraded(BatchFormat::Basic).unwrap().record_count(), batch.refs().count());
             }
         }
 
@@ -453,7 +453,7 @@ mod tests {
         #[test]
         fn arbitrary_bytes_never_panic(mut bytes in vec(any::<u8>(), 0..300), valid_header: bool, compressed: bool) {
             if valid_header && bytes.len() >= HEADER_BYTES {
-                finish_header(&mut bytes, if compressed { compression::MAGIC_COMPRESSED } else { MAGIC });
+                finish_header(&mut bytes, if compressed { MAGIC_COMPRESSED } else { MAGIC });
             }
             let _ = BatchSummary::of(&bytes);
             let _ = RecordBatch::parse(bytes.into());
@@ -476,7 +476,7 @@ mod tests {
             if let Some(length) = length {
                 bytes[compression::RECORD_BYTES_AT..][..4].copy_from_slice(&length.to_le_bytes());
             }
-            finish_header(&mut bytes, compression::MAGIC_COMPRESSED);
+            finish_header(&mut bytes, MAGIC_COMPRESSED);
             if let Ok(batch) = RecordBatch::parse(bytes.into()) {
                 prop_assert_eq!(batch.records().count(), batch.record_count());
             }
@@ -497,7 +497,7 @@ mod tests {
     fn the_length_before_compression_is_limited() {
         let mut bytes = packed(&[Record::new("k", vec![7; 1000])]).into_compressed().bytes().to_vec();
         bytes[compression::RECORD_BYTES_AT..][..4].copy_from_slice(&u32::MAX.to_le_bytes());
-        finish_header(&mut bytes, compression::MAGIC_COMPRESSED);
+        finish_header(&mut bytes, MAGIC_COMPRESSED);
         assert_eq!(RecordBatch::parse(bytes.into()), Err(BatchError::Malformed("it exceeds the maximum batch size")));
     }
 
@@ -510,7 +510,7 @@ mod tests {
             |bytes: u32| [&[0x50, 0x2a, 0x4d, 0x18], &bytes.to_le_bytes()[..], &vec![0; bytes as usize]].concat();
         let refusal = |bytes| {
             let mut padded = [small.clone(), skipped(bytes)].concat();
-            finish_header(&mut padded, compression::MAGIC_COMPRESSED);
+            finish_header(&mut padded, MAGIC_COMPRESSED);
             RecordBatch::parse(padded.into()).unwrap_err()
         };
         assert_eq!(refusal(1), BatchError::Malformed("its records span more than one Zstandard frame"));

@@ -5,11 +5,13 @@
 //! header: name length u16 │ name │ value length u32, or 2^32-1 for no value │ value
 //! flags: 1 the producer's time in ms, 2 a binary key, 4 no key, 8 a tombstone
 //! ```
-//! Holds: [`Attributes`] are well-formed and within the limits. A record without any has no bytes for them.
+//! Holds: [`Attributes`] are well-formed, and no larger than a record may be. The number of headers has no limit of its own,
+//! so they are decoded one at a time. A record without attributes has no bytes for them.
 
 use bytes::{Buf, BufMut, Bytes};
 
-use crate::limits::{ATTRIBUTE_BYTES_MAX, HEADER_NAME_BYTES_MAX, HEADERS_MAX};
+use super::BatchFormat;
+use crate::limits::{HEADER_NAME_BYTES_MAX, RECORD_BYTES_MAX};
 
 const HAS_TIME: u8 = 1;
 const HAS_BINARY_KEY: u8 = 2;
@@ -23,7 +25,7 @@ pub const TRACEPARENT: &str = "traceparent";
 /// A name and a value. A record may have a name several times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header<'a> {
-    /// At most 256 bytes.
+    /// At most 65,535 bytes.
     pub name: &'a str,
     /// `None` is Kafka's null.
     pub value: Option<&'a [u8]>,
@@ -33,6 +35,10 @@ impl<'a> Header<'a> {
     /// A header with a value.
     pub fn new(name: &'a str, value: &'a (impl AsRef<[u8]> + ?Sized)) -> Header<'a> {
         Header { name, value: Some(value.as_ref()) }
+    }
+
+    pub(super) fn encoded_bytes(self) -> usize {
+        size_of::<u16>() + self.name.len() + size_of::<u32>() + self.value.map_or(0, <[u8]>::len)
     }
 }
 
@@ -59,11 +65,18 @@ pub struct Marks<'a> {
     pub is_tombstone: bool,
 }
 
+impl Marks<'_> {
+    pub(super) fn encoded_bytes(self) -> usize {
+        let of_key = if let OriginalKey::Binary(key) = self.key { size_of::<u32>() + key.len() } else { 0 };
+        size_of::<u8>() + self.producer_time_ms.map_or(0, |_| size_of::<i64>()) + of_key
+    }
+}
+
 /// Attributes that no record may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AttributeError {
-    /// Too many headers.
-    #[error("the record has more than the maximum of {HEADERS_MAX} headers")]
+    /// Never returned, because only their size limits the headers. The variant remains for programs that match on it.
+    #[error("the record has too many headers")]
     HeaderCount,
     /// A name is too long.
     #[error("header name of {bytes} bytes exceeds the maximum of {HEADER_NAME_BYTES_MAX} bytes")]
@@ -72,10 +85,7 @@ pub enum AttributeError {
         bytes: usize,
     },
     /// All together are too long.
-    #[error(
-        "the record's headers exceed the maximum total size of {ATTRIBUTE_BYTES_MAX} bytes: move large values into the \
-         record's data"
-    )]
+    #[error("the record's headers exceed the maximum record size of {RECORD_BYTES_MAX} bytes: remove or shorten some")]
     TooLarge,
     /// The bytes are no attributes.
     #[error("the headers of a record are malformed")]
@@ -118,14 +128,15 @@ impl Attributes {
         Attributes::new(Marks { producer_time_ms: Some(time), ..self.view().marks() }, self.view().headers())
     }
 
-    /// The same with the header [`TRACEPARENT`]. `None` if they have that header, or if they would outgrow their limits or
-    /// grow by more than `spare_bytes`.
+    /// The same with the header [`TRACEPARENT`]. `None` if they have that header, if they would grow by more than
+    /// `spare_bytes`, or if the trace alone would make them large headers, which an earlier cluster refuses.
     pub fn traced(&self, traceparent: &str, spare_bytes: usize) -> Option<Attributes> {
         if traceparent.is_empty() || self.view().headers().any(|header| header.name == TRACEPARENT) {
             return None;
         }
         let traced = self.with_header(Header::new(TRACEPARENT, traceparent)).ok()?;
-        (traced.0.len() - self.0.len() <= spare_bytes).then_some(traced)
+        let keeps_format = traced.view().format() <= self.view().format().max(BatchFormat::Extended);
+        (keeps_format && traced.0.len() - self.0.len() <= spare_bytes).then_some(traced)
     }
 
     /// Bytes that count towards the size of the record.
@@ -162,8 +173,10 @@ impl<'a> AttributeView<'a> {
             return Ok(AttributeView::default());
         }
         put_marks(buffer, marks)?;
-        for (before, Header { name, value }) in headers.enumerate() {
-            check_header(before, name)?;
+        for Header { name, value } in headers {
+            if name.len() > HEADER_NAME_BYTES_MAX {
+                return Err(AttributeError::HeaderName { bytes: name.len() });
+            }
             buffer.put_u16_le(name.len() as u16);
             buffer.put_slice(name.as_bytes());
             put_value(buffer, value)?;
@@ -171,17 +184,12 @@ impl<'a> AttributeView<'a> {
         Ok(AttributeView(buffer))
     }
 
-    /// Checks encoded attributes.
+    /// Checks encoded attributes. The caller checks their size as part of the record's.
     pub(super) fn parse(bytes: &'a [u8]) -> Result<AttributeView<'a>, AttributeError> {
-        if bytes.len() > ATTRIBUTE_BYTES_MAX {
-            return Err(AttributeError::TooLarge);
-        }
         let mut rest = bytes;
         take_marks(&mut rest).ok_or(AttributeError::Malformed)?;
-        let mut before = 0;
         while !rest.is_empty() {
-            check_header(before, take_header(&mut rest).ok_or(AttributeError::Malformed)?.name)?;
-            before += 1;
+            take_header(&mut rest).ok_or(AttributeError::Malformed)?;
         }
         Ok(AttributeView(bytes))
     }
@@ -223,14 +231,6 @@ impl<'a> AttributeView<'a> {
     }
 }
 
-fn check_header(before: usize, name: &str) -> Result<(), AttributeError> {
-    match name.len() {
-        _ if before == HEADERS_MAX => Err(AttributeError::HeaderCount),
-        bytes if bytes > HEADER_NAME_BYTES_MAX => Err(AttributeError::HeaderName { bytes }),
-        _ => Ok(()),
-    }
-}
-
 fn put_marks(to: &mut Vec<u8>, Marks { producer_time_ms, key, is_tombstone }: Marks<'_>) -> Result<(), AttributeError> {
     let of_key = match key {
         OriginalKey::PartitionKey => 0,
@@ -245,7 +245,7 @@ fn put_marks(to: &mut Vec<u8>, Marks { producer_time_ms, key, is_tombstone }: Ma
 }
 
 fn put_value(to: &mut Vec<u8>, value: Option<&[u8]>) -> Result<(), AttributeError> {
-    if to.len() + size_of::<u32>() + value.map_or(0, <[u8]>::len) > ATTRIBUTE_BYTES_MAX {
+    if to.len() + size_of::<u32>() + value.map_or(0, <[u8]>::len) > RECORD_BYTES_MAX {
         return Err(AttributeError::TooLarge);
     }
     to.put_u32_le(value.map_or(NO_VALUE, |value| value.len() as u32));
@@ -318,14 +318,16 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn headers_are_bounded_in_number_name_and_size() {
+    fn headers_are_bounded_by_their_bytes_and_not_by_their_number() {
         let with = |count, name: &str, bytes| {
             Attributes::new(Marks::default(), vec![Header::new(name, &vec![0; bytes]); count]).map(drop)
         };
-        assert_eq!(with(HEADERS_MAX, &"n".repeat(HEADER_NAME_BYTES_MAX), 1), Ok(()));
-        assert_eq!(with(HEADERS_MAX + 1, "n", 1), Err(AttributeError::HeaderCount));
-        assert_eq!(with(1, &"n".repeat(257), 1), Err(AttributeError::HeaderName { bytes: 257 }));
-        assert_eq!(with(2, "n", ATTRIBUTE_BYTES_MAX / 2), Err(AttributeError::TooLarge));
+        assert_eq!(with(100_000, "", 0), Ok(()));
+        assert_eq!(with(1, &"n".repeat(65_535), 1_000_000), Ok(()));
+        assert_eq!(with(1, &"n".repeat(65_536), 1), Err(AttributeError::HeaderName { bytes: 65_536 }));
+        assert_eq!(with(2, "n", RECORD_BYTES_MAX / 2), Err(AttributeError::TooLarge));
+        let endless = std::iter::repeat(Header { name: "", value: None });
+        assert_eq!(Attributes::new(Marks::default(), endless), Err(AttributeError::TooLarge));
     }
 
     #[test]
@@ -341,7 +343,8 @@ pub(super) mod tests {
         assert_eq!((traced.view().header(TRACEPARENT), traced.counted_bytes()), (Some(&b"00-1"[..]), 22));
         assert_eq!(Attributes::NONE.traced("00-1", 21), None);
         assert_eq!(traced.traced("00-2", usize::MAX), None);
-        let full = Attributes::new(Marks::default(), [Header::new("n", ""); HEADERS_MAX]).unwrap();
-        assert_eq!(full.traced("00-1", usize::MAX), None);
+        let full = Attributes::new(Marks::default(), [Header::new("n", ""); 128]).unwrap();
+        assert_eq!(full.traced("00-1", usize::MAX), None, "a cluster at feature level 4 would refuse the record");
+        assert!(full.with_header(Header::new("n", "")).unwrap().traced("00-1", usize::MAX).is_some());
     }
 }

@@ -3,8 +3,8 @@
 use bytes::{BufMut, BytesMut};
 
 use super::{
-    AttributeView, BatchError, HEADER_BYTES, MAGIC, MAGIC_EXTENDED, Record, RecordBatch, RecordRef,
-    check_partition_key, finish_header, looks_packed, summary,
+    AttributeView, BatchError, BatchFormat, HEADER_BYTES, Record, RecordBatch, RecordRef, check_partition_key,
+    finish_header, looks_packed, summary,
 };
 use crate::HashKey;
 use crate::limits::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, RECORD_BYTES_MAX};
@@ -17,7 +17,7 @@ pub struct BatchBuilder {
     low: HashKey,
     high: HashKey,
     may_have_packed: bool,
-    has_attributes: bool,
+    format: BatchFormat,
 }
 
 impl BatchBuilder {
@@ -31,7 +31,7 @@ impl BatchBuilder {
             low: HashKey::MAX,
             high: HashKey::MIN,
             may_have_packed: false,
-            has_attributes: false,
+            format: BatchFormat::Basic,
         }
     }
 
@@ -59,7 +59,7 @@ impl BatchBuilder {
         record.encode(&mut self.bytes);
         self.count += 1;
         self.may_have_packed |= looks_packed(record.data);
-        self.has_attributes |= !record.attributes.is_empty();
+        self.format = self.format.max(record.attributes.format());
         self.reach(hash_key);
         Ok(())
     }
@@ -90,7 +90,7 @@ impl BatchBuilder {
         header[16..32].copy_from_slice(&self.low.0.to_le_bytes());
         header[32..48].copy_from_slice(&self.high.0.to_le_bytes());
         header[summary::FLAGS_AT] = if self.may_have_packed { 0 } else { summary::FLAG_NONE_PACKED };
-        finish_header(&mut self.bytes, if self.has_attributes { MAGIC_EXTENDED } else { MAGIC });
+        finish_header(&mut self.bytes, self.format.magic());
         Some(RecordBatch::of(self.bytes.freeze()))
     }
 }

@@ -10,10 +10,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use zstd::bulk::{Compressor, Decompressor};
 use zstd::zstd_safe::{CParameter, ResetDirective, find_frame_compressed_size};
 
-use super::{BatchError, HEADER_BYTES, MAGIC, MAGIC_EXTENDED, finish_header, is_extended, offset_bytes, record_area};
+use super::{BatchError, BatchFormat, HEADER_BYTES, finish_header, offset_bytes, record_area};
 
-pub(super) const MAGIC_COMPRESSED: [u8; 4] = *b"TWB2";
-pub(super) const MAGIC_EXTENDED_COMPRESSED: [u8; 4] = *b"TWB4";
 /// Where the header has the length of the records before compression.
 pub(super) const RECORD_BYTES_AT: usize = 48;
 /// A batch is compressed if that saves at least one part in this many.
@@ -51,7 +49,7 @@ thread_local! {
 
 /// Whether these are the bytes of a compressed batch.
 pub fn is_compressed(batch: &[u8]) -> bool {
-    batch.starts_with(&MAGIC_COMPRESSED) || batch.starts_with(&MAGIC_EXTENDED_COMPRESSED)
+    BatchFormat::is_compressed(batch)
 }
 
 /// Length that a batch has without compression and offsets, by its header, which may be damaged.
@@ -86,7 +84,7 @@ pub(super) fn compress(plain: &Bytes, effort: Effort) -> Option<Bytes> {
         batch
     })?;
     bytes[RECORD_BYTES_AT..RECORD_BYTES_AT + 4].copy_from_slice(&(records.len() as u32).to_le_bytes());
-    finish_header(&mut bytes, if is_extended(plain) { MAGIC_EXTENDED_COMPRESSED } else { MAGIC_COMPRESSED });
+    finish_header(&mut bytes, BatchFormat::of(plain).compressed_magic());
     Some(bytes.freeze())
 }
 
@@ -112,6 +110,6 @@ pub(super) fn plain(compressed: &[u8], records: &[u8]) -> Bytes {
     bytes[RECORD_BYTES_AT..RECORD_BYTES_AT + 4].fill(0);
     bytes.put_slice(records);
     bytes.put_slice(&compressed[record_area(compressed).end..]);
-    finish_header(&mut bytes, if is_extended(compressed) { MAGIC_EXTENDED } else { MAGIC });
+    finish_header(&mut bytes, BatchFormat::of(compressed).magic());
     bytes.freeze()
 }

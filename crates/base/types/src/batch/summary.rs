@@ -50,7 +50,7 @@ impl BatchSummary {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::batch::{BatchBuilder, MAGIC, Record, RecordBatch, finish_header};
+    use crate::batch::{BatchBuilder, BatchFormat, Record, RecordBatch, finish_header};
 
     fn batch(data: &[&[u8]]) -> RecordBatch {
         let mut builder = BatchBuilder::with_capacity(0);
@@ -80,7 +80,7 @@ mod tests {
     fn a_batch_without_flags_may_have_packed_records() {
         let mut bytes = batch(&[b"x"]).bytes().to_vec();
         bytes[FLAGS_AT] = 0;
-        finish_header(&mut bytes, MAGIC);
+        finish_header(&mut bytes, BatchFormat::Basic.magic());
         assert!(BatchSummary::of(&bytes).unwrap().may_have_packed);
     }
 }
