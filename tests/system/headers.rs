@@ -11,14 +11,16 @@ use thalweg_client::{
     Partitions, QueueRecord, Record, Retries, ShardId, StartPosition, StreamName, StreamPatch, StreamSettings,
     TRACEPARENT, Unhandled, UserRecord,
 };
+use thalweg_proto::attributes;
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1::backup_service_client::BackupServiceClient;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::plain_record_service_client::PlainRecordServiceClient;
+use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_proto::v1::{self, Join, ReadRequest, WorkRequest, position, work_request, work_response};
 use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually};
-use thalweg_types::{Clock, RecordBatch, SystemClock};
+use thalweg_types::{BatchFormat, Clock, OMITTED_HEADERS, RecordBatch, SystemClock};
 use tokio_stream::StreamExt;
 
 use crate::tiering::storage::Bucket;
@@ -41,7 +43,17 @@ async fn start() -> (TestCluster, Client, String) {
     (cluster, client, url)
 }
 
-/// Writes a record without attributes, one with headers, and a tombstone of Kafka.
+/// The headers of a record that Spring has retried 60 times.
+fn retried() -> Attributes {
+    let (attempts, stack_trace) =
+        (Vec::from_iter((1..=60_u32).map(u32::to_be_bytes)), "\tat Listener\n".repeat(10_000));
+    let repeated =
+        attempts.iter().flat_map(|nth| ["attempts", "backoff", "original"].map(|name| Header::new(name, nth)));
+    let first = [Header::new("type", "order"), Header::new("stacktrace", &stack_trace)];
+    Attributes::new(Marks::default(), first.into_iter().chain(repeated)).unwrap()
+}
+
+/// Writes a record without attributes, one with headers, a tombstone of Kafka, and a record with large headers.
 async fn write(client: &Client) -> Vec<(Record, Attributes)> {
     let headers = [Header::new("tenant", "7"), Header::new("id", b"\xff\0"), Header { name: "id", value: None }];
     let tagged = Attributes::new(Marks { producer_time_ms: Some(1_500), ..Marks::default() }, headers).unwrap();
@@ -50,10 +62,15 @@ async fn write(client: &Client) -> Vec<(Record, Attributes)> {
         (Record::new("k", "plain"), Attributes::NONE),
         (Record::new("k", "tagged ".repeat(100)), tagged),
         (Record::new("k", ""), Attributes::new(of_kafka, []).unwrap()),
+        (Record::new("k", "retried"), retried()),
     ];
     let producer = client.producer(&orders()).build();
     assert!(producer.send_all_with(records.clone()).await.unwrap().await.iter().all(Result::is_ok));
     records
+}
+
+fn only_entry(folder: PathBuf) -> PathBuf {
+    folder.read_dir().unwrap().next().unwrap().unwrap().path()
 }
 
 fn written(records: impl IntoIterator<Item = UserRecord>) -> Vec<(Record, Attributes)> {
@@ -117,18 +134,86 @@ async fn readers_of_earlier_releases_get_no_extended_batch() {
     let read = page.batches.into_iter().flat_map(|stored| RecordBatch::parse(stored.batch).unwrap().records());
     assert_eq!(Vec::from_iter(read), Vec::from_iter(records.into_iter().map(|(record, _)| record)));
 
+    let batch = first_batch_of_worker(&client, url).await;
+    assert_eq!((batch.unopened.len(), batch.records[1].headers.len()), (0, 3));
+}
+
+/// What a group worker of an earlier release receives first.
+async fn first_batch_of_worker(client: &Client, url: String) -> v1::Batch {
     client.groups().create(&orders(), "billing", GroupStart::TrimHorizon).await.unwrap();
     let (stream_name, group, member) = ("orders".to_owned(), "billing".to_owned(), "a".to_owned());
     let join = Join { stream_name, group, member, opens_batches: true, ..Join::default() };
     let requests = tokio_stream::once(WorkRequest { what: Some(work_request::What::Join(join)) });
     let mut service = GroupServiceClient::connect(url).await.unwrap();
     let mut responses = service.work(requests.chain(tokio_stream::pending())).await.unwrap().into_inner();
-    let batch = loop {
+    loop {
         if let Some(work_response::What::Batch(batch)) = responses.message().await.unwrap().unwrap().what {
-            break batch;
+            return batch;
         }
-    };
-    assert_eq!((batch.unopened.len(), batch.records[1].headers.len()), (0, 3));
+    }
+}
+
+/// A request as the Rust client of feature level 4 sends it.
+async fn level_4_read(client: &Client, at: position::At, max_bytes: u32) -> ReadRequest {
+    ReadRequest {
+        shard: Some(to_shard_ref(client.streams().describe(&orders()).await.unwrap().id, ShardId(0))),
+        position: Some(v1::Position { at: Some(at) }),
+        max_bytes,
+        accepts_compressed: true,
+        accepts_extended: true,
+        ..ReadRequest::default()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn readers_of_feature_level_4_get_a_copy_of_large_headers_within_their_limits() {
+    let (_cluster, client, url) = start().await;
+    let producer = client.producer(&orders()).build();
+    producer.send_with(Record::new("k", "retried"), retried()).await.unwrap().await.unwrap();
+    let last = 60_u32.to_be_bytes();
+    let kept = ["attempts", "backoff", "original"].map(|name| Header::new(name, &last));
+    let headers = [Header::new("type", "order")].into_iter().chain(kept).chain([Header::new(OMITTED_HEADERS, "178")]);
+    let copy = Attributes::new(Marks::default(), headers).unwrap();
+
+    let request = level_4_read(&client, position::At::TrimHorizon(true), 1).await;
+    let page = RecordServiceClient::connect(url.clone()).await.unwrap().read(request).await.unwrap().into_inner();
+    let batch = RecordBatch::parse(page.batches[0].batch.clone()).unwrap();
+    assert_eq!(batch.format(), BatchFormat::Extended);
+    assert_eq!(batch.records().next_with_attributes(), Some((Record::new("k", "retried"), copy.clone())));
+
+    let batch = first_batch_of_worker(&client, url.clone()).await;
+    assert_eq!(attributes::of_work(&batch.records[0]).unwrap(), copy);
+
+    client.queues().create("crm", &orders(), QueueSettings::default(), GroupStart::TrimHorizon).await.unwrap();
+    let queues = QueueServiceClient::connect(url).await.unwrap();
+    let request = v1::ReceiveRequest { queue: "crm".to_owned(), ..Default::default() };
+    let receive = async || queues.clone().receive(request.clone()).await.ok()?.into_inner().records.pop();
+    let received = eventually("the queue hands out the record", PATIENCE, receive).await.unwrap();
+    assert_eq!(attributes::of_work(&received.records[0]).unwrap(), copy);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_of_feature_level_4_can_neither_back_up_nor_restore_large_headers() {
+    let (_cluster, client, url) = start().await;
+    let producer = client.producer(&orders()).build();
+    let tagged = Attributes::NONE.with_header(Header::new("tenant", "7")).unwrap();
+    producer.send_with(Record::new("k", "tagged"), tagged).await.unwrap().await.unwrap();
+    let mut service = RecordServiceClient::connect(url).await.unwrap();
+    let end_for_backup = level_4_read(&client, position::At::Latest(true), 0).await;
+    assert!(service.read(end_for_backup.clone()).await.unwrap().into_inner().first_extended_index > 0);
+
+    producer.send_with(Record::new("k", "retried"), retried()).await.unwrap().await.unwrap();
+    let refused = service.read(end_for_backup).await.unwrap_err();
+    assert!(refused.message().contains("this version of the program cannot back up"), "{refused}");
+    let end_for_consumer = level_4_read(&client, position::At::Latest(true), 1).await;
+    let page = service.read(end_for_consumer).await.unwrap().into_inner();
+    assert_eq!(page.first_extended_index, 0, "a backup without a majority must not mark its objects as complete");
+
+    let folder = tempfile::tempdir().unwrap();
+    let store = Location::Folder(folder.path().to_owned()).create(&S3Access::default()).unwrap();
+    thalweg_backup::create(&client, &store, &[], SystemClock.now(), &Progress::default()).await.unwrap();
+    let stream = std::fs::read_to_string(only_entry(folder.path().join("streams/orders"))).unwrap();
+    assert!(stream.contains(r#""format":5"#), "{stream}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,7 +227,8 @@ async fn a_put_writes_headers_once_and_a_trace_fails_no_record() {
         traceparent: TRACE.to_owned(),
         ..PutRecord::default()
     };
-    let records = vec![PutRecord { producer_time_ms: Some(-1), ..record(1, 1) }, record(129, 1), record(0, limit - 1)];
+    let records =
+        vec![PutRecord { producer_time_ms: Some(-1), ..record(1, 1) }, record(1, limit - 1), record(0, limit - 1)];
     let unnumbered =
         PutRequest { stream_name: "orders".to_owned(), records, timeout_ms: 60_000, ..PutRequest::default() };
     let numbered = PutRequest { producer_id: vec![1; 16].into(), number: 1, ..unnumbered.clone() };
@@ -220,7 +306,6 @@ async fn a_backup_does_not_use_the_objects_of_a_program_that_leaves_headers_out(
     let folder = tempfile::tempdir().unwrap();
     let store = Location::Folder(folder.path().to_owned()).create(&S3Access::default()).unwrap();
     let back_up = async || thalweg_backup::create(&client, &store, &[], SystemClock.now(), &Progress::default()).await;
-    let only_entry = |folder: PathBuf| folder.read_dir().unwrap().next().unwrap().unwrap().path();
     let marked = |shard: &Path| {
         let names = shard.read_dir().unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
         Vec::from_iter(names.filter(|name| name.ends_with("-headers.records")))

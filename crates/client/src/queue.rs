@@ -119,6 +119,7 @@ impl Queue {
             visibility_ms: self.visibility.map(millis),
             dead_letters: self.dead_letters,
             whole_records: self.whole_records,
+            accepts_large_headers: true,
         };
         let client = self.client.with_request_timeout(wait.saturating_add(RECEIVE_SLACK));
         call_queues!(client, Idempotency::IdempotentAndSlow, receive, request)

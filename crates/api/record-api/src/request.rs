@@ -7,7 +7,7 @@ use thalweg_proto::convert::{optional_hash_key, stream_name};
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::v1::{Header, ProducerTag, PutFailure, PutRecord, PutRequest, PutResult, error};
 use thalweg_types::limits::{BATCH_BYTES_MAX, PARTITION_KEY_CHARS_MAX, RECORD_BYTES_MAX};
-use thalweg_types::{Attributes, HashKey, Record, RecordRef, StreamName};
+use thalweg_types::{Attributes, BatchFormat, HashKey, Record, RecordRef, StreamName};
 
 use crate::size;
 
@@ -97,15 +97,15 @@ impl Put {
         BATCH_HEADER_BYTES + self.records.iter().map(|one| one.whole().encoded_bytes()).sum::<usize>()
     }
 
-    /// Whether a record has headers or its producer's time.
-    pub(crate) fn has_attributes(&self) -> bool {
-        self.records.iter().any(|one| !one.attributes.view().is_empty())
+    /// Whether a record needs this format or a higher one.
+    pub(crate) fn needs(&self, format: BatchFormat) -> bool {
+        self.records.iter().any(|one| one.attributes.view().format() >= format)
     }
 
-    /// Takes out the records with attributes, for a cluster that does not know them yet.
-    pub(crate) fn refuse_attributes(&mut self) {
-        let refusal = not_upgraded(Reason::InvalidArgument, "records with headers or a producer timestamp");
-        for Placed { place, .. } in self.records.extract_if(.., |one| !one.attributes.view().is_empty()) {
+    /// Takes out the records that need this format or a higher one, for a cluster that does not know it yet.
+    pub(crate) fn refuse(&mut self, format: BatchFormat) {
+        let refusal = not_upgraded(Reason::InvalidArgument, format.feature());
+        for Placed { place, .. } in self.records.extract_if(.., |one| one.attributes.view().format() >= format) {
             self.results[place] = Some(failed(&refusal, false));
         }
     }
@@ -244,11 +244,12 @@ mod tests {
     }
 
     #[test]
-    fn headers_that_are_too_many_too_large_or_too_new_fail_their_record_alone() {
+    fn headers_that_are_too_large_or_too_new_fail_their_record_alone() {
         let mut put = put([129, 100, 1, 0].map(with_headers).into()).unwrap();
+        put.refuse(BatchFormat::LargeHeaders);
         put.refuse_above(500);
-        put.refuse_attributes();
-        assert!(message(&put, 0).contains("maximum of 128 headers"));
+        put.refuse(BatchFormat::Extended);
+        assert!(message(&put, 0).contains("more than 128 headers"));
         assert!(message(&put, 1).contains("701 of headers"));
         assert!(message(&put, 2).contains("upgrade them"));
         assert_eq!(Vec::from_iter(put.records.iter().map(|one| one.place)), [3]);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use thalweg_catalog::VISIBILITY_MS_MAX;
 use thalweg_client::UserRecord;
+use thalweg_proto::attributes;
 use thalweg_proto::errors::WireError;
 use thalweg_proto::receipt::RECEIPTS_MAX;
 use thalweg_proto::v1::settle_request::What;
@@ -103,7 +104,7 @@ struct Taking {
 impl Taking {
     async fn run(self, api: QueueApi, answer: oneshot::Sender<Vec<ReceivedRecord>>) {
         let Taking { image, watch, shard, request, visibility_ms } = self;
-        let ReceiveRequest { limit, dead_letters, whole_records, .. } = request;
+        let ReceiveRequest { limit, dead_letters, whole_records, accepts_large_headers, .. } = request;
         let (queue, in_shard) = (Some(image.reference.clone()), Some(image.in_shard(shard)));
         let take = v1::TakeRequest { queue, shard: in_shard, limit, visibility_ms, dead_letters };
         let taken = api.shards(&image).take(shard, take).await;
@@ -118,6 +119,9 @@ impl Taking {
             Some(shard) if !whole_records => unpack_all(&mut records, &shard.range),
             _ => Vec::new(),
         };
+        if !accepts_large_headers {
+            records.iter_mut().flat_map(|delivery| &mut delivery.records).for_each(attributes::downgrade);
+        }
         unwanted.extend(answer.send(records).err().unwrap_or_default());
         if unwanted.is_empty() {
             return;

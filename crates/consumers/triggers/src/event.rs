@@ -2,14 +2,14 @@
 //!
 //! Holds: the id of a call depends only on the trigger, its generation and the records, so every node makes the same one.
 
-use std::io::Write;
-
 use base64_simd::STANDARD as BASE64;
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use thalweg_client::UserRecord;
+use thalweg_formats::attribute_fields;
 use thalweg_lambda::Account;
-use thalweg_types::{StreamId, StreamName};
+use thalweg_types::{AttributeFields, StreamId, StreamName};
 
 use crate::definition::Protocol;
 
@@ -34,7 +34,7 @@ pub(crate) fn body_bytes(record: &UserRecord, protocol: Protocol, stream: &Strea
     let rest = match protocol {
         Protocol::Webhook => {
             WEBHOOK_MEMBERS_BYTES_MAX
-                + attribute_members(record).map_or(0, |it| Value::from(it).to_string().len())
+                + attribute_bytes(record)
                 + std::str::from_utf8(&record.data).map_or(in_base64, escaped)
         }
         Protocol::Function => EVENT_MEMBERS_BYTES_MAX + stream.as_str().len() + in_base64,
@@ -42,10 +42,21 @@ pub(crate) fn body_bytes(record: &UserRecord, protocol: Protocol, stream: &Strea
     escaped(&record.partition_key) + rest
 }
 
-/// The members for the headers and the producer's time of a record, if it has any.
-fn attribute_members(record: &UserRecord) -> Option<Map<String, Value>> {
-    let attributes = Some(record.attributes.view()).filter(|attributes| !attributes.is_empty())?;
-    if let Value::Object(members) = json!(thalweg_formats::attribute_fields(attributes)) { Some(members) } else { None }
+/// At least the bytes of the JSON fields for the headers and the producer's time of a record.
+fn attribute_bytes(record: &UserRecord) -> usize {
+    match record.attributes.view() {
+        attributes if attributes.is_empty() => 0,
+        attributes => serde_json::to_vec(&attribute_fields(attributes)).expect("strings and numbers are JSON").len(),
+    }
+}
+
+/// A record in the body of a webhook call. Its headers never become a [`Value`], which needs hundreds of bytes for each.
+#[derive(Serialize)]
+struct WebhookRecord {
+    #[serde(flatten)]
+    fields: Value,
+    #[serde(flatten)]
+    attributes: AttributeFields,
 }
 
 /// The trigger that makes a call.
@@ -67,12 +78,12 @@ pub(crate) fn record_id(record: &UserRecord) -> String {
     }
 }
 
-/// A JSON text that ends with a list of records. Only one record at a time is a [`Value`].
-fn with_records(start: &str, records: impl Iterator<Item = Value>) -> Vec<u8> {
+/// A JSON text that ends with a list of records. Only one record at a time is built.
+fn with_records(start: &str, records: impl Iterator<Item = impl Serialize>) -> Vec<u8> {
     let mut body = start.as_bytes().to_vec();
     for (index, record) in records.enumerate() {
         body.push(if index == 0 { b'[' } else { b',' });
-        write!(body, "{record}").expect("a vector takes all bytes");
+        serde_json::to_writer(&mut body, &record).expect("a record is a JSON object");
     }
     body.extend_from_slice(b"]}");
     body
@@ -105,14 +116,11 @@ impl Origin {
             if let Some(key) = record.explicit_hash_key {
                 object["hash_key"] = key.to_string().into();
             }
-            for (name, value) in attribute_members(record).unwrap_or_default() {
-                object[name] = value;
-            }
             match std::str::from_utf8(&record.data) {
                 Ok(text) => object["data"] = text.into(),
                 Err(_) => object["data_base64"] = BASE64.encode_to_string(&record.data).into(),
             }
-            object
+            WebhookRecord { fields: object, attributes: attribute_fields(record.attributes.view()) }
         };
         let (trigger, stream) = (json!(self.trigger), json!(self.stream.to_string()));
         let start = format!(r#"{{"type":"thalweg.records","trigger":{trigger},"stream":{stream},"records":"#);

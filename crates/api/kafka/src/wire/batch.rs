@@ -12,8 +12,8 @@
 use std::borrow::Cow;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use thalweg_types::limits::{BATCH_RECORDS_MAX, HEADERS_MAX};
-use thalweg_types::{AttributeError, Header, crc32c};
+use thalweg_types::limits::BATCH_RECORDS_MAX;
+use thalweg_types::{Header, crc32c};
 
 use super::codecs;
 use crate::failure::{Code, Failure, Result};
@@ -23,6 +23,7 @@ const LENGTH_END: usize = 12;
 const CHECKED_FROM: usize = 21;
 const VERSION: u8 = 2;
 const CODEC_BITS: i16 = 0b111;
+const APPEND_TIME_BIT: i16 = 0b1000;
 const TRANSACTION_BITS: i16 = 0b11_0000;
 /// An answer begins a new batch after this many bytes, because clients unpack a batch at once.
 const WRITTEN_BYTES_MAX: usize = 256 * 1024;
@@ -34,6 +35,31 @@ pub(crate) struct KafkaRecord<'a> {
     pub(crate) time_ms: i64,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
+}
+
+/// The headers of a record, which were checked. They are decoded one at a time, because a record may have millions.
+#[derive(Clone, Debug)]
+pub(crate) struct Headers<'r>(&'r [u8]);
+
+impl<'r> Headers<'r> {
+    /// `None` unless `bytes` are exactly a count and that many headers.
+    fn parse(mut bytes: &'r [u8]) -> Option<Headers<'r>> {
+        let count = take_number(&mut bytes)?;
+        let mut rest = Headers(bytes);
+        for _ in 0..count {
+            rest.next()?;
+        }
+        rest.0.is_empty().then_some(Headers(bytes))
+    }
+}
+
+impl<'r> Iterator for Headers<'r> {
+    type Item = Header<'r>;
+
+    fn next(&mut self) -> Option<Header<'r>> {
+        let name = str::from_utf8(take_bytes(&mut self.0)??).ok()?;
+        Some(Header { name, value: take_bytes(&mut self.0)? })
+    }
 }
 
 /// A batch as a producer has sent it, with a correct checksum.
@@ -91,32 +117,22 @@ impl Batch {
     pub(crate) fn each<'r>(
         &self,
         mut records: &'r [u8],
-        mut visit: impl FnMut(KafkaRecord<'r>, &[Header<'r>]) -> Result<()>,
+        mut visit: impl FnMut(KafkaRecord<'r>, Headers<'r>) -> Result<()>,
     ) -> Result<()> {
-        let mut headers = Vec::new();
         for _ in 0..self.record_count {
-            let bytes = take_bytes(&mut records).flatten();
-            let record = bytes.and_then(|bytes| self.record(bytes, &mut headers));
-            if headers.len() > HEADERS_MAX {
-                return Err(Code::InvalidRecord.because(AttributeError::HeaderCount.to_string()));
-            }
-            visit(
-                record.ok_or_else(|| invalid("a record is truncated, or a header name is not valid UTF-8"))?,
-                &headers,
-            )?;
+            let record = take_bytes(&mut records).flatten().and_then(|bytes| self.record(bytes));
+            let (record, headers) =
+                record.ok_or_else(|| invalid("a record is truncated, or a header name is not valid UTF-8"))?;
+            visit(record, headers)?;
         }
         if records.is_empty() { Ok(()) } else { Err(invalid("there are extra bytes after the last record")) }
     }
 
-    fn record<'r>(&self, mut from: &'r [u8], headers: &mut Vec<Header<'r>>) -> Option<KafkaRecord<'r>> {
+    fn record<'r>(&self, mut from: &'r [u8]) -> Option<(KafkaRecord<'r>, Headers<'r>)> {
         let from = &mut from;
         let (_attributes, time, _offset) = (from.try_get_u8().ok()?, take_number(from)?, take_number(from)?);
         let (key, value) = (take_bytes(from)?, take_bytes(from)?);
-        headers.clear();
-        for _ in 0..take_number(from)?.min(HEADERS_MAX as i64 + 1) {
-            headers.push(Header { name: str::from_utf8(take_bytes(from)??).ok()?, value: take_bytes(from)? });
-        }
-        from.is_empty().then_some(KafkaRecord { time_ms: self.first_time_ms.wrapping_add(time), key, value })
+        Some((KafkaRecord { time_ms: self.first_time_ms.wrapping_add(time), key, value }, Headers::parse(from)?))
     }
 }
 
@@ -144,6 +160,8 @@ fn take_bytes<'r>(from: &mut &'r [u8]) -> Option<Option<&'r [u8]>> {
 pub(crate) struct BatchWriter {
     bytes: BytesMut,
     open: Option<OpenBatch>,
+    /// Clients then give all records of a batch its highest time.
+    has_append_time: bool,
 }
 
 struct OpenBatch {
@@ -155,6 +173,11 @@ struct OpenBatch {
 }
 
 impl BatchWriter {
+    /// `has_append_time` marks the times of the records as `LogAppendTime`.
+    pub(crate) fn new(has_append_time: bool) -> BatchWriter {
+        BatchWriter { has_append_time, ..BatchWriter::default() }
+    }
+
     pub(crate) fn reserve(&mut self, bytes: usize) {
         self.bytes.reserve(bytes);
     }
@@ -166,7 +189,9 @@ impl BatchWriter {
         headers: impl Iterator<Item = Header<'h>> + Clone,
     ) {
         let continues = |open: &OpenBatch| {
-            open.first_offset + u64::from(open.count) == offset && self.bytes.len() - open.start < WRITTEN_BYTES_MAX
+            open.first_offset + u64::from(open.count) == offset
+                && self.bytes.len() - open.start < WRITTEN_BYTES_MAX
+                && (!self.has_append_time || open.first_time_ms == record.time_ms)
         };
         if !self.open.as_ref().is_some_and(continues) {
             self.close();
@@ -207,8 +232,9 @@ impl BatchWriter {
         header.put_u32(length);
         header.put_i32(-1);
         header.put_u8(VERSION);
-        // The checksum follows below, and the batch has no attributes.
-        header.put_bytes(0, size_of::<u32>() + size_of::<i16>());
+        // The checksum follows below.
+        header.put_u32(0);
+        header.put_i16(if self.has_append_time { APPEND_TIME_BIT } else { 0 });
         header.put_u32(open.count - 1);
         header.put_i64(open.first_time_ms);
         header.put_i64(open.highest_time_ms);
@@ -277,11 +303,29 @@ mod tests {
     fn read(bytes: &Bytes) -> Result<Vec<Given>> {
         let (batch, mut records) = (Batch::parse(bytes)?, Vec::new());
         batch.each(&batch.unpack()?, |KafkaRecord { time_ms, key, value }, headers| {
-            let headers = headers.iter().map(|header| (header.name.to_owned(), header.value.map(Vec::from)));
+            let headers = headers.map(|header| (header.name.to_owned(), header.value.map(Vec::from)));
             records.push((time_ms, key.map(Vec::from), value.map(Vec::from), headers.collect()));
             Ok(())
         })?;
         Ok(records)
+    }
+
+    #[test]
+    fn a_record_may_have_any_number_of_headers() {
+        let records = [(0, None, None, vec![(String::new(), None); 100_000])];
+        assert!(read(&written(&records, 0..)).unwrap() == records);
+    }
+
+    #[test]
+    fn a_header_count_that_does_not_match_the_headers_is_refused() {
+        let with_count = |count| {
+            let mut bytes = BytesMut::new();
+            put_number(&mut bytes, count);
+            put_bytes(&mut bytes, Some(b"name"));
+            put_bytes(&mut bytes, None);
+            Headers::parse(&bytes).map(Iterator::count)
+        };
+        assert_eq!([-1, 0, 1, 2, i64::MAX].map(with_count), [None, None, Some(1), None, None]);
     }
 
     proptest! {

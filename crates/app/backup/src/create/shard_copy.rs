@@ -110,6 +110,7 @@ impl<'a> ShardCopy<'a> {
     pub(super) async fn run(&self, end: Option<ShardEnd>, listed: Option<Listed>) -> Result<ShardContent, BackupError> {
         let empty = || ShardContent::empty(self.source.shard);
         let Some(end) = end else { return Ok(empty()) };
+        let has_large_headers = end.has_large_headers;
         let (mut content, mut objects) = (empty(), Vec::new());
         let copied = self.unless_deleted(self.copy_up_to(end, listed, &mut content, &mut objects).await);
         if self.source.tolerate(copied)? == Some(None) {
@@ -120,6 +121,7 @@ impl<'a> ShardCopy<'a> {
             first_index: objects.first().map_or(content.first_index, |first| first.first),
             next_index: objects.last().map_or(content.first_index, |last| last.next),
             objects: objects.iter().map(ToString::to_string).collect(),
+            has_large_headers,
             ..content
         })
     }
@@ -384,7 +386,14 @@ impl PageSource for CopySource<'_> {
         {
             let batches = batches.into_iter().map(|(batch, _)| batch).filter(|batch| batch.index >= index).collect();
             let next_index = object.next;
-            return Ok(Some(BatchPage { batches, next_index, write_load: 0.0, tiered: None, first_extended: None }));
+            return Ok(Some(BatchPage {
+                batches,
+                next_index,
+                write_load: 0.0,
+                tiered: None,
+                first_extended: None,
+                has_large_headers: false,
+            }));
         }
         copy.source.read(fetch.position, fetch.max_bytes).await.map(Some)
     }

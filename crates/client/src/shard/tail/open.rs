@@ -120,6 +120,7 @@ impl TailAttempt {
             subscription_id,
             accepts_compressed: true,
             accepts_extended: true,
+            accepts_large_headers: true,
         };
         match stub::records(call_channel(&channel, self.client.options(), None)).tail(request).await {
             Ok(answer) => Ok(answer.into_inner()),
