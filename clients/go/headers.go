@@ -8,18 +8,16 @@ import (
 	"thalweg/internal/thalwegv1"
 )
 
-// The limits of a record's attributes, and what the batch format of record.proto needs besides names and values.
+// The limit of a header's name, and what the batch format of record.proto needs besides names and values.
 const (
-	headersMax         = 128
-	headerNameBytesMax = 256
-	attributeBytesMax  = 64 << 10
+	headerNameBytesMax = 65535
 
 	flagsBytes, producerTimeBytes, headerLengthsBytes, keyLengthBytes = 1, 8, 6, 4
 )
 
 // Header is a name and a value that travel with a record. A record may have a name several times.
 type Header struct {
-	// Name has at most 256 bytes of UTF-8.
+	// Name has at most 65,535 bytes of UTF-8.
 	Name string
 	// Value is nil for Kafka's null, which differs from an empty value.
 	Value []byte
@@ -40,8 +38,8 @@ type attributes struct {
 	keyAsRead string
 }
 
-// SetHeaders replaces the headers of a record that is to be written: at most 128, with 64 KiB together. The values must
-// not be changed before the record's result is there.
+// SetHeaders replaces the headers of a record that is to be written. They count towards its size. The values must not
+// be changed before the record's result is there.
 func (r *Record) SetHeaders(headers ...Header) {
 	changed := r.attributesOrNone()
 	changed.headers = slices.Clone(headers)
@@ -119,13 +117,10 @@ func (a *attributes) memory() int {
 	return bytes
 }
 
-// putInto adds the attributes to a message that already has its partition key and data, and checks their limits.
+// putInto adds the attributes to a message that already has its partition key and data, and checks the names.
 func (a *attributes) putInto(message *thalwegv1.PutRecord) *Error {
 	if a == nil {
 		return nil
-	}
-	if len(a.headers) > headersMax {
-		return invalid("the record has %d headers, but the maximum is %d: move the rest into the record's data", len(a.headers), headersMax)
 	}
 	for _, one := range a.headers {
 		if len(one.Name) > headerNameBytesMax {
@@ -146,10 +141,6 @@ func (a *attributes) putInto(message *thalwegv1.PutRecord) *Error {
 		message.HasNullKey = a.hasNullKey
 	}
 	message.IsTombstone = a.isTombstone && len(message.GetData()) == 0
-	if bytes := attributeBytes(message); bytes > attributeBytesMax {
-		return invalid("the headers take %d bytes, but the maximum is %d: move large values into the record's data",
-			bytes, attributeBytesMax)
-	}
 	return nil
 }
 

@@ -51,6 +51,8 @@ func TestHeadersAndTheTimeReachEveryKindOfReader(t *testing.T) {
 		thalweg.TextHeader("type", "first"), {Name: "bytes", Value: []byte{0, 255}}, thalweg.TextHeader("empty", ""),
 		{Name: "null"}, thalweg.TextHeader("type", "last"),
 	}
+	// A node shortens so many headers unless the worker accepts them.
+	headers = append(headers, slices.Repeat([]thalweg.Header{thalweg.TextHeader("attempt", "1")}, 200)...)
 	sent := withHeaders(headers...)
 	sent.SetProducerTime(time.UnixMilli(-1500))
 	producer := closed(t, &thalweg.Producer{Stream: stream, Cluster: &cluster.Cluster})
@@ -134,15 +136,14 @@ func TestTheLimitsOfHeadersAreThoseOfTheCluster(t *testing.T) {
 		made.SetProducerTime(time.Now())
 		return made
 	}
-	for _, largest := range []*thalweg.Record{many(128), named(strings.Repeat("é", 128)), large(65520)} {
+	for _, largest := range []*thalweg.Record{many(100_000), named(strings.Repeat("n", 65535)), large(1_000_000)} {
 		_, err := producer.Put(limited(t), largest)
 		succeed(t, err)
 	}
 	full := large(100)
 	full.Data = make([]byte, 10<<20-100)
 	for words, refused := range map[string]*thalweg.Record{
-		"has 129 headers": many(129), "has 258 bytes": named(strings.Repeat("é", 129)), "is not valid UTF-8": named("\xff"),
-		"take 65537 bytes": large(65521), "exceeds the maximum": full,
+		"has 65536 bytes": named(strings.Repeat("é", 32768)), "is not valid UTF-8": named("\xff"), "exceeds the maximum": full,
 	} {
 		_, err := producer.Put(limited(t), refused)
 		checkError(t, err, thalweg.ErrInvalidArgument, false, words)

@@ -192,7 +192,7 @@ func (q *queueWork) receiveAll(line *line) {
 		}
 		request := &thalwegv1.ReceiveRequest{
 			Queue: q.settings.Group, Limit: uint32(limit), WaitMs: uint64(receiveWait.Milliseconds()),
-			VisibilityMs: q.chosenVisibility(), WholeRecords: q.settings.WholeRecords,
+			VisibilityMs: q.chosenVisibility(), WholeRecords: q.settings.WholeRecords, AcceptsLargeHeaders: true,
 		}
 		response := &thalwegv1.ReceiveResponse{}
 		err := line.call(q.receiving, receiveWait+defaultCallTimeout, thalwegv1.QueueService_Receive_FullMethodName,

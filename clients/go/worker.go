@@ -277,6 +277,8 @@ func (w Worker) join(ctx context.Context, byKey bool) (*inbox, func(), error) {
 			OneProcess:      w.Member == "",
 			OpensBatches:    true,
 			Heartbeats:      true,
+
+			AcceptsLargeHeaders: true,
 		},
 		connectTimeout: w.ConnectTimeout,
 	}

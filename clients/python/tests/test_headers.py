@@ -40,14 +40,16 @@ def keeping_headers(nodes, request):
 
 def test_headers_and_the_time_reach_every_kind_of_reader(cluster: DevCluster) -> None:
     stream = cluster.stream()
+    # A node shortens so many headers unless the worker accepts them.
+    attempts = (("attempt", b"1"),) * 200
     with thalweg.Producer(stream, cluster=cluster.client()) as producer:
         pairs = [("type", "first"), ("bytes", b"\0\xff"), ("empty", ""), ("null", None), ("type", "läst")]
-        producer.send("key", "pairs", headers=pairs, producer_time=TIME)
+        producer.send("key", "pairs", headers=[*pairs, *attempts], producer_time=TIME)
         asyncio.run(producer.put("key", "dict", headers={"type": "order"}))
         producer.send("key", "plain")
     headers = (("type", b"first"), ("bytes", b"\0\xff"), ("empty", b""), ("null", None), ("type", "läst".encode()))
     wanted = {
-        b"pairs": (headers, "läst".encode(), TIME),
+        b"pairs": (headers + attempts, "läst".encode(), TIME),
         b"dict": ((("type", b"order"),), b"order", None),
         b"plain": ((), None, None),
     }
@@ -128,12 +130,10 @@ def test_a_forwarded_record_fails_only_if_an_old_node_drops_its_kafka_fields() -
 
 def test_the_limits_of_headers_are_those_of_the_cluster(cluster: DevCluster) -> None:
     with thalweg.Producer(cluster.stream(), cluster=cluster.client()) as producer:
-        for largest in ([("n", None)] * 128, {"é" * 128: ""}, {"n": bytes(65_520)}):
+        for largest in ([("n", None)] * 100_000, {"n" * 65_535: ""}, {"n": bytes(1_000_000)}):
             producer.send("key", "", headers=largest, producer_time=TIME).result()
         for kind, words, arguments in [
-            (thalweg.InvalidRequestError, "has 129 headers", {"headers": [("n", None)] * 129}),
-            (thalweg.InvalidRequestError, "has 258 bytes", {"headers": {"é" * 129: ""}}),
-            (thalweg.InvalidRequestError, "take 65537", {"headers": {"n": bytes(65_521)}, "producer_time": TIME}),
+            (thalweg.InvalidRequestError, "has 65536 bytes", {"headers": {"é" * 32_768: ""}}),
             (thalweg.InvalidRequestError, "exceeds", {"headers": {"n": bytes(99)}, "data": bytes(10 * 2**20 - 99)}),
             (TypeError, "'n' is a int", {"headers": {"n": 1}}),
             (TypeError, "name of a header is a bytes", {"headers": {b"n": ""}}),

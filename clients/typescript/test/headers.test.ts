@@ -105,17 +105,26 @@ test("a record of Kafka shows its binary key, its null, and any time", () => {
   assert.deepEqual(keys, [false, true]);
 });
 
+test("group and queue workers get all of many headers", async () => {
+  const stream = await cluster.stream();
+  const producer = new Producer(stream, { cluster: cluster.client() });
+  await producer.send({ ...RECORD, headers: Array.from({ length: 200 }, () => ["attempt", "1"] as const) });
+  await producer.close();
+  for (const queue of [false, true]) {
+    const [record] = await handleSome([stream, `${stream}-${String(queue)}`], { queue }, 1);
+    assert.equal(record?.headers.length, 200);
+  }
+});
+
 test("the limits of headers are those of the cluster", async () => {
   const producer = new Producer(await cluster.stream(), { cluster: cluster.client() });
   const send = (more: object): Promise<unknown> => producer.send({ ...RECORD, producerTime: TIME, ...more });
   const many = (length: number): [string, null][] => Array.from({ length }, () => ["n", null]);
-  for (const headers of [many(128), new Map([["é".repeat(128), ""]]), { n: Buffer.alloc(65_520) }]) {
+  for (const headers of [many(100_000), new Map([["n".repeat(65_535), ""]]), { n: Buffer.alloc(1_000_000) }]) {
     await send({ headers });
   }
   const refused: [object, RegExp][] = [
-    [{ headers: many(129) }, /has 129 headers/],
-    [{ headers: { ["é".repeat(129)]: "" } }, /has 258 bytes/],
-    [{ headers: { n: Buffer.alloc(65_521) } }, /take 65537 bytes/],
+    [{ headers: { ["é".repeat(32_768)]: "" } }, /has 65536 bytes/],
     [{ headers: { n: Buffer.alloc(99) }, data: Buffer.alloc((10 << 20) - 99) }, /at most 10 MiB/],
     [{ headers: { n: 1 } }, /"n" must be a string or bytes/],
     [{ headers: ["id", "42"] }, /list of pairs/],

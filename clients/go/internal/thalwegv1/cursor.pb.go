@@ -1016,7 +1016,9 @@ type DescribeCursorResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Cursor *Cursor                `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	// Absent if it was not asked for.
-	Lag           *CursorLag `protobuf:"bytes,2,opt,name=lag,proto3" json:"lag,omitempty"`
+	Lag *CursorLag `protobuf:"bytes,2,opt,name=lag,proto3" json:"lag,omitempty"`
+	// With `with_lag`, for a group of Kafka's clients: each partition of the shard, in any order.
+	Partitions    []*PartitionLag `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1065,6 +1067,85 @@ func (x *DescribeCursorResponse) GetLag() *CursorLag {
 	return nil
 }
 
+func (x *DescribeCursorResponse) GetPartitions() []*PartitionLag {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+// The position of a group of Kafka's clients in one partition.
+type PartitionLag struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Partition uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	// The next offset that the group reads, from its last commit. Absent if it has not committed one.
+	CommittedOffset *uint64 `protobuf:"varint,2,opt,name=committed_offset,json=committedOffset,proto3,oneof" json:"committed_offset,omitempty"`
+	// The offset after the newest record.
+	EndOffset uint64 `protobuf:"varint,3,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	// The retained records that the group has not read. Offsets without a record do not count.
+	RecordsBehind uint64 `protobuf:"varint,4,opt,name=records_behind,json=recordsBehind,proto3" json:"records_behind,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionLag) Reset() {
+	*x = PartitionLag{}
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionLag) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionLag) ProtoMessage() {}
+
+func (x *PartitionLag) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionLag.ProtoReflect.Descriptor instead.
+func (*PartitionLag) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *PartitionLag) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *PartitionLag) GetCommittedOffset() uint64 {
+	if x != nil && x.CommittedOffset != nil {
+		return *x.CommittedOffset
+	}
+	return 0
+}
+
+func (x *PartitionLag) GetEndOffset() uint64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
+func (x *PartitionLag) GetRecordsBehind() uint64 {
+	if x != nil {
+		return x.RecordsBehind
+	}
+	return 0
+}
+
 // The records of a shard that are not done.
 type CursorLag struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1082,7 +1163,7 @@ type CursorLag struct {
 
 func (x *CursorLag) Reset() {
 	*x = CursorLag{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[15]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1094,7 +1175,7 @@ func (x *CursorLag) String() string {
 func (*CursorLag) ProtoMessage() {}
 
 func (x *CursorLag) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[15]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1107,7 +1188,7 @@ func (x *CursorLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorLag.ProtoReflect.Descriptor instead.
 func (*CursorLag) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CursorLag) GetRecords() uint64 {
@@ -1170,7 +1251,7 @@ type AdviseRequest struct {
 
 func (x *AdviseRequest) Reset() {
 	*x = AdviseRequest{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[16]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1182,7 +1263,7 @@ func (x *AdviseRequest) String() string {
 func (*AdviseRequest) ProtoMessage() {}
 
 func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[16]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1195,7 +1276,7 @@ func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseRequest.ProtoReflect.Descriptor instead.
 func (*AdviseRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{16}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AdviseRequest) GetAdviserShard() *ShardRef {
@@ -1311,7 +1392,7 @@ type AdviseResponse struct {
 
 func (x *AdviseResponse) Reset() {
 	*x = AdviseResponse{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[17]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1323,7 +1404,7 @@ func (x *AdviseResponse) String() string {
 func (*AdviseResponse) ProtoMessage() {}
 
 func (x *AdviseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[17]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1336,7 +1417,7 @@ func (x *AdviseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseResponse.ProtoReflect.Descriptor instead.
 func (*AdviseResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{17}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AdviseResponse) GetShards() []uint32 {
@@ -1370,7 +1451,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[18]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1382,7 +1463,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[18]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1395,7 +1476,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{18}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListMembersRequest) GetAdviserShard() *ShardRef {
@@ -1421,7 +1502,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[19]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1433,7 +1514,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[19]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1446,7 +1527,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{19}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListMembersResponse) GetMembers() []*GroupMember {
@@ -1466,7 +1547,7 @@ type ListKafkaMembersRequest struct {
 
 func (x *ListKafkaMembersRequest) Reset() {
 	*x = ListKafkaMembersRequest{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[20]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1478,7 +1559,7 @@ func (x *ListKafkaMembersRequest) String() string {
 func (*ListKafkaMembersRequest) ProtoMessage() {}
 
 func (x *ListKafkaMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[20]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1491,7 +1572,7 @@ func (x *ListKafkaMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKafkaMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListKafkaMembersRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{20}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListKafkaMembersRequest) GetStreamName() string {
@@ -1518,7 +1599,7 @@ type ListKafkaMembersResponse struct {
 
 func (x *ListKafkaMembersResponse) Reset() {
 	*x = ListKafkaMembersResponse{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[21]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1530,7 +1611,7 @@ func (x *ListKafkaMembersResponse) String() string {
 func (*ListKafkaMembersResponse) ProtoMessage() {}
 
 func (x *ListKafkaMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[21]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1543,7 +1624,7 @@ func (x *ListKafkaMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKafkaMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListKafkaMembersResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{21}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListKafkaMembersResponse) GetGroups() []*ListMembersResponse {
@@ -1551,6 +1632,157 @@ func (x *ListKafkaMembersResponse) GetGroups() []*ListMembersResponse {
 		return x.Groups
 	}
 	return nil
+}
+
+type ListRefusedCommitsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRefusedCommitsRequest) Reset() {
+	*x = ListRefusedCommitsRequest{}
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRefusedCommitsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRefusedCommitsRequest) ProtoMessage() {}
+
+func (x *ListRefusedCommitsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRefusedCommitsRequest.ProtoReflect.Descriptor instead.
+func (*ListRefusedCommitsRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{23}
+}
+
+type ListRefusedCommitsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Refused       []*RefusedCommits      `protobuf:"bytes,1,rep,name=refused,proto3" json:"refused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRefusedCommitsResponse) Reset() {
+	*x = ListRefusedCommitsResponse{}
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRefusedCommitsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRefusedCommitsResponse) ProtoMessage() {}
+
+func (x *ListRefusedCommitsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRefusedCommitsResponse.ProtoReflect.Descriptor instead.
+func (*ListRefusedCommitsResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ListRefusedCommitsResponse) GetRefused() []*RefusedCommits {
+	if x != nil {
+		return x.Refused
+	}
+	return nil
+}
+
+// The recently refused commits of one group in one stream. The catalog may not contain the group.
+type RefusedCommits struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	StreamName string                 `protobuf:"bytes,1,opt,name=stream_name,json=streamName,proto3" json:"stream_name,omitempty"`
+	Group      string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	// Why the last one was refused, with the remedy. It names the access key and the missing right, if that is the cause.
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// When that happened, in milliseconds since the epoch.
+	LastMs        uint64 `protobuf:"varint,4,opt,name=last_ms,json=lastMs,proto3" json:"last_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefusedCommits) Reset() {
+	*x = RefusedCommits{}
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefusedCommits) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefusedCommits) ProtoMessage() {}
+
+func (x *RefusedCommits) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefusedCommits.ProtoReflect.Descriptor instead.
+func (*RefusedCommits) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *RefusedCommits) GetStreamName() string {
+	if x != nil {
+		return x.StreamName
+	}
+	return ""
+}
+
+func (x *RefusedCommits) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *RefusedCommits) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *RefusedCommits) GetLastMs() uint64 {
+	if x != nil {
+		return x.LastMs
+	}
+	return 0
 }
 
 // A worker of a consumer group.
@@ -1577,7 +1809,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[22]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1589,7 +1821,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cursor_proto_msgTypes[22]
+	mi := &file_thalweg_v1_cursor_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1602,7 +1834,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{22}
+	return file_thalweg_v1_cursor_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GroupMember) GetName() string {
@@ -1746,10 +1978,20 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\bstart_ms\x18\x04 \x01(\x04R\astartMs\x12\x1f\n" +
 	"\vstart_after\x18\x05 \x01(\tR\n" +
 	"startAfter\x12#\n" +
-	"\rwithout_count\x18\x06 \x01(\bR\fwithoutCount\"m\n" +
+	"\rwithout_count\x18\x06 \x01(\bR\fwithoutCount\"\xa7\x01\n" +
 	"\x16DescribeCursorResponse\x12*\n" +
 	"\x06cursor\x18\x01 \x01(\v2\x12.thalweg.v1.CursorR\x06cursor\x12'\n" +
-	"\x03lag\x18\x02 \x01(\v2\x15.thalweg.v1.CursorLagR\x03lag\"\x82\x01\n" +
+	"\x03lag\x18\x02 \x01(\v2\x15.thalweg.v1.CursorLagR\x03lag\x128\n" +
+	"\n" +
+	"partitions\x18\x03 \x03(\v2\x18.thalweg.v1.PartitionLagR\n" +
+	"partitions\"\xb7\x01\n" +
+	"\fPartitionLag\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12.\n" +
+	"\x10committed_offset\x18\x02 \x01(\x04H\x00R\x0fcommittedOffset\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x03 \x01(\x04R\tendOffset\x12%\n" +
+	"\x0erecords_behind\x18\x04 \x01(\x04R\rrecordsBehindB\x13\n" +
+	"\x11_committed_offset\"\x82\x01\n" +
 	"\tCursorLag\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x19\n" +
 	"\bhas_more\x18\x02 \x01(\bR\ahasMore\x12*\n" +
@@ -1788,7 +2030,16 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"streamName\x12\x16\n" +
 	"\x06groups\x18\x02 \x03(\tR\x06groups\"S\n" +
 	"\x18ListKafkaMembersResponse\x127\n" +
-	"\x06groups\x18\x01 \x03(\v2\x1f.thalweg.v1.ListMembersResponseR\x06groups\"\xa2\x02\n" +
+	"\x06groups\x18\x01 \x03(\v2\x1f.thalweg.v1.ListMembersResponseR\x06groups\"\x1b\n" +
+	"\x19ListRefusedCommitsRequest\"R\n" +
+	"\x1aListRefusedCommitsResponse\x124\n" +
+	"\arefused\x18\x01 \x03(\v2\x1a.thalweg.v1.RefusedCommitsR\arefused\"x\n" +
+	"\x0eRefusedCommits\x12\x1f\n" +
+	"\vstream_name\x18\x01 \x01(\tR\n" +
+	"streamName\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x17\n" +
+	"\alast_ms\x18\x04 \x01(\x04R\x06lastMs\"\xa2\x02\n" +
 	"\vGroupMember\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x17.thalweg.v1.MemberStateR\x05state\x12\x16\n" +
@@ -1811,11 +2062,12 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\rAdvanceCursor\x12 .thalweg.v1.AdvanceCursorRequest\x1a!.thalweg.v1.AdvanceCursorResponse\x12W\n" +
 	"\x0eAdvanceCursors\x12!.thalweg.v1.AdvanceCursorsRequest\x1a\".thalweg.v1.AdvanceCursorsResponse\x12W\n" +
 	"\x0eDescribeCursor\x12!.thalweg.v1.DescribeCursorRequest\x1a\".thalweg.v1.DescribeCursorResponse\x12H\n" +
-	"\tAddCounts\x12\x1c.thalweg.v1.AddCountsRequest\x1a\x1d.thalweg.v1.AddCountsResponse2\x80\x02\n" +
+	"\tAddCounts\x12\x1c.thalweg.v1.AddCountsRequest\x1a\x1d.thalweg.v1.AddCountsResponse2\xe5\x02\n" +
 	"\x0eAdviserService\x12?\n" +
 	"\x06Advise\x12\x19.thalweg.v1.AdviseRequest\x1a\x1a.thalweg.v1.AdviseResponse\x12N\n" +
 	"\vListMembers\x12\x1e.thalweg.v1.ListMembersRequest\x1a\x1f.thalweg.v1.ListMembersResponse\x12]\n" +
-	"\x10ListKafkaMembers\x12#.thalweg.v1.ListKafkaMembersRequest\x1a$.thalweg.v1.ListKafkaMembersResponseB:\n" +
+	"\x10ListKafkaMembers\x12#.thalweg.v1.ListKafkaMembersRequest\x1a$.thalweg.v1.ListKafkaMembersResponse\x12c\n" +
+	"\x12ListRefusedCommits\x12%.thalweg.v1.ListRefusedCommitsRequest\x1a&.thalweg.v1.ListRefusedCommitsResponseB:\n" +
 	"\x10thalweg.proto.v1P\x01Z$thalweg/internal/thalwegv1;thalwegv1b\x06proto3"
 
 var (
@@ -1831,33 +2083,37 @@ func file_thalweg_v1_cursor_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_cursor_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_thalweg_v1_cursor_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_thalweg_v1_cursor_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_thalweg_v1_cursor_proto_goTypes = []any{
-	(MemberState)(0),                 // 0: thalweg.v1.MemberState
-	(*GroupRef)(nil),                 // 1: thalweg.v1.GroupRef
-	(*Cursor)(nil),                   // 2: thalweg.v1.Cursor
-	(*ReaderCounts)(nil),             // 3: thalweg.v1.ReaderCounts
-	(*Tally)(nil),                    // 4: thalweg.v1.Tally
-	(*AddCountsRequest)(nil),         // 5: thalweg.v1.AddCountsRequest
-	(*AddCountsResponse)(nil),        // 6: thalweg.v1.AddCountsResponse
-	(*CursorNote)(nil),               // 7: thalweg.v1.CursorNote
-	(*ClaimCursorRequest)(nil),       // 8: thalweg.v1.ClaimCursorRequest
-	(*ClaimCursorResponse)(nil),      // 9: thalweg.v1.ClaimCursorResponse
-	(*AdvanceCursorRequest)(nil),     // 10: thalweg.v1.AdvanceCursorRequest
-	(*AdvanceCursorResponse)(nil),    // 11: thalweg.v1.AdvanceCursorResponse
-	(*AdvanceCursorsRequest)(nil),    // 12: thalweg.v1.AdvanceCursorsRequest
-	(*AdvanceCursorsResponse)(nil),   // 13: thalweg.v1.AdvanceCursorsResponse
-	(*DescribeCursorRequest)(nil),    // 14: thalweg.v1.DescribeCursorRequest
-	(*DescribeCursorResponse)(nil),   // 15: thalweg.v1.DescribeCursorResponse
-	(*CursorLag)(nil),                // 16: thalweg.v1.CursorLag
-	(*AdviseRequest)(nil),            // 17: thalweg.v1.AdviseRequest
-	(*AdviseResponse)(nil),           // 18: thalweg.v1.AdviseResponse
-	(*ListMembersRequest)(nil),       // 19: thalweg.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),      // 20: thalweg.v1.ListMembersResponse
-	(*ListKafkaMembersRequest)(nil),  // 21: thalweg.v1.ListKafkaMembersRequest
-	(*ListKafkaMembersResponse)(nil), // 22: thalweg.v1.ListKafkaMembersResponse
-	(*GroupMember)(nil),              // 23: thalweg.v1.GroupMember
-	(*ShardRef)(nil),                 // 24: thalweg.v1.ShardRef
+	(MemberState)(0),                   // 0: thalweg.v1.MemberState
+	(*GroupRef)(nil),                   // 1: thalweg.v1.GroupRef
+	(*Cursor)(nil),                     // 2: thalweg.v1.Cursor
+	(*ReaderCounts)(nil),               // 3: thalweg.v1.ReaderCounts
+	(*Tally)(nil),                      // 4: thalweg.v1.Tally
+	(*AddCountsRequest)(nil),           // 5: thalweg.v1.AddCountsRequest
+	(*AddCountsResponse)(nil),          // 6: thalweg.v1.AddCountsResponse
+	(*CursorNote)(nil),                 // 7: thalweg.v1.CursorNote
+	(*ClaimCursorRequest)(nil),         // 8: thalweg.v1.ClaimCursorRequest
+	(*ClaimCursorResponse)(nil),        // 9: thalweg.v1.ClaimCursorResponse
+	(*AdvanceCursorRequest)(nil),       // 10: thalweg.v1.AdvanceCursorRequest
+	(*AdvanceCursorResponse)(nil),      // 11: thalweg.v1.AdvanceCursorResponse
+	(*AdvanceCursorsRequest)(nil),      // 12: thalweg.v1.AdvanceCursorsRequest
+	(*AdvanceCursorsResponse)(nil),     // 13: thalweg.v1.AdvanceCursorsResponse
+	(*DescribeCursorRequest)(nil),      // 14: thalweg.v1.DescribeCursorRequest
+	(*DescribeCursorResponse)(nil),     // 15: thalweg.v1.DescribeCursorResponse
+	(*PartitionLag)(nil),               // 16: thalweg.v1.PartitionLag
+	(*CursorLag)(nil),                  // 17: thalweg.v1.CursorLag
+	(*AdviseRequest)(nil),              // 18: thalweg.v1.AdviseRequest
+	(*AdviseResponse)(nil),             // 19: thalweg.v1.AdviseResponse
+	(*ListMembersRequest)(nil),         // 20: thalweg.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 21: thalweg.v1.ListMembersResponse
+	(*ListKafkaMembersRequest)(nil),    // 22: thalweg.v1.ListKafkaMembersRequest
+	(*ListKafkaMembersResponse)(nil),   // 23: thalweg.v1.ListKafkaMembersResponse
+	(*ListRefusedCommitsRequest)(nil),  // 24: thalweg.v1.ListRefusedCommitsRequest
+	(*ListRefusedCommitsResponse)(nil), // 25: thalweg.v1.ListRefusedCommitsResponse
+	(*RefusedCommits)(nil),             // 26: thalweg.v1.RefusedCommits
+	(*GroupMember)(nil),                // 27: thalweg.v1.GroupMember
+	(*ShardRef)(nil),                   // 28: thalweg.v1.ShardRef
 }
 var file_thalweg_v1_cursor_proto_depIdxs = []int32{
 	7,  // 0: thalweg.v1.Cursor.note:type_name -> thalweg.v1.CursorNote
@@ -1867,53 +2123,57 @@ var file_thalweg_v1_cursor_proto_depIdxs = []int32{
 	4,  // 4: thalweg.v1.ReaderCounts.retried:type_name -> thalweg.v1.Tally
 	4,  // 5: thalweg.v1.ReaderCounts.dead:type_name -> thalweg.v1.Tally
 	4,  // 6: thalweg.v1.ReaderCounts.expired:type_name -> thalweg.v1.Tally
-	24, // 7: thalweg.v1.AddCountsRequest.shard:type_name -> thalweg.v1.ShardRef
+	28, // 7: thalweg.v1.AddCountsRequest.shard:type_name -> thalweg.v1.ShardRef
 	1,  // 8: thalweg.v1.AddCountsRequest.group:type_name -> thalweg.v1.GroupRef
 	3,  // 9: thalweg.v1.AddCountsRequest.counts:type_name -> thalweg.v1.ReaderCounts
-	24, // 10: thalweg.v1.ClaimCursorRequest.shard:type_name -> thalweg.v1.ShardRef
+	28, // 10: thalweg.v1.ClaimCursorRequest.shard:type_name -> thalweg.v1.ShardRef
 	1,  // 11: thalweg.v1.ClaimCursorRequest.group:type_name -> thalweg.v1.GroupRef
 	1,  // 12: thalweg.v1.ClaimCursorRequest.known_groups:type_name -> thalweg.v1.GroupRef
 	2,  // 13: thalweg.v1.ClaimCursorResponse.cursor:type_name -> thalweg.v1.Cursor
-	24, // 14: thalweg.v1.AdvanceCursorRequest.shard:type_name -> thalweg.v1.ShardRef
+	28, // 14: thalweg.v1.AdvanceCursorRequest.shard:type_name -> thalweg.v1.ShardRef
 	1,  // 15: thalweg.v1.AdvanceCursorRequest.group:type_name -> thalweg.v1.GroupRef
 	7,  // 16: thalweg.v1.AdvanceCursorRequest.note:type_name -> thalweg.v1.CursorNote
 	3,  // 17: thalweg.v1.AdvanceCursorRequest.counts:type_name -> thalweg.v1.ReaderCounts
 	2,  // 18: thalweg.v1.AdvanceCursorResponse.cursor:type_name -> thalweg.v1.Cursor
 	10, // 19: thalweg.v1.AdvanceCursorsRequest.advances:type_name -> thalweg.v1.AdvanceCursorRequest
 	11, // 20: thalweg.v1.AdvanceCursorsResponse.answers:type_name -> thalweg.v1.AdvanceCursorResponse
-	24, // 21: thalweg.v1.DescribeCursorRequest.shard:type_name -> thalweg.v1.ShardRef
+	28, // 21: thalweg.v1.DescribeCursorRequest.shard:type_name -> thalweg.v1.ShardRef
 	1,  // 22: thalweg.v1.DescribeCursorRequest.group:type_name -> thalweg.v1.GroupRef
 	2,  // 23: thalweg.v1.DescribeCursorResponse.cursor:type_name -> thalweg.v1.Cursor
-	16, // 24: thalweg.v1.DescribeCursorResponse.lag:type_name -> thalweg.v1.CursorLag
-	24, // 25: thalweg.v1.AdviseRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
-	1,  // 26: thalweg.v1.AdviseRequest.group:type_name -> thalweg.v1.GroupRef
-	0,  // 27: thalweg.v1.AdviseRequest.state:type_name -> thalweg.v1.MemberState
-	24, // 28: thalweg.v1.ListMembersRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
-	1,  // 29: thalweg.v1.ListMembersRequest.group:type_name -> thalweg.v1.GroupRef
-	23, // 30: thalweg.v1.ListMembersResponse.members:type_name -> thalweg.v1.GroupMember
-	20, // 31: thalweg.v1.ListKafkaMembersResponse.groups:type_name -> thalweg.v1.ListMembersResponse
-	0,  // 32: thalweg.v1.GroupMember.state:type_name -> thalweg.v1.MemberState
-	8,  // 33: thalweg.v1.CursorService.ClaimCursor:input_type -> thalweg.v1.ClaimCursorRequest
-	10, // 34: thalweg.v1.CursorService.AdvanceCursor:input_type -> thalweg.v1.AdvanceCursorRequest
-	12, // 35: thalweg.v1.CursorService.AdvanceCursors:input_type -> thalweg.v1.AdvanceCursorsRequest
-	14, // 36: thalweg.v1.CursorService.DescribeCursor:input_type -> thalweg.v1.DescribeCursorRequest
-	5,  // 37: thalweg.v1.CursorService.AddCounts:input_type -> thalweg.v1.AddCountsRequest
-	17, // 38: thalweg.v1.AdviserService.Advise:input_type -> thalweg.v1.AdviseRequest
-	19, // 39: thalweg.v1.AdviserService.ListMembers:input_type -> thalweg.v1.ListMembersRequest
-	21, // 40: thalweg.v1.AdviserService.ListKafkaMembers:input_type -> thalweg.v1.ListKafkaMembersRequest
-	9,  // 41: thalweg.v1.CursorService.ClaimCursor:output_type -> thalweg.v1.ClaimCursorResponse
-	11, // 42: thalweg.v1.CursorService.AdvanceCursor:output_type -> thalweg.v1.AdvanceCursorResponse
-	13, // 43: thalweg.v1.CursorService.AdvanceCursors:output_type -> thalweg.v1.AdvanceCursorsResponse
-	15, // 44: thalweg.v1.CursorService.DescribeCursor:output_type -> thalweg.v1.DescribeCursorResponse
-	6,  // 45: thalweg.v1.CursorService.AddCounts:output_type -> thalweg.v1.AddCountsResponse
-	18, // 46: thalweg.v1.AdviserService.Advise:output_type -> thalweg.v1.AdviseResponse
-	20, // 47: thalweg.v1.AdviserService.ListMembers:output_type -> thalweg.v1.ListMembersResponse
-	22, // 48: thalweg.v1.AdviserService.ListKafkaMembers:output_type -> thalweg.v1.ListKafkaMembersResponse
-	41, // [41:49] is the sub-list for method output_type
-	33, // [33:41] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	17, // 24: thalweg.v1.DescribeCursorResponse.lag:type_name -> thalweg.v1.CursorLag
+	16, // 25: thalweg.v1.DescribeCursorResponse.partitions:type_name -> thalweg.v1.PartitionLag
+	28, // 26: thalweg.v1.AdviseRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
+	1,  // 27: thalweg.v1.AdviseRequest.group:type_name -> thalweg.v1.GroupRef
+	0,  // 28: thalweg.v1.AdviseRequest.state:type_name -> thalweg.v1.MemberState
+	28, // 29: thalweg.v1.ListMembersRequest.adviser_shard:type_name -> thalweg.v1.ShardRef
+	1,  // 30: thalweg.v1.ListMembersRequest.group:type_name -> thalweg.v1.GroupRef
+	27, // 31: thalweg.v1.ListMembersResponse.members:type_name -> thalweg.v1.GroupMember
+	21, // 32: thalweg.v1.ListKafkaMembersResponse.groups:type_name -> thalweg.v1.ListMembersResponse
+	26, // 33: thalweg.v1.ListRefusedCommitsResponse.refused:type_name -> thalweg.v1.RefusedCommits
+	0,  // 34: thalweg.v1.GroupMember.state:type_name -> thalweg.v1.MemberState
+	8,  // 35: thalweg.v1.CursorService.ClaimCursor:input_type -> thalweg.v1.ClaimCursorRequest
+	10, // 36: thalweg.v1.CursorService.AdvanceCursor:input_type -> thalweg.v1.AdvanceCursorRequest
+	12, // 37: thalweg.v1.CursorService.AdvanceCursors:input_type -> thalweg.v1.AdvanceCursorsRequest
+	14, // 38: thalweg.v1.CursorService.DescribeCursor:input_type -> thalweg.v1.DescribeCursorRequest
+	5,  // 39: thalweg.v1.CursorService.AddCounts:input_type -> thalweg.v1.AddCountsRequest
+	18, // 40: thalweg.v1.AdviserService.Advise:input_type -> thalweg.v1.AdviseRequest
+	20, // 41: thalweg.v1.AdviserService.ListMembers:input_type -> thalweg.v1.ListMembersRequest
+	22, // 42: thalweg.v1.AdviserService.ListKafkaMembers:input_type -> thalweg.v1.ListKafkaMembersRequest
+	24, // 43: thalweg.v1.AdviserService.ListRefusedCommits:input_type -> thalweg.v1.ListRefusedCommitsRequest
+	9,  // 44: thalweg.v1.CursorService.ClaimCursor:output_type -> thalweg.v1.ClaimCursorResponse
+	11, // 45: thalweg.v1.CursorService.AdvanceCursor:output_type -> thalweg.v1.AdvanceCursorResponse
+	13, // 46: thalweg.v1.CursorService.AdvanceCursors:output_type -> thalweg.v1.AdvanceCursorsResponse
+	15, // 47: thalweg.v1.CursorService.DescribeCursor:output_type -> thalweg.v1.DescribeCursorResponse
+	6,  // 48: thalweg.v1.CursorService.AddCounts:output_type -> thalweg.v1.AddCountsResponse
+	19, // 49: thalweg.v1.AdviserService.Advise:output_type -> thalweg.v1.AdviseResponse
+	21, // 50: thalweg.v1.AdviserService.ListMembers:output_type -> thalweg.v1.ListMembersResponse
+	23, // 51: thalweg.v1.AdviserService.ListKafkaMembers:output_type -> thalweg.v1.ListKafkaMembersResponse
+	25, // 52: thalweg.v1.AdviserService.ListRefusedCommits:output_type -> thalweg.v1.ListRefusedCommitsResponse
+	44, // [44:53] is the sub-list for method output_type
+	35, // [35:44] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_cursor_proto_init() }
@@ -1923,13 +2183,14 @@ func file_thalweg_v1_cursor_proto_init() {
 	}
 	file_thalweg_v1_record_proto_init()
 	file_thalweg_v1_cursor_proto_msgTypes[2].OneofWrappers = []any{}
+	file_thalweg_v1_cursor_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_cursor_proto_rawDesc), len(file_thalweg_v1_cursor_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   23,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -968,9 +968,13 @@ type DescribeGroupResponse struct {
 	Group   *Group                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Members []*GroupMember         `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
 	// All shards with records within retention, ordered by number.
-	Shards        []*GroupShard `protobuf:"bytes,3,rep,name=shards,proto3" json:"shards,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Shards []*GroupShard `protobuf:"bytes,3,rep,name=shards,proto3" json:"shards,omitempty"`
+	// Only for a group of Kafka's clients: the partitions of the topic, ordered by number.
+	Partitions []*PartitionLag `protobuf:"bytes,4,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// How many partitions are missing from that list, because the leader of one of their shards did not report them.
+	UnknownPartitions uint32 `protobuf:"varint,5,opt,name=unknown_partitions,json=unknownPartitions,proto3" json:"unknown_partitions,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *DescribeGroupResponse) Reset() {
@@ -1022,6 +1026,20 @@ func (x *DescribeGroupResponse) GetShards() []*GroupShard {
 		return x.Shards
 	}
 	return nil
+}
+
+func (x *DescribeGroupResponse) GetPartitions() []*PartitionLag {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *DescribeGroupResponse) GetUnknownPartitions() uint32 {
+	if x != nil {
+		return x.UnknownPartitions
+	}
+	return 0
 }
 
 // The position of a group in one shard.
@@ -1295,9 +1313,11 @@ type Join struct {
 	// which saves the node most of its work, and the network what compression has saved.
 	OpensBatches bool `protobuf:"varint,8,opt,name=opens_batches,json=opensBatches,proto3" json:"opens_batches,omitempty"`
 	// The node sends a Heartbeat every second, and the member sends them as often, also while its handler runs.
-	Heartbeats    bool `protobuf:"varint,9,opt,name=heartbeats,proto3" json:"heartbeats,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Heartbeats bool `protobuf:"varint,9,opt,name=heartbeats,proto3" json:"heartbeats,omitempty"`
+	// The member accepts records with large headers, as record.proto defines them. Otherwise it gets fewer headers.
+	AcceptsLargeHeaders bool `protobuf:"varint,10,opt,name=accepts_large_headers,json=acceptsLargeHeaders,proto3" json:"accepts_large_headers,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Join) Reset() {
@@ -1389,6 +1409,13 @@ func (x *Join) GetOpensBatches() bool {
 func (x *Join) GetHeartbeats() bool {
 	if x != nil {
 		return x.Heartbeats
+	}
+	return false
+}
+
+func (x *Join) GetAcceptsLargeHeaders() bool {
+	if x != nil {
+		return x.AcceptsLargeHeaders
 	}
 	return false
 }
@@ -1931,7 +1958,11 @@ type WorkRecord struct {
 	// Whether a producer of Kafka wrote it with the value null. Its data is empty then.
 	IsTombstone bool `protobuf:"varint,10,opt,name=is_tombstone,json=isTombstone,proto3" json:"is_tombstone,omitempty"`
 	// Whether a producer of Kafka wrote it without a key. The node has chosen the partition key then.
-	HasNullKey    bool `protobuf:"varint,11,opt,name=has_null_key,json=hasNullKey,proto3" json:"has_null_key,omitempty"`
+	HasNullKey bool `protobuf:"varint,11,opt,name=has_null_key,json=hasNullKey,proto3" json:"has_null_key,omitempty"`
+	// In a topic, the record's partition and its offset there, as Kafka consumers see them. Both are absent for the records of
+	// a queue, and for those that were written before the stream became a topic.
+	Partition     *uint32 `protobuf:"varint,12,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	Offset        *uint64 `protobuf:"varint,13,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2043,10 +2074,24 @@ func (x *WorkRecord) GetHasNullKey() bool {
 	return false
 }
 
-// A record has at most 128 headers with 64 KiB together, which count towards its size. A name may occur several times.
+func (x *WorkRecord) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+func (x *WorkRecord) GetOffset() uint64 {
+	if x != nil && x.Offset != nil {
+		return *x.Offset
+	}
+	return 0
+}
+
+// Headers count towards the size of their record, which is their only limit. A name may occur several times.
 type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 256 bytes.
+	// At most 65,535 bytes.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Absent for Kafka's null.
 	Value         []byte `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"`
@@ -3568,9 +3613,11 @@ type ReceiveRequest struct {
 	// Receives dead letters. They are hidden and acknowledged like other records.
 	DeadLetters bool `protobuf:"varint,5,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	// Does not unpack records in which the Kinesis Producer Library has packed others.
-	WholeRecords  bool `protobuf:"varint,6,opt,name=whole_records,json=wholeRecords,proto3" json:"whole_records,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WholeRecords bool `protobuf:"varint,6,opt,name=whole_records,json=wholeRecords,proto3" json:"whole_records,omitempty"`
+	// The client accepts records with large headers, as record.proto defines them. Otherwise it gets fewer headers.
+	AcceptsLargeHeaders bool `protobuf:"varint,7,opt,name=accepts_large_headers,json=acceptsLargeHeaders,proto3" json:"accepts_large_headers,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *ReceiveRequest) Reset() {
@@ -3641,6 +3688,13 @@ func (x *ReceiveRequest) GetDeadLetters() bool {
 func (x *ReceiveRequest) GetWholeRecords() bool {
 	if x != nil {
 		return x.WholeRecords
+	}
+	return false
+}
+
+func (x *ReceiveRequest) GetAcceptsLargeHeaders() bool {
+	if x != nil {
+		return x.AcceptsLargeHeaders
 	}
 	return false
 }
@@ -4261,11 +4315,15 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"streamName\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x126\n" +
 	"\vif_moved_to\x18\x03 \x01(\v2\x16.thalweg.v1.GroupStartR\tifMovedTo\x12A\n" +
-	"\x11if_shard_moved_to\x18\x04 \x01(\v2\x16.thalweg.v1.ShardStartR\x0eifShardMovedTo\"\xa3\x01\n" +
+	"\x11if_shard_moved_to\x18\x04 \x01(\v2\x16.thalweg.v1.ShardStartR\x0eifShardMovedTo\"\x8c\x02\n" +
 	"\x15DescribeGroupResponse\x12'\n" +
 	"\x05group\x18\x01 \x01(\v2\x11.thalweg.v1.GroupR\x05group\x121\n" +
 	"\amembers\x18\x02 \x03(\v2\x17.thalweg.v1.GroupMemberR\amembers\x12.\n" +
-	"\x06shards\x18\x03 \x03(\v2\x16.thalweg.v1.GroupShardR\x06shards\"\x93\x03\n" +
+	"\x06shards\x18\x03 \x03(\v2\x16.thalweg.v1.GroupShardR\x06shards\x128\n" +
+	"\n" +
+	"partitions\x18\x04 \x03(\v2\x18.thalweg.v1.PartitionLagR\n" +
+	"partitions\x12-\n" +
+	"\x12unknown_partitions\x18\x05 \x01(\rR\x11unknownPartitions\"\x93\x03\n" +
 	"\n" +
 	"GroupShard\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x121\n" +
@@ -4286,7 +4344,7 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\x03ack\x18\x02 \x01(\v2\x0f.thalweg.v1.AckH\x00R\x03ack\x12/\n" +
 	"\arelease\x18\x03 \x01(\v2\x13.thalweg.v1.ReleaseH\x00R\arelease\x125\n" +
 	"\theartbeat\x18\x04 \x01(\v2\x15.thalweg.v1.HeartbeatH\x00R\theartbeatB\x06\n" +
-	"\x04what\"\xab\x02\n" +
+	"\x04what\"\xdf\x02\n" +
 	"\x04Join\x12\x1f\n" +
 	"\vstream_name\x18\x01 \x01(\tR\n" +
 	"streamName\x12\x14\n" +
@@ -4301,7 +4359,9 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\ropens_batches\x18\b \x01(\bR\fopensBatches\x12\x1e\n" +
 	"\n" +
 	"heartbeats\x18\t \x01(\bR\n" +
-	"heartbeats\"\v\n" +
+	"heartbeats\x122\n" +
+	"\x15accepts_large_headers\x18\n" +
+	" \x01(\bR\x13acceptsLargeHeaders\"\v\n" +
 	"\tHeartbeat\"`\n" +
 	"\x03Ack\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x13\n" +
@@ -4332,7 +4392,7 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\x15first_sequence_number\x18\x01 \x01(\tR\x13firstSequenceNumber\x12\x1d\n" +
 	"\n" +
 	"arrived_ms\x18\x02 \x01(\x04R\tarrivedMs\x12\x14\n" +
-	"\x05batch\x18\x03 \x01(\fR\x05batch\"\xf0\x03\n" +
+	"\x05batch\x18\x03 \x01(\fR\x05batch\"\xc9\x04\n" +
 	"\n" +
 	"WorkRecord\x12'\n" +
 	"\x0fsequence_number\x18\x01 \x01(\tR\x0esequenceNumber\x12\x1d\n" +
@@ -4349,10 +4409,15 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\fis_tombstone\x18\n" +
 	" \x01(\bR\visTombstone\x12 \n" +
 	"\fhas_null_key\x18\v \x01(\bR\n" +
-	"hasNullKeyB\x16\n" +
+	"hasNullKey\x12!\n" +
+	"\tpartition\x18\f \x01(\rH\x03R\tpartition\x88\x01\x01\x12\x1b\n" +
+	"\x06offset\x18\r \x01(\x04H\x04R\x06offset\x88\x01\x01B\x16\n" +
 	"\x14_sub_sequence_numberB\x13\n" +
 	"\x11_producer_time_msB\r\n" +
-	"\v_binary_key\"A\n" +
+	"\v_binary_keyB\f\n" +
+	"\n" +
+	"_partitionB\t\n" +
+	"\a_offset\"A\n" +
 	"\x06Header\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01B\b\n" +
@@ -4469,14 +4534,15 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\x05queue\x18\x01 \x01(\v2\x11.thalweg.v1.QueueR\x05queue\"*\n" +
 	"\x12DeleteQueueRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\"\x15\n" +
-	"\x13DeleteQueueResponse\"\xd9\x01\n" +
+	"\x13DeleteQueueResponse\"\x8d\x02\n" +
 	"\x0eReceiveRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x17\n" +
 	"\await_ms\x18\x03 \x01(\x04R\x06waitMs\x12(\n" +
 	"\rvisibility_ms\x18\x04 \x01(\x04H\x00R\fvisibilityMs\x88\x01\x01\x12!\n" +
 	"\fdead_letters\x18\x05 \x01(\bR\vdeadLetters\x12#\n" +
-	"\rwhole_records\x18\x06 \x01(\bR\fwholeRecordsB\x10\n" +
+	"\rwhole_records\x18\x06 \x01(\bR\fwholeRecords\x122\n" +
+	"\x15accepts_large_headers\x18\a \x01(\bR\x13acceptsLargeHeadersB\x10\n" +
 	"\x0e_visibility_ms\"\xa4\x01\n" +
 	"\x0fReceiveResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.thalweg.v1.ReceivedRecordR\arecords\x12#\n" +
@@ -4636,6 +4702,7 @@ var file_thalweg_v1_groups_proto_goTypes = []any{
 	nil,                             // 62: thalweg.v1.CreateQueueRequest.TagsEntry
 	nil,                             // 63: thalweg.v1.UpdateQueueRequest.SetTagsEntry
 	(*GroupMember)(nil),             // 64: thalweg.v1.GroupMember
+	(*PartitionLag)(nil),            // 65: thalweg.v1.PartitionLag
 }
 var file_thalweg_v1_groups_proto_depIdxs = []int32{
 	2,  // 0: thalweg.v1.Group.start:type_name -> thalweg.v1.GroupStart
@@ -4652,88 +4719,89 @@ var file_thalweg_v1_groups_proto_depIdxs = []int32{
 	3,  // 11: thalweg.v1.DescribeGroupResponse.group:type_name -> thalweg.v1.Group
 	64, // 12: thalweg.v1.DescribeGroupResponse.members:type_name -> thalweg.v1.GroupMember
 	15, // 13: thalweg.v1.DescribeGroupResponse.shards:type_name -> thalweg.v1.GroupShard
-	0,  // 14: thalweg.v1.GroupShard.state:type_name -> thalweg.v1.GroupShardState
-	17, // 15: thalweg.v1.WorkRequest.join:type_name -> thalweg.v1.Join
-	19, // 16: thalweg.v1.WorkRequest.ack:type_name -> thalweg.v1.Ack
-	20, // 17: thalweg.v1.WorkRequest.release:type_name -> thalweg.v1.Release
-	18, // 18: thalweg.v1.WorkRequest.heartbeat:type_name -> thalweg.v1.Heartbeat
-	22, // 19: thalweg.v1.WorkResponse.leased:type_name -> thalweg.v1.Leased
-	23, // 20: thalweg.v1.WorkResponse.batch:type_name -> thalweg.v1.Batch
-	27, // 21: thalweg.v1.WorkResponse.revoking:type_name -> thalweg.v1.Revoking
-	28, // 22: thalweg.v1.WorkResponse.lost:type_name -> thalweg.v1.Lost
-	29, // 23: thalweg.v1.WorkResponse.committed:type_name -> thalweg.v1.Committed
-	30, // 24: thalweg.v1.WorkResponse.finished:type_name -> thalweg.v1.Finished
-	18, // 25: thalweg.v1.WorkResponse.heartbeat:type_name -> thalweg.v1.Heartbeat
-	25, // 26: thalweg.v1.Batch.records:type_name -> thalweg.v1.WorkRecord
-	24, // 27: thalweg.v1.Batch.unopened:type_name -> thalweg.v1.UnopenedBatch
-	26, // 28: thalweg.v1.WorkRecord.headers:type_name -> thalweg.v1.Header
-	33, // 29: thalweg.v1.PeekDeadLettersResponse.letters:type_name -> thalweg.v1.PeekedDeadLetter
-	34, // 30: thalweg.v1.Queue.settings:type_name -> thalweg.v1.QueueSettings
-	2,  // 31: thalweg.v1.Queue.start:type_name -> thalweg.v1.GroupStart
-	61, // 32: thalweg.v1.Queue.tags:type_name -> thalweg.v1.Queue.TagsEntry
-	35, // 33: thalweg.v1.Queue.timing:type_name -> thalweg.v1.QueueTiming
-	34, // 34: thalweg.v1.CreateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
-	2,  // 35: thalweg.v1.CreateQueueRequest.start:type_name -> thalweg.v1.GroupStart
-	62, // 36: thalweg.v1.CreateQueueRequest.tags:type_name -> thalweg.v1.CreateQueueRequest.TagsEntry
-	35, // 37: thalweg.v1.CreateQueueRequest.timing:type_name -> thalweg.v1.QueueTiming
-	36, // 38: thalweg.v1.CreateQueueResponse.queue:type_name -> thalweg.v1.Queue
-	34, // 39: thalweg.v1.UpdateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
-	63, // 40: thalweg.v1.UpdateQueueRequest.set_tags:type_name -> thalweg.v1.UpdateQueueRequest.SetTagsEntry
-	35, // 41: thalweg.v1.UpdateQueueRequest.timing:type_name -> thalweg.v1.QueueTiming
-	36, // 42: thalweg.v1.UpdateQueueResponse.queue:type_name -> thalweg.v1.Queue
-	36, // 43: thalweg.v1.PauseQueueResponse.queue:type_name -> thalweg.v1.Queue
-	36, // 44: thalweg.v1.DescribeQueueResponse.queue:type_name -> thalweg.v1.Queue
-	45, // 45: thalweg.v1.DescribeQueueResponse.counts:type_name -> thalweg.v1.QueueCounts
-	36, // 46: thalweg.v1.ListQueuesResponse.queues:type_name -> thalweg.v1.Queue
-	2,  // 47: thalweg.v1.SeekQueueRequest.start:type_name -> thalweg.v1.GroupStart
-	36, // 48: thalweg.v1.SeekQueueResponse.queue:type_name -> thalweg.v1.Queue
-	54, // 49: thalweg.v1.ReceiveResponse.records:type_name -> thalweg.v1.ReceivedRecord
-	25, // 50: thalweg.v1.ReceivedRecord.records:type_name -> thalweg.v1.WorkRecord
-	60, // 51: thalweg.v1.ReceiptsResponse.failed:type_name -> thalweg.v1.FailedReceipt
-	1,  // 52: thalweg.v1.FailedReceipt.failure:type_name -> thalweg.v1.ReceiptFailure
-	4,  // 53: thalweg.v1.GroupService.CreateGroup:input_type -> thalweg.v1.CreateGroupRequest
-	13, // 54: thalweg.v1.GroupService.DescribeGroup:input_type -> thalweg.v1.DescribeGroupRequest
-	6,  // 55: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
-	9,  // 56: thalweg.v1.GroupService.SeekGroup:input_type -> thalweg.v1.SeekGroupRequest
-	11, // 57: thalweg.v1.GroupService.DeleteGroup:input_type -> thalweg.v1.DeleteGroupRequest
-	16, // 58: thalweg.v1.GroupService.Work:input_type -> thalweg.v1.WorkRequest
-	37, // 59: thalweg.v1.QueueService.CreateQueue:input_type -> thalweg.v1.CreateQueueRequest
-	39, // 60: thalweg.v1.QueueService.UpdateQueue:input_type -> thalweg.v1.UpdateQueueRequest
-	41, // 61: thalweg.v1.QueueService.PauseQueue:input_type -> thalweg.v1.PauseQueueRequest
-	43, // 62: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
-	46, // 63: thalweg.v1.QueueService.ListQueues:input_type -> thalweg.v1.ListQueuesRequest
-	48, // 64: thalweg.v1.QueueService.SeekQueue:input_type -> thalweg.v1.SeekQueueRequest
-	50, // 65: thalweg.v1.QueueService.DeleteQueue:input_type -> thalweg.v1.DeleteQueueRequest
-	52, // 66: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
-	55, // 67: thalweg.v1.QueueService.Ack:input_type -> thalweg.v1.AckRequest
-	56, // 68: thalweg.v1.QueueService.Extend:input_type -> thalweg.v1.ExtendRequest
-	57, // 69: thalweg.v1.QueueService.Reject:input_type -> thalweg.v1.RejectRequest
-	58, // 70: thalweg.v1.QueueService.Restore:input_type -> thalweg.v1.RestoreRequest
-	31, // 71: thalweg.v1.QueueService.PeekDeadLetters:input_type -> thalweg.v1.PeekDeadLettersRequest
-	5,  // 72: thalweg.v1.GroupService.CreateGroup:output_type -> thalweg.v1.CreateGroupResponse
-	14, // 73: thalweg.v1.GroupService.DescribeGroup:output_type -> thalweg.v1.DescribeGroupResponse
-	7,  // 74: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
-	10, // 75: thalweg.v1.GroupService.SeekGroup:output_type -> thalweg.v1.SeekGroupResponse
-	12, // 76: thalweg.v1.GroupService.DeleteGroup:output_type -> thalweg.v1.DeleteGroupResponse
-	21, // 77: thalweg.v1.GroupService.Work:output_type -> thalweg.v1.WorkResponse
-	38, // 78: thalweg.v1.QueueService.CreateQueue:output_type -> thalweg.v1.CreateQueueResponse
-	40, // 79: thalweg.v1.QueueService.UpdateQueue:output_type -> thalweg.v1.UpdateQueueResponse
-	42, // 80: thalweg.v1.QueueService.PauseQueue:output_type -> thalweg.v1.PauseQueueResponse
-	44, // 81: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
-	47, // 82: thalweg.v1.QueueService.ListQueues:output_type -> thalweg.v1.ListQueuesResponse
-	49, // 83: thalweg.v1.QueueService.SeekQueue:output_type -> thalweg.v1.SeekQueueResponse
-	51, // 84: thalweg.v1.QueueService.DeleteQueue:output_type -> thalweg.v1.DeleteQueueResponse
-	53, // 85: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
-	59, // 86: thalweg.v1.QueueService.Ack:output_type -> thalweg.v1.ReceiptsResponse
-	59, // 87: thalweg.v1.QueueService.Extend:output_type -> thalweg.v1.ReceiptsResponse
-	59, // 88: thalweg.v1.QueueService.Reject:output_type -> thalweg.v1.ReceiptsResponse
-	59, // 89: thalweg.v1.QueueService.Restore:output_type -> thalweg.v1.ReceiptsResponse
-	32, // 90: thalweg.v1.QueueService.PeekDeadLetters:output_type -> thalweg.v1.PeekDeadLettersResponse
-	72, // [72:91] is the sub-list for method output_type
-	53, // [53:72] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	65, // 14: thalweg.v1.DescribeGroupResponse.partitions:type_name -> thalweg.v1.PartitionLag
+	0,  // 15: thalweg.v1.GroupShard.state:type_name -> thalweg.v1.GroupShardState
+	17, // 16: thalweg.v1.WorkRequest.join:type_name -> thalweg.v1.Join
+	19, // 17: thalweg.v1.WorkRequest.ack:type_name -> thalweg.v1.Ack
+	20, // 18: thalweg.v1.WorkRequest.release:type_name -> thalweg.v1.Release
+	18, // 19: thalweg.v1.WorkRequest.heartbeat:type_name -> thalweg.v1.Heartbeat
+	22, // 20: thalweg.v1.WorkResponse.leased:type_name -> thalweg.v1.Leased
+	23, // 21: thalweg.v1.WorkResponse.batch:type_name -> thalweg.v1.Batch
+	27, // 22: thalweg.v1.WorkResponse.revoking:type_name -> thalweg.v1.Revoking
+	28, // 23: thalweg.v1.WorkResponse.lost:type_name -> thalweg.v1.Lost
+	29, // 24: thalweg.v1.WorkResponse.committed:type_name -> thalweg.v1.Committed
+	30, // 25: thalweg.v1.WorkResponse.finished:type_name -> thalweg.v1.Finished
+	18, // 26: thalweg.v1.WorkResponse.heartbeat:type_name -> thalweg.v1.Heartbeat
+	25, // 27: thalweg.v1.Batch.records:type_name -> thalweg.v1.WorkRecord
+	24, // 28: thalweg.v1.Batch.unopened:type_name -> thalweg.v1.UnopenedBatch
+	26, // 29: thalweg.v1.WorkRecord.headers:type_name -> thalweg.v1.Header
+	33, // 30: thalweg.v1.PeekDeadLettersResponse.letters:type_name -> thalweg.v1.PeekedDeadLetter
+	34, // 31: thalweg.v1.Queue.settings:type_name -> thalweg.v1.QueueSettings
+	2,  // 32: thalweg.v1.Queue.start:type_name -> thalweg.v1.GroupStart
+	61, // 33: thalweg.v1.Queue.tags:type_name -> thalweg.v1.Queue.TagsEntry
+	35, // 34: thalweg.v1.Queue.timing:type_name -> thalweg.v1.QueueTiming
+	34, // 35: thalweg.v1.CreateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
+	2,  // 36: thalweg.v1.CreateQueueRequest.start:type_name -> thalweg.v1.GroupStart
+	62, // 37: thalweg.v1.CreateQueueRequest.tags:type_name -> thalweg.v1.CreateQueueRequest.TagsEntry
+	35, // 38: thalweg.v1.CreateQueueRequest.timing:type_name -> thalweg.v1.QueueTiming
+	36, // 39: thalweg.v1.CreateQueueResponse.queue:type_name -> thalweg.v1.Queue
+	34, // 40: thalweg.v1.UpdateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
+	63, // 41: thalweg.v1.UpdateQueueRequest.set_tags:type_name -> thalweg.v1.UpdateQueueRequest.SetTagsEntry
+	35, // 42: thalweg.v1.UpdateQueueRequest.timing:type_name -> thalweg.v1.QueueTiming
+	36, // 43: thalweg.v1.UpdateQueueResponse.queue:type_name -> thalweg.v1.Queue
+	36, // 44: thalweg.v1.PauseQueueResponse.queue:type_name -> thalweg.v1.Queue
+	36, // 45: thalweg.v1.DescribeQueueResponse.queue:type_name -> thalweg.v1.Queue
+	45, // 46: thalweg.v1.DescribeQueueResponse.counts:type_name -> thalweg.v1.QueueCounts
+	36, // 47: thalweg.v1.ListQueuesResponse.queues:type_name -> thalweg.v1.Queue
+	2,  // 48: thalweg.v1.SeekQueueRequest.start:type_name -> thalweg.v1.GroupStart
+	36, // 49: thalweg.v1.SeekQueueResponse.queue:type_name -> thalweg.v1.Queue
+	54, // 50: thalweg.v1.ReceiveResponse.records:type_name -> thalweg.v1.ReceivedRecord
+	25, // 51: thalweg.v1.ReceivedRecord.records:type_name -> thalweg.v1.WorkRecord
+	60, // 52: thalweg.v1.ReceiptsResponse.failed:type_name -> thalweg.v1.FailedReceipt
+	1,  // 53: thalweg.v1.FailedReceipt.failure:type_name -> thalweg.v1.ReceiptFailure
+	4,  // 54: thalweg.v1.GroupService.CreateGroup:input_type -> thalweg.v1.CreateGroupRequest
+	13, // 55: thalweg.v1.GroupService.DescribeGroup:input_type -> thalweg.v1.DescribeGroupRequest
+	6,  // 56: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
+	9,  // 57: thalweg.v1.GroupService.SeekGroup:input_type -> thalweg.v1.SeekGroupRequest
+	11, // 58: thalweg.v1.GroupService.DeleteGroup:input_type -> thalweg.v1.DeleteGroupRequest
+	16, // 59: thalweg.v1.GroupService.Work:input_type -> thalweg.v1.WorkRequest
+	37, // 60: thalweg.v1.QueueService.CreateQueue:input_type -> thalweg.v1.CreateQueueRequest
+	39, // 61: thalweg.v1.QueueService.UpdateQueue:input_type -> thalweg.v1.UpdateQueueRequest
+	41, // 62: thalweg.v1.QueueService.PauseQueue:input_type -> thalweg.v1.PauseQueueRequest
+	43, // 63: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
+	46, // 64: thalweg.v1.QueueService.ListQueues:input_type -> thalweg.v1.ListQueuesRequest
+	48, // 65: thalweg.v1.QueueService.SeekQueue:input_type -> thalweg.v1.SeekQueueRequest
+	50, // 66: thalweg.v1.QueueService.DeleteQueue:input_type -> thalweg.v1.DeleteQueueRequest
+	52, // 67: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
+	55, // 68: thalweg.v1.QueueService.Ack:input_type -> thalweg.v1.AckRequest
+	56, // 69: thalweg.v1.QueueService.Extend:input_type -> thalweg.v1.ExtendRequest
+	57, // 70: thalweg.v1.QueueService.Reject:input_type -> thalweg.v1.RejectRequest
+	58, // 71: thalweg.v1.QueueService.Restore:input_type -> thalweg.v1.RestoreRequest
+	31, // 72: thalweg.v1.QueueService.PeekDeadLetters:input_type -> thalweg.v1.PeekDeadLettersRequest
+	5,  // 73: thalweg.v1.GroupService.CreateGroup:output_type -> thalweg.v1.CreateGroupResponse
+	14, // 74: thalweg.v1.GroupService.DescribeGroup:output_type -> thalweg.v1.DescribeGroupResponse
+	7,  // 75: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
+	10, // 76: thalweg.v1.GroupService.SeekGroup:output_type -> thalweg.v1.SeekGroupResponse
+	12, // 77: thalweg.v1.GroupService.DeleteGroup:output_type -> thalweg.v1.DeleteGroupResponse
+	21, // 78: thalweg.v1.GroupService.Work:output_type -> thalweg.v1.WorkResponse
+	38, // 79: thalweg.v1.QueueService.CreateQueue:output_type -> thalweg.v1.CreateQueueResponse
+	40, // 80: thalweg.v1.QueueService.UpdateQueue:output_type -> thalweg.v1.UpdateQueueResponse
+	42, // 81: thalweg.v1.QueueService.PauseQueue:output_type -> thalweg.v1.PauseQueueResponse
+	44, // 82: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
+	47, // 83: thalweg.v1.QueueService.ListQueues:output_type -> thalweg.v1.ListQueuesResponse
+	49, // 84: thalweg.v1.QueueService.SeekQueue:output_type -> thalweg.v1.SeekQueueResponse
+	51, // 85: thalweg.v1.QueueService.DeleteQueue:output_type -> thalweg.v1.DeleteQueueResponse
+	53, // 86: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
+	59, // 87: thalweg.v1.QueueService.Ack:output_type -> thalweg.v1.ReceiptsResponse
+	59, // 88: thalweg.v1.QueueService.Extend:output_type -> thalweg.v1.ReceiptsResponse
+	59, // 89: thalweg.v1.QueueService.Reject:output_type -> thalweg.v1.ReceiptsResponse
+	59, // 90: thalweg.v1.QueueService.Restore:output_type -> thalweg.v1.ReceiptsResponse
+	32, // 91: thalweg.v1.QueueService.PeekDeadLetters:output_type -> thalweg.v1.PeekDeadLettersResponse
+	73, // [73:92] is the sub-list for method output_type
+	54, // [54:73] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_groups_proto_init() }

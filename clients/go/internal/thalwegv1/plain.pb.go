@@ -878,6 +878,218 @@ func (x *FollowResponse) GetEnds() []*FollowPosition {
 	return nil
 }
 
+type SeekPartitionRequest struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	StreamName string                 `protobuf:"bytes,1,opt,name=stream_name,json=streamName,proto3" json:"stream_name,omitempty"`
+	Partition  uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Absent for the oldest record.
+	//
+	// Types that are valid to be assigned to At:
+	//
+	//	*SeekPartitionRequest_Offset
+	//	*SeekPartitionRequest_Last
+	At            isSeekPartitionRequest_At `protobuf_oneof:"at"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SeekPartitionRequest) Reset() {
+	*x = SeekPartitionRequest{}
+	mi := &file_thalweg_v1_plain_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SeekPartitionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SeekPartitionRequest) ProtoMessage() {}
+
+func (x *SeekPartitionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_plain_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SeekPartitionRequest.ProtoReflect.Descriptor instead.
+func (*SeekPartitionRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *SeekPartitionRequest) GetStreamName() string {
+	if x != nil {
+		return x.StreamName
+	}
+	return ""
+}
+
+func (x *SeekPartitionRequest) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *SeekPartitionRequest) GetAt() isSeekPartitionRequest_At {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *SeekPartitionRequest) GetOffset() uint64 {
+	if x != nil {
+		if x, ok := x.At.(*SeekPartitionRequest_Offset); ok {
+			return x.Offset
+		}
+	}
+	return 0
+}
+
+func (x *SeekPartitionRequest) GetLast() uint64 {
+	if x != nil {
+		if x, ok := x.At.(*SeekPartitionRequest_Last); ok {
+			return x.Last
+		}
+	}
+	return 0
+}
+
+type isSeekPartitionRequest_At interface {
+	isSeekPartitionRequest_At()
+}
+
+type SeekPartitionRequest_Offset struct {
+	// At the record with this offset, or at the next record if it has expired, was deleted or never existed. An offset
+	// beyond the end of the partition is refused with INVALID_ARGUMENT.
+	Offset uint64 `protobuf:"varint,3,opt,name=offset,proto3,oneof"`
+}
+
+type SeekPartitionRequest_Last struct {
+	// Before this number of the newest records. 0 is the end of the partition.
+	Last uint64 `protobuf:"varint,4,opt,name=last,proto3,oneof"`
+}
+
+func (*SeekPartitionRequest_Offset) isSeekPartitionRequest_At() {}
+
+func (*SeekPartitionRequest_Last) isSeekPartitionRequest_At() {}
+
+// To read the partition, read `shard` and then its descendants whose range contains `hash_key`. Skip the records of other
+// partitions, and those below `offset`.
+type SeekPartitionResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The incarnation of the stream.
+	StreamId uint64 `protobuf:"varint,1,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	// The offset of the oldest record that has neither expired nor been deleted; `end_offset` if there is none.
+	FirstOffset uint64 `protobuf:"varint,2,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	// The offset after the newest record.
+	EndOffset uint64 `protobuf:"varint,3,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	// The offset of the first record to read; `end_offset` if there is none yet.
+	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
+	Shard  uint32 `protobuf:"varint,5,opt,name=shard,proto3" json:"shard,omitempty"`
+	// When the first record to read arrived. Start reading `shard` at this time.
+	ArrivedMs *uint64 `protobuf:"varint,6,opt,name=arrived_ms,json=arrivedMs,proto3,oneof" json:"arrived_ms,omitempty"`
+	// If `arrived_ms` is absent: the index in the log of `shard` at which to start.
+	NextIndex uint64 `protobuf:"varint,7,opt,name=next_index,json=nextIndex,proto3" json:"next_index,omitempty"`
+	// A hash key, in decimal, that is in the range of every shard of the partition.
+	HashKey       string `protobuf:"bytes,8,opt,name=hash_key,json=hashKey,proto3" json:"hash_key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SeekPartitionResponse) Reset() {
+	*x = SeekPartitionResponse{}
+	mi := &file_thalweg_v1_plain_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SeekPartitionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SeekPartitionResponse) ProtoMessage() {}
+
+func (x *SeekPartitionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_plain_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SeekPartitionResponse.ProtoReflect.Descriptor instead.
+func (*SeekPartitionResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *SeekPartitionResponse) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+func (x *SeekPartitionResponse) GetFirstOffset() uint64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
+func (x *SeekPartitionResponse) GetEndOffset() uint64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
+func (x *SeekPartitionResponse) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *SeekPartitionResponse) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *SeekPartitionResponse) GetArrivedMs() uint64 {
+	if x != nil && x.ArrivedMs != nil {
+		return *x.ArrivedMs
+	}
+	return 0
+}
+
+func (x *SeekPartitionResponse) GetNextIndex() uint64 {
+	if x != nil {
+		return x.NextIndex
+	}
+	return 0
+}
+
+func (x *SeekPartitionResponse) GetHashKey() string {
+	if x != nil {
+		return x.HashKey
+	}
+	return ""
+}
+
 var File_thalweg_v1_plain_proto protoreflect.FileDescriptor
 
 const file_thalweg_v1_plain_proto_rawDesc = "" +
@@ -957,11 +1169,32 @@ const file_thalweg_v1_plain_proto_rawDesc = "" +
 	"\tpositions\x18\x02 \x03(\v2\x1a.thalweg.v1.FollowPositionR\tpositions\x120\n" +
 	"\x14millis_behind_latest\x18\x03 \x01(\x04R\x12millisBehindLatest\x12\x1b\n" +
 	"\tstream_id\x18\x04 \x01(\x04R\bstreamId\x12.\n" +
-	"\x04ends\x18\x05 \x03(\v2\x1a.thalweg.v1.FollowPositionR\x04ends2\xd1\x01\n" +
+	"\x04ends\x18\x05 \x03(\v2\x1a.thalweg.v1.FollowPositionR\x04ends\"\x8b\x01\n" +
+	"\x14SeekPartitionRequest\x12\x1f\n" +
+	"\vstream_name\x18\x01 \x01(\tR\n" +
+	"streamName\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x18\n" +
+	"\x06offset\x18\x03 \x01(\x04H\x00R\x06offset\x12\x14\n" +
+	"\x04last\x18\x04 \x01(\x04H\x00R\x04lastB\x04\n" +
+	"\x02at\"\x91\x02\n" +
+	"\x15SeekPartitionResponse\x12\x1b\n" +
+	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12!\n" +
+	"\ffirst_offset\x18\x02 \x01(\x04R\vfirstOffset\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x03 \x01(\x04R\tendOffset\x12\x16\n" +
+	"\x06offset\x18\x04 \x01(\x04R\x06offset\x12\x14\n" +
+	"\x05shard\x18\x05 \x01(\rR\x05shard\x12\"\n" +
+	"\n" +
+	"arrived_ms\x18\x06 \x01(\x04H\x00R\tarrivedMs\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"next_index\x18\a \x01(\x04R\tnextIndex\x12\x19\n" +
+	"\bhash_key\x18\b \x01(\tR\ahashKeyB\r\n" +
+	"\v_arrived_ms2\xa7\x02\n" +
 	"\x12PlainRecordService\x126\n" +
 	"\x03Put\x12\x16.thalweg.v1.PutRequest\x1a\x17.thalweg.v1.PutResponse\x12@\n" +
 	"\tPutStream\x12\x16.thalweg.v1.PutRequest\x1a\x17.thalweg.v1.PutResponse(\x010\x01\x12A\n" +
-	"\x06Follow\x12\x19.thalweg.v1.FollowRequest\x1a\x1a.thalweg.v1.FollowResponse0\x01B:\n" +
+	"\x06Follow\x12\x19.thalweg.v1.FollowRequest\x1a\x1a.thalweg.v1.FollowResponse0\x01\x12T\n" +
+	"\rSeekPartition\x12 .thalweg.v1.SeekPartitionRequest\x1a!.thalweg.v1.SeekPartitionResponseB:\n" +
 	"\x10thalweg.proto.v1P\x01Z$thalweg/internal/thalwegv1;thalwegv1b\x06proto3"
 
 var (
@@ -976,46 +1209,50 @@ func file_thalweg_v1_plain_proto_rawDescGZIP() []byte {
 	return file_thalweg_v1_plain_proto_rawDescData
 }
 
-var file_thalweg_v1_plain_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_thalweg_v1_plain_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_thalweg_v1_plain_proto_goTypes = []any{
-	(*PutRecord)(nil),      // 0: thalweg.v1.PutRecord
-	(*PutRequest)(nil),     // 1: thalweg.v1.PutRequest
-	(*PutResponse)(nil),    // 2: thalweg.v1.PutResponse
-	(*PutSize)(nil),        // 3: thalweg.v1.PutSize
-	(*PutResult)(nil),      // 4: thalweg.v1.PutResult
-	(*PutFailure)(nil),     // 5: thalweg.v1.PutFailure
-	(*FollowPosition)(nil), // 6: thalweg.v1.FollowPosition
-	(*FollowEnd)(nil),      // 7: thalweg.v1.FollowEnd
-	(*FollowRequest)(nil),  // 8: thalweg.v1.FollowRequest
-	(*FollowResponse)(nil), // 9: thalweg.v1.FollowResponse
-	(*Header)(nil),         // 10: thalweg.v1.Header
-	(Error_Reason)(0),      // 11: thalweg.v1.Error.Reason
-	(*GroupStart)(nil),     // 12: thalweg.v1.GroupStart
-	(*WorkRecord)(nil),     // 13: thalweg.v1.WorkRecord
+	(*PutRecord)(nil),             // 0: thalweg.v1.PutRecord
+	(*PutRequest)(nil),            // 1: thalweg.v1.PutRequest
+	(*PutResponse)(nil),           // 2: thalweg.v1.PutResponse
+	(*PutSize)(nil),               // 3: thalweg.v1.PutSize
+	(*PutResult)(nil),             // 4: thalweg.v1.PutResult
+	(*PutFailure)(nil),            // 5: thalweg.v1.PutFailure
+	(*FollowPosition)(nil),        // 6: thalweg.v1.FollowPosition
+	(*FollowEnd)(nil),             // 7: thalweg.v1.FollowEnd
+	(*FollowRequest)(nil),         // 8: thalweg.v1.FollowRequest
+	(*FollowResponse)(nil),        // 9: thalweg.v1.FollowResponse
+	(*SeekPartitionRequest)(nil),  // 10: thalweg.v1.SeekPartitionRequest
+	(*SeekPartitionResponse)(nil), // 11: thalweg.v1.SeekPartitionResponse
+	(*Header)(nil),                // 12: thalweg.v1.Header
+	(Error_Reason)(0),             // 13: thalweg.v1.Error.Reason
+	(*GroupStart)(nil),            // 14: thalweg.v1.GroupStart
+	(*WorkRecord)(nil),            // 15: thalweg.v1.WorkRecord
 }
 var file_thalweg_v1_plain_proto_depIdxs = []int32{
-	10, // 0: thalweg.v1.PutRecord.headers:type_name -> thalweg.v1.Header
+	12, // 0: thalweg.v1.PutRecord.headers:type_name -> thalweg.v1.Header
 	0,  // 1: thalweg.v1.PutRequest.records:type_name -> thalweg.v1.PutRecord
 	4,  // 2: thalweg.v1.PutResponse.results:type_name -> thalweg.v1.PutResult
 	5,  // 3: thalweg.v1.PutResponse.refused:type_name -> thalweg.v1.PutFailure
 	3,  // 4: thalweg.v1.PutResponse.advised:type_name -> thalweg.v1.PutSize
 	5,  // 5: thalweg.v1.PutResult.failure:type_name -> thalweg.v1.PutFailure
-	11, // 6: thalweg.v1.PutFailure.reason:type_name -> thalweg.v1.Error.Reason
+	13, // 6: thalweg.v1.PutFailure.reason:type_name -> thalweg.v1.Error.Reason
 	6,  // 7: thalweg.v1.FollowEnd.positions:type_name -> thalweg.v1.FollowPosition
-	12, // 8: thalweg.v1.FollowRequest.start:type_name -> thalweg.v1.GroupStart
+	14, // 8: thalweg.v1.FollowRequest.start:type_name -> thalweg.v1.GroupStart
 	6,  // 9: thalweg.v1.FollowRequest.positions:type_name -> thalweg.v1.FollowPosition
 	7,  // 10: thalweg.v1.FollowRequest.end:type_name -> thalweg.v1.FollowEnd
-	13, // 11: thalweg.v1.FollowResponse.records:type_name -> thalweg.v1.WorkRecord
+	15, // 11: thalweg.v1.FollowResponse.records:type_name -> thalweg.v1.WorkRecord
 	6,  // 12: thalweg.v1.FollowResponse.positions:type_name -> thalweg.v1.FollowPosition
 	6,  // 13: thalweg.v1.FollowResponse.ends:type_name -> thalweg.v1.FollowPosition
 	1,  // 14: thalweg.v1.PlainRecordService.Put:input_type -> thalweg.v1.PutRequest
 	1,  // 15: thalweg.v1.PlainRecordService.PutStream:input_type -> thalweg.v1.PutRequest
 	8,  // 16: thalweg.v1.PlainRecordService.Follow:input_type -> thalweg.v1.FollowRequest
-	2,  // 17: thalweg.v1.PlainRecordService.Put:output_type -> thalweg.v1.PutResponse
-	2,  // 18: thalweg.v1.PlainRecordService.PutStream:output_type -> thalweg.v1.PutResponse
-	9,  // 19: thalweg.v1.PlainRecordService.Follow:output_type -> thalweg.v1.FollowResponse
-	17, // [17:20] is the sub-list for method output_type
-	14, // [14:17] is the sub-list for method input_type
+	10, // 17: thalweg.v1.PlainRecordService.SeekPartition:input_type -> thalweg.v1.SeekPartitionRequest
+	2,  // 18: thalweg.v1.PlainRecordService.Put:output_type -> thalweg.v1.PutResponse
+	2,  // 19: thalweg.v1.PlainRecordService.PutStream:output_type -> thalweg.v1.PutResponse
+	9,  // 20: thalweg.v1.PlainRecordService.Follow:output_type -> thalweg.v1.FollowResponse
+	11, // 21: thalweg.v1.PlainRecordService.SeekPartition:output_type -> thalweg.v1.SeekPartitionResponse
+	18, // [18:22] is the sub-list for method output_type
+	14, // [14:18] is the sub-list for method input_type
 	14, // [14:14] is the sub-list for extension type_name
 	14, // [14:14] is the sub-list for extension extendee
 	0,  // [0:14] is the sub-list for field type_name
@@ -1034,13 +1271,18 @@ func file_thalweg_v1_plain_proto_init() {
 		(*FollowEnd_AtTimestampMs)(nil),
 	}
 	file_thalweg_v1_plain_proto_msgTypes[8].OneofWrappers = []any{}
+	file_thalweg_v1_plain_proto_msgTypes[10].OneofWrappers = []any{
+		(*SeekPartitionRequest_Offset)(nil),
+		(*SeekPartitionRequest_Last)(nil),
+	}
+	file_thalweg_v1_plain_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_plain_proto_rawDesc), len(file_thalweg_v1_plain_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,9 +25,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	PlainRecordService_Put_FullMethodName       = "/thalweg.v1.PlainRecordService/Put"
-	PlainRecordService_PutStream_FullMethodName = "/thalweg.v1.PlainRecordService/PutStream"
-	PlainRecordService_Follow_FullMethodName    = "/thalweg.v1.PlainRecordService/Follow"
+	PlainRecordService_Put_FullMethodName           = "/thalweg.v1.PlainRecordService/Put"
+	PlainRecordService_PutStream_FullMethodName     = "/thalweg.v1.PlainRecordService/PutStream"
+	PlainRecordService_Follow_FullMethodName        = "/thalweg.v1.PlainRecordService/Follow"
+	PlainRecordService_SeekPartition_FullMethodName = "/thalweg.v1.PlainRecordService/SeekPartition"
 )
 
 // PlainRecordServiceClient is the client API for PlainRecordService service.
@@ -45,6 +46,8 @@ type PlainRecordServiceClient interface {
 	// order in which they were written, also through splits and merges. To share a stream among several readers, and to
 	// have the cluster keep their positions, use GroupService.
 	Follow(ctx context.Context, in *FollowRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowResponse], error)
+	// Finds the shard and the position at which to read a partition of a topic from an offset. Needs the right to read.
+	SeekPartition(ctx context.Context, in *SeekPartitionRequest, opts ...grpc.CallOption) (*SeekPartitionResponse, error)
 }
 
 type plainRecordServiceClient struct {
@@ -97,6 +100,16 @@ func (c *plainRecordServiceClient) Follow(ctx context.Context, in *FollowRequest
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type PlainRecordService_FollowClient = grpc.ServerStreamingClient[FollowResponse]
 
+func (c *plainRecordServiceClient) SeekPartition(ctx context.Context, in *SeekPartitionRequest, opts ...grpc.CallOption) (*SeekPartitionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SeekPartitionResponse)
+	err := c.cc.Invoke(ctx, PlainRecordService_SeekPartition_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PlainRecordServiceServer is the server API for PlainRecordService service.
 // All implementations must embed UnimplementedPlainRecordServiceServer
 // for forward compatibility.
@@ -112,6 +125,8 @@ type PlainRecordServiceServer interface {
 	// order in which they were written, also through splits and merges. To share a stream among several readers, and to
 	// have the cluster keep their positions, use GroupService.
 	Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error
+	// Finds the shard and the position at which to read a partition of a topic from an offset. Needs the right to read.
+	SeekPartition(context.Context, *SeekPartitionRequest) (*SeekPartitionResponse, error)
 	mustEmbedUnimplementedPlainRecordServiceServer()
 }
 
@@ -130,6 +145,9 @@ func (UnimplementedPlainRecordServiceServer) PutStream(grpc.BidiStreamingServer[
 }
 func (UnimplementedPlainRecordServiceServer) Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error {
 	return status.Error(codes.Unimplemented, "method Follow not implemented")
+}
+func (UnimplementedPlainRecordServiceServer) SeekPartition(context.Context, *SeekPartitionRequest) (*SeekPartitionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SeekPartition not implemented")
 }
 func (UnimplementedPlainRecordServiceServer) mustEmbedUnimplementedPlainRecordServiceServer() {}
 func (UnimplementedPlainRecordServiceServer) testEmbeddedByValue()                            {}
@@ -188,6 +206,24 @@ func _PlainRecordService_Follow_Handler(srv interface{}, stream grpc.ServerStrea
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type PlainRecordService_FollowServer = grpc.ServerStreamingServer[FollowResponse]
 
+func _PlainRecordService_SeekPartition_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SeekPartitionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlainRecordServiceServer).SeekPartition(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PlainRecordService_SeekPartition_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlainRecordServiceServer).SeekPartition(ctx, req.(*SeekPartitionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // PlainRecordService_ServiceDesc is the grpc.ServiceDesc for PlainRecordService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -198,6 +234,10 @@ var PlainRecordService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Put",
 			Handler:    _PlainRecordService_Put_Handler,
+		},
+		{
+			MethodName: "SeekPartition",
+			Handler:    _PlainRecordService_SeekPartition_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -872,7 +872,9 @@ type StreamSettings struct {
 	KeepLocalSeconds uint64 `protobuf:"varint,12,opt,name=keep_local_seconds,json=keepLocalSeconds,proto3" json:"keep_local_seconds,omitempty"`
 	// Makes the stream a topic that Kafka's clients can read: 1 to 10,000, and at least one for each shard. It never changes.
 	// 0 for a stream without partitions.
-	Partitions    uint32 `protobuf:"varint,13,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions uint32 `protobuf:"varint,13,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// Only for a topic.
+	Kafka         *KafkaSettings `protobuf:"bytes,14,opt,name=kafka,proto3" json:"kafka,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -998,6 +1000,69 @@ func (x *StreamSettings) GetPartitions() uint32 {
 	return 0
 }
 
+func (x *StreamSettings) GetKafka() *KafkaSettings {
+	if x != nil {
+		return x.Kafka
+	}
+	return nil
+}
+
+// The settings that were given for a topic under Kafka's names, such as `cleanup.policy`. At most 8 KiB.
+type KafkaSettings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Without `retention.ms`, `retention.bytes` and `max.message.bytes`, which are the stream's retention, size limit and
+	// largest record.
+	Values map[string]string `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Which of those three were given. Kafka's tools see them as overrides even if they have their default values.
+	Explicit      []string `protobuf:"bytes,2,rep,name=explicit,proto3" json:"explicit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaSettings) Reset() {
+	*x = KafkaSettings{}
+	mi := &file_thalweg_v1_stream_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaSettings) ProtoMessage() {}
+
+func (x *KafkaSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_stream_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaSettings.ProtoReflect.Descriptor instead.
+func (*KafkaSettings) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *KafkaSettings) GetValues() map[string]string {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
+func (x *KafkaSettings) GetExplicit() []string {
+	if x != nil {
+		return x.Explicit
+	}
+	return nil
+}
+
 // Changes to the settings of a stream. Absent fields are not changed.
 type StreamPatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1024,13 +1089,17 @@ type StreamPatch struct {
 	Video *VideoPatch `protobuf:"bytes,12,opt,name=video,proto3" json:"video,omitempty"`
 	// 0 keeps new records on the disks; those that are tiered stay readable.
 	KeepLocalSeconds *uint64 `protobuf:"varint,13,opt,name=keep_local_seconds,json=keepLocalSeconds,proto3,oneof" json:"keep_local_seconds,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Names of Kafka settings to remove, before the others are set.
+	RemoveKafka []string `protobuf:"bytes,14,rep,name=remove_kafka,json=removeKafka,proto3" json:"remove_kafka,omitempty"`
+	// Kafka settings to add or replace. A `cleanup.policy` without `delete` also makes the retention unlimited.
+	SetKafka      *KafkaSettings `protobuf:"bytes,15,opt,name=set_kafka,json=setKafka,proto3" json:"set_kafka,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StreamPatch) Reset() {
 	*x = StreamPatch{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[6]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1111,7 @@ func (x *StreamPatch) String() string {
 func (*StreamPatch) ProtoMessage() {}
 
 func (x *StreamPatch) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[6]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1124,7 @@ func (x *StreamPatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamPatch.ProtoReflect.Descriptor instead.
 func (*StreamPatch) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{6}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StreamPatch) GetMode() StreamMode {
@@ -1149,6 +1218,20 @@ func (x *StreamPatch) GetKeepLocalSeconds() uint64 {
 	return 0
 }
 
+func (x *StreamPatch) GetRemoveKafka() []string {
+	if x != nil {
+		return x.RemoveKafka
+	}
+	return nil
+}
+
+func (x *StreamPatch) GetSetKafka() *KafkaSettings {
+	if x != nil {
+		return x.SetKafka
+	}
+	return nil
+}
+
 // A registered consumer of enhanced fan-out, to which records are pushed.
 type FanOutConsumer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1164,7 +1247,7 @@ type FanOutConsumer struct {
 
 func (x *FanOutConsumer) Reset() {
 	*x = FanOutConsumer{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[7]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1176,7 +1259,7 @@ func (x *FanOutConsumer) String() string {
 func (*FanOutConsumer) ProtoMessage() {}
 
 func (x *FanOutConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[7]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1189,7 +1272,7 @@ func (x *FanOutConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FanOutConsumer.ProtoReflect.Descriptor instead.
 func (*FanOutConsumer) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{7}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *FanOutConsumer) GetName() string {
@@ -1226,12 +1309,13 @@ type StreamSummary struct {
 	StreamId       uint64                 `protobuf:"varint,2,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
 	Status         StreamStatus           `protobuf:"varint,3,opt,name=status,proto3,enum=thalweg.v1.StreamStatus" json:"status,omitempty"`
 	OpenShardCount uint32                 `protobuf:"varint,4,opt,name=open_shard_count,json=openShardCount,proto3" json:"open_shard_count,omitempty"`
-	RetentionHours uint32                 `protobuf:"varint,5,opt,name=retention_hours,json=retentionHours,proto3" json:"retention_hours,omitempty"`
-	Replication    uint32                 `protobuf:"varint,6,opt,name=replication,proto3" json:"replication,omitempty"`
-	Durability     Durability             `protobuf:"varint,7,opt,name=durability,proto3,enum=thalweg.v1.Durability" json:"durability,omitempty"`
-	RecordBytesMax uint32                 `protobuf:"varint,8,opt,name=record_bytes_max,json=recordBytesMax,proto3" json:"record_bytes_max,omitempty"`
-	CreatedMs      uint64                 `protobuf:"varint,9,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	Settings       *StreamSettings        `protobuf:"bytes,10,opt,name=settings,proto3" json:"settings,omitempty"`
+	// 4,294,967,295 for a topic with unlimited retention.
+	RetentionHours uint32          `protobuf:"varint,5,opt,name=retention_hours,json=retentionHours,proto3" json:"retention_hours,omitempty"`
+	Replication    uint32          `protobuf:"varint,6,opt,name=replication,proto3" json:"replication,omitempty"`
+	Durability     Durability      `protobuf:"varint,7,opt,name=durability,proto3,enum=thalweg.v1.Durability" json:"durability,omitempty"`
+	RecordBytesMax uint32          `protobuf:"varint,8,opt,name=record_bytes_max,json=recordBytesMax,proto3" json:"record_bytes_max,omitempty"`
+	CreatedMs      uint64          `protobuf:"varint,9,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	Settings       *StreamSettings `protobuf:"bytes,10,opt,name=settings,proto3" json:"settings,omitempty"`
 	// Number of registered enhanced fan-out consumers.
 	ConsumerCount uint32 `protobuf:"varint,11,opt,name=consumer_count,json=consumerCount,proto3" json:"consumer_count,omitempty"`
 	// The replicas that exist; `replication` is the number that is wanted. Absent in routing images.
@@ -1242,7 +1326,7 @@ type StreamSummary struct {
 
 func (x *StreamSummary) Reset() {
 	*x = StreamSummary{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[8]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1254,7 +1338,7 @@ func (x *StreamSummary) String() string {
 func (*StreamSummary) ProtoMessage() {}
 
 func (x *StreamSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[8]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1267,7 +1351,7 @@ func (x *StreamSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamSummary.ProtoReflect.Descriptor instead.
 func (*StreamSummary) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{8}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *StreamSummary) GetName() string {
@@ -1369,7 +1453,7 @@ type ReplicaCounts struct {
 
 func (x *ReplicaCounts) Reset() {
 	*x = ReplicaCounts{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[9]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1381,7 +1465,7 @@ func (x *ReplicaCounts) String() string {
 func (*ReplicaCounts) ProtoMessage() {}
 
 func (x *ReplicaCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[9]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1394,7 +1478,7 @@ func (x *ReplicaCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaCounts.ProtoReflect.Descriptor instead.
 func (*ReplicaCounts) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{9}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReplicaCounts) GetPlaced() uint32 {
@@ -1451,7 +1535,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1463,7 +1547,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1476,7 +1560,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Shard) GetShardId() string {
@@ -1599,7 +1683,7 @@ type CreateStreamRequest struct {
 
 func (x *CreateStreamRequest) Reset() {
 	*x = CreateStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1611,7 +1695,7 @@ func (x *CreateStreamRequest) String() string {
 func (*CreateStreamRequest) ProtoMessage() {}
 
 func (x *CreateStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1624,7 +1708,7 @@ func (x *CreateStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStreamRequest.ProtoReflect.Descriptor instead.
 func (*CreateStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CreateStreamRequest) GetName() string {
@@ -1692,7 +1776,7 @@ type CreateStreamResponse struct {
 
 func (x *CreateStreamResponse) Reset() {
 	*x = CreateStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1704,7 +1788,7 @@ func (x *CreateStreamResponse) String() string {
 func (*CreateStreamResponse) ProtoMessage() {}
 
 func (x *CreateStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1717,7 +1801,7 @@ func (x *CreateStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStreamResponse.ProtoReflect.Descriptor instead.
 func (*CreateStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CreateStreamResponse) GetStream() *StreamSummary {
@@ -1740,7 +1824,7 @@ type DeleteStreamRequest struct {
 
 func (x *DeleteStreamRequest) Reset() {
 	*x = DeleteStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1752,7 +1836,7 @@ func (x *DeleteStreamRequest) String() string {
 func (*DeleteStreamRequest) ProtoMessage() {}
 
 func (x *DeleteStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1765,7 +1849,7 @@ func (x *DeleteStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStreamRequest.ProtoReflect.Descriptor instead.
 func (*DeleteStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteStreamRequest) GetName() string {
@@ -1797,7 +1881,7 @@ type DeleteStreamResponse struct {
 
 func (x *DeleteStreamResponse) Reset() {
 	*x = DeleteStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1809,7 +1893,7 @@ func (x *DeleteStreamResponse) String() string {
 func (*DeleteStreamResponse) ProtoMessage() {}
 
 func (x *DeleteStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1822,7 +1906,7 @@ func (x *DeleteStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStreamResponse.ProtoReflect.Descriptor instead.
 func (*DeleteStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{15}
 }
 
 type DescribeStreamRequest struct {
@@ -1834,7 +1918,7 @@ type DescribeStreamRequest struct {
 
 func (x *DescribeStreamRequest) Reset() {
 	*x = DescribeStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1846,7 +1930,7 @@ func (x *DescribeStreamRequest) String() string {
 func (*DescribeStreamRequest) ProtoMessage() {}
 
 func (x *DescribeStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1859,7 +1943,7 @@ func (x *DescribeStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeStreamRequest.ProtoReflect.Descriptor instead.
 func (*DescribeStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DescribeStreamRequest) GetName() string {
@@ -1878,7 +1962,7 @@ type DescribeStreamResponse struct {
 
 func (x *DescribeStreamResponse) Reset() {
 	*x = DescribeStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1890,7 +1974,7 @@ func (x *DescribeStreamResponse) String() string {
 func (*DescribeStreamResponse) ProtoMessage() {}
 
 func (x *DescribeStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1903,7 +1987,7 @@ func (x *DescribeStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeStreamResponse.ProtoReflect.Descriptor instead.
 func (*DescribeStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{16}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DescribeStreamResponse) GetStream() *StreamSummary {
@@ -1925,7 +2009,7 @@ type ListStreamsRequest struct {
 
 func (x *ListStreamsRequest) Reset() {
 	*x = ListStreamsRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1937,7 +2021,7 @@ func (x *ListStreamsRequest) String() string {
 func (*ListStreamsRequest) ProtoMessage() {}
 
 func (x *ListStreamsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1950,7 +2034,7 @@ func (x *ListStreamsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStreamsRequest.ProtoReflect.Descriptor instead.
 func (*ListStreamsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{17}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListStreamsRequest) GetPageSize() uint32 {
@@ -1978,7 +2062,7 @@ type ListStreamsResponse struct {
 
 func (x *ListStreamsResponse) Reset() {
 	*x = ListStreamsResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1990,7 +2074,7 @@ func (x *ListStreamsResponse) String() string {
 func (*ListStreamsResponse) ProtoMessage() {}
 
 func (x *ListStreamsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2003,7 +2087,7 @@ func (x *ListStreamsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStreamsResponse.ProtoReflect.Descriptor instead.
 func (*ListStreamsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{18}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListStreamsResponse) GetStreams() []*StreamSummary {
@@ -2036,7 +2120,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2048,7 +2132,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2061,7 +2145,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{19}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListShardsRequest) GetName() string {
@@ -2110,7 +2194,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2122,7 +2206,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2135,7 +2219,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{20}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListShardsResponse) GetShards() []*Shard {
@@ -2168,7 +2252,7 @@ type SplitShardRequest struct {
 
 func (x *SplitShardRequest) Reset() {
 	*x = SplitShardRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2180,7 +2264,7 @@ func (x *SplitShardRequest) String() string {
 func (*SplitShardRequest) ProtoMessage() {}
 
 func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2193,7 +2277,7 @@ func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardRequest.ProtoReflect.Descriptor instead.
 func (*SplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{21}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SplitShardRequest) GetName() string {
@@ -2240,7 +2324,7 @@ type SplitShardResponse struct {
 
 func (x *SplitShardResponse) Reset() {
 	*x = SplitShardResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2252,7 +2336,7 @@ func (x *SplitShardResponse) String() string {
 func (*SplitShardResponse) ProtoMessage() {}
 
 func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2265,7 +2349,7 @@ func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardResponse.ProtoReflect.Descriptor instead.
 func (*SplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{22}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SplitShardResponse) GetChildren() []*Shard {
@@ -2292,7 +2376,7 @@ type MergeShardsRequest struct {
 
 func (x *MergeShardsRequest) Reset() {
 	*x = MergeShardsRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2304,7 +2388,7 @@ func (x *MergeShardsRequest) String() string {
 func (*MergeShardsRequest) ProtoMessage() {}
 
 func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2317,7 +2401,7 @@ func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsRequest.ProtoReflect.Descriptor instead.
 func (*MergeShardsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{23}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MergeShardsRequest) GetName() string {
@@ -2364,7 +2448,7 @@ type MergeShardsResponse struct {
 
 func (x *MergeShardsResponse) Reset() {
 	*x = MergeShardsResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2376,7 +2460,7 @@ func (x *MergeShardsResponse) String() string {
 func (*MergeShardsResponse) ProtoMessage() {}
 
 func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2389,7 +2473,7 @@ func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsResponse.ProtoReflect.Descriptor instead.
 func (*MergeShardsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{24}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *MergeShardsResponse) GetChild() *Shard {
@@ -2414,7 +2498,7 @@ type UpdateShardCountRequest struct {
 
 func (x *UpdateShardCountRequest) Reset() {
 	*x = UpdateShardCountRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2426,7 +2510,7 @@ func (x *UpdateShardCountRequest) String() string {
 func (*UpdateShardCountRequest) ProtoMessage() {}
 
 func (x *UpdateShardCountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2439,7 +2523,7 @@ func (x *UpdateShardCountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateShardCountRequest.ProtoReflect.Descriptor instead.
 func (*UpdateShardCountRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{25}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *UpdateShardCountRequest) GetName() string {
@@ -2480,7 +2564,7 @@ type UpdateShardCountResponse struct {
 
 func (x *UpdateShardCountResponse) Reset() {
 	*x = UpdateShardCountResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2492,7 +2576,7 @@ func (x *UpdateShardCountResponse) String() string {
 func (*UpdateShardCountResponse) ProtoMessage() {}
 
 func (x *UpdateShardCountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2505,7 +2589,7 @@ func (x *UpdateShardCountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateShardCountResponse.ProtoReflect.Descriptor instead.
 func (*UpdateShardCountResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{26}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *UpdateShardCountResponse) GetCurrentShardCount() uint32 {
@@ -2522,10 +2606,108 @@ func (x *UpdateShardCountResponse) GetTargetShardCount() uint32 {
 	return 0
 }
 
+type SetPartitionsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The number of partitions afterwards: 1 to 10,000, and not fewer than the topic has.
+	Partitions uint32 `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// The incarnation of the stream; 0 for any.
+	StreamId      uint64 `protobuf:"varint,3,opt,name=stream_id,json=streamId,proto3" json:"stream_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetPartitionsRequest) Reset() {
+	*x = SetPartitionsRequest{}
+	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetPartitionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetPartitionsRequest) ProtoMessage() {}
+
+func (x *SetPartitionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetPartitionsRequest.ProtoReflect.Descriptor instead.
+func (*SetPartitionsRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *SetPartitionsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetPartitionsRequest) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *SetPartitionsRequest) GetStreamId() uint64 {
+	if x != nil {
+		return x.StreamId
+	}
+	return 0
+}
+
+type SetPartitionsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetPartitionsResponse) Reset() {
+	*x = SetPartitionsResponse{}
+	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetPartitionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetPartitionsResponse) ProtoMessage() {}
+
+func (x *SetPartitionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetPartitionsResponse.ProtoReflect.Descriptor instead.
+func (*SetPartitionsResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{29}
+}
+
 type UpdateRetentionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// 24 to 8,760.
+	// 24 to 8,760. For a topic up to 876,000, or 4,294,967,295 for unlimited retention.
 	RetentionHours uint32          `protobuf:"varint,2,opt,name=retention_hours,json=retentionHours,proto3" json:"retention_hours,omitempty"`
 	Change         RetentionChange `protobuf:"varint,3,opt,name=change,proto3,enum=thalweg.v1.RetentionChange" json:"change,omitempty"`
 	// The incarnation of the stream; 0 for any.
@@ -2536,7 +2718,7 @@ type UpdateRetentionRequest struct {
 
 func (x *UpdateRetentionRequest) Reset() {
 	*x = UpdateRetentionRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2548,7 +2730,7 @@ func (x *UpdateRetentionRequest) String() string {
 func (*UpdateRetentionRequest) ProtoMessage() {}
 
 func (x *UpdateRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2561,7 +2743,7 @@ func (x *UpdateRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRetentionRequest.ProtoReflect.Descriptor instead.
 func (*UpdateRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{27}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *UpdateRetentionRequest) GetName() string {
@@ -2601,7 +2783,7 @@ type UpdateRetentionResponse struct {
 
 func (x *UpdateRetentionResponse) Reset() {
 	*x = UpdateRetentionResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2613,7 +2795,7 @@ func (x *UpdateRetentionResponse) String() string {
 func (*UpdateRetentionResponse) ProtoMessage() {}
 
 func (x *UpdateRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2626,7 +2808,7 @@ func (x *UpdateRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRetentionResponse.ProtoReflect.Descriptor instead.
 func (*UpdateRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{28}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *UpdateRetentionResponse) GetStream() *StreamSummary {
@@ -2650,7 +2832,7 @@ type UpdateStreamRequest struct {
 
 func (x *UpdateStreamRequest) Reset() {
 	*x = UpdateStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2662,7 +2844,7 @@ func (x *UpdateStreamRequest) String() string {
 func (*UpdateStreamRequest) ProtoMessage() {}
 
 func (x *UpdateStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2675,7 +2857,7 @@ func (x *UpdateStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStreamRequest.ProtoReflect.Descriptor instead.
 func (*UpdateStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{29}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *UpdateStreamRequest) GetName() string {
@@ -2715,7 +2897,7 @@ type UpdateStreamResponse struct {
 
 func (x *UpdateStreamResponse) Reset() {
 	*x = UpdateStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2727,7 +2909,7 @@ func (x *UpdateStreamResponse) String() string {
 func (*UpdateStreamResponse) ProtoMessage() {}
 
 func (x *UpdateStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2740,7 +2922,7 @@ func (x *UpdateStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStreamResponse.ProtoReflect.Descriptor instead.
 func (*UpdateStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{30}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *UpdateStreamResponse) GetStream() *StreamSummary {
@@ -2764,7 +2946,7 @@ type TagStreamRequest struct {
 
 func (x *TagStreamRequest) Reset() {
 	*x = TagStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2776,7 +2958,7 @@ func (x *TagStreamRequest) String() string {
 func (*TagStreamRequest) ProtoMessage() {}
 
 func (x *TagStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2789,7 +2971,7 @@ func (x *TagStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TagStreamRequest.ProtoReflect.Descriptor instead.
 func (*TagStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{31}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TagStreamRequest) GetName() string {
@@ -2829,7 +3011,7 @@ type TagStreamResponse struct {
 
 func (x *TagStreamResponse) Reset() {
 	*x = TagStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2841,7 +3023,7 @@ func (x *TagStreamResponse) String() string {
 func (*TagStreamResponse) ProtoMessage() {}
 
 func (x *TagStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2854,7 +3036,7 @@ func (x *TagStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TagStreamResponse.ProtoReflect.Descriptor instead.
 func (*TagStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{32}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TagStreamResponse) GetStream() *StreamSummary {
@@ -2878,7 +3060,7 @@ type RegisterConsumerRequest struct {
 
 func (x *RegisterConsumerRequest) Reset() {
 	*x = RegisterConsumerRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2890,7 +3072,7 @@ func (x *RegisterConsumerRequest) String() string {
 func (*RegisterConsumerRequest) ProtoMessage() {}
 
 func (x *RegisterConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2903,7 +3085,7 @@ func (x *RegisterConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumerRequest.ProtoReflect.Descriptor instead.
 func (*RegisterConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{33}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RegisterConsumerRequest) GetStreamName() string {
@@ -2943,7 +3125,7 @@ type RegisterConsumerResponse struct {
 
 func (x *RegisterConsumerResponse) Reset() {
 	*x = RegisterConsumerResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3137,7 @@ func (x *RegisterConsumerResponse) String() string {
 func (*RegisterConsumerResponse) ProtoMessage() {}
 
 func (x *RegisterConsumerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3150,7 @@ func (x *RegisterConsumerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumerResponse.ProtoReflect.Descriptor instead.
 func (*RegisterConsumerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{34}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RegisterConsumerResponse) GetConsumer() *FanOutConsumer {
@@ -2992,7 +3174,7 @@ type DeregisterConsumerRequest struct {
 
 func (x *DeregisterConsumerRequest) Reset() {
 	*x = DeregisterConsumerRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3004,7 +3186,7 @@ func (x *DeregisterConsumerRequest) String() string {
 func (*DeregisterConsumerRequest) ProtoMessage() {}
 
 func (x *DeregisterConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3017,7 +3199,7 @@ func (x *DeregisterConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeregisterConsumerRequest.ProtoReflect.Descriptor instead.
 func (*DeregisterConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{35}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DeregisterConsumerRequest) GetStreamName() string {
@@ -3056,7 +3238,7 @@ type DeregisterConsumerResponse struct {
 
 func (x *DeregisterConsumerResponse) Reset() {
 	*x = DeregisterConsumerResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3068,7 +3250,7 @@ func (x *DeregisterConsumerResponse) String() string {
 func (*DeregisterConsumerResponse) ProtoMessage() {}
 
 func (x *DeregisterConsumerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3081,7 +3263,7 @@ func (x *DeregisterConsumerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeregisterConsumerResponse.ProtoReflect.Descriptor instead.
 func (*DeregisterConsumerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{36}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{39}
 }
 
 type ListConsumersRequest struct {
@@ -3093,7 +3275,7 @@ type ListConsumersRequest struct {
 
 func (x *ListConsumersRequest) Reset() {
 	*x = ListConsumersRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3105,7 +3287,7 @@ func (x *ListConsumersRequest) String() string {
 func (*ListConsumersRequest) ProtoMessage() {}
 
 func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3118,7 +3300,7 @@ func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConsumersRequest.ProtoReflect.Descriptor instead.
 func (*ListConsumersRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{37}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListConsumersRequest) GetStreamName() string {
@@ -3138,7 +3320,7 @@ type ListConsumersResponse struct {
 
 func (x *ListConsumersResponse) Reset() {
 	*x = ListConsumersResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[38]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3150,7 +3332,7 @@ func (x *ListConsumersResponse) String() string {
 func (*ListConsumersResponse) ProtoMessage() {}
 
 func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[38]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3163,7 +3345,7 @@ func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConsumersResponse.ProtoReflect.Descriptor instead.
 func (*ListConsumersResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{38}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListConsumersResponse) GetConsumers() []*FanOutConsumer {
@@ -3192,7 +3374,7 @@ type UpdateConsumerRequest struct {
 
 func (x *UpdateConsumerRequest) Reset() {
 	*x = UpdateConsumerRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[39]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3204,7 +3386,7 @@ func (x *UpdateConsumerRequest) String() string {
 func (*UpdateConsumerRequest) ProtoMessage() {}
 
 func (x *UpdateConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[39]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3217,7 +3399,7 @@ func (x *UpdateConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConsumerRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{39}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *UpdateConsumerRequest) GetStreamName() string {
@@ -3278,7 +3460,7 @@ type UpdateConsumerResponse struct {
 
 func (x *UpdateConsumerResponse) Reset() {
 	*x = UpdateConsumerResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[40]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3290,7 +3472,7 @@ func (x *UpdateConsumerResponse) String() string {
 func (*UpdateConsumerResponse) ProtoMessage() {}
 
 func (x *UpdateConsumerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[40]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3303,7 +3485,7 @@ func (x *UpdateConsumerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConsumerResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConsumerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{40}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *UpdateConsumerResponse) GetConsumer() *FanOutConsumer {
@@ -3353,7 +3535,7 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\x11_expected_versionB\x0e\n" +
 	"\f_device_nameB\r\n" +
 	"\v_media_typeB\x12\n" +
-	"\x10_retention_hours\"\x87\x05\n" +
+	"\x10_retention_hours\"\xb8\x05\n" +
 	"\x0eStreamSettings\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.thalweg.v1.StreamModeR\x04mode\x128\n" +
 	"\x04tags\x18\x02 \x03(\v2$.thalweg.v1.StreamSettings.TagsEntryR\x04tags\x12%\n" +
@@ -3372,10 +3554,17 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\x12keep_local_seconds\x18\f \x01(\x04R\x10keepLocalSeconds\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\r \x01(\rR\n" +
-	"partitions\x1a7\n" +
+	"partitions\x12/\n" +
+	"\x05kafka\x18\x0e \x01(\v2\x19.thalweg.v1.KafkaSettingsR\x05kafka\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe8\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa5\x01\n" +
+	"\rKafkaSettings\x12=\n" +
+	"\x06values\x18\x01 \x03(\v2%.thalweg.v1.KafkaSettings.ValuesEntryR\x06values\x12\x1a\n" +
+	"\bexplicit\x18\x02 \x03(\tR\bexplicit\x1a9\n" +
+	"\vValuesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc3\x06\n" +
 	"\vStreamPatch\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.thalweg.v1.StreamModeR\x04mode\x12*\n" +
 	"\x0eencryption_key\x18\x02 \x01(\tH\x00R\rencryptionKey\x88\x01\x01\x12>\n" +
@@ -3392,7 +3581,9 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\n" +
 	"size_limit\x18\v \x01(\v2\x15.thalweg.v1.SizeLimitR\tsizeLimit\x12,\n" +
 	"\x05video\x18\f \x01(\v2\x16.thalweg.v1.VideoPatchR\x05video\x121\n" +
-	"\x12keep_local_seconds\x18\r \x01(\x04H\x05R\x10keepLocalSeconds\x88\x01\x01B\x11\n" +
+	"\x12keep_local_seconds\x18\r \x01(\x04H\x05R\x10keepLocalSeconds\x88\x01\x01\x12!\n" +
+	"\fremove_kafka\x18\x0e \x03(\tR\vremoveKafka\x126\n" +
+	"\tset_kafka\x18\x0f \x01(\v2\x19.thalweg.v1.KafkaSettingsR\bsetKafkaB\x11\n" +
 	"\x0f_encryption_keyB\r\n" +
 	"\v_warm_mibpsB\t\n" +
 	"\a_policyB\x13\n" +
@@ -3509,7 +3700,14 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\tstream_id\x18\x04 \x01(\x04R\bstreamId\"x\n" +
 	"\x18UpdateShardCountResponse\x12.\n" +
 	"\x13current_shard_count\x18\x01 \x01(\rR\x11currentShardCount\x12,\n" +
-	"\x12target_shard_count\x18\x02 \x01(\rR\x10targetShardCount\"\xa7\x01\n" +
+	"\x12target_shard_count\x18\x02 \x01(\rR\x10targetShardCount\"g\n" +
+	"\x14SetPartitionsRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x02 \x01(\rR\n" +
+	"partitions\x12\x1b\n" +
+	"\tstream_id\x18\x03 \x01(\x04R\bstreamId\"\x17\n" +
+	"\x15SetPartitionsResponse\"\xa7\x01\n" +
 	"\x16UpdateRetentionRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x0fretention_hours\x18\x02 \x01(\rR\x0eretentionHours\x123\n" +
@@ -3622,7 +3820,7 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\x0fRetentionChange\x12 \n" +
 	"\x1cRETENTION_CHANGE_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19RETENTION_CHANGE_INCREASE\x10\x01\x12\x1d\n" +
-	"\x19RETENTION_CHANGE_DECREASE\x10\x022\x93\n" +
+	"\x19RETENTION_CHANGE_DECREASE\x10\x022\xe9\n" +
 	"\n" +
 	"\rStreamService\x12Q\n" +
 	"\fCreateStream\x12\x1f.thalweg.v1.CreateStreamRequest\x1a .thalweg.v1.CreateStreamResponse\x12Q\n" +
@@ -3634,7 +3832,8 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\n" +
 	"SplitShard\x12\x1d.thalweg.v1.SplitShardRequest\x1a\x1e.thalweg.v1.SplitShardResponse\x12N\n" +
 	"\vMergeShards\x12\x1e.thalweg.v1.MergeShardsRequest\x1a\x1f.thalweg.v1.MergeShardsResponse\x12]\n" +
-	"\x10UpdateShardCount\x12#.thalweg.v1.UpdateShardCountRequest\x1a$.thalweg.v1.UpdateShardCountResponse\x12Z\n" +
+	"\x10UpdateShardCount\x12#.thalweg.v1.UpdateShardCountRequest\x1a$.thalweg.v1.UpdateShardCountResponse\x12T\n" +
+	"\rSetPartitions\x12 .thalweg.v1.SetPartitionsRequest\x1a!.thalweg.v1.SetPartitionsResponse\x12Z\n" +
 	"\x0fUpdateRetention\x12\".thalweg.v1.UpdateRetentionRequest\x1a#.thalweg.v1.UpdateRetentionResponse\x12Q\n" +
 	"\fUpdateStream\x12\x1f.thalweg.v1.UpdateStreamRequest\x1a .thalweg.v1.UpdateStreamResponse\x12H\n" +
 	"\tTagStream\x12\x1c.thalweg.v1.TagStreamRequest\x1a\x1d.thalweg.v1.TagStreamResponse\x12]\n" +
@@ -3657,7 +3856,7 @@ func file_thalweg_v1_stream_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_thalweg_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_thalweg_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_thalweg_v1_stream_proto_goTypes = []any{
 	(Durability)(0),                    // 0: thalweg.v1.Durability
 	(StreamStatus)(0),                  // 1: thalweg.v1.StreamStatus
@@ -3674,125 +3873,134 @@ var file_thalweg_v1_stream_proto_goTypes = []any{
 	(*VideoSettings)(nil),              // 12: thalweg.v1.VideoSettings
 	(*VideoPatch)(nil),                 // 13: thalweg.v1.VideoPatch
 	(*StreamSettings)(nil),             // 14: thalweg.v1.StreamSettings
-	(*StreamPatch)(nil),                // 15: thalweg.v1.StreamPatch
-	(*FanOutConsumer)(nil),             // 16: thalweg.v1.FanOutConsumer
-	(*StreamSummary)(nil),              // 17: thalweg.v1.StreamSummary
-	(*ReplicaCounts)(nil),              // 18: thalweg.v1.ReplicaCounts
-	(*Shard)(nil),                      // 19: thalweg.v1.Shard
-	(*CreateStreamRequest)(nil),        // 20: thalweg.v1.CreateStreamRequest
-	(*CreateStreamResponse)(nil),       // 21: thalweg.v1.CreateStreamResponse
-	(*DeleteStreamRequest)(nil),        // 22: thalweg.v1.DeleteStreamRequest
-	(*DeleteStreamResponse)(nil),       // 23: thalweg.v1.DeleteStreamResponse
-	(*DescribeStreamRequest)(nil),      // 24: thalweg.v1.DescribeStreamRequest
-	(*DescribeStreamResponse)(nil),     // 25: thalweg.v1.DescribeStreamResponse
-	(*ListStreamsRequest)(nil),         // 26: thalweg.v1.ListStreamsRequest
-	(*ListStreamsResponse)(nil),        // 27: thalweg.v1.ListStreamsResponse
-	(*ListShardsRequest)(nil),          // 28: thalweg.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),         // 29: thalweg.v1.ListShardsResponse
-	(*SplitShardRequest)(nil),          // 30: thalweg.v1.SplitShardRequest
-	(*SplitShardResponse)(nil),         // 31: thalweg.v1.SplitShardResponse
-	(*MergeShardsRequest)(nil),         // 32: thalweg.v1.MergeShardsRequest
-	(*MergeShardsResponse)(nil),        // 33: thalweg.v1.MergeShardsResponse
-	(*UpdateShardCountRequest)(nil),    // 34: thalweg.v1.UpdateShardCountRequest
-	(*UpdateShardCountResponse)(nil),   // 35: thalweg.v1.UpdateShardCountResponse
-	(*UpdateRetentionRequest)(nil),     // 36: thalweg.v1.UpdateRetentionRequest
-	(*UpdateRetentionResponse)(nil),    // 37: thalweg.v1.UpdateRetentionResponse
-	(*UpdateStreamRequest)(nil),        // 38: thalweg.v1.UpdateStreamRequest
-	(*UpdateStreamResponse)(nil),       // 39: thalweg.v1.UpdateStreamResponse
-	(*TagStreamRequest)(nil),           // 40: thalweg.v1.TagStreamRequest
-	(*TagStreamResponse)(nil),          // 41: thalweg.v1.TagStreamResponse
-	(*RegisterConsumerRequest)(nil),    // 42: thalweg.v1.RegisterConsumerRequest
-	(*RegisterConsumerResponse)(nil),   // 43: thalweg.v1.RegisterConsumerResponse
-	(*DeregisterConsumerRequest)(nil),  // 44: thalweg.v1.DeregisterConsumerRequest
-	(*DeregisterConsumerResponse)(nil), // 45: thalweg.v1.DeregisterConsumerResponse
-	(*ListConsumersRequest)(nil),       // 46: thalweg.v1.ListConsumersRequest
-	(*ListConsumersResponse)(nil),      // 47: thalweg.v1.ListConsumersResponse
-	(*UpdateConsumerRequest)(nil),      // 48: thalweg.v1.UpdateConsumerRequest
-	(*UpdateConsumerResponse)(nil),     // 49: thalweg.v1.UpdateConsumerResponse
-	nil,                                // 50: thalweg.v1.StreamSettings.TagsEntry
-	nil,                                // 51: thalweg.v1.FanOutConsumer.TagsEntry
-	nil,                                // 52: thalweg.v1.TagStreamRequest.SetEntry
-	nil,                                // 53: thalweg.v1.RegisterConsumerRequest.TagsEntry
-	nil,                                // 54: thalweg.v1.UpdateConsumerRequest.SetTagsEntry
+	(*KafkaSettings)(nil),              // 15: thalweg.v1.KafkaSettings
+	(*StreamPatch)(nil),                // 16: thalweg.v1.StreamPatch
+	(*FanOutConsumer)(nil),             // 17: thalweg.v1.FanOutConsumer
+	(*StreamSummary)(nil),              // 18: thalweg.v1.StreamSummary
+	(*ReplicaCounts)(nil),              // 19: thalweg.v1.ReplicaCounts
+	(*Shard)(nil),                      // 20: thalweg.v1.Shard
+	(*CreateStreamRequest)(nil),        // 21: thalweg.v1.CreateStreamRequest
+	(*CreateStreamResponse)(nil),       // 22: thalweg.v1.CreateStreamResponse
+	(*DeleteStreamRequest)(nil),        // 23: thalweg.v1.DeleteStreamRequest
+	(*DeleteStreamResponse)(nil),       // 24: thalweg.v1.DeleteStreamResponse
+	(*DescribeStreamRequest)(nil),      // 25: thalweg.v1.DescribeStreamRequest
+	(*DescribeStreamResponse)(nil),     // 26: thalweg.v1.DescribeStreamResponse
+	(*ListStreamsRequest)(nil),         // 27: thalweg.v1.ListStreamsRequest
+	(*ListStreamsResponse)(nil),        // 28: thalweg.v1.ListStreamsResponse
+	(*ListShardsRequest)(nil),          // 29: thalweg.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),         // 30: thalweg.v1.ListShardsResponse
+	(*SplitShardRequest)(nil),          // 31: thalweg.v1.SplitShardRequest
+	(*SplitShardResponse)(nil),         // 32: thalweg.v1.SplitShardResponse
+	(*MergeShardsRequest)(nil),         // 33: thalweg.v1.MergeShardsRequest
+	(*MergeShardsResponse)(nil),        // 34: thalweg.v1.MergeShardsResponse
+	(*UpdateShardCountRequest)(nil),    // 35: thalweg.v1.UpdateShardCountRequest
+	(*UpdateShardCountResponse)(nil),   // 36: thalweg.v1.UpdateShardCountResponse
+	(*SetPartitionsRequest)(nil),       // 37: thalweg.v1.SetPartitionsRequest
+	(*SetPartitionsResponse)(nil),      // 38: thalweg.v1.SetPartitionsResponse
+	(*UpdateRetentionRequest)(nil),     // 39: thalweg.v1.UpdateRetentionRequest
+	(*UpdateRetentionResponse)(nil),    // 40: thalweg.v1.UpdateRetentionResponse
+	(*UpdateStreamRequest)(nil),        // 41: thalweg.v1.UpdateStreamRequest
+	(*UpdateStreamResponse)(nil),       // 42: thalweg.v1.UpdateStreamResponse
+	(*TagStreamRequest)(nil),           // 43: thalweg.v1.TagStreamRequest
+	(*TagStreamResponse)(nil),          // 44: thalweg.v1.TagStreamResponse
+	(*RegisterConsumerRequest)(nil),    // 45: thalweg.v1.RegisterConsumerRequest
+	(*RegisterConsumerResponse)(nil),   // 46: thalweg.v1.RegisterConsumerResponse
+	(*DeregisterConsumerRequest)(nil),  // 47: thalweg.v1.DeregisterConsumerRequest
+	(*DeregisterConsumerResponse)(nil), // 48: thalweg.v1.DeregisterConsumerResponse
+	(*ListConsumersRequest)(nil),       // 49: thalweg.v1.ListConsumersRequest
+	(*ListConsumersResponse)(nil),      // 50: thalweg.v1.ListConsumersResponse
+	(*UpdateConsumerRequest)(nil),      // 51: thalweg.v1.UpdateConsumerRequest
+	(*UpdateConsumerResponse)(nil),     // 52: thalweg.v1.UpdateConsumerResponse
+	nil,                                // 53: thalweg.v1.StreamSettings.TagsEntry
+	nil,                                // 54: thalweg.v1.KafkaSettings.ValuesEntry
+	nil,                                // 55: thalweg.v1.FanOutConsumer.TagsEntry
+	nil,                                // 56: thalweg.v1.TagStreamRequest.SetEntry
+	nil,                                // 57: thalweg.v1.RegisterConsumerRequest.TagsEntry
+	nil,                                // 58: thalweg.v1.UpdateConsumerRequest.SetTagsEntry
 }
 var file_thalweg_v1_stream_proto_depIdxs = []int32{
 	5,  // 0: thalweg.v1.Limits.kind:type_name -> thalweg.v1.LimitsKind
 	9,  // 1: thalweg.v1.Limits.custom:type_name -> thalweg.v1.ShardLimits
 	6,  // 2: thalweg.v1.SizeLimit.when_full:type_name -> thalweg.v1.WhenFull
 	2,  // 3: thalweg.v1.StreamSettings.mode:type_name -> thalweg.v1.StreamMode
-	50, // 4: thalweg.v1.StreamSettings.tags:type_name -> thalweg.v1.StreamSettings.TagsEntry
+	53, // 4: thalweg.v1.StreamSettings.tags:type_name -> thalweg.v1.StreamSettings.TagsEntry
 	4,  // 5: thalweg.v1.StreamSettings.metrics:type_name -> thalweg.v1.ShardMetric
 	3,  // 6: thalweg.v1.StreamSettings.distribution:type_name -> thalweg.v1.Distribution
 	10, // 7: thalweg.v1.StreamSettings.limits:type_name -> thalweg.v1.Limits
 	11, // 8: thalweg.v1.StreamSettings.size_limit:type_name -> thalweg.v1.SizeLimit
 	12, // 9: thalweg.v1.StreamSettings.video:type_name -> thalweg.v1.VideoSettings
-	2,  // 10: thalweg.v1.StreamPatch.mode:type_name -> thalweg.v1.StreamMode
-	4,  // 11: thalweg.v1.StreamPatch.enable_metrics:type_name -> thalweg.v1.ShardMetric
-	4,  // 12: thalweg.v1.StreamPatch.disable_metrics:type_name -> thalweg.v1.ShardMetric
-	3,  // 13: thalweg.v1.StreamPatch.distribution:type_name -> thalweg.v1.Distribution
-	10, // 14: thalweg.v1.StreamPatch.limits:type_name -> thalweg.v1.Limits
-	11, // 15: thalweg.v1.StreamPatch.size_limit:type_name -> thalweg.v1.SizeLimit
-	13, // 16: thalweg.v1.StreamPatch.video:type_name -> thalweg.v1.VideoPatch
-	51, // 17: thalweg.v1.FanOutConsumer.tags:type_name -> thalweg.v1.FanOutConsumer.TagsEntry
-	1,  // 18: thalweg.v1.StreamSummary.status:type_name -> thalweg.v1.StreamStatus
-	0,  // 19: thalweg.v1.StreamSummary.durability:type_name -> thalweg.v1.Durability
-	14, // 20: thalweg.v1.StreamSummary.settings:type_name -> thalweg.v1.StreamSettings
-	18, // 21: thalweg.v1.StreamSummary.replicas:type_name -> thalweg.v1.ReplicaCounts
-	0,  // 22: thalweg.v1.CreateStreamRequest.durability:type_name -> thalweg.v1.Durability
-	14, // 23: thalweg.v1.CreateStreamRequest.settings:type_name -> thalweg.v1.StreamSettings
-	17, // 24: thalweg.v1.CreateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	17, // 25: thalweg.v1.DescribeStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	17, // 26: thalweg.v1.ListStreamsResponse.streams:type_name -> thalweg.v1.StreamSummary
-	7,  // 27: thalweg.v1.ListShardsRequest.filter:type_name -> thalweg.v1.ShardFilter
-	19, // 28: thalweg.v1.ListShardsResponse.shards:type_name -> thalweg.v1.Shard
-	19, // 29: thalweg.v1.SplitShardResponse.children:type_name -> thalweg.v1.Shard
-	19, // 30: thalweg.v1.MergeShardsResponse.child:type_name -> thalweg.v1.Shard
-	8,  // 31: thalweg.v1.UpdateRetentionRequest.change:type_name -> thalweg.v1.RetentionChange
-	17, // 32: thalweg.v1.UpdateRetentionResponse.stream:type_name -> thalweg.v1.StreamSummary
-	15, // 33: thalweg.v1.UpdateStreamRequest.patch:type_name -> thalweg.v1.StreamPatch
-	17, // 34: thalweg.v1.UpdateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	52, // 35: thalweg.v1.TagStreamRequest.set:type_name -> thalweg.v1.TagStreamRequest.SetEntry
-	17, // 36: thalweg.v1.TagStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	53, // 37: thalweg.v1.RegisterConsumerRequest.tags:type_name -> thalweg.v1.RegisterConsumerRequest.TagsEntry
-	16, // 38: thalweg.v1.RegisterConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
-	16, // 39: thalweg.v1.ListConsumersResponse.consumers:type_name -> thalweg.v1.FanOutConsumer
-	54, // 40: thalweg.v1.UpdateConsumerRequest.set_tags:type_name -> thalweg.v1.UpdateConsumerRequest.SetTagsEntry
-	16, // 41: thalweg.v1.UpdateConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
-	20, // 42: thalweg.v1.StreamService.CreateStream:input_type -> thalweg.v1.CreateStreamRequest
-	22, // 43: thalweg.v1.StreamService.DeleteStream:input_type -> thalweg.v1.DeleteStreamRequest
-	24, // 44: thalweg.v1.StreamService.DescribeStream:input_type -> thalweg.v1.DescribeStreamRequest
-	26, // 45: thalweg.v1.StreamService.ListStreams:input_type -> thalweg.v1.ListStreamsRequest
-	28, // 46: thalweg.v1.StreamService.ListShards:input_type -> thalweg.v1.ListShardsRequest
-	30, // 47: thalweg.v1.StreamService.SplitShard:input_type -> thalweg.v1.SplitShardRequest
-	32, // 48: thalweg.v1.StreamService.MergeShards:input_type -> thalweg.v1.MergeShardsRequest
-	34, // 49: thalweg.v1.StreamService.UpdateShardCount:input_type -> thalweg.v1.UpdateShardCountRequest
-	36, // 50: thalweg.v1.StreamService.UpdateRetention:input_type -> thalweg.v1.UpdateRetentionRequest
-	38, // 51: thalweg.v1.StreamService.UpdateStream:input_type -> thalweg.v1.UpdateStreamRequest
-	40, // 52: thalweg.v1.StreamService.TagStream:input_type -> thalweg.v1.TagStreamRequest
-	42, // 53: thalweg.v1.StreamService.RegisterConsumer:input_type -> thalweg.v1.RegisterConsumerRequest
-	44, // 54: thalweg.v1.StreamService.DeregisterConsumer:input_type -> thalweg.v1.DeregisterConsumerRequest
-	46, // 55: thalweg.v1.StreamService.ListConsumers:input_type -> thalweg.v1.ListConsumersRequest
-	48, // 56: thalweg.v1.StreamService.UpdateConsumer:input_type -> thalweg.v1.UpdateConsumerRequest
-	21, // 57: thalweg.v1.StreamService.CreateStream:output_type -> thalweg.v1.CreateStreamResponse
-	23, // 58: thalweg.v1.StreamService.DeleteStream:output_type -> thalweg.v1.DeleteStreamResponse
-	25, // 59: thalweg.v1.StreamService.DescribeStream:output_type -> thalweg.v1.DescribeStreamResponse
-	27, // 60: thalweg.v1.StreamService.ListStreams:output_type -> thalweg.v1.ListStreamsResponse
-	29, // 61: thalweg.v1.StreamService.ListShards:output_type -> thalweg.v1.ListShardsResponse
-	31, // 62: thalweg.v1.StreamService.SplitShard:output_type -> thalweg.v1.SplitShardResponse
-	33, // 63: thalweg.v1.StreamService.MergeShards:output_type -> thalweg.v1.MergeShardsResponse
-	35, // 64: thalweg.v1.StreamService.UpdateShardCount:output_type -> thalweg.v1.UpdateShardCountResponse
-	37, // 65: thalweg.v1.StreamService.UpdateRetention:output_type -> thalweg.v1.UpdateRetentionResponse
-	39, // 66: thalweg.v1.StreamService.UpdateStream:output_type -> thalweg.v1.UpdateStreamResponse
-	41, // 67: thalweg.v1.StreamService.TagStream:output_type -> thalweg.v1.TagStreamResponse
-	43, // 68: thalweg.v1.StreamService.RegisterConsumer:output_type -> thalweg.v1.RegisterConsumerResponse
-	45, // 69: thalweg.v1.StreamService.DeregisterConsumer:output_type -> thalweg.v1.DeregisterConsumerResponse
-	47, // 70: thalweg.v1.StreamService.ListConsumers:output_type -> thalweg.v1.ListConsumersResponse
-	49, // 71: thalweg.v1.StreamService.UpdateConsumer:output_type -> thalweg.v1.UpdateConsumerResponse
-	57, // [57:72] is the sub-list for method output_type
-	42, // [42:57] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	15, // 10: thalweg.v1.StreamSettings.kafka:type_name -> thalweg.v1.KafkaSettings
+	54, // 11: thalweg.v1.KafkaSettings.values:type_name -> thalweg.v1.KafkaSettings.ValuesEntry
+	2,  // 12: thalweg.v1.StreamPatch.mode:type_name -> thalweg.v1.StreamMode
+	4,  // 13: thalweg.v1.StreamPatch.enable_metrics:type_name -> thalweg.v1.ShardMetric
+	4,  // 14: thalweg.v1.StreamPatch.disable_metrics:type_name -> thalweg.v1.ShardMetric
+	3,  // 15: thalweg.v1.StreamPatch.distribution:type_name -> thalweg.v1.Distribution
+	10, // 16: thalweg.v1.StreamPatch.limits:type_name -> thalweg.v1.Limits
+	11, // 17: thalweg.v1.StreamPatch.size_limit:type_name -> thalweg.v1.SizeLimit
+	13, // 18: thalweg.v1.StreamPatch.video:type_name -> thalweg.v1.VideoPatch
+	15, // 19: thalweg.v1.StreamPatch.set_kafka:type_name -> thalweg.v1.KafkaSettings
+	55, // 20: thalweg.v1.FanOutConsumer.tags:type_name -> thalweg.v1.FanOutConsumer.TagsEntry
+	1,  // 21: thalweg.v1.StreamSummary.status:type_name -> thalweg.v1.StreamStatus
+	0,  // 22: thalweg.v1.StreamSummary.durability:type_name -> thalweg.v1.Durability
+	14, // 23: thalweg.v1.StreamSummary.settings:type_name -> thalweg.v1.StreamSettings
+	19, // 24: thalweg.v1.StreamSummary.replicas:type_name -> thalweg.v1.ReplicaCounts
+	0,  // 25: thalweg.v1.CreateStreamRequest.durability:type_name -> thalweg.v1.Durability
+	14, // 26: thalweg.v1.CreateStreamRequest.settings:type_name -> thalweg.v1.StreamSettings
+	18, // 27: thalweg.v1.CreateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	18, // 28: thalweg.v1.DescribeStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	18, // 29: thalweg.v1.ListStreamsResponse.streams:type_name -> thalweg.v1.StreamSummary
+	7,  // 30: thalweg.v1.ListShardsRequest.filter:type_name -> thalweg.v1.ShardFilter
+	20, // 31: thalweg.v1.ListShardsResponse.shards:type_name -> thalweg.v1.Shard
+	20, // 32: thalweg.v1.SplitShardResponse.children:type_name -> thalweg.v1.Shard
+	20, // 33: thalweg.v1.MergeShardsResponse.child:type_name -> thalweg.v1.Shard
+	8,  // 34: thalweg.v1.UpdateRetentionRequest.change:type_name -> thalweg.v1.RetentionChange
+	18, // 35: thalweg.v1.UpdateRetentionResponse.stream:type_name -> thalweg.v1.StreamSummary
+	16, // 36: thalweg.v1.UpdateStreamRequest.patch:type_name -> thalweg.v1.StreamPatch
+	18, // 37: thalweg.v1.UpdateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	56, // 38: thalweg.v1.TagStreamRequest.set:type_name -> thalweg.v1.TagStreamRequest.SetEntry
+	18, // 39: thalweg.v1.TagStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	57, // 40: thalweg.v1.RegisterConsumerRequest.tags:type_name -> thalweg.v1.RegisterConsumerRequest.TagsEntry
+	17, // 41: thalweg.v1.RegisterConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
+	17, // 42: thalweg.v1.ListConsumersResponse.consumers:type_name -> thalweg.v1.FanOutConsumer
+	58, // 43: thalweg.v1.UpdateConsumerRequest.set_tags:type_name -> thalweg.v1.UpdateConsumerRequest.SetTagsEntry
+	17, // 44: thalweg.v1.UpdateConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
+	21, // 45: thalweg.v1.StreamService.CreateStream:input_type -> thalweg.v1.CreateStreamRequest
+	23, // 46: thalweg.v1.StreamService.DeleteStream:input_type -> thalweg.v1.DeleteStreamRequest
+	25, // 47: thalweg.v1.StreamService.DescribeStream:input_type -> thalweg.v1.DescribeStreamRequest
+	27, // 48: thalweg.v1.StreamService.ListStreams:input_type -> thalweg.v1.ListStreamsRequest
+	29, // 49: thalweg.v1.StreamService.ListShards:input_type -> thalweg.v1.ListShardsRequest
+	31, // 50: thalweg.v1.StreamService.SplitShard:input_type -> thalweg.v1.SplitShardRequest
+	33, // 51: thalweg.v1.StreamService.MergeShards:input_type -> thalweg.v1.MergeShardsRequest
+	35, // 52: thalweg.v1.StreamService.UpdateShardCount:input_type -> thalweg.v1.UpdateShardCountRequest
+	37, // 53: thalweg.v1.StreamService.SetPartitions:input_type -> thalweg.v1.SetPartitionsRequest
+	39, // 54: thalweg.v1.StreamService.UpdateRetention:input_type -> thalweg.v1.UpdateRetentionRequest
+	41, // 55: thalweg.v1.StreamService.UpdateStream:input_type -> thalweg.v1.UpdateStreamRequest
+	43, // 56: thalweg.v1.StreamService.TagStream:input_type -> thalweg.v1.TagStreamRequest
+	45, // 57: thalweg.v1.StreamService.RegisterConsumer:input_type -> thalweg.v1.RegisterConsumerRequest
+	47, // 58: thalweg.v1.StreamService.DeregisterConsumer:input_type -> thalweg.v1.DeregisterConsumerRequest
+	49, // 59: thalweg.v1.StreamService.ListConsumers:input_type -> thalweg.v1.ListConsumersRequest
+	51, // 60: thalweg.v1.StreamService.UpdateConsumer:input_type -> thalweg.v1.UpdateConsumerRequest
+	22, // 61: thalweg.v1.StreamService.CreateStream:output_type -> thalweg.v1.CreateStreamResponse
+	24, // 62: thalweg.v1.StreamService.DeleteStream:output_type -> thalweg.v1.DeleteStreamResponse
+	26, // 63: thalweg.v1.StreamService.DescribeStream:output_type -> thalweg.v1.DescribeStreamResponse
+	28, // 64: thalweg.v1.StreamService.ListStreams:output_type -> thalweg.v1.ListStreamsResponse
+	30, // 65: thalweg.v1.StreamService.ListShards:output_type -> thalweg.v1.ListShardsResponse
+	32, // 66: thalweg.v1.StreamService.SplitShard:output_type -> thalweg.v1.SplitShardResponse
+	34, // 67: thalweg.v1.StreamService.MergeShards:output_type -> thalweg.v1.MergeShardsResponse
+	36, // 68: thalweg.v1.StreamService.UpdateShardCount:output_type -> thalweg.v1.UpdateShardCountResponse
+	38, // 69: thalweg.v1.StreamService.SetPartitions:output_type -> thalweg.v1.SetPartitionsResponse
+	40, // 70: thalweg.v1.StreamService.UpdateRetention:output_type -> thalweg.v1.UpdateRetentionResponse
+	42, // 71: thalweg.v1.StreamService.UpdateStream:output_type -> thalweg.v1.UpdateStreamResponse
+	44, // 72: thalweg.v1.StreamService.TagStream:output_type -> thalweg.v1.TagStreamResponse
+	46, // 73: thalweg.v1.StreamService.RegisterConsumer:output_type -> thalweg.v1.RegisterConsumerResponse
+	48, // 74: thalweg.v1.StreamService.DeregisterConsumer:output_type -> thalweg.v1.DeregisterConsumerResponse
+	50, // 75: thalweg.v1.StreamService.ListConsumers:output_type -> thalweg.v1.ListConsumersResponse
+	52, // 76: thalweg.v1.StreamService.UpdateConsumer:output_type -> thalweg.v1.UpdateConsumerResponse
+	61, // [61:77] is the sub-list for method output_type
+	45, // [45:61] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_stream_proto_init() }
@@ -3803,15 +4011,15 @@ func file_thalweg_v1_stream_proto_init() {
 	file_thalweg_v1_stream_proto_msgTypes[0].OneofWrappers = []any{}
 	file_thalweg_v1_stream_proto_msgTypes[3].OneofWrappers = []any{}
 	file_thalweg_v1_stream_proto_msgTypes[4].OneofWrappers = []any{}
-	file_thalweg_v1_stream_proto_msgTypes[6].OneofWrappers = []any{}
-	file_thalweg_v1_stream_proto_msgTypes[39].OneofWrappers = []any{}
+	file_thalweg_v1_stream_proto_msgTypes[7].OneofWrappers = []any{}
+	file_thalweg_v1_stream_proto_msgTypes[42].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_stream_proto_rawDesc), len(file_thalweg_v1_stream_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   46,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -35,6 +35,7 @@ const (
 	StreamService_SplitShard_FullMethodName         = "/thalweg.v1.StreamService/SplitShard"
 	StreamService_MergeShards_FullMethodName        = "/thalweg.v1.StreamService/MergeShards"
 	StreamService_UpdateShardCount_FullMethodName   = "/thalweg.v1.StreamService/UpdateShardCount"
+	StreamService_SetPartitions_FullMethodName      = "/thalweg.v1.StreamService/SetPartitions"
 	StreamService_UpdateRetention_FullMethodName    = "/thalweg.v1.StreamService/UpdateRetention"
 	StreamService_UpdateStream_FullMethodName       = "/thalweg.v1.StreamService/UpdateStream"
 	StreamService_TagStream_FullMethodName          = "/thalweg.v1.StreamService/TagStream"
@@ -59,6 +60,8 @@ type StreamServiceClient interface {
 	MergeShards(ctx context.Context, in *MergeShardsRequest, opts ...grpc.CallOption) (*MergeShardsResponse, error)
 	// Splits and merges shards until the stream has this number of them, with ranges of about equal size.
 	UpdateShardCount(ctx context.Context, in *UpdateShardCountRequest, opts ...grpc.CallOption) (*UpdateShardCountResponse, error)
+	// Starts to add partitions to a topic, or to convert a stream into a topic. The stream is UPDATING meanwhile.
+	SetPartitions(ctx context.Context, in *SetPartitionsRequest, opts ...grpc.CallOption) (*SetPartitionsResponse, error)
 	UpdateRetention(ctx context.Context, in *UpdateRetentionRequest, opts ...grpc.CallOption) (*UpdateRetentionResponse, error)
 	// Changes settings. Absent fields are not changed.
 	UpdateStream(ctx context.Context, in *UpdateStreamRequest, opts ...grpc.CallOption) (*UpdateStreamResponse, error)
@@ -159,6 +162,16 @@ func (c *streamServiceClient) UpdateShardCount(ctx context.Context, in *UpdateSh
 	return out, nil
 }
 
+func (c *streamServiceClient) SetPartitions(ctx context.Context, in *SetPartitionsRequest, opts ...grpc.CallOption) (*SetPartitionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetPartitionsResponse)
+	err := c.cc.Invoke(ctx, StreamService_SetPartitions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *streamServiceClient) UpdateRetention(ctx context.Context, in *UpdateRetentionRequest, opts ...grpc.CallOption) (*UpdateRetentionResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(UpdateRetentionResponse)
@@ -244,6 +257,8 @@ type StreamServiceServer interface {
 	MergeShards(context.Context, *MergeShardsRequest) (*MergeShardsResponse, error)
 	// Splits and merges shards until the stream has this number of them, with ranges of about equal size.
 	UpdateShardCount(context.Context, *UpdateShardCountRequest) (*UpdateShardCountResponse, error)
+	// Starts to add partitions to a topic, or to convert a stream into a topic. The stream is UPDATING meanwhile.
+	SetPartitions(context.Context, *SetPartitionsRequest) (*SetPartitionsResponse, error)
 	UpdateRetention(context.Context, *UpdateRetentionRequest) (*UpdateRetentionResponse, error)
 	// Changes settings. Absent fields are not changed.
 	UpdateStream(context.Context, *UpdateStreamRequest) (*UpdateStreamResponse, error)
@@ -287,6 +302,9 @@ func (UnimplementedStreamServiceServer) MergeShards(context.Context, *MergeShard
 }
 func (UnimplementedStreamServiceServer) UpdateShardCount(context.Context, *UpdateShardCountRequest) (*UpdateShardCountResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpdateShardCount not implemented")
+}
+func (UnimplementedStreamServiceServer) SetPartitions(context.Context, *SetPartitionsRequest) (*SetPartitionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetPartitions not implemented")
 }
 func (UnimplementedStreamServiceServer) UpdateRetention(context.Context, *UpdateRetentionRequest) (*UpdateRetentionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpdateRetention not implemented")
@@ -474,6 +492,24 @@ func _StreamService_UpdateShardCount_Handler(srv interface{}, ctx context.Contex
 	return interceptor(ctx, in, info, handler)
 }
 
+func _StreamService_SetPartitions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetPartitionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamServiceServer).SetPartitions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StreamService_SetPartitions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamServiceServer).SetPartitions(ctx, req.(*SetPartitionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _StreamService_UpdateRetention_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(UpdateRetentionRequest)
 	if err := dec(in); err != nil {
@@ -638,6 +674,10 @@ var StreamService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UpdateShardCount",
 			Handler:    _StreamService_UpdateShardCount_Handler,
+		},
+		{
+			MethodName: "SetPartitions",
+			Handler:    _StreamService_SetPartitions_Handler,
 		},
 		{
 			MethodName: "UpdateRetention",

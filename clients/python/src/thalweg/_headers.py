@@ -10,9 +10,7 @@ from thalweg._errors import InvalidRequestError
 from thalweg._proto.groups_pb2 import WorkRecord
 from thalweg._proto.plain_pb2 import PutRecord
 
-_HEADERS_MAX = 128
-_NAME_BYTES_MAX = 256
-_BYTES_MAX = 64 * 1024
+_NAME_BYTES_MAX = 65_535
 # What the batch format of record.proto needs besides names and values.
 _FLAGS_BYTES = 1
 _TIME_BYTES = 8
@@ -56,11 +54,6 @@ def encode(headers: Headers | None, producer_time: datetime | None) -> Attribute
     if headers is None and producer_time is None:
         return NO_ATTRIBUTES
     pairs = [] if headers is None else list(headers.items() if isinstance(headers, Mapping) else headers)
-    if len(pairs) > _HEADERS_MAX:
-        raise _invalid(
-            f"the record has {len(pairs)} headers, but the maximum is {_HEADERS_MAX}: move the rest into the record's "
-            "data"
-        )
     message = PutRecord()
     for name, value in map(_checked, pairs):
         message.headers.add(name=name, value=value)
@@ -90,10 +83,6 @@ def _serialized(message: PutRecord) -> Attributes:
         size += _KEY_LENGTH_BYTES + len(message.binary_key)
     if size or has_kafka_fields:
         size += _FLAGS_BYTES
-    if size > _BYTES_MAX:
-        raise _invalid(
-            f"the headers take {size} bytes, but the maximum is {_BYTES_MAX}: move large values into the record's data"
-        )
     return Attributes(message.SerializeToString(), size, has_kafka_fields)
 
 

@@ -112,7 +112,7 @@ class Producer:
         partition_key: 1 to 256 characters. Records of one key stay in order.
         data: text is written as UTF-8.
         explicit_hash_key: determines the shard in place of the partition key: a number below 2^128.
-        headers: a dict, or pairs in which a name may repeat; at most 128, with 64 KiB together. Values are as `data`.
+        headers: a dict, or pairs in which a name may repeat. They count towards the size. Values are as `data`.
         producer_time: the time of the event, with a time zone. The cluster keeps whole milliseconds.
         wait: whether to wait while the buffer is full. Otherwise `BufferFullError` is raised.
         """

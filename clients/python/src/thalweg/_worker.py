@@ -146,6 +146,7 @@ class Worker:
             whole_records=whole_records,
             one_process=member is None,
             heartbeats=True,
+            accepts_large_headers=True,
         )
         self._cluster = cluster or Cluster()
         self._connect_timeout = connect_timeout

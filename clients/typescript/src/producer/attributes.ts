@@ -7,9 +7,7 @@ import type { Header } from "../proto/thalweg/v1/groups.js";
 import type { PutRecord, PutResponse } from "../proto/thalweg/v1/plain.js";
 import { dateOf, hasKafkaFields, type ReadRecord } from "../record.js";
 
-const HEADERS_MAX = 128;
-const NAME_BYTES_MAX = 256;
-const BYTES_MAX = 64 * 1024;
+const NAME_BYTES_MAX = 65_535;
 /** What the batch format of record.proto needs besides names and values. */
 const FORMAT_BYTES = { flags: 1, time: 8, lengths: 6, keyLength: 4 };
 /** Shared by all messages without headers. */
@@ -26,11 +24,6 @@ export function toHeaders(given: NewHeaders | undefined): Header[] {
   if (given === undefined) return NO_HEADERS;
   if (typeof given !== "object" || (given as unknown) === null) throw wrongForm();
   const pairs: unknown[] = Symbol.iterator in given ? Array.from(given) : Object.entries(given);
-  if (pairs.length > HEADERS_MAX) {
-    throw new InvalidRequestError(
-      `the record has ${pairs.length} headers, but the maximum is ${HEADERS_MAX}: move the rest into the record's data`,
-    );
-  }
   return pairs.map(toHeader);
 }
 
@@ -101,15 +94,4 @@ export function attributeBytes(message: PutRecord): number {
     (sum, { name, value }) => sum + FORMAT_BYTES.lengths + Buffer.byteLength(name) + (value?.length ?? 0),
     FORMAT_BYTES.flags + timeBytes + keyBytes,
   );
-}
-
-/** As `attributeBytes`, and refuses more than any stream takes. */
-export function checkedAttributeBytes(message: PutRecord): number {
-  const bytes = attributeBytes(message);
-  if (bytes > BYTES_MAX) {
-    throw new InvalidRequestError(
-      `the headers take ${bytes} bytes, but the maximum is ${BYTES_MAX}: move large values into the record's data`,
-    );
-  }
-  return bytes;
 }

@@ -3,7 +3,7 @@
 import { InvalidRequestError } from "../errors.js";
 import type { PutRecord } from "../proto/thalweg/v1/plain.js";
 import { activeTraceparent } from "../tracing.js";
-import { checkedAttributeBytes, keepAsRead, type NewHeaders, toHeaders, toMillis } from "./attributes.js";
+import { attributeBytes, keepAsRead, type NewHeaders, toHeaders, toMillis } from "./attributes.js";
 
 const KEY_CHARACTERS_MAX = 256;
 /** Most bytes of data, partition key and headers together that any stream takes. */
@@ -18,7 +18,7 @@ export interface NewRecord {
   data: Uint8Array | string;
   /** Determines the shard in place of the partition key: a number below 2^128. Usually absent. */
   explicitHashKey?: bigint | string | undefined;
-  /** At most 128, with names of up to 256 bytes, and 64 KiB together. */
+  /** They count towards the record's size. A name has at most 65,535 bytes. */
   headers?: NewHeaders | undefined;
   /** The time of the event. */
   producerTime?: Date | undefined;
@@ -60,7 +60,7 @@ export function toMessage(record: NewRecord): PutRecord {
     isTombstone: false,
   };
   keepAsRead(record, message);
-  const size = bytes.length + checkedAttributeBytes(message);
+  const size = bytes.length + attributeBytes(message);
   if (size + Buffer.byteLength(partitionKey) > RECORD_BYTES_MAX) {
     throw new InvalidRequestError(
       `the record has ${size} bytes: at most 10 MiB are allowed with the partition key; store the data elsewhere and ` +

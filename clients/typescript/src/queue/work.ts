@@ -142,7 +142,15 @@ export class QueueWork {
         await this.#changes.next();
         continue;
       }
-      const request = { queue, limit, waitMs: BigInt(WAIT_MS), visibilityMs, deadLetters: false, wholeRecords };
+      const request = {
+        queue,
+        limit,
+        waitMs: BigInt(WAIT_MS),
+        visibilityMs,
+        deadLetters: false,
+        wholeRecords,
+        acceptsLargeHeaders: true,
+      };
       this.#receivingSince = performance.now();
       const answer = await this.#receiving.call(service.receive, request, WAIT_MS + CALL_MS);
       this.#receivingSince = undefined;

@@ -179,6 +179,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
       oneProcess: options.member === undefined,
       opensBatches: false,
       heartbeats: true,
+      acceptsLargeHeaders: true,
     };
     this.#options = { cluster, join, connectTimeoutMs };
     const { visibilityMs, maxReceives, timeLimitMs } = options;

@@ -175,12 +175,26 @@ class DescribeCursorRequest(_message.Message):
     def __init__(self, shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., with_lag: bool = ..., start_ms: _Optional[int] = ..., start_after: _Optional[str] = ..., without_count: bool = ...) -> None: ...
 
 class DescribeCursorResponse(_message.Message):
-    __slots__ = ("cursor", "lag")
+    __slots__ = ("cursor", "lag", "partitions")
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     LAG_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     cursor: Cursor
     lag: CursorLag
-    def __init__(self, cursor: _Optional[_Union[Cursor, _Mapping]] = ..., lag: _Optional[_Union[CursorLag, _Mapping]] = ...) -> None: ...
+    partitions: _containers.RepeatedCompositeFieldContainer[PartitionLag]
+    def __init__(self, cursor: _Optional[_Union[Cursor, _Mapping]] = ..., lag: _Optional[_Union[CursorLag, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionLag, _Mapping]]] = ...) -> None: ...
+
+class PartitionLag(_message.Message):
+    __slots__ = ("partition", "committed_offset", "end_offset", "records_behind")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    COMMITTED_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_BEHIND_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    committed_offset: int
+    end_offset: int
+    records_behind: int
+    def __init__(self, partition: _Optional[int] = ..., committed_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., records_behind: _Optional[int] = ...) -> None: ...
 
 class CursorLag(_message.Message):
     __slots__ = ("records", "has_more", "oldest_arrived_ms", "bytes")
@@ -263,6 +277,28 @@ class ListKafkaMembersResponse(_message.Message):
     GROUPS_FIELD_NUMBER: _ClassVar[int]
     groups: _containers.RepeatedCompositeFieldContainer[ListMembersResponse]
     def __init__(self, groups: _Optional[_Iterable[_Union[ListMembersResponse, _Mapping]]] = ...) -> None: ...
+
+class ListRefusedCommitsRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class ListRefusedCommitsResponse(_message.Message):
+    __slots__ = ("refused",)
+    REFUSED_FIELD_NUMBER: _ClassVar[int]
+    refused: _containers.RepeatedCompositeFieldContainer[RefusedCommits]
+    def __init__(self, refused: _Optional[_Iterable[_Union[RefusedCommits, _Mapping]]] = ...) -> None: ...
+
+class RefusedCommits(_message.Message):
+    __slots__ = ("stream_name", "group", "reason", "last_ms")
+    STREAM_NAME_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    LAST_MS_FIELD_NUMBER: _ClassVar[int]
+    stream_name: str
+    group: str
+    reason: str
+    last_ms: int
+    def __init__(self, stream_name: _Optional[str] = ..., group: _Optional[str] = ..., reason: _Optional[str] = ..., last_ms: _Optional[int] = ...) -> None: ...
 
 class GroupMember(_message.Message):
     __slots__ = ("name", "state", "shards", "joined_ms", "oldest_unacked_ms", "node_address", "problem", "partitions", "host")

@@ -150,14 +150,18 @@ class DescribeGroupRequest(_message.Message):
     def __init__(self, stream_name: _Optional[str] = ..., group: _Optional[str] = ..., if_moved_to: _Optional[_Union[GroupStart, _Mapping]] = ..., if_shard_moved_to: _Optional[_Union[ShardStart, _Mapping]] = ...) -> None: ...
 
 class DescribeGroupResponse(_message.Message):
-    __slots__ = ("group", "members", "shards")
+    __slots__ = ("group", "members", "shards", "partitions", "unknown_partitions")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    UNKNOWN_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     group: Group
     members: _containers.RepeatedCompositeFieldContainer[_cursor_pb2.GroupMember]
     shards: _containers.RepeatedCompositeFieldContainer[GroupShard]
-    def __init__(self, group: _Optional[_Union[Group, _Mapping]] = ..., members: _Optional[_Iterable[_Union[_cursor_pb2.GroupMember, _Mapping]]] = ..., shards: _Optional[_Iterable[_Union[GroupShard, _Mapping]]] = ...) -> None: ...
+    partitions: _containers.RepeatedCompositeFieldContainer[_cursor_pb2.PartitionLag]
+    unknown_partitions: int
+    def __init__(self, group: _Optional[_Union[Group, _Mapping]] = ..., members: _Optional[_Iterable[_Union[_cursor_pb2.GroupMember, _Mapping]]] = ..., shards: _Optional[_Iterable[_Union[GroupShard, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[_cursor_pb2.PartitionLag, _Mapping]]] = ..., unknown_partitions: _Optional[int] = ...) -> None: ...
 
 class GroupShard(_message.Message):
     __slots__ = ("shard", "state", "member", "token", "position", "waits_for", "records_behind", "has_more_records", "millis_behind", "millis_to_loss", "bytes_behind")
@@ -198,7 +202,7 @@ class WorkRequest(_message.Message):
     def __init__(self, join: _Optional[_Union[Join, _Mapping]] = ..., ack: _Optional[_Union[Ack, _Mapping]] = ..., release: _Optional[_Union[Release, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ...) -> None: ...
 
 class Join(_message.Message):
-    __slots__ = ("stream_name", "group", "member", "max_unacked_bytes", "max_shards", "whole_records", "one_process", "opens_batches", "heartbeats")
+    __slots__ = ("stream_name", "group", "member", "max_unacked_bytes", "max_shards", "whole_records", "one_process", "opens_batches", "heartbeats", "accepts_large_headers")
     STREAM_NAME_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
@@ -208,6 +212,7 @@ class Join(_message.Message):
     ONE_PROCESS_FIELD_NUMBER: _ClassVar[int]
     OPENS_BATCHES_FIELD_NUMBER: _ClassVar[int]
     HEARTBEATS_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_LARGE_HEADERS_FIELD_NUMBER: _ClassVar[int]
     stream_name: str
     group: str
     member: str
@@ -217,7 +222,8 @@ class Join(_message.Message):
     one_process: bool
     opens_batches: bool
     heartbeats: bool
-    def __init__(self, stream_name: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., max_unacked_bytes: _Optional[int] = ..., max_shards: _Optional[int] = ..., whole_records: bool = ..., one_process: bool = ..., opens_batches: bool = ..., heartbeats: bool = ...) -> None: ...
+    accepts_large_headers: bool
+    def __init__(self, stream_name: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., max_unacked_bytes: _Optional[int] = ..., max_shards: _Optional[int] = ..., whole_records: bool = ..., one_process: bool = ..., opens_batches: bool = ..., heartbeats: bool = ..., accepts_large_headers: bool = ...) -> None: ...
 
 class Heartbeat(_message.Message):
     __slots__ = ()
@@ -292,7 +298,7 @@ class UnopenedBatch(_message.Message):
     def __init__(self, first_sequence_number: _Optional[str] = ..., arrived_ms: _Optional[int] = ..., batch: _Optional[bytes] = ...) -> None: ...
 
 class WorkRecord(_message.Message):
-    __slots__ = ("sequence_number", "arrived_ms", "partition_key", "data", "explicit_hash_key", "sub_sequence_number", "headers", "producer_time_ms", "binary_key", "is_tombstone", "has_null_key")
+    __slots__ = ("sequence_number", "arrived_ms", "partition_key", "data", "explicit_hash_key", "sub_sequence_number", "headers", "producer_time_ms", "binary_key", "is_tombstone", "has_null_key", "partition", "offset")
     SEQUENCE_NUMBER_FIELD_NUMBER: _ClassVar[int]
     ARRIVED_MS_FIELD_NUMBER: _ClassVar[int]
     PARTITION_KEY_FIELD_NUMBER: _ClassVar[int]
@@ -304,6 +310,8 @@ class WorkRecord(_message.Message):
     BINARY_KEY_FIELD_NUMBER: _ClassVar[int]
     IS_TOMBSTONE_FIELD_NUMBER: _ClassVar[int]
     HAS_NULL_KEY_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
     sequence_number: str
     arrived_ms: int
     partition_key: str
@@ -315,7 +323,9 @@ class WorkRecord(_message.Message):
     binary_key: bytes
     is_tombstone: bool
     has_null_key: bool
-    def __init__(self, sequence_number: _Optional[str] = ..., arrived_ms: _Optional[int] = ..., partition_key: _Optional[str] = ..., data: _Optional[bytes] = ..., explicit_hash_key: _Optional[str] = ..., sub_sequence_number: _Optional[int] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., producer_time_ms: _Optional[int] = ..., binary_key: _Optional[bytes] = ..., is_tombstone: bool = ..., has_null_key: bool = ...) -> None: ...
+    partition: int
+    offset: int
+    def __init__(self, sequence_number: _Optional[str] = ..., arrived_ms: _Optional[int] = ..., partition_key: _Optional[str] = ..., data: _Optional[bytes] = ..., explicit_hash_key: _Optional[str] = ..., sub_sequence_number: _Optional[int] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., producer_time_ms: _Optional[int] = ..., binary_key: _Optional[bytes] = ..., is_tombstone: bool = ..., has_null_key: bool = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
 
 class Header(_message.Message):
     __slots__ = ("name", "value")
@@ -577,20 +587,22 @@ class DeleteQueueResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class ReceiveRequest(_message.Message):
-    __slots__ = ("queue", "limit", "wait_ms", "visibility_ms", "dead_letters", "whole_records")
+    __slots__ = ("queue", "limit", "wait_ms", "visibility_ms", "dead_letters", "whole_records", "accepts_large_headers")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     VISIBILITY_MS_FIELD_NUMBER: _ClassVar[int]
     DEAD_LETTERS_FIELD_NUMBER: _ClassVar[int]
     WHOLE_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_LARGE_HEADERS_FIELD_NUMBER: _ClassVar[int]
     queue: str
     limit: int
     wait_ms: int
     visibility_ms: int
     dead_letters: bool
     whole_records: bool
-    def __init__(self, queue: _Optional[str] = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., visibility_ms: _Optional[int] = ..., dead_letters: bool = ..., whole_records: bool = ...) -> None: ...
+    accepts_large_headers: bool
+    def __init__(self, queue: _Optional[str] = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., visibility_ms: _Optional[int] = ..., dead_letters: bool = ..., whole_records: bool = ..., accepts_large_headers: bool = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
     __slots__ = ("records", "visibility_ms", "full", "time_limit_ms")

@@ -146,3 +146,35 @@ class FollowResponse(_message.Message):
     stream_id: int
     ends: _containers.RepeatedCompositeFieldContainer[FollowPosition]
     def __init__(self, records: _Optional[_Iterable[_Union[_groups_pb2.WorkRecord, _Mapping]]] = ..., positions: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ..., millis_behind_latest: _Optional[int] = ..., stream_id: _Optional[int] = ..., ends: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ...) -> None: ...
+
+class SeekPartitionRequest(_message.Message):
+    __slots__ = ("stream_name", "partition", "offset", "last")
+    STREAM_NAME_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LAST_FIELD_NUMBER: _ClassVar[int]
+    stream_name: str
+    partition: int
+    offset: int
+    last: int
+    def __init__(self, stream_name: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., last: _Optional[int] = ...) -> None: ...
+
+class SeekPartitionResponse(_message.Message):
+    __slots__ = ("stream_id", "first_offset", "end_offset", "offset", "shard", "arrived_ms", "next_index", "hash_key")
+    STREAM_ID_FIELD_NUMBER: _ClassVar[int]
+    FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    ARRIVED_MS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_INDEX_FIELD_NUMBER: _ClassVar[int]
+    HASH_KEY_FIELD_NUMBER: _ClassVar[int]
+    stream_id: int
+    first_offset: int
+    end_offset: int
+    offset: int
+    shard: int
+    arrived_ms: int
+    next_index: int
+    hash_key: str
+    def __init__(self, stream_id: _Optional[int] = ..., first_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., offset: _Optional[int] = ..., shard: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., next_index: _Optional[int] = ..., hash_key: _Optional[str] = ...) -> None: ...

@@ -15,7 +15,7 @@ _sym_db = _symbol_database.Default()
 from thalweg._proto import stream_pb2 as thalweg_dot_v1_dot_stream__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17thalweg/v1/record.proto\x12\nthalweg.v1\x1a\x17thalweg/v1/stream.proto\",\n\x08ShardRef\x12\x11\n\tstream_id\x18\x01 \x01(\x04\x12\r\n\x05shard\x18\x02 \x01(\r\"X\n\x0bProducerTag\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x0c\x12\x10\n\x08sequence\x18\x02 \x01(\x04\x12\x10\n\x08has_gaps\x18\x03 \x01(\x08\x12\x10\n\x08is_retry\x18\x04 \x01(\x08\"\x97\x01\n\rAppendRequest\x12#\n\x05shard\x18\x01 \x01(\x0b\x32\x14.thalweg.v1.ShardRef\x12\r\n\x05\x62\x61tch\x18\x02 \x01(\x0c\x12)\n\x08producer\x18\x03 \x01(\x0b\x32\x17.thalweg.v1.ProducerTag\x12\x12\n\ntimeout_ms\x18\x04 \x01(\r\x12\x13\n\x0brequest_ids\x18\x05 \x03(\t\"\x98\x01\n\x0e\x41ppendResponse\x12\x1d\n\x15\x66irst_sequence_number\x18\x01 \x01(\t\x12\x14\n\x0crecord_count\x18\x02 \x01(\r\x12\x12\n\narrived_ms\x18\x03 \x01(\x04\x12\x11\n\tduplicate\x18\x04 \x01(\x08\x12\x19\n\x0c\x66irst_offset\x18\x05 \x01(\x04H\x00\x88\x01\x01\x42\x0f\n\r_first_offset\"T\n\x13\x41ppendStreamRequest\x12\x12\n\nrequest_id\x18\x01 \x01(\x04\x12)\n\x06\x61ppend\x18\x02 \x01(\x0b\x32\x19.thalweg.v1.AppendRequest\"\x92\x01\n\x14\x41ppendStreamResponse\x12\x12\n\nrequest_id\x18\x01 \x01(\x04\x12.\n\x08\x61ppended\x18\x02 \x01(\x0b\x32\x1a.thalweg.v1.AppendResponseH\x00\x12+\n\x06\x66\x61iled\x18\x03 \x01(\x0b\x32\x19.thalweg.v1.AppendFailureH\x00\x42\t\n\x07outcome\"\xc3\x01\n\rAppendFailure\x12\x0c\n\x04\x63ode\x18\x01 \x01(\x05\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x17\n\x0fperhaps_applied\x18\x04 \x01(\x08\x12\x39\n\x08metadata\x18\x05 \x03(\x0b\x32\'.thalweg.v1.AppendFailure.MetadataEntry\x1a/\n\rMetadataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xa8\x01\n\x08Position\x12\x16\n\x0ctrim_horizon\x18\x01 \x01(\x08H\x00\x12\x10\n\x06latest\x18\x02 \x01(\x08H\x00\x12\x1c\n\x12\x61t_sequence_number\x18\x03 \x01(\tH\x00\x12\x1f\n\x15\x61\x66ter_sequence_number\x18\x04 \x01(\tH\x00\x12\x19\n\x0f\x61t_timestamp_ms\x18\x05 \x01(\x04H\x00\x12\x12\n\x08\x61t_index\x18\x06 \x01(\x04H\x00\x42\x04\n\x02\x61t\"\xb4\x01\n\x0bReadRequest\x12#\n\x05shard\x18\x01 \x01(\x0b\x32\x14.thalweg.v1.ShardRef\x12&\n\x08position\x18\x02 \x01(\x0b\x32\x14.thalweg.v1.Position\x12\x11\n\tmax_bytes\x18\x03 \x01(\r\x12\x0f\n\x07wait_ms\x18\x04 \x01(\r\x12\x1a\n\x12\x61\x63\x63\x65pts_compressed\x18\x05 \x01(\x08\x12\x18\n\x10\x61\x63\x63\x65pts_extended\x18\x06 \x01(\x08\"U\n\x0bStoredBatch\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x12\n\narrived_ms\x18\x02 \x01(\x04\x12\x14\n\x0cskip_records\x18\x03 \x01(\r\x12\r\n\x05\x62\x61tch\x18\x04 \x01(\x0c\"\x8c\x02\n\x0cReadResponse\x12(\n\x07\x62\x61tches\x18\x01 \x03(\x0b\x32\x17.thalweg.v1.StoredBatch\x12\x12\n\nnext_index\x18\x02 \x01(\x04\x12\x1c\n\x14millis_behind_latest\x18\x03 \x01(\x04\x12!\n\x03\x65nd\x18\x04 \x01(\x0b\x32\x14.thalweg.v1.ShardEnd\x12\x18\n\x10shard_created_ms\x18\x05 \x01(\x04\x12\x1a\n\x12write_load_percent\x18\x06 \x01(\r\x12)\n\x06tiered\x18\x07 \x01(\x0b\x32\x19.thalweg.v1.TieredRecords\x12\x1c\n\x14\x66irst_extended_index\x18\x08 \x01(\x04\"H\n\rTieredRecords\x12\x0e\n\x06\x66older\x18\x01 \x01(\t\x12\x12\n\nnext_index\x18\x02 \x01(\x04\x12\x13\n\x0b\x66irst_index\x18\x03 \x01(\x04\"\x96\x01\n\rChargeRequest\x12#\n\x05shard\x18\x01 \x01(\x0b\x32\x14.thalweg.v1.ShardRef\x12\'\n\x06limits\x18\x02 \x01(\x0b\x32\x17.thalweg.v1.ShardLimits\x12\x14\n\x0crecord_bytes\x18\x03 \x03(\r\x12\r\n\x05reads\x18\x04 \x01(\x08\x12\x12\n\nbytes_read\x18\x05 \x01(\x04\"?\n\x0e\x43hargeResponse\x12\x17\n\x0frefused_records\x18\x01 \x03(\r\x12\x14\n\x0cread_refused\x18\x02 \x01(\x08\" \n\x08ShardEnd\x12\x14\n\x0c\x63hild_shards\x18\x01 \x03(\r\"\xd0\x01\n\x0bTailRequest\x12#\n\x05shard\x18\x01 \x01(\x0b\x32\x14.thalweg.v1.ShardRef\x12&\n\x08position\x18\x02 \x01(\x0b\x32\x14.thalweg.v1.Position\x12\x11\n\tmax_bytes\x18\x03 \x01(\r\x12\x12\n\nsubscriber\x18\x04 \x01(\t\x12\x17\n\x0fsubscription_id\x18\x05 \x01(\x04\x12\x1a\n\x12\x61\x63\x63\x65pts_compressed\x18\x06 \x01(\x08\x12\x18\n\x10\x61\x63\x63\x65pts_extended\x18\x07 \x01(\x08\"6\n\x0cTailResponse\x12&\n\x04page\x18\x01 \x01(\x0b\x32\x18.thalweg.v1.ReadResponse2\xe0\x02\n\rRecordService\x12?\n\x06\x41ppend\x12\x19.thalweg.v1.AppendRequest\x1a\x1a.thalweg.v1.AppendResponse\x12U\n\x0c\x41ppendStream\x12\x1f.thalweg.v1.AppendStreamRequest\x1a .thalweg.v1.AppendStreamResponse(\x01\x30\x01\x12\x39\n\x04Read\x12\x17.thalweg.v1.ReadRequest\x1a\x18.thalweg.v1.ReadResponse\x12;\n\x04Tail\x12\x17.thalweg.v1.TailRequest\x1a\x18.thalweg.v1.TailResponse0\x01\x12?\n\x06\x43harge\x12\x19.thalweg.v1.ChargeRequest\x1a\x1a.thalweg.v1.ChargeResponseB:\n\x10thalweg.proto.v1P\x01Z$thalweg/internal/thalwegv1;thalwegv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17thalweg/v1/record.proto\x12\nthalweg.v1\x1a\x17thalweg/v1/stream.proto\",\n\x08ShardRef\x12\x11\n\tstream_id\x18\x01 \x01(\x04\x12\r\n\x05shard\x18\x02 \x01(\r\"X\n\x0bProducerTag\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x0c\x12\x10\n\x08sequence\x18\x02 \x01(\x04\x12\x10\n\x08has_gaps\x18\x03 \x01(\x08\x12\x10\n\x08is_retry\x18\x04 \x01(\x08\"\x97\x01\n\rAppendRequest\x12#\n\x05shard\x18\x01 \x01(\x0b\x32\x14.thalweg.v1.ShardRef\x12\r\n\x05\x62\x61tch\x18\x02 \x01(\x0c\x12)\n\x08producer\x18\x03 \x01(\x0b\x32\x17.thalweg.v1.ProducerTag\x12\x12\n\ntimeout_ms\x18\x04 \x01(\r\x12\x13\n\x0brequest_ids\x18\x05 \x03(\t\"\xaf\x01\n\x0e\x41ppendResponse\x12\x1d\n\x15\x66irst_sequence_number\x18\x01 \x01(\t\x12\x14\n\x0crecord_count\x18\x02 \x01(\r\x12\x12\n\narrived_ms\x18\x03 \x01(\x04\x12\x11\n\tduplicate\x18\x04 \x01(\x08\x12\x19\n\x0c\x66irst_offset\x18\x05 \x01(\x04H\x00\x88\x01\x01\x12\x15\n\rremoved_until\x18\x06 \x01(\x04\x42\x0f\n\r_first_offset\"T\n\x13\x41ppendStreamRequest\x12\x12\n\nrequest_id\x18\x01 \x01(\x04\x12)\n\x06\x61ppend\x18\x02 \x01(\x0b\x32\x19.thalweg.v1.AppendRequest\"\x92\x01\n\x14\x41ppendStreamResponse\x12\x12\n\nrequest_id\x18\x01 \x01(\x04\x12.\n\x08\x61ppended\x18\x02 \x01(\x0b\x32\x1a.thalweg.v1.AppendResponseH\x00\x12+\n\x06\x66\x61iled\x18\x03 \x01(\x0b\x32\x19.thalweg.v1.AppendFailureH\x00\x42\t\n\x07outcome\"\xc3\x01\n\rAppendFailure\x12\x0c\n\x04\x63ode\x18\x01 \x01(\x05\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x17\n\x0fperhaps_applied\x18\x04 \x01(\x08\x12\x39\n\x08metadata\x18\x05 \x03(\x0b\x32\'.thalweg.v1.AppendFailure.MetadataEntry\x1a/\n\rMetadataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xa8\x01\n\x08Position\x12\x16\n\x0ctrim_horizon\x18\x01 \x01(\x08H\x00\x12\x10\n\x06latest\x18\x02 \x01(\x08H\x00\x12\x1c\n\x12\x61t_sequence_number\x18\x03 \x01(\tH\x00\x12\x1f\n\x15\x61\x66ter_sequence_number\x18\x04 \x01(\tH\x00\x12\x19\n\x0f\x61t_timestamp_ms\x18\x05 \x01(\x04H\x00\x12\x12\n\x08\x61t_index\x18\x06 \x01(\x04H\x00\x42\x04\n\x02\x61t\"\xd3\x01\n\x0bReadRequest\x12#\n\x05shard\x18\x01 \x01(\x0b\x32\x14.thalweg.v1.ShardRef\x12&\n\x08position\x18\x02 \x01(\x0b\x32\x14.thalweg.v1.Position\x12\x11\n\tmax_bytes\x18\x03 \x01(\r\x12\x0f\n\x07wait_ms\x18\x04 \x01(\r\x12\x1a\n\x12\x61\x63\x63\x65pts_compressed\x18\x05 \x01(\x08\x12\x18\n\x10\x61\x63\x63\x65pts_extended\x18\x06 \x01(\x08\x12\x1d\n\x15\x61\x63\x63\x65pts_large_headers\x18\x07 \x01(\x08\"U\n\x0bStoredBatch\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x12\n\narrived_ms\x18\x02 \x01(\x04\x12\x14\n\x0cskip_records\x18\x03 \x01(\r\x12\r\n\x05\x62\x61tch\x18\x04 \x01(\x0c\"\xa7\x02\n\x0cReadResponse\x12(\n\x07\x62\x61tches\x18\x01 \x03(\x0b\x32\x17.thalweg.v1.StoredBatch\x12\x12\n\nnext_index\x18\x02 \x01(\x04\x12\x1c\n\x14millis_behind_latest\x18\x03 \x01(\x04\x12!\n\x03\x65nd\x18\x04 \x01(\x0b\x32\x14.thalweg.v1.ShardEnd\x12\x18\n\x10shard_created_ms\x18\x05 \x01(\x04\x12\x1a\n\x12write_load_percent\x18\x06 \x01(\r\x12)\n\x06tiered\x18\x07 \x01(\x0b\x32\x19.thalweg.v1.TieredRecords\x12\x1c\n\x14\x66irst_extended_index\x18\x08 \x01(\x04\x12\x19\n\x11has_large_headers\x18\t \x01(\x08\"H\n\rTieredRecords\x12\x0e\n\x06\x66older\x18\x01 \x01(\t\x12\x12\n\nnext_index\x18\x02 \x01(\x04\x12\x13\n\x0b\x66irst_index\x18\x03 \x01(\x04\"\x96\x01\n\rChargeRequest\x12#\n\x05shard\x18\x01 \x01(\x0b\x32\x14.thalweg.v1.ShardRef\x12\'\n\x06limits\x18\x02 \x01(\x0b\x32\x17.thalweg.v1.ShardLimits\x12\x14\n\x0crecord_bytes\x18\x03 \x03(\r\x12\r\n\x05reads\x18\x04 \x01(\x08\x12\x12\n\nbytes_read\x18\x05 \x01(\x04\"?\n\x0e\x43hargeResponse\x12\x17\n\x0frefused_records\x18\x01 \x03(\r\x12\x14\n\x0cread_refused\x18\x02 \x01(\x08\" \n\x08ShardEnd\x12\x14\n\x0c\x63hild_shards\x18\x01 \x03(\r\"\xef\x01\n\x0bTailRequest\x12#\n\x05shard\x18\x01 \x01(\x0b\x32\x14.thalweg.v1.ShardRef\x12&\n\x08position\x18\x02 \x01(\x0b\x32\x14.thalweg.v1.Position\x12\x11\n\tmax_bytes\x18\x03 \x01(\r\x12\x12\n\nsubscriber\x18\x04 \x01(\t\x12\x17\n\x0fsubscription_id\x18\x05 \x01(\x04\x12\x1a\n\x12\x61\x63\x63\x65pts_compressed\x18\x06 \x01(\x08\x12\x18\n\x10\x61\x63\x63\x65pts_extended\x18\x07 \x01(\x08\x12\x1d\n\x15\x61\x63\x63\x65pts_large_headers\x18\x08 \x01(\x08\"6\n\x0cTailResponse\x12&\n\x04page\x18\x01 \x01(\x0b\x32\x18.thalweg.v1.ReadResponse2\xe0\x02\n\rRecordService\x12?\n\x06\x41ppend\x12\x19.thalweg.v1.AppendRequest\x1a\x1a.thalweg.v1.AppendResponse\x12U\n\x0c\x41ppendStream\x12\x1f.thalweg.v1.AppendStreamRequest\x1a .thalweg.v1.AppendStreamResponse(\x01\x30\x01\x12\x39\n\x04Read\x12\x17.thalweg.v1.ReadRequest\x1a\x18.thalweg.v1.ReadResponse\x12;\n\x04Tail\x12\x17.thalweg.v1.TailRequest\x1a\x18.thalweg.v1.TailResponse0\x01\x12?\n\x06\x43harge\x12\x19.thalweg.v1.ChargeRequest\x1a\x1a.thalweg.v1.ChargeResponseB:\n\x10thalweg.proto.v1P\x01Z$thalweg/internal/thalwegv1;thalwegv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,35 +32,35 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_APPENDREQUEST']._serialized_start=201
   _globals['_APPENDREQUEST']._serialized_end=352
   _globals['_APPENDRESPONSE']._serialized_start=355
-  _globals['_APPENDRESPONSE']._serialized_end=507
-  _globals['_APPENDSTREAMREQUEST']._serialized_start=509
-  _globals['_APPENDSTREAMREQUEST']._serialized_end=593
-  _globals['_APPENDSTREAMRESPONSE']._serialized_start=596
-  _globals['_APPENDSTREAMRESPONSE']._serialized_end=742
-  _globals['_APPENDFAILURE']._serialized_start=745
-  _globals['_APPENDFAILURE']._serialized_end=940
-  _globals['_APPENDFAILURE_METADATAENTRY']._serialized_start=893
-  _globals['_APPENDFAILURE_METADATAENTRY']._serialized_end=940
-  _globals['_POSITION']._serialized_start=943
-  _globals['_POSITION']._serialized_end=1111
-  _globals['_READREQUEST']._serialized_start=1114
-  _globals['_READREQUEST']._serialized_end=1294
-  _globals['_STOREDBATCH']._serialized_start=1296
-  _globals['_STOREDBATCH']._serialized_end=1381
-  _globals['_READRESPONSE']._serialized_start=1384
-  _globals['_READRESPONSE']._serialized_end=1652
-  _globals['_TIEREDRECORDS']._serialized_start=1654
-  _globals['_TIEREDRECORDS']._serialized_end=1726
-  _globals['_CHARGEREQUEST']._serialized_start=1729
-  _globals['_CHARGEREQUEST']._serialized_end=1879
-  _globals['_CHARGERESPONSE']._serialized_start=1881
-  _globals['_CHARGERESPONSE']._serialized_end=1944
-  _globals['_SHARDEND']._serialized_start=1946
-  _globals['_SHARDEND']._serialized_end=1978
-  _globals['_TAILREQUEST']._serialized_start=1981
-  _globals['_TAILREQUEST']._serialized_end=2189
-  _globals['_TAILRESPONSE']._serialized_start=2191
-  _globals['_TAILRESPONSE']._serialized_end=2245
-  _globals['_RECORDSERVICE']._serialized_start=2248
-  _globals['_RECORDSERVICE']._serialized_end=2600
+  _globals['_APPENDRESPONSE']._serialized_end=530
+  _globals['_APPENDSTREAMREQUEST']._serialized_start=532
+  _globals['_APPENDSTREAMREQUEST']._serialized_end=616
+  _globals['_APPENDSTREAMRESPONSE']._serialized_start=619
+  _globals['_APPENDSTREAMRESPONSE']._serialized_end=765
+  _globals['_APPENDFAILURE']._serialized_start=768
+  _globals['_APPENDFAILURE']._serialized_end=963
+  _globals['_APPENDFAILURE_METADATAENTRY']._serialized_start=916
+  _globals['_APPENDFAILURE_METADATAENTRY']._serialized_end=963
+  _globals['_POSITION']._serialized_start=966
+  _globals['_POSITION']._serialized_end=1134
+  _globals['_READREQUEST']._serialized_start=1137
+  _globals['_READREQUEST']._serialized_end=1348
+  _globals['_STOREDBATCH']._serialized_start=1350
+  _globals['_STOREDBATCH']._serialized_end=1435
+  _globals['_READRESPONSE']._serialized_start=1438
+  _globals['_READRESPONSE']._serialized_end=1733
+  _globals['_TIEREDRECORDS']._serialized_start=1735
+  _globals['_TIEREDRECORDS']._serialized_end=1807
+  _globals['_CHARGEREQUEST']._serialized_start=1810
+  _globals['_CHARGEREQUEST']._serialized_end=1960
+  _globals['_CHARGERESPONSE']._serialized_start=1962
+  _globals['_CHARGERESPONSE']._serialized_end=2025
+  _globals['_SHARDEND']._serialized_start=2027
+  _globals['_SHARDEND']._serialized_end=2059
+  _globals['_TAILREQUEST']._serialized_start=2062
+  _globals['_TAILREQUEST']._serialized_end=2301
+  _globals['_TAILRESPONSE']._serialized_start=2303
+  _globals['_TAILRESPONSE']._serialized_end=2357
+  _globals['_RECORDSERVICE']._serialized_start=2360
+  _globals['_RECORDSERVICE']._serialized_end=2712
 # @@protoc_insertion_point(module_scope)

@@ -41,18 +41,20 @@ class AppendRequest(_message.Message):
     def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., batch: _Optional[bytes] = ..., producer: _Optional[_Union[ProducerTag, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., request_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AppendResponse(_message.Message):
-    __slots__ = ("first_sequence_number", "record_count", "arrived_ms", "duplicate", "first_offset")
+    __slots__ = ("first_sequence_number", "record_count", "arrived_ms", "duplicate", "first_offset", "removed_until")
     FIRST_SEQUENCE_NUMBER_FIELD_NUMBER: _ClassVar[int]
     RECORD_COUNT_FIELD_NUMBER: _ClassVar[int]
     ARRIVED_MS_FIELD_NUMBER: _ClassVar[int]
     DUPLICATE_FIELD_NUMBER: _ClassVar[int]
     FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_UNTIL_FIELD_NUMBER: _ClassVar[int]
     first_sequence_number: str
     record_count: int
     arrived_ms: int
     duplicate: bool
     first_offset: int
-    def __init__(self, first_sequence_number: _Optional[str] = ..., record_count: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., duplicate: bool = ..., first_offset: _Optional[int] = ...) -> None: ...
+    removed_until: int
+    def __init__(self, first_sequence_number: _Optional[str] = ..., record_count: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., duplicate: bool = ..., first_offset: _Optional[int] = ..., removed_until: _Optional[int] = ...) -> None: ...
 
 class AppendStreamRequest(_message.Message):
     __slots__ = ("request_id", "append")
@@ -110,20 +112,22 @@ class Position(_message.Message):
     def __init__(self, trim_horizon: bool = ..., latest: bool = ..., at_sequence_number: _Optional[str] = ..., after_sequence_number: _Optional[str] = ..., at_timestamp_ms: _Optional[int] = ..., at_index: _Optional[int] = ...) -> None: ...
 
 class ReadRequest(_message.Message):
-    __slots__ = ("shard", "position", "max_bytes", "wait_ms", "accepts_compressed", "accepts_extended")
+    __slots__ = ("shard", "position", "max_bytes", "wait_ms", "accepts_compressed", "accepts_extended", "accepts_large_headers")
     SHARD_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_COMPRESSED_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_EXTENDED_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_LARGE_HEADERS_FIELD_NUMBER: _ClassVar[int]
     shard: ShardRef
     position: Position
     max_bytes: int
     wait_ms: int
     accepts_compressed: bool
     accepts_extended: bool
-    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., wait_ms: _Optional[int] = ..., accepts_compressed: bool = ..., accepts_extended: bool = ...) -> None: ...
+    accepts_large_headers: bool
+    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., wait_ms: _Optional[int] = ..., accepts_compressed: bool = ..., accepts_extended: bool = ..., accepts_large_headers: bool = ...) -> None: ...
 
 class StoredBatch(_message.Message):
     __slots__ = ("index", "arrived_ms", "skip_records", "batch")
@@ -138,7 +142,7 @@ class StoredBatch(_message.Message):
     def __init__(self, index: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., skip_records: _Optional[int] = ..., batch: _Optional[bytes] = ...) -> None: ...
 
 class ReadResponse(_message.Message):
-    __slots__ = ("batches", "next_index", "millis_behind_latest", "end", "shard_created_ms", "write_load_percent", "tiered", "first_extended_index")
+    __slots__ = ("batches", "next_index", "millis_behind_latest", "end", "shard_created_ms", "write_load_percent", "tiered", "first_extended_index", "has_large_headers")
     BATCHES_FIELD_NUMBER: _ClassVar[int]
     NEXT_INDEX_FIELD_NUMBER: _ClassVar[int]
     MILLIS_BEHIND_LATEST_FIELD_NUMBER: _ClassVar[int]
@@ -147,6 +151,7 @@ class ReadResponse(_message.Message):
     WRITE_LOAD_PERCENT_FIELD_NUMBER: _ClassVar[int]
     TIERED_FIELD_NUMBER: _ClassVar[int]
     FIRST_EXTENDED_INDEX_FIELD_NUMBER: _ClassVar[int]
+    HAS_LARGE_HEADERS_FIELD_NUMBER: _ClassVar[int]
     batches: _containers.RepeatedCompositeFieldContainer[StoredBatch]
     next_index: int
     millis_behind_latest: int
@@ -155,7 +160,8 @@ class ReadResponse(_message.Message):
     write_load_percent: int
     tiered: TieredRecords
     first_extended_index: int
-    def __init__(self, batches: _Optional[_Iterable[_Union[StoredBatch, _Mapping]]] = ..., next_index: _Optional[int] = ..., millis_behind_latest: _Optional[int] = ..., end: _Optional[_Union[ShardEnd, _Mapping]] = ..., shard_created_ms: _Optional[int] = ..., write_load_percent: _Optional[int] = ..., tiered: _Optional[_Union[TieredRecords, _Mapping]] = ..., first_extended_index: _Optional[int] = ...) -> None: ...
+    has_large_headers: bool
+    def __init__(self, batches: _Optional[_Iterable[_Union[StoredBatch, _Mapping]]] = ..., next_index: _Optional[int] = ..., millis_behind_latest: _Optional[int] = ..., end: _Optional[_Union[ShardEnd, _Mapping]] = ..., shard_created_ms: _Optional[int] = ..., write_load_percent: _Optional[int] = ..., tiered: _Optional[_Union[TieredRecords, _Mapping]] = ..., first_extended_index: _Optional[int] = ..., has_large_headers: bool = ...) -> None: ...
 
 class TieredRecords(_message.Message):
     __slots__ = ("folder", "next_index", "first_index")
@@ -196,7 +202,7 @@ class ShardEnd(_message.Message):
     def __init__(self, child_shards: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class TailRequest(_message.Message):
-    __slots__ = ("shard", "position", "max_bytes", "subscriber", "subscription_id", "accepts_compressed", "accepts_extended")
+    __slots__ = ("shard", "position", "max_bytes", "subscriber", "subscription_id", "accepts_compressed", "accepts_extended", "accepts_large_headers")
     SHARD_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -204,6 +210,7 @@ class TailRequest(_message.Message):
     SUBSCRIPTION_ID_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_COMPRESSED_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_EXTENDED_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_LARGE_HEADERS_FIELD_NUMBER: _ClassVar[int]
     shard: ShardRef
     position: Position
     max_bytes: int
@@ -211,7 +218,8 @@ class TailRequest(_message.Message):
     subscription_id: int
     accepts_compressed: bool
     accepts_extended: bool
-    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., subscriber: _Optional[str] = ..., subscription_id: _Optional[int] = ..., accepts_compressed: bool = ..., accepts_extended: bool = ...) -> None: ...
+    accepts_large_headers: bool
+    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., subscriber: _Optional[str] = ..., subscription_id: _Optional[int] = ..., accepts_compressed: bool = ..., accepts_extended: bool = ..., accepts_large_headers: bool = ...) -> None: ...
 
 class TailResponse(_message.Message):
     __slots__ = ("page",)

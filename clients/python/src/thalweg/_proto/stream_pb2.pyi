@@ -162,7 +162,7 @@ class VideoPatch(_message.Message):
     def __init__(self, expected_version: _Optional[int] = ..., device_name: _Optional[str] = ..., media_type: _Optional[str] = ..., retention_hours: _Optional[int] = ...) -> None: ...
 
 class StreamSettings(_message.Message):
-    __slots__ = ("mode", "tags", "encryption_key", "metrics", "warm_mibps", "distribution", "policy", "limits", "mode_changes_ms", "size_limit", "video", "keep_local_seconds", "partitions")
+    __slots__ = ("mode", "tags", "encryption_key", "metrics", "warm_mibps", "distribution", "policy", "limits", "mode_changes_ms", "size_limit", "video", "keep_local_seconds", "partitions", "kafka")
     class TagsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -183,6 +183,7 @@ class StreamSettings(_message.Message):
     VIDEO_FIELD_NUMBER: _ClassVar[int]
     KEEP_LOCAL_SECONDS_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    KAFKA_FIELD_NUMBER: _ClassVar[int]
     mode: StreamMode
     tags: _containers.ScalarMap[str, str]
     encryption_key: str
@@ -196,10 +197,26 @@ class StreamSettings(_message.Message):
     video: VideoSettings
     keep_local_seconds: int
     partitions: int
-    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., tags: _Optional[_Mapping[str, str]] = ..., encryption_key: _Optional[str] = ..., metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., mode_changes_ms: _Optional[_Iterable[int]] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ..., video: _Optional[_Union[VideoSettings, _Mapping]] = ..., keep_local_seconds: _Optional[int] = ..., partitions: _Optional[int] = ...) -> None: ...
+    kafka: KafkaSettings
+    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., tags: _Optional[_Mapping[str, str]] = ..., encryption_key: _Optional[str] = ..., metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., mode_changes_ms: _Optional[_Iterable[int]] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ..., video: _Optional[_Union[VideoSettings, _Mapping]] = ..., keep_local_seconds: _Optional[int] = ..., partitions: _Optional[int] = ..., kafka: _Optional[_Union[KafkaSettings, _Mapping]] = ...) -> None: ...
+
+class KafkaSettings(_message.Message):
+    __slots__ = ("values", "explicit")
+    class ValuesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    VALUES_FIELD_NUMBER: _ClassVar[int]
+    EXPLICIT_FIELD_NUMBER: _ClassVar[int]
+    values: _containers.ScalarMap[str, str]
+    explicit: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, values: _Optional[_Mapping[str, str]] = ..., explicit: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StreamPatch(_message.Message):
-    __slots__ = ("mode", "encryption_key", "enable_metrics", "disable_metrics", "warm_mibps", "distribution", "policy", "limits", "record_bytes_max", "replication", "size_limit", "video", "keep_local_seconds")
+    __slots__ = ("mode", "encryption_key", "enable_metrics", "disable_metrics", "warm_mibps", "distribution", "policy", "limits", "record_bytes_max", "replication", "size_limit", "video", "keep_local_seconds", "remove_kafka", "set_kafka")
     MODE_FIELD_NUMBER: _ClassVar[int]
     ENCRYPTION_KEY_FIELD_NUMBER: _ClassVar[int]
     ENABLE_METRICS_FIELD_NUMBER: _ClassVar[int]
@@ -213,6 +230,8 @@ class StreamPatch(_message.Message):
     SIZE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     VIDEO_FIELD_NUMBER: _ClassVar[int]
     KEEP_LOCAL_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    REMOVE_KAFKA_FIELD_NUMBER: _ClassVar[int]
+    SET_KAFKA_FIELD_NUMBER: _ClassVar[int]
     mode: StreamMode
     encryption_key: str
     enable_metrics: _containers.RepeatedScalarFieldContainer[ShardMetric]
@@ -226,7 +245,9 @@ class StreamPatch(_message.Message):
     size_limit: SizeLimit
     video: VideoPatch
     keep_local_seconds: int
-    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., encryption_key: _Optional[str] = ..., enable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., disable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., record_bytes_max: _Optional[int] = ..., replication: _Optional[int] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ..., video: _Optional[_Union[VideoPatch, _Mapping]] = ..., keep_local_seconds: _Optional[int] = ...) -> None: ...
+    remove_kafka: _containers.RepeatedScalarFieldContainer[str]
+    set_kafka: KafkaSettings
+    def __init__(self, mode: _Optional[_Union[StreamMode, str]] = ..., encryption_key: _Optional[str] = ..., enable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., disable_metrics: _Optional[_Iterable[_Union[ShardMetric, str]]] = ..., warm_mibps: _Optional[int] = ..., distribution: _Optional[_Union[Distribution, str]] = ..., policy: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., record_bytes_max: _Optional[int] = ..., replication: _Optional[int] = ..., size_limit: _Optional[_Union[SizeLimit, _Mapping]] = ..., video: _Optional[_Union[VideoPatch, _Mapping]] = ..., keep_local_seconds: _Optional[int] = ..., remove_kafka: _Optional[_Iterable[str]] = ..., set_kafka: _Optional[_Union[KafkaSettings, _Mapping]] = ...) -> None: ...
 
 class FanOutConsumer(_message.Message):
     __slots__ = ("name", "created_ms", "tags", "policy")
@@ -466,6 +487,20 @@ class UpdateShardCountResponse(_message.Message):
     current_shard_count: int
     target_shard_count: int
     def __init__(self, current_shard_count: _Optional[int] = ..., target_shard_count: _Optional[int] = ...) -> None: ...
+
+class SetPartitionsRequest(_message.Message):
+    __slots__ = ("name", "partitions", "stream_id")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    STREAM_ID_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    partitions: int
+    stream_id: int
+    def __init__(self, name: _Optional[str] = ..., partitions: _Optional[int] = ..., stream_id: _Optional[int] = ...) -> None: ...
+
+class SetPartitionsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class UpdateRetentionRequest(_message.Message):
     __slots__ = ("name", "retention_hours", "change", "stream_id")

@@ -202,6 +202,7 @@ class QueueWork:
                 wait_ms=_WAIT_SECONDS * 1000,
                 visibility_ms=self._options.visibility_ms,
                 whole_records=self._options.whole_records,
+                accepts_large_headers=True,
             )
             try:
                 response = self._receiving.call(

@@ -7,9 +7,7 @@ import thalweg.proto.v1.PutResponse;
 
 /** The size and the limits of a record's headers, producer time and Kafka fields. */
 final class Attributes {
-    private static final int HEADERS_MAX = 128;
-    private static final int NAME_BYTES_MAX = 256;
-    private static final int BYTES_MAX = 64 << 10;
+    private static final int NAME_BYTES_MAX = 65_535;
 
     /** What the batch format of record.proto needs besides names and values, like the next ones. */
     private static final int FLAGS_BYTES = 1;
@@ -56,25 +54,12 @@ final class Attributes {
 
     /** Why no cluster can accept them. */
     static Optional<String> fault(PutRecord record) {
-        if (!areIn(record)) {
-            return Optional.empty();
-        }
-        if (record.getHeadersCount() > HEADERS_MAX) {
-            return Optional.of(
-                    "the record has %d headers, but the maximum is %d: move the rest into the record's data"
-                            .formatted(record.getHeadersCount(), HEADERS_MAX));
-        }
         for (Header header : record.getHeadersList()) {
             if (header.getNameBytes().size() > NAME_BYTES_MAX) {
                 return Optional.of(
                         "a header name has %d bytes, but the maximum is %d"
                                 .formatted(header.getNameBytes().size(), NAME_BYTES_MAX));
             }
-        }
-        if (bytes(record) > BYTES_MAX) {
-            return Optional.of(
-                    "the headers take %d bytes, but the maximum is %d: move large values into the record's data"
-                            .formatted(bytes(record), BYTES_MAX));
         }
         return Optional.empty();
     }

@@ -83,9 +83,9 @@ public final class NewRecord {
     }
 
     /**
-     * Adds a header, also if one has this name. A record may have 128, with 64 KiB together.
+     * Adds a header, also if one has this name. Headers count towards the record's size.
      *
-     * @param name at most 256 bytes as UTF-8
+     * @param name at most 65,535 bytes as UTF-8
      * @param value is copied; null is Kafka's null
      * @return this record
      */
@@ -97,7 +97,7 @@ public final class NewRecord {
     /**
      * As {@link #header(String, byte[])}, with a text.
      *
-     * @param name at most 256 bytes as UTF-8
+     * @param name at most 65,535 bytes as UTF-8
      * @param text is written as UTF-8; null is Kafka's null
      * @return this record
      */

@@ -64,6 +64,7 @@ final class QueueSource implements Source {
         this.connectTimeout = timeout;
         this.state = state;
         receive = ReceiveRequest.newBuilder().setQueue(creation.getQueue()).setWaitMs(WAIT.toMillis());
+        receive.setAcceptsLargeHeaders(true);
         receive.setWholeRecords(areWhole);
         if (creation.getSettings().hasVisibilityMs()) {
             receive.setVisibilityMs(creation.getSettings().getVisibilityMs());

@@ -16,7 +16,7 @@ public final class RecordHeader {
     /**
      * A header with bytes.
      *
-     * @param name at most 256 bytes as UTF-8
+     * @param name at most 65,535 bytes as UTF-8
      * @param value is copied; null is Kafka's null, which differs from an empty value
      * @return the header
      */
@@ -27,7 +27,7 @@ public final class RecordHeader {
     /**
      * A header with a text.
      *
-     * @param name at most 256 bytes as UTF-8
+     * @param name at most 65,535 bytes as UTF-8
      * @param text is written as UTF-8; null is Kafka's null
      * @return the header
      */
@@ -45,7 +45,7 @@ public final class RecordHeader {
     /**
      * The name.
      *
-     * @return at most 256 bytes as UTF-8
+     * @return at most 65,535 bytes as UTF-8
      */
     public String name() {
         return message.getName();

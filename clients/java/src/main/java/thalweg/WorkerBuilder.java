@@ -32,6 +32,7 @@ public final class WorkerBuilder {
 
     WorkerBuilder(String stream, String group) {
         join = Join.newBuilder().setStreamName(stream).setGroup(group).setMaxUnackedBytes(8 << 20);
+        join.setAcceptsLargeHeaders(true);
         join.setHeartbeats(true);
     }
 

@@ -40,6 +40,8 @@ class HeadersTest {
                     RecordHeader.of("bytes", new byte[] {0, -1}),
                     RecordHeader.of("empty", ""),
                     RecordHeader.of("null", (byte[]) null),
+                    // A node shortens such headers unless the worker accepts them.
+                    RecordHeader.of("stacktrace", "x".repeat(70_000)),
                     RecordHeader.of("type", "läst"));
     private static final SpanContext SPAN =
             SpanContext.createFromRemoteParent(
@@ -156,13 +158,10 @@ class HeadersTest {
     void theLimitsOfHeadersAreThoseOfTheCluster() {
         DevCluster cluster = DevCluster.open();
         try (Producer producer = producer(cluster, cluster.stream(1))) {
-            NewRecord many = record().headers(Collections.nCopies(128, HEADERS.get(0)));
-            producer.send(many).join();
-            producer.send(record().header("é".repeat(128), "")).join();
-            producer.send(record().header("n", new byte[65_520]).producerTime(TIME)).join();
-            failure(producer.send(many.header("n", "")), "has 129 headers");
-            failure(producer.send(record().header("é".repeat(129), "")), "has 258 bytes");
-            failure(producer.send(record().header("n", new byte[65_521]).producerTime(TIME)), "take 65537 bytes");
+            producer.send(record().headers(Collections.nCopies(50_000, HEADERS.get(0)))).join();
+            producer.send(record().header("n".repeat(65_535), "")).join();
+            producer.send(record().header("n", new byte[1_000_000]).producerTime(TIME)).join();
+            failure(producer.send(record().header("é".repeat(32_768), "")), "has 65536 bytes");
             failure(producer.send(new NewRecord("key", new byte[10 << 20]).header("n", "")), "at most 10 MiB");
         }
         assertThrows(IllegalArgumentException.class, () -> record().producerTime(Instant.MAX));

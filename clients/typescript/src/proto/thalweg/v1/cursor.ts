@@ -18,6 +18,13 @@ export enum MemberState {
   MEMBER_STATE_LEFT = 3,
 }
 
+export interface PartitionLag {
+  partition: number;
+  committedOffset?: bigint | undefined;
+  endOffset: bigint;
+  recordsBehind: bigint;
+}
+
 export interface GroupMember {
   name: string;
   state: MemberState;
@@ -29,6 +36,110 @@ export interface GroupMember {
   partitions: number[];
   host: string;
 }
+
+function createBasePartitionLag(): PartitionLag {
+  return { partition: 0, committedOffset: undefined, endOffset: 0n, recordsBehind: 0n };
+}
+
+export const PartitionLag: MessageFns<PartitionLag> = {
+  encode(message: PartitionLag, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.partition !== 0) {
+      writer.uint32(8).uint32(message.partition);
+    }
+    if (message.committedOffset !== undefined) {
+      if (BigInt.asUintN(64, message.committedOffset) !== message.committedOffset) {
+        throw new globalThis.Error("value provided for field message.committedOffset of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.committedOffset);
+    }
+    if (message.endOffset !== 0n) {
+      if (BigInt.asUintN(64, message.endOffset) !== message.endOffset) {
+        throw new globalThis.Error("value provided for field message.endOffset of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.endOffset);
+    }
+    if (message.recordsBehind !== 0n) {
+      if (BigInt.asUintN(64, message.recordsBehind) !== message.recordsBehind) {
+        throw new globalThis.Error("value provided for field message.recordsBehind of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.recordsBehind);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PartitionLag {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePartitionLag();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.partition = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.committedOffset = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.endOffset = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.recordsBehind = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PartitionLag>): PartitionLag {
+    return PartitionLag.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PartitionLag>): PartitionLag {
+    const message = createBasePartitionLag();
+    message.partition = object.partition ?? 0;
+    message.committedOffset = (object.committedOffset !== undefined && object.committedOffset !== null)
+      ? BigInt(object.committedOffset)
+      : undefined;
+    message.endOffset = (object.endOffset !== undefined && object.endOffset !== null) ? BigInt(object.endOffset) : 0n;
+    message.recordsBehind = (object.recordsBehind !== undefined && object.recordsBehind !== null)
+      ? BigInt(object.recordsBehind)
+      : 0n;
+    return message;
+  },
+};
 
 function createBaseGroupMember(): GroupMember {
   return {

@@ -20,7 +20,7 @@ import {
   type ServiceError,
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
-import { GroupMember } from "./cursor.js";
+import { GroupMember, PartitionLag } from "./cursor.js";
 
 export const protobufPackage = "thalweg.v1";
 
@@ -118,6 +118,8 @@ export interface DescribeGroupResponse {
   group: Group | undefined;
   members: GroupMember[];
   shards: GroupShard[];
+  partitions: PartitionLag[];
+  unknownPartitions: number;
 }
 
 export interface GroupShard {
@@ -151,6 +153,7 @@ export interface Join {
   oneProcess: boolean;
   opensBatches: boolean;
   heartbeats: boolean;
+  acceptsLargeHeaders: boolean;
 }
 
 export interface Heartbeat {
@@ -210,6 +213,8 @@ export interface WorkRecord {
   binaryKey?: Buffer | undefined;
   isTombstone: boolean;
   hasNullKey: boolean;
+  partition?: number | undefined;
+  offset?: bigint | undefined;
 }
 
 export interface Header {
@@ -345,6 +350,7 @@ export interface ReceiveRequest {
   visibilityMs?: bigint | undefined;
   deadLetters: boolean;
   wholeRecords: boolean;
+  acceptsLargeHeaders: boolean;
 }
 
 export interface ReceiveResponse {
@@ -1402,7 +1408,7 @@ export const DescribeGroupRequest: MessageFns<DescribeGroupRequest> = {
 };
 
 function createBaseDescribeGroupResponse(): DescribeGroupResponse {
-  return { group: undefined, members: [], shards: [] };
+  return { group: undefined, members: [], shards: [], partitions: [], unknownPartitions: 0 };
 }
 
 export const DescribeGroupResponse: MessageFns<DescribeGroupResponse> = {
@@ -1415,6 +1421,12 @@ export const DescribeGroupResponse: MessageFns<DescribeGroupResponse> = {
     }
     for (const v of message.shards) {
       GroupShard.encode(v!, writer.uint32(26).fork()).join();
+    }
+    for (const v of message.partitions) {
+      PartitionLag.encode(v!, writer.uint32(34).fork()).join();
+    }
+    if (message.unknownPartitions !== 0) {
+      writer.uint32(40).uint32(message.unknownPartitions);
     }
     return writer;
   },
@@ -1456,6 +1468,22 @@ export const DescribeGroupResponse: MessageFns<DescribeGroupResponse> = {
             message.shards.push(GroupShard.decode(reader, reader.uint32()));
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.partitions.push(PartitionLag.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.unknownPartitions = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1476,6 +1504,8 @@ export const DescribeGroupResponse: MessageFns<DescribeGroupResponse> = {
     message.group = (object.group !== undefined && object.group !== null) ? Group.fromPartial(object.group) : undefined;
     message.members = object.members?.map((e) => GroupMember.fromPartial(e)) || [];
     message.shards = object.shards?.map((e) => GroupShard.fromPartial(e)) || [];
+    message.partitions = object.partitions?.map((e) => PartitionLag.fromPartial(e)) || [];
+    message.unknownPartitions = object.unknownPartitions ?? 0;
     return message;
   },
 };
@@ -1830,6 +1860,7 @@ function createBaseJoin(): Join {
     oneProcess: false,
     opensBatches: false,
     heartbeats: false,
+    acceptsLargeHeaders: false,
   };
 }
 
@@ -1864,6 +1895,9 @@ export const Join: MessageFns<Join> = {
     }
     if (message.heartbeats !== false) {
       writer.uint32(72).bool(message.heartbeats);
+    }
+    if (message.acceptsLargeHeaders !== false) {
+      writer.uint32(80).bool(message.acceptsLargeHeaders);
     }
     return writer;
   },
@@ -1953,6 +1987,14 @@ export const Join: MessageFns<Join> = {
             message.heartbeats = reader.bool();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.acceptsLargeHeaders = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1981,6 +2023,7 @@ export const Join: MessageFns<Join> = {
     message.oneProcess = object.oneProcess ?? false;
     message.opensBatches = object.opensBatches ?? false;
     message.heartbeats = object.heartbeats ?? false;
+    message.acceptsLargeHeaders = object.acceptsLargeHeaders ?? false;
     return message;
   },
 };
@@ -2625,6 +2668,8 @@ function createBaseWorkRecord(): WorkRecord {
     binaryKey: undefined,
     isTombstone: false,
     hasNullKey: false,
+    partition: undefined,
+    offset: undefined,
   };
 }
 
@@ -2668,6 +2713,15 @@ export const WorkRecord: MessageFns<WorkRecord> = {
     }
     if (message.hasNullKey !== false) {
       writer.uint32(88).bool(message.hasNullKey);
+    }
+    if (message.partition !== undefined) {
+      writer.uint32(96).uint32(message.partition);
+    }
+    if (message.offset !== undefined) {
+      if (BigInt.asUintN(64, message.offset) !== message.offset) {
+        throw new globalThis.Error("value provided for field message.offset of type uint64 too large");
+      }
+      writer.uint32(104).uint64(message.offset);
     }
     return writer;
   },
@@ -2773,6 +2827,22 @@ export const WorkRecord: MessageFns<WorkRecord> = {
             message.hasNullKey = reader.bool();
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.partition = reader.uint32();
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.offset = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2803,6 +2873,8 @@ export const WorkRecord: MessageFns<WorkRecord> = {
     message.binaryKey = object.binaryKey ?? undefined;
     message.isTombstone = object.isTombstone ?? false;
     message.hasNullKey = object.hasNullKey ?? false;
+    message.partition = object.partition ?? undefined;
+    message.offset = (object.offset !== undefined && object.offset !== null) ? BigInt(object.offset) : undefined;
     return message;
   },
 };
@@ -4627,7 +4699,15 @@ export const DeleteQueueResponse: MessageFns<DeleteQueueResponse> = {
 };
 
 function createBaseReceiveRequest(): ReceiveRequest {
-  return { queue: "", limit: 0, waitMs: 0n, visibilityMs: undefined, deadLetters: false, wholeRecords: false };
+  return {
+    queue: "",
+    limit: 0,
+    waitMs: 0n,
+    visibilityMs: undefined,
+    deadLetters: false,
+    wholeRecords: false,
+    acceptsLargeHeaders: false,
+  };
 }
 
 export const ReceiveRequest: MessageFns<ReceiveRequest> = {
@@ -4655,6 +4735,9 @@ export const ReceiveRequest: MessageFns<ReceiveRequest> = {
     }
     if (message.wholeRecords !== false) {
       writer.uint32(48).bool(message.wholeRecords);
+    }
+    if (message.acceptsLargeHeaders !== false) {
+      writer.uint32(56).bool(message.acceptsLargeHeaders);
     }
     return writer;
   },
@@ -4720,6 +4803,14 @@ export const ReceiveRequest: MessageFns<ReceiveRequest> = {
             message.wholeRecords = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.acceptsLargeHeaders = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4745,6 +4836,7 @@ export const ReceiveRequest: MessageFns<ReceiveRequest> = {
       : undefined;
     message.deadLetters = object.deadLetters ?? false;
     message.wholeRecords = object.wholeRecords ?? false;
+    message.acceptsLargeHeaders = object.acceptsLargeHeaders ?? false;
     return message;
   },
 };

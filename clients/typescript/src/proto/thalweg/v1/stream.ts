@@ -111,9 +111,20 @@ export interface StreamSettings {
   video: VideoSettings | undefined;
   keepLocalSeconds: bigint;
   partitions: number;
+  kafka: KafkaSettings | undefined;
 }
 
 export interface StreamSettings_TagsEntry {
+  key: string;
+  value: string;
+}
+
+export interface KafkaSettings {
+  values: { [key: string]: string };
+  explicit: string[];
+}
+
+export interface KafkaSettings_ValuesEntry {
   key: string;
   value: string;
 }
@@ -547,6 +558,7 @@ function createBaseStreamSettings(): StreamSettings {
     video: undefined,
     keepLocalSeconds: 0n,
     partitions: 0,
+    kafka: undefined,
   };
 }
 
@@ -604,6 +616,9 @@ export const StreamSettings: MessageFns<StreamSettings> = {
     }
     if (message.partitions !== 0) {
       writer.uint32(104).uint32(message.partitions);
+    }
+    if (message.kafka !== undefined) {
+      KafkaSettings.encode(message.kafka, writer.uint32(114).fork()).join();
     }
     return writer;
   },
@@ -748,6 +763,14 @@ export const StreamSettings: MessageFns<StreamSettings> = {
             message.partitions = reader.uint32();
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.kafka = KafkaSettings.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -794,6 +817,9 @@ export const StreamSettings: MessageFns<StreamSettings> = {
       ? BigInt(object.keepLocalSeconds)
       : 0n;
     message.partitions = object.partitions ?? 0;
+    message.kafka = (object.kafka !== undefined && object.kafka !== null)
+      ? KafkaSettings.fromPartial(object.kafka)
+      : undefined;
     return message;
   },
 };
@@ -859,6 +885,151 @@ export const StreamSettings_TagsEntry: MessageFns<StreamSettings_TagsEntry> = {
   },
   fromPartial(object: DeepPartial<StreamSettings_TagsEntry>): StreamSettings_TagsEntry {
     const message = createBaseStreamSettings_TagsEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
+    return message;
+  },
+};
+
+function createBaseKafkaSettings(): KafkaSettings {
+  return { values: {}, explicit: [] };
+}
+
+export const KafkaSettings: MessageFns<KafkaSettings> = {
+  encode(message: KafkaSettings, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    globalThis.Object.entries(message.values).forEach(([key, value]: [string, string]) => {
+      KafkaSettings_ValuesEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
+    });
+    for (const v of message.explicit) {
+      writer.uint32(18).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KafkaSettings {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKafkaSettings();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            const entry1 = KafkaSettings_ValuesEntry.decode(reader, reader.uint32());
+            if (entry1.value !== undefined) {
+              message.values[entry1.key] = entry1.value;
+            }
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.explicit.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<KafkaSettings>): KafkaSettings {
+    return KafkaSettings.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<KafkaSettings>): KafkaSettings {
+    const message = createBaseKafkaSettings();
+    message.values = (globalThis.Object.entries(object.values ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    message.explicit = object.explicit?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseKafkaSettings_ValuesEntry(): KafkaSettings_ValuesEntry {
+  return { key: "", value: "" };
+}
+
+export const KafkaSettings_ValuesEntry: MessageFns<KafkaSettings_ValuesEntry> = {
+  encode(message: KafkaSettings_ValuesEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KafkaSettings_ValuesEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKafkaSettings_ValuesEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<KafkaSettings_ValuesEntry>): KafkaSettings_ValuesEntry {
+    return KafkaSettings_ValuesEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<KafkaSettings_ValuesEntry>): KafkaSettings_ValuesEntry {
+    const message = createBaseKafkaSettings_ValuesEntry();
     message.key = object.key ?? "";
     message.value = object.value ?? "";
     return message;
