@@ -4,16 +4,18 @@
 //! Holds: generations are revisions of the catalog, so that a group that is moved, or is created again under the same
 //! name, has a higher one than before.
 
+pub(crate) mod kafka;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
-use crate::jobs::Job;
+use crate::jobs::{self, JOBS_MAX, Job};
 use crate::{Refusal, Stream, tags};
 
-/// Most consumer groups of one stream.
+/// Most consumer groups of one stream, apart from jobs and the groups of Kafka's clients.
 pub(crate) const GROUPS_MAX: usize = 100;
 /// Most characters of a group's name; at least one.
 pub(crate) const GROUP_NAME_CHARS_MAX: usize = 128;
@@ -25,7 +27,7 @@ const CLOCKS_DIFFER_MS: u64 = 1_000;
 /// A consumer group of a stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConsumerGroup {
-    /// 1 to 128 characters of `[a-zA-Z0-9_.-]`, unique in the stream.
+    /// 1 to 128 characters of `[a-zA-Z0-9_.-]`, unique in the stream. The name of a Kafka group is almost any text.
     pub name: String,
     /// Positions of an earlier generation are void.
     pub generation: u64,
@@ -69,17 +71,39 @@ fn shard_starts(handled: &HandledRecords, generation: u64) -> BTreeMap<ShardId, 
     handled.iter().map(|(shard, after)| (*shard, GroupShardStart { generation, after: *after })).collect()
 }
 
-impl Stream {
-    /// Whether no further consumer group can be created. Those of jobs do not count.
-    pub fn has_most_groups(&self) -> bool {
-        self.groups.values().filter(|group| group.job.is_none()).count() >= GROUPS_MAX
+/// Checks the names and the number of the groups in a stream's definition, which comes from a file.
+pub(crate) fn check_saved(groups: &[ConsumerGroup]) -> Result<(), Refusal> {
+    let (of_kafka, of_workers): (Vec<_>, Vec<_>) =
+        groups.iter().filter(|group| group.job.is_none()).partition(|group| group.is_kafka);
+    let job_count = groups.len() - of_kafka.len() - of_workers.len();
+    if of_workers.len() > GROUPS_MAX || of_kafka.len() > kafka::KAFKA_GROUPS_MAX || job_count > JOBS_MAX {
+        return Err(Refusal::Definition { problem: "it has too many consumer groups".to_owned() });
     }
+    groups.iter().try_for_each(|group| match &group.job {
+        Some(job) => jobs::check_group_name(job.kind, &group.name),
+        None if group.is_kafka => kafka::check_kafka_group_name(&group.name),
+        None => check_name(&group.name),
+    })
+}
+
+/// Whether nodes below feature level 5 would refuse the names or the number of these groups.
+pub(crate) fn exceed_former_limits(groups: &[ConsumerGroup]) -> bool {
+    let mut of_applications = groups.iter().filter(|group| group.job.is_none());
+    of_applications.clone().count() > GROUPS_MAX || of_applications.any(|group| check_name(&group.name).is_err())
 }
 
 impl ConsumerGroup {
     /// For how long the records of `stream` stay if this group has not done them.
     pub fn keeps_records_ms(&self, stream: &Stream) -> u64 {
         stream.retention_ms() + self.job.as_ref().map_or(0, |job| job.hold_ms)
+    }
+
+    /// The arrival time from which records count as lag where the group has no position; `None` for the oldest.
+    ///
+    /// A group of Kafka is created by its first commit, which says nothing about the other partitions. Unless an operator
+    /// has moved it, all their records are unread.
+    pub fn unread_since(&self) -> Option<UnixMillis> {
+        self.since.filter(|_| !self.is_kafka || self.first_start.is_some())
     }
 
     /// A group that no catalog has. No shard has a position for it, so all records wait.

@@ -2,7 +2,7 @@
 
 use thalweg_types::{SequenceNumber, ShardId, StreamName, UnixMillis};
 
-use crate::groups::{GROUPS_MAX, HandledRecords, check_name};
+use crate::groups::{HandledRecords, check_name};
 use crate::{Applied, Catalog, ConsumerGroup, GroupStart, Outcome, Refusal, tags};
 
 impl Catalog {
@@ -26,10 +26,7 @@ impl Catalog {
             }
             Some(group) if group.is_created_by(start) => return Ok(Applied::Unchanged),
             Some(_) => return Err(Refusal::GroupExists { stream: stream_name.clone(), group: name.to_owned() }),
-            None if stream.has_most_groups() => {
-                return Err(Refusal::GroupLimit { stream: stream_name.clone(), limit: GROUPS_MAX });
-            }
-            None => {}
+            None => stream.check_group_count(false, self.feature_level)?,
         }
         let group = ConsumerGroup { filter, ..ConsumerGroup::created(name, (start, handled), generation, now) };
         self.stream_mut(stream_name)?.groups.insert(name.to_owned(), group);

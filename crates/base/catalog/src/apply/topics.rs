@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use thalweg_types::{ShardId, StreamId, StreamName, UnixMillis};
 
-use crate::{Applied, Catalog, GroupStart, HandledRecords, Outcome, Refusal, Shard, ShardState};
+use crate::groups::kafka::check_kafka_group_name;
+use crate::{Applied, Catalog, ConsumerGroup, GroupStart, HandledRecords, Outcome, Refusal, Shard, ShardState};
 
 impl Catalog {
     pub(super) fn inherit_offsets(
@@ -27,14 +28,17 @@ impl Catalog {
         Ok(Applied::Changed)
     }
 
-    /// Partitions without a commit count as read up to now, so that a group is not behind by what it never wanted.
+    /// The start of the group has no effect until an operator moves it: clients decide where to begin without a commit.
     pub(super) fn create_kafka_group(&mut self, stream: &StreamName, name: &str, now: UnixMillis) -> Outcome {
-        match self.serving_stream(stream)?.groups.get(name) {
+        check_kafka_group_name(name)?;
+        let found = self.serving_stream(stream)?;
+        match found.groups.get(name) {
             Some(group) if group.is_kafka => return Ok(Applied::Unchanged),
             Some(_) => return Err(Refusal::GroupProtocol { stream: stream.clone(), group: name.to_owned() }),
-            None => self.create_group(stream, name, (GroupStart::Latest, &HandledRecords::new()), None, now)?,
-        };
-        self.stream_mut(stream)?.groups.entry(name.to_owned()).and_modify(|group| group.is_kafka = true);
+            None => found.check_group_count(true, self.feature_level)?,
+        }
+        let group = ConsumerGroup::created(name, (GroupStart::Latest, &HandledRecords::new()), self.revision + 1, now);
+        self.stream_mut(stream)?.groups.insert(name.to_owned(), ConsumerGroup { is_kafka: true, ..group });
         Ok(Applied::Changed)
     }
 }
