@@ -7,7 +7,8 @@
 //! ```
 //! A front reads the credentials of its protocol, and says which actions a call needs on which [`Resources`].
 //! [`Access::authorize`] decides. Read in this order: [`Access`], [`authorize`], [`rule`], [`policy`]. [`named`] decides
-//! about single functions and places, [`lists`] about the entries of lists, and [`open_calls`] when a call has to end.
+//! about single functions and places, [`worker_groups`] about Kafka groups without topics, [`lists`] about the entries of
+//! lists, and [`open_calls`] when a call has to end.
 //!
 //! Holds: the Kinesis API, the Firehose API and gRPC reach the rule only through [`Access::authorize`], so they decide
 //! alike. A decision uses only this node's catalog, and calls no other node.
@@ -29,6 +30,7 @@ mod replay;
 mod rule;
 mod tables;
 mod voucher;
+mod worker_groups;
 
 pub use access::{Access, AccessConfig, Auth};
 pub use audit::{AuditedCall, cut_for_log, request_id};

@@ -97,17 +97,22 @@ fn key_allows(key: &AccessKey, action: &str, stream: Option<&StreamName>) -> boo
         return administers(key);
     }
     let reaches_beyond_its_stream = reaches_beyond_its_stream(action);
-    // The names are checked apart from this.
-    let is_for_some_names = key.named_rights().any(|(named, _)| named == action);
-    let action = action.to_ascii_lowercase();
-    let fits = |pattern: &String| matches(&pattern.to_ascii_lowercase(), &action);
-    let names_action = key.allowed.as_ref().map(|patterns| is_for_some_names || patterns.iter().any(fits));
+    let names_action = names_action(key, action);
     match (&key.streams, stream) {
         (None, _) => names_action.unwrap_or(true),
         // Such an action may be about all streams, as ListStreams is.
         (Some(_), None) => names_action.unwrap_or(false),
         (Some(_), Some(stream)) => names_action.unwrap_or(!reaches_beyond_its_stream) && has_stream(key, stream),
     }
+}
+
+/// Whether the actions of a key include this one; `None` if the key has no list of actions.
+pub(crate) fn names_action(key: &AccessKey, action: &str) -> Option<bool> {
+    // The names are checked apart from this.
+    let is_for_some_names = key.named_rights().any(|(named, _)| named == action);
+    let action = action.to_ascii_lowercase();
+    let fits = |pattern: &String| matches(&pattern.to_ascii_lowercase(), &action);
+    key.allowed.as_ref().map(|patterns| is_for_some_names || patterns.iter().any(fits))
 }
 
 pub(crate) fn administers(key: &AccessKey) -> bool {
