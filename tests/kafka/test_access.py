@@ -5,11 +5,13 @@ from contextlib import closing
 from dataclasses import replace
 
 import pytest
+from confluent_kafka import KafkaError
 from confluent_kafka.admin import NewTopic
 
 from brokers import KEY, Brokers, Topic, grouped, numbered, record_of, refusal, take, texts
 from cluster import PATIENCE_SECONDS, eventually
 from programs import java, lines, output
+from test_groups import join_as_worker
 
 AUDIT = "thalweg::audit"
 RECORDS = numbered(range(30))
@@ -138,6 +140,17 @@ def test_a_key_that_may_write_may_not_read_and_the_reverse(topic):
 
     audited(topic, write, reader[0], topic.name, "kafka:Produce")
     audited(topic, read, writer[0], topic.name, "kafka:Fetch")
+
+
+def test_a_worker_group_needs_its_own_right_and_a_name_within_the_streams_of_the_key(topic):
+    def error(allowed, group):
+        worker = login(topic, new_key(topic, allowed), "PLAIN", "SASL_PLAINTEXT")
+        return int.from_bytes(join_as_worker(worker, group, 1_000)[:2])
+
+    denied = KafkaError.GROUP_AUTHORIZATION_FAILED
+    assert error("read,consume,CreateGroup", topic.name) == denied
+    assert error("*", "another-team") == denied
+    assert error("JoinWorkerGroup", topic.name) == 0
 
 
 def test_a_connection_ends_with_its_key(topic):

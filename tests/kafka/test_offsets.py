@@ -172,10 +172,16 @@ def test_a_seek_right_after_the_first_commit_makes_the_member_read_again(topic):
         assert sorted(map(record_of, take(member, len(written)))) == sorted(written)
 
 
-def test_a_commit_of_the_number_for_the_earliest_offset_counts_as_the_start(topic):
+def test_a_commit_of_the_number_for_the_earliest_offset_comes_back_as_it_is(topic):
     """KafkaJS resets a group in this way. librdkafka would not send the number."""
     fill(topic, 3)
     commit(topic, 3)
+    split(topic)
+    first = kafka.TopicPartition(topic.name, 0)
     with closing(kafka.KafkaConsumer(bootstrap_servers=topic.cluster.servers, group_id=topic.name)) as consumer:
-        consumer.commit({kafka.TopicPartition(topic.name, 0): kafka.OffsetAndMetadata(-2, "", -1)})
-    assert topic.committed() == dict.fromkeys(range(topic.partitions), 3) | {0: 0}
+        consumer.commit({first: kafka.OffsetAndMetadata(-2, "", -1)})
+    with topic.consumer() as consumer:
+        places = consumer.committed(topic.each_partition(), PATIENCE_SECONDS)
+    assert [place.offset for place in places] == [-2] + [3] * (topic.partitions - 1)
+    [described] = topic.cluster.run("group", "describe", topic.name, topic.name)
+    assert described["records_behind"] == 3

@@ -1,4 +1,4 @@
-//! Consumer groups in Kafka's classic protocol.
+//! Groups in Kafka's classic protocol.
 //!
 //! ```text
 //!   members ──► the leader of the controller, which keeps them in memory ([`group`], [`membership`])
@@ -7,40 +7,45 @@
 //! One of the members assigns the partitions; the coordinator only passes that on. With its first commit in a stream, a group
 //! becomes a consumer group of that stream, which commands, health and backups know.
 //!
+//! The members of a *worker group*, such as those of Kafka Connect, read no topic and only elect a leader. Such a group exists
+//! only in memory.
+//!
 //! Holds: a new coordinator takes over the members that report to it, and lets them commit before the partitions are assigned
 //! anew. So its change makes no member read a record twice.
 
 mod admin;
 mod commits;
+mod delete_offsets;
+mod expiry;
 mod group;
 mod membership;
+mod refused;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_catalog::{Catalog, CatalogOperation};
 use thalweg_memory::Share;
 use thalweg_types::{Partition, StreamName, UnixMillis};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use crate::Kafka;
-use crate::failure::{Code, Result};
+use crate::failure::{Code, Failure, Result};
 use crate::wire::consumer::assigned_partitions;
-use group::{Group, Now};
+use expiry::LastUse;
+use group::{Group, Now, TAKEOVER};
+pub use refused::RefusedCommit;
+use refused::RefusedCommits;
 
 /// How often the timeouts of members are checked, while there are any.
 const TICK: Duration = Duration::from_millis(100);
-/// For this long, members of the last coordinator may still turn up. Their sessions are shorter by default.
-const TAKEOVER: Duration = Duration::from_secs(60);
 const GROUPS_MAX: usize = 10_000;
 /// The memory of all members, with their subscriptions and assignments.
 const MEMBER_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// A group is deleted after this time without members and commits, as in Kafka, or after the retention if that is longer.
-const UNUSED_MS: u64 = 7 * 24 * 3_600_000;
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(3_600);
+/// If the timeouts were not checked for this long, the process was frozen, and another node may be the coordinator by now.
+const STALL: Duration = Duration::from_secs(3);
 /// 2026-01-01, from which generations count seconds.
 const GENERATIONS_SINCE_SECS: u64 = 1_767_225_600;
 
@@ -59,8 +64,10 @@ struct Tenure {
     groups: BTreeMap<String, Group>,
     /// The groups that have lost their last member during the takeover.
     emptied: BTreeSet<String>,
-    /// When each group of the catalog was last used, as far as this node has seen.
-    used: BTreeMap<String, Instant>,
+    /// When the timeouts were last checked, or the first group received a member.
+    ticked: Instant,
+    used: LastUse,
+    refused: RefusedCommits,
 }
 
 impl Default for Coordinator {
@@ -99,13 +106,36 @@ impl Kafka {
         members.ok()
     }
 
+    /// The groups whose commits fail for a lasting reason; `None` if this node is not the coordinator.
+    pub fn refused_commits(&self) -> Option<Vec<RefusedCommit>> {
+        let catalog = self.parts.node.catalog.borrow().clone();
+        let tenure = self.coordinator.tenure.lock();
+        let recent = tenure.as_ref()?.refused.recent(self.parts.node.clock.now());
+        Some(recent.filter(|refused| catalog.stream(&refused.stream).is_some()).cloned().collect())
+    }
+
+    /// Records the outcome of a commit for [`Kafka::refused_commits`].
+    fn note_commit(&self, stream: &StreamName, group: &str, failure: Option<&Failure>) {
+        let mut tenure = self.coordinator.tenure.lock();
+        let Some(tenure) = tenure.as_mut() else { return };
+        match failure {
+            None => tenure.refused.remove(stream, group),
+            Some(failure) if failure.code.is_transient() || failure.code == Code::UnknownTopic => {}
+            Some(failure) => tenure.refused.insert(RefusedCommit {
+                stream: stream.clone(),
+                group: group.to_owned(),
+                reason: failure.text.clone(),
+                last: self.parts.node.clock.now(),
+            }),
+        }
+    }
+
     /// Ends the sessions of silent members and deletes unused groups, whenever this node leads the controller. Never returns.
     pub async fn coordinate(self: Arc<Self>) {
         let mut leads = self.parts.node.leads_controller.clone();
         while leads.wait_for(|leads| *leads).await.is_ok() {
-            let (revision, (groups, emptied, used)) = (self.parts.node.catalog.borrow().revision(), Default::default());
-            let tenure = Tenure { since: Instant::now(), revision, groups, emptied, used };
-            *self.coordinator.tenure.lock() = Some(tenure);
+            let revision = self.parts.node.catalog.borrow().revision();
+            *self.coordinator.tenure.lock() = Some(Tenure::new(revision));
             tokio::select! {
                 biased;
                 _ = async { leads.wait_for(|leads| !*leads).await.is_ok() } => {}
@@ -120,10 +150,16 @@ impl Kafka {
     async fn watch_members(&self) {
         loop {
             self.coordinator.has_groups.notified().await;
-            while self.tick() {
+            while !self.may_be_coordinator().await || self.tick() {
                 sleep(TICK).await;
             }
         }
+    }
+
+    /// After a stall, waits for a quorum of the controller. A node that was replaced learns that in the meantime.
+    async fn may_be_coordinator(&self) -> bool {
+        let has_stalled = self.coordinator.tenure.lock().as_ref().is_some_and(Tenure::has_stalled);
+        !has_stalled || self.parts.node.confirmed_catalog().await.is_ok()
     }
 
     /// Returns whether any group has members.
@@ -131,27 +167,12 @@ impl Kafka {
         let mut tenure = self.coordinator.tenure.lock();
         let Some(tenure) = tenure.as_mut() else { return false };
         let now = self.now(tenure);
+        tenure.ticked = now.at;
         tenure.groups.values_mut().for_each(|group| group.tick(now));
         for (name, _) in tenure.groups.extract_if(.., |_, group| group.is_empty()) {
             tenure.emptied.extend((now.is_taking_over && tenure.emptied.len() < GROUPS_MAX).then_some(name));
         }
         !tenure.groups.is_empty()
-    }
-
-    async fn expire_groups(&self) {
-        loop {
-            sleep(EXPIRY_INTERVAL).await;
-            let catalog = self.parts.node.catalog.borrow().clone();
-            let unused = self.coordinator.tenure.lock().as_mut().map(|tenure| tenure.unused(&catalog, Instant::now()));
-            for (stream, group) in unused.into_iter().flatten() {
-                let deleted = (self.parts.node.change)(CatalogOperation::DeleteGroup {
-                    stream: stream.clone(),
-                    group: group.clone(),
-                })
-                .await;
-                tracing::info!(%stream, group, is_deleted = deleted.is_ok(), "a Kafka group is no longer in use");
-            }
-        }
     }
 
     fn now(&self, tenure: &Tenure) -> Now {
@@ -160,6 +181,7 @@ impl Kafka {
             at: Instant::now(),
             generation: i32::try_from(secs).unwrap_or(0),
             is_taking_over: tenure.since.elapsed() < TAKEOVER,
+            coordinator_since: tenure.since,
         }
     }
 
@@ -169,6 +191,10 @@ impl Kafka {
         let catalog = self.parts.node.catalog.borrow().clone();
         let mut tenure = self.coordinator.tenure.lock();
         let tenure = tenure.as_mut().ok_or(Code::NotCoordinator)?;
+        if tenure.has_stalled() {
+            // Requests that have waited in the sockets are from members that another coordinator may have replaced.
+            return Err(Code::CoordinatorNotAvailable.into());
+        }
         let (mut now, is_full) = (self.now(tenure), tenure.groups.len() >= GROUPS_MAX);
         let generation = |stream: &StreamName| Some(catalog.stream(stream)?.groups.get(name)?.generation);
         // A member that is taken over has not said what it reads.
@@ -190,36 +216,31 @@ impl Kafka {
                     .because(format!("the cluster already has the maximum of {GROUPS_MAX} groups with members")));
             }
             group.follow(generation);
+            if tenure.groups.is_empty() {
+                tenure.ticked = now.at;
+            }
             tenure.groups.insert(name.to_owned(), group);
             self.coordinator.has_groups.notify_one();
         }
         Ok(outcome)
     }
-
-    /// Keeps a group of the catalog from expiring.
-    fn note_use(&self, group: &str) {
-        if let Some(used) = self.coordinator.tenure.lock().as_mut().and_then(|tenure| tenure.used.get_mut(group)) {
-            *used = Instant::now();
-        }
-    }
 }
 
 impl Tenure {
-    /// The groups that have expired, each with its stream.
-    fn unused(&mut self, catalog: &Catalog, now: Instant) -> Vec<(StreamName, String)> {
-        let (before, mut unused) = (std::mem::take(&mut self.used), Vec::new());
-        for stream in catalog.streams() {
-            for group in stream.groups.values().filter(|group| group.is_kafka) {
-                let used = before
-                    .get(&group.name)
-                    .filter(|_| !self.groups.contains_key(&group.name))
-                    .map_or(now, |used| *used);
-                self.used.insert(group.name.clone(), used);
-                if now - used > Duration::from_millis(UNUSED_MS.max(stream.retention_ms())) {
-                    unused.push((stream.name.clone(), group.name.clone()));
-                }
-            }
+    fn new(revision: u64) -> Tenure {
+        let now = Instant::now();
+        Tenure {
+            since: now,
+            revision,
+            groups: BTreeMap::new(),
+            emptied: BTreeSet::new(),
+            ticked: now,
+            used: LastUse::default(),
+            refused: RefusedCommits::default(),
         }
-        unused
+    }
+
+    fn has_stalled(&self) -> bool {
+        !self.groups.is_empty() && self.ticked.elapsed() > STALL
     }
 }

@@ -2,25 +2,33 @@
 //!
 //! Holds: a caller sees the members of a group only if it has the right for each stream that they read.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{
     DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse, GroupId,
-    ListGroupsResponse,
+    ListGroupsRequest, ListGroupsResponse,
 };
+use kafka_protocol::protocol::StrBytes;
 use thalweg_access::OneOf;
 use thalweg_catalog::{Catalog, CatalogOperation};
 use thalweg_types::StreamName;
 
-use super::membership::CONSUMER;
+use super::group::CONSUMER;
 use crate::connection::Session;
 use crate::failure::{Code, Result};
 use crate::wire::text;
 
-const DELETE: &[OneOf] = &[&["DeleteGroup"]];
+pub(super) const DELETE: &[OneOf] = &[&["DeleteGroup"]];
+/// The type of all groups, as opposed to that of `group.protocol=consumer`.
+const CLASSIC: &str = "classic";
+
+/// An empty filter matches everything.
+fn matches_filter(filter: &[StrBytes], value: &str) -> bool {
+    filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(value))
+}
 
 /// The streams in which a group has commits.
 pub(super) fn streams_of<'c>(catalog: &'c Catalog, group: &'c str) -> impl Iterator<Item = &'c StreamName> {
@@ -32,28 +40,48 @@ pub(super) fn streams_of<'c>(catalog: &'c Catalog, group: &'c str) -> impl Itera
 
 impl Session {
     /// Clients ask every node. The coordinator names all groups.
-    pub(crate) fn list_groups(&self) -> ListGroupsResponse {
+    pub(crate) fn list_groups(&self, request: &ListGroupsRequest) -> ListGroupsResponse {
         let listed = self.permit(Code::ClusterDenied, &[], None).and_then(|()| self.listed_groups());
-        let group = |name| ListedGroup::default().with_group_id(GroupId(text(name))).with_protocol_type(text(CONSUMER));
         let answer = ListGroupsResponse::default().with_error_code(self.code(&listed));
-        answer.with_groups(listed.into_iter().flatten().map(group).collect())
+        let is_wanted = |group: &ListedGroup| {
+            matches_filter(&request.states_filter, &group.group_state) && matches_filter(&request.types_filter, CLASSIC)
+        };
+        answer.with_groups(listed.into_iter().flatten().filter(is_wanted).collect())
     }
 
-    fn listed_groups(&self) -> Result<BTreeSet<String>> {
+    fn listed_groups(&self) -> Result<Vec<ListedGroup>> {
         let tenure = self.front.coordinator.tenure.lock();
         let Some(tenure) = tenure.as_ref() else {
             return (self.front.parts.cluster)()
                 .controller()
-                .map(|_| BTreeSet::new())
+                .map(|_| Vec::new())
                 .ok_or(Code::CoordinatorNotAvailable.into());
         };
         let catalog = self.catalog();
-        let saved = catalog.streams().flat_map(|stream| {
-            stream.groups.values().filter(|group| group.is_kafka).map(|group| (&group.name, &stream.name))
+        let may_list = |stream: &StreamName| self.denial(&[&["ListGroups"]], Some(stream)).is_none();
+        // For each name, the protocol type and the state.
+        let mut listed = BTreeMap::new();
+        for stream in catalog.streams().filter(|stream| !stream.groups.is_empty() && may_list(&stream.name)) {
+            let saved = stream.groups.values().filter(|group| group.is_kafka);
+            listed.extend(saved.map(|group| (group.name.as_str(), (CONSUMER, "Empty"))));
+        }
+        for (name, group) in &tenure.groups {
+            let is_visible = match group.has_workers() {
+                true => self.worker_denial(name).is_none(),
+                false => listed.contains_key(name.as_str()) || group.topics().iter().any(may_list),
+            };
+            if is_visible {
+                listed.insert(name.as_str(), (group.protocol_type(), group.state().0));
+            }
+        }
+        let groups = listed.into_iter().map(|(name, (protocol_type, state))| {
+            ListedGroup::default()
+                .with_group_id(GroupId(text(name)))
+                .with_protocol_type(text(protocol_type))
+                .with_group_state(text(state))
+                .with_group_type(text(CLASSIC))
         });
-        let live = tenure.groups.iter().flat_map(|(name, group)| group.topics().iter().map(move |topic| (name, topic)));
-        let visible = saved.chain(live).filter(|(_, stream)| self.denial(&[&["ListGroups"]], Some(stream)).is_none());
-        Ok(visible.map(|(name, _)| name.clone()).collect())
+        Ok(groups.collect())
     }
 
     pub(crate) fn describe_groups(&self, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
@@ -74,6 +102,9 @@ impl Session {
                 .topics()
                 .iter()
                 .try_for_each(|stream| self.permit(Code::GroupDenied, &[&["DescribeGroup"]], Some(stream)))?;
+            if group.has_workers() {
+                self.permit_worker(name)?;
+            }
             let may_see = |stream| self.denial(&[&["DescribeGroup"]], Some(stream)).is_none();
             if group.is_empty() && !streams_of(&catalog, name).any(may_see) {
                 return Ok(DescribedGroup::default().with_group_state(text("Dead")));
@@ -88,15 +119,18 @@ impl Session {
                     .with_member_metadata(member.subscription(protocol).cloned().unwrap_or_default())
                     .with_member_assignment(member.assignment.clone())
             });
-            let described = DescribedGroup::default().with_group_state(text(state)).with_protocol_type(text(CONSUMER));
-            Ok(described.with_protocol_data(text(protocol)).with_members(members.collect()))
+            let described = DescribedGroup::default().with_group_state(text(state));
+            Ok(described
+                .with_protocol_type(text(group.protocol_type()))
+                .with_protocol_data(text(protocol))
+                .with_members(members.collect()))
         })
     }
 
     pub(crate) async fn delete_groups(&self, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
         let mut results = Vec::new();
         for name in request.groups_names {
-            let code = self.code(&self.delete_group(&name).await.map_err(|failure| failure.of_coordinator()));
+            let code = self.code(&self.delete_group(&name).await);
             results.push(DeletableGroupResult::default().with_group_id(name).with_error_code(code));
         }
         DeleteGroupsResponse::default().with_results(results)
@@ -116,9 +150,14 @@ impl Session {
             if group.is_empty() || is_foreign { Ok(()) } else { Err(Code::GroupNotEmpty.into()) }
         })?;
         for stream in &streams {
-            let deletion = CatalogOperation::DeleteGroup { stream: (*stream).clone(), group: name.to_owned() };
-            self.audited(stream, async { Ok((self.front.parts.node.change)(deletion).await?) }).await?;
+            self.delete_group_in(stream, name).await?;
         }
         if streams.is_empty() { Err(Code::GroupNotFound.into()) } else { Ok(()) }
+    }
+
+    pub(super) async fn delete_group_in(&self, stream: &StreamName, name: &str) -> Result<()> {
+        let deletion = CatalogOperation::DeleteGroup { stream: stream.clone(), group: name.to_owned() };
+        self.audited(stream, async { Ok((self.front.parts.node.change)(deletion).await?) }).await?;
+        Ok(())
     }
 }

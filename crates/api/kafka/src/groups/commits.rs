@@ -29,16 +29,18 @@ use super::admin::streams_of;
 use super::group::Identity;
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Failure, Result};
-use crate::read::{EARLIEST, Shards, Topic};
+use crate::read::{Shards, Topic};
 use crate::wire::text;
 
 /// Shards that are called at the same time.
 const CALLS_MAX: usize = 32;
+/// The offset of a partition without a commit. Any negative offset is stored and returned as it is, and is no position.
+pub(super) const NO_OFFSET: i64 = -1;
 /// Members and the tools that show lag may know the offsets.
 const KNOWS_OFFSETS: &[OneOf] = &[&["DescribeGroup", "GetRecords"]];
 
 /// The commits of one group in one topic.
-struct Commits<'s> {
+pub(super) struct Commits<'s> {
     session: &'s Session,
     topic: Topic,
     group: ConsumerGroup,
@@ -59,14 +61,20 @@ impl Session {
             let topic = allowed.clone().and_then(|()| self.readable(&catalog, &asked.name));
             let commits = checked(&topic, &asked);
             let valid = Vec::from_iter(commits.iter().flatten().cloned());
-            let saved = match topic {
+            let saved = match &topic {
                 Ok(topic) if !valid.is_empty() => {
-                    async { self.commits_to_write(topic, name).await?.write(valid).await }.await
+                    async { self.commits_to_write(topic.clone(), name).await?.write(valid).await }.await
                 }
                 _ => Ok(()),
             };
-            let partitions = asked.partitions.iter().zip(commits).map(|(partition, commit)| {
-                let code = self.code(&commit.and(saved.clone()).map_err(Failure::of_coordinator));
+            let outcomes = Vec::from_iter(commits.into_iter().map(|commit| commit.and(saved.clone())));
+            // A client notices by itself if it may not join the group or read the topic.
+            if let Ok(topic) = &topic {
+                let failure = outcomes.iter().find_map(|outcome| outcome.as_ref().err());
+                self.front.note_commit(&topic.stream.name, name, failure);
+            }
+            let partitions = asked.partitions.iter().zip(outcomes).map(|(partition, outcome)| {
+                let code = self.code(&outcome);
                 OffsetCommitResponsePartition::default()
                     .with_partition_index(partition.partition_index)
                     .with_error_code(code)
@@ -83,6 +91,7 @@ impl Session {
         self.check_group(&stream, name)?;
         if !topic.stream.groups.contains_key(name) {
             self.permit(Code::GroupDenied, &[&["CreateGroup"]], Some(&stream))?;
+            self.check_level(name).await?;
             let creation = CatalogOperation::CreateKafkaGroup { stream: stream.clone(), group: name.to_owned() };
             self.audited(&stream, async { Ok((node.change)(creation).await?) }).await?;
             let has_it =
@@ -113,25 +122,22 @@ impl Session {
             let found =
                 async { self.offsets_in(&catalog, whole.clone().map(|()| &topic)?, name, partitions.as_deref()).await }
                     .await;
-            let found = found.map_err(Failure::of_coordinator);
-            // Clients retry only if the whole answer has this code.
-            whole = whole.and(
-                found
-                    .as_ref()
-                    .err()
-                    .filter(|failure| failure.code == Code::CoordinatorLoading)
-                    .cloned()
-                    .map_or(Ok(()), Err),
-            );
+            // Clients retry only if the whole response has such a code.
+            if let Some(failure) = found.as_ref().err().filter(|failure| failure.code.is_transient()) {
+                whole = Err(failure.clone());
+            }
             let (code, mut found) = (self.code(&found), found.unwrap_or_default());
-            let partitions =
-                partitions.unwrap_or_else(|| found.keys().copied().collect()).into_iter().map(|partition| {
-                    let (offset, metadata) =
-                        found.remove(&partition).map_or((-1, String::new()), |it| (it.offset as i64, it.metadata));
-                    let answer =
-                        OffsetFetchResponsePartition::default().with_partition_index(partition).with_error_code(code);
-                    answer.with_committed_offset(offset).with_metadata(Some(text(metadata)))
-                });
+            let partitions = partitions.unwrap_or_else(|| {
+                let kept = found.iter().filter(|(_, commit)| commit.offset.cast_signed() != NO_OFFSET);
+                kept.map(|(partition, _)| *partition).collect()
+            });
+            let partitions = partitions.into_iter().map(|partition| {
+                let (offset, metadata) =
+                    found.remove(&partition).map_or((NO_OFFSET, String::new()), |it| (it.offset as i64, it.metadata));
+                let answer =
+                    OffsetFetchResponsePartition::default().with_partition_index(partition).with_error_code(code);
+                answer.with_committed_offset(offset).with_metadata(Some(text(metadata)))
+            });
             topics.push(OffsetFetchResponseTopic::default().with_partitions(partitions.collect()).with_name(topic));
         }
         OffsetFetchResponse::default().with_error_code(self.code(&whole)).with_topics(topics)
@@ -156,6 +162,7 @@ impl Session {
             Vec::from_iter(partitions.unwrap_or(&all).iter().flat_map(|partition| topic.partition(*partition)));
         let mut starts = Shards::new(self, topic.stream.clone());
         let Some(mut commits) = Commits::of(self, topic, group) else { return Ok(found) };
+        commits.learn(commits.open_shards(&partitions)).await;
         for partition in partitions {
             found.extend(commits.position(partition, &mut starts).await?.map(|commit| (i32::from(partition), commit)));
         }
@@ -163,11 +170,15 @@ impl Session {
     }
 }
 
+/// `None` for a negative offset.
+fn position_of(commit: &OffsetCommit) -> Option<u64> {
+    (commit.offset.cast_signed() >= 0).then_some(commit.offset)
+}
+
 fn checked(topic: &Result<Topic>, asked: &OffsetCommitRequestTopic) -> Vec<Result<OffsetCommit>> {
     let commits = asked.partitions.iter().map(|commit| {
         let partition = topic.as_ref().map_err(Clone::clone)?.partition(commit.partition_index)?.into();
-        // KafkaJS resets a group by committing this. Other negative offsets come back as they are, and mean no commit.
-        let offset = if commit.committed_offset == EARLIEST { 0 } else { commit.committed_offset as u64 };
+        let offset = commit.committed_offset.cast_unsigned();
         let metadata = commit.committed_metadata.as_deref().unwrap_or_default();
         match metadata.len() {
             0..=COMMIT_TEXT_BYTES_MAX => Ok(OffsetCommit { partition, offset, metadata: metadata.to_owned() }),
@@ -179,13 +190,18 @@ fn checked(topic: &Result<Topic>, asked: &OffsetCommitRequestTopic) -> Vec<Resul
 }
 
 impl<'s> Commits<'s> {
-    fn of(session: &'s Session, topic: Topic, group: &str) -> Option<Commits<'s>> {
+    pub(super) fn of(session: &'s Session, topic: Topic, group: &str) -> Option<Commits<'s>> {
         let group = topic.stream.groups.get(group).filter(|group| group.is_kafka)?.clone();
         Some(Commits { session, topic, group, known: BTreeMap::new() })
     }
 
     fn group_ref(&self, shard: ShardId) -> Option<GroupRef> {
         Some(GroupRef { group: self.group.name.clone(), generation: self.group.generation_in(shard) })
+    }
+
+    fn open_shards(&self, partitions: &[Partition]) -> BTreeSet<ShardId> {
+        let open = partitions.iter().filter_map(|partition| self.topic.stream.shards_of_partition(*partition).next());
+        open.map(|shard| shard.id).collect()
     }
 
     /// Asks those of the shards that were not asked yet.
@@ -210,7 +226,8 @@ impl<'s> Commits<'s> {
     fn closed_ahead(&self, commit: &OffsetCommit) -> Vec<ShardId> {
         let (Topic { stream, partitions }, partition) = (&self.topic, commit.partition as Partition);
         let shards = Vec::from_iter(stream.shards_of_partition(partition));
-        let ahead = shards.iter().take_while(|shard| commit.offset < shard.inherited_offset(*partitions, partition));
+        let passed = position_of(commit).unwrap_or(0);
+        let ahead = shards.iter().take_while(|shard| passed < shard.inherited_offset(*partitions, partition));
         shards.iter().skip(1).take(ahead.count() + 1).map(|shard| shard.id).collect()
     }
 
@@ -226,8 +243,7 @@ impl<'s> Commits<'s> {
                 Some(commit) if !shard.is_open() && commit.offset == start && commit.metadata.is_empty() => {
                     found = Some(commit)
                 }
-                // Negative offsets mean that there is no commit.
-                Some(commit) if commit.offset.cast_signed() < 0 => return Ok(Some(commit)),
+                Some(commit) if position_of(&commit).is_none() => return Ok(Some(commit)),
                 Some(commit) => return Ok(Some(OffsetCommit { offset: commit.offset.min(offset_max), ..commit })),
                 None => {}
             }
@@ -256,7 +272,7 @@ impl<'s> Commits<'s> {
         Ok(offset.map(|offset| OffsetCommit { partition: partition.into(), offset, metadata: String::new() }))
     }
 
-    async fn write(mut self, commits: Vec<OffsetCommit>) -> Result<()> {
+    pub(super) async fn write(mut self, commits: Vec<OffsetCommit>) -> Result<()> {
         let Topic { stream, partitions } = self.topic.clone();
         let (mut open, mut closed) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
         self.learn(commits.iter().flat_map(|commit| self.closed_ahead(commit)).collect()).await;
@@ -265,10 +281,11 @@ impl<'s> Commits<'s> {
             let shards = Vec::from_iter(stream.shards_of_partition(partition));
             for [child, shard] in shards.array_windows() {
                 let [start, end] = [shard, child].map(|shard| shard.inherited_offset(partitions, partition));
-                let offset = commit.offset.max(start).min(end);
+                let position = position_of(&commit);
+                let offset = position.map_or(commit.offset, |position| position.max(start).min(end));
                 match self.in_shard(shard.id, partition).await?.map(|known| known.offset) == Some(offset) {
                     // Older shards were told first. A shard without records of the partition is at its end from the start.
-                    true if commit.offset >= end && start < end => break,
+                    true if position.is_some_and(|position| position >= end) && start < end => break,
                     true => {}
                     false => closed.entry(shard.id).or_default().push(OffsetCommit {
                         partition: commit.partition,

@@ -4,7 +4,7 @@
 //!   a member comes, goes or is silent ──► Joining ── all have joined ──► Syncing ── the leader assigns ──► Stable
 //! ```
 //! Holds: a generation begins only when each member of the last one has joined again or was removed, and only members of the
-//! newest generation commit.
+//! newest generation commit. A new coordinator elects no leader of a worker group while the former leader's session may last.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,6 +17,10 @@ use tokio::time::Instant;
 
 use crate::failure::{Code, Failure, Result};
 
+/// The protocol type of consumers. Groups of any other type are worker groups.
+pub(super) const CONSUMER: &str = "consumer";
+/// For this long, members of the last coordinator may still turn up. Their sessions are shorter by default.
+pub(super) const TAKEOVER: Duration = Duration::from_secs(60);
 /// A new group waits this long after each arrival, because members often start together.
 const GATHERING: Duration = Duration::from_millis(300);
 /// And at most this long. The members of the last coordinator get it whole: their heartbeats are 3 s apart by default.
@@ -24,6 +28,13 @@ const GATHERING_MAX: Duration = Duration::from_secs(5);
 /// The timeouts of a member that has only sent heartbeats to this coordinator. They are the defaults of Java's client.
 const ADOPTED_SESSION: Duration = Duration::from_secs(45);
 const ADOPTED_REBALANCE: Duration = Duration::from_secs(300);
+/// The session of an adopted member until it proves to be alive: two heartbeats by default. When its own session expires,
+/// librdkafka discards its member id, but still delivers the requests that it has queued under that id.
+const PROBATION_SESSION: Duration = Duration::from_secs(6);
+/// Queued requests arrive together, so a heartbeat this long after the adoption is from a live member.
+const PROOF_OF_LIFE: Duration = Duration::from_secs(1);
+/// How far the generation that an adopted member reports may be ahead of the clock, and still count.
+const GENERATION_LEAD_MAX: i32 = 86_400;
 /// What a member takes beside its texts.
 const MEMBER_BYTES: usize = 1024;
 
@@ -35,6 +46,8 @@ pub(super) struct Now {
     pub(super) generation: i32,
     /// Whether members of an earlier coordinator may still turn up.
     pub(super) is_taking_over: bool,
+    /// When this node became the coordinator.
+    pub(super) coordinator_since: Instant,
 }
 
 /// The member and the generation that a request names.
@@ -55,6 +68,8 @@ pub(super) struct Member {
     pub(super) joined: UnixMillis,
     pub(super) session: Duration,
     pub(super) rebalance: Duration,
+    /// [`CONSUMER`], `connect` or any other name. Empty for an adopted member, like its protocols.
+    pub(super) protocol_type: String,
     /// The ways to assign partitions that it knows, best first, each with its subscription.
     pub(super) protocols: Vec<(String, Bytes)>,
     pub(super) topics: BTreeSet<StreamName>,
@@ -75,6 +90,8 @@ struct Seat {
     member: Member,
     heard: Instant,
     waiting: Option<Waiting>,
+    /// When it was taken over from the last coordinator; `None` once it has joined.
+    adopted: Option<Instant>,
     memory: Reservation,
 }
 
@@ -95,6 +112,8 @@ pub(super) struct Group {
     phase: Phase,
     /// 0 until this coordinator has begun one, or has dismissed the members.
     generation: i32,
+    /// The highest generation that an adopted member has reported. Connect and sticky assignors compare generations.
+    adopted_generation: i32,
     protocol: String,
     leader: String,
     /// The generation of the group in each stream that has it.
@@ -111,6 +130,7 @@ impl Member {
         // The subscriptions are in memory as bytes, and as names here and in the group.
         let protocols: usize = self.protocols.iter().map(|(name, subscription)| name.len() + subscription.len()).sum();
         MEMBER_BYTES
+            + self.protocol_type.len()
             + protocols
             + 128 * self.topics.len()
             + self.instance.as_ref().map_or(0, String::len)
@@ -143,6 +163,7 @@ impl Group {
             seats,
             phase: Phase::Stable,
             generation: 0,
+            adopted_generation: 0,
             protocol,
             leader,
             stream_generations,
@@ -162,6 +183,21 @@ impl Group {
 
     pub(super) fn topics(&self) -> &BTreeSet<StreamName> {
         &self.topics
+    }
+
+    /// The protocol type that its members share.
+    pub(super) fn protocol_type(&self) -> &str {
+        let joined = self.seats.values().find(|seat| seat.adopted.is_none());
+        joined.map_or(CONSUMER, |seat| seat.member.protocol_type.as_str())
+    }
+
+    pub(super) fn has_workers(&self) -> bool {
+        self.protocol_type() != CONSUMER
+    }
+
+    /// Whether a member subscribes to the topic, or has not reported its subscription yet.
+    pub(super) fn may_read(&self, topic: &StreamName) -> bool {
+        self.seats.values().any(|seat| seat.adopted.is_some() || seat.member.topics.contains(topic))
     }
 
     /// Its state in Kafka's words, and its protocol.
@@ -216,6 +252,12 @@ impl Group {
             self.members()
                 .filter(|(other, it)| *other != id && Some(*other) != twin.as_ref() && !it.protocols.is_empty())
         };
+        if let Some((_, other)) = others().find(|(_, other)| other.protocol_type != member.protocol_type) {
+            return Err(Code::InconsistentProtocol.because(format!(
+                "the group has members of protocol type {:?}: use another `group.id`",
+                other.protocol_type
+            )));
+        }
         if !member.protocols.iter().any(|(name, _)| others().all(|(_, other)| other.subscription(name).is_some())) {
             return Err(Code::InconsistentProtocol
                 .because("the members of a group need a common `partition.assignment.strategy`"));
@@ -230,7 +272,7 @@ impl Group {
                 member.assignment = former.member.assignment;
                 former.memory.resize(member.assignment.len());
                 memory.merge(former.memory);
-                self.seats.insert(id.to_owned(), Seat { member, heard: now.at, waiting: None, memory });
+                self.seats.insert(id.to_owned(), Seat { member, heard: now.at, waiting: None, adopted: None, memory });
                 if self.leader == former_id {
                     id.clone_into(&mut self.leader);
                 }
@@ -246,9 +288,16 @@ impl Group {
         if self.generation == 0 {
             let may_have_heirs = now.is_taking_over && !self.stream_generations.is_empty();
             self.gather(now.at + if may_have_heirs { GATHERING_MAX } else { GATHERING });
+            if now.is_taking_over && member.protocol_type != CONSUMER {
+                // No commit check fences a worker. The former leader acts until it notices that its session has expired,
+                // and then needs a moment to arrive here. Workers of a group share their timeouts.
+                let wait = (member.session + GATHERING_MAX).min(member.rebalance).min(TAKEOVER);
+                self.postpone(now.coordinator_since + wait);
+            }
         }
         self.topics.extend(member.topics.iter().cloned());
-        self.seats.insert(id.to_owned(), Seat { member, heard: now.at, waiting: Some(Waiting::Join(answer)), memory });
+        let waiting = Some(Waiting::Join(answer));
+        self.seats.insert(id.to_owned(), Seat { member, heard: now.at, waiting, adopted: None, memory });
         self.end_joining(now);
         Ok(joined)
     }
@@ -285,6 +334,11 @@ impl Group {
 
     pub(super) fn heartbeat(&mut self, from: Identity<'_>, now: Now) -> Result<()> {
         self.hear(from, now)?;
+        if let Some(seat) = self.seats.get_mut(from.member)
+            && seat.adopted.is_some_and(|adopted| now.at >= adopted + PROOF_OF_LIFE)
+        {
+            seat.member.session = ADOPTED_SESSION;
+        }
         if matches!(self.phase, Phase::Joining { .. }) { Err(Code::Rebalancing.into()) } else { Ok(()) }
     }
 
@@ -346,11 +400,14 @@ impl Group {
     /// Takes over a member of the last coordinator. It may commit, and then has to join.
     fn adopt(&mut self, from: Identity<'_>, now: Now) -> Result<()> {
         let instance = from.instance.map(str::to_owned);
-        let member = Member { instance, session: ADOPTED_SESSION, rebalance: ADOPTED_REBALANCE, ..Member::default() };
+        let member = Member { instance, session: PROBATION_SESSION, rebalance: ADOPTED_REBALANCE, ..Member::default() };
         let memory = self.memory.try_reserve(member.bytes() + from.member.len()).ok_or_else(no_memory)?;
         self.rebalance(now);
         self.gather(now.at + GATHERING_MAX);
-        self.seats.insert(from.member.to_owned(), Seat { member, heard: now.at, waiting: None, memory });
+        let generation = from.generation.min(now.generation.saturating_add(GENERATION_LEAD_MAX));
+        self.adopted_generation = self.adopted_generation.max(generation);
+        let seat = Seat { member, heard: now.at, waiting: None, adopted: Some(now.at), memory };
+        self.seats.insert(from.member.to_owned(), seat);
         Ok(())
     }
 
@@ -365,8 +422,14 @@ impl Group {
     }
 
     fn gather(&mut self, until: Instant) {
-        if let Phase::Joining { since, not_before } = &mut self.phase {
-            *not_before = until.min(*since + GATHERING_MAX).max(*not_before);
+        if let Phase::Joining { since, .. } = self.phase {
+            self.postpone(until.min(since + GATHERING_MAX));
+        }
+    }
+
+    fn postpone(&mut self, until: Instant) {
+        if let Phase::Joining { not_before, .. } = &mut self.phase {
+            *not_before = until.max(*not_before);
         }
     }
 
@@ -384,7 +447,7 @@ impl Group {
         let is_common = |name: &&String| self.members().all(|(_, member)| member.subscription(name).is_some());
         let common = self.seats[&self.leader].member.protocols.iter().map(|(name, _)| name).find(is_common);
         self.protocol = common.cloned().unwrap_or_default();
-        self.generation = self.generation.saturating_add(1).max(now.generation);
+        self.generation = self.generation.max(self.adopted_generation).saturating_add(1).max(now.generation);
         self.phase = Phase::Syncing { since: now.at };
         self.topics = self.members().flat_map(|(_, member)| member.topics.iter().cloned()).collect();
         self.stream_generations.retain(|stream, _| self.topics.contains(stream));

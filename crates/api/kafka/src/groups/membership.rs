@@ -1,7 +1,7 @@
 //! The requests with which members find their coordinator, join, stay and leave.
 //!
 //! The name of a group belongs to the whole cluster. Holds: a caller takes part in a group only if it may read all streams
-//! that any member subscribes to.
+//! that any member subscribes to. A worker group has no subscriptions, and needs a right of its own.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -15,25 +15,25 @@ use kafka_protocol::messages::{
     JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
 use thalweg_access::{READ_RECORDS, cut_for_log};
-use thalweg_catalog::{Refusal, check_group_name};
+use thalweg_catalog::{FeatureLevel, Refusal, check_kafka_group_name, kafka_group_level};
 use thalweg_types::StreamName;
 
-use super::group::{Group, Identity, Joined, Member, Now};
+use super::group::{CONSUMER, Group, Identity, Joined, Member, Now};
 use crate::connection::{Session, stream_name};
 use crate::failure::{Code, Failure, Result};
-use crate::metadata::{broker_id, host_and_port};
+use crate::metadata::broker_id;
 use crate::wire::consumer::subscribed_topics;
 use crate::wire::text;
 
-pub(super) const CONSUMER: &str = "consumer";
 /// Kafka's upper bound.
 const SESSION_MS: RangeInclusive<i32> = 1_000..=1_800_000;
 const MEMBER_ID_BYTES_MAX: usize = 512;
+const PROTOCOL_TYPE_BYTES_MAX: usize = 255;
 /// From this version on, a new member first asks for its id. So a join that is repeated does not make two members.
 const ASKS_FOR_ID_SINCE: i16 = 4;
 
 pub(super) fn check_name(group: &str) -> Result<()> {
-    check_group_name(group).map_err(|refusal| Code::InvalidGroupId.because(refusal.to_string()))
+    check_kafka_group_name(group).map_err(|refusal| Code::InvalidGroupId.because(refusal.to_string()))
 }
 
 impl Session {
@@ -46,15 +46,14 @@ impl Session {
             // This is the only answer about a group that has room for a text.
             check_name(&request.key)?;
             let cluster = (self.front.parts.cluster)();
-            let leader = cluster.nodes().into_iter().find(|(node, _)| Some(*node) == cluster.controller());
+            let leader = self.brokers(&*cluster).into_iter().find(|broker| Some(broker.node) == cluster.controller());
             leader.ok_or_else(|| Code::CoordinatorNotAvailable.because("the controller has no leader"))
         };
         let found = found();
         let (code, why) = self.code_and_text(&found);
         let answer = FindCoordinatorResponse::default().with_error_code(code).with_error_message(why);
-        let Ok((node, address)) = found else { return answer.with_node_id(BrokerId(-1)).with_port(-1) };
-        let (host, port) = host_and_port(&address);
-        answer.with_node_id(broker_id(node)).with_host(text(host)).with_port(port)
+        let Ok(broker) = found else { return answer.with_node_id(BrokerId(-1)).with_port(-1) };
+        answer.with_node_id(broker_id(broker.node)).with_host(text(broker.host)).with_port(broker.port)
     }
 
     /// Runs a step of a group in which the caller may take part.
@@ -63,8 +62,26 @@ impl Session {
         check_name(name)?;
         self.front.with_group(name, |group, now| {
             group.topics().iter().try_for_each(|topic| self.permit(Code::GroupDenied, READ_RECORDS, Some(topic)))?;
+            if group.has_workers() {
+                self.permit_worker(name)?;
+            }
             step(group, now)
         })
+    }
+
+    /// Why the caller may not take part in a worker group of this name.
+    pub(super) fn worker_denial(&self, name: &str) -> Option<String> {
+        match self.caller() {
+            Ok(caller) => self.front.parts.access.authorize_worker_group(&caller?, name).err(),
+            Err(why) => Some(why.to_owned()),
+        }
+    }
+
+    /// Fails if there is such a denial, and writes it to the audit log.
+    pub(super) fn permit_worker(&self, name: &str) -> Result<()> {
+        let Some(why) = self.worker_denial(name) else { return Ok(()) };
+        self.audit(None, Err(&why));
+        Err(Code::GroupDenied.because(why))
     }
 
     pub(crate) async fn join_group(&self, request: JoinGroupRequest) -> JoinGroupResponse {
@@ -74,7 +91,7 @@ impl Session {
             false => request.member_id.to_string(),
         };
         let joined = async {
-            let member = self.member(&request)?;
+            let member = self.member(&request).await?;
             let asks_for_id = is_new && self.version >= ASKS_FOR_ID_SINCE && member.instance.is_none();
             let joined = self.in_group(&request.group_id, |group, now| match asks_for_id {
                 true => Err(Code::MemberIdRequired.into()),
@@ -97,16 +114,21 @@ impl Session {
             .with_members(members.collect())
     }
 
-    /// The member that a request describes, if it may read its topics in this group.
-    fn member(&self, request: &JoinGroupRequest) -> Result<Member> {
-        let subscriptions = request.protocols.iter().map(|protocol| subscribed_topics(&protocol.metadata));
-        let subscriptions =
-            subscriptions.collect::<Option<Vec<_>>>().filter(|_| request.protocol_type.as_str() == CONSUMER);
-        let no_consumer = || {
-            Code::InconsistentProtocol.because("only consumer groups are supported, not Kafka Connect worker groups")
+    /// The member that a request describes, if the caller may join the group as such a member.
+    async fn member(&self, request: &JoinGroupRequest) -> Result<Member> {
+        self.permit(Code::GroupDenied, &[], None)?;
+        check_name(&request.group_id)?;
+        let topics = match request.protocol_type.as_str() {
+            CONSUMER => self.subscription(request).await?,
+            other if (1..=PROTOCOL_TYPE_BYTES_MAX).contains(&other.len()) => {
+                self.permit_worker(&request.group_id)?;
+                BTreeSet::new()
+            }
+            _ => {
+                return Err(Code::InconsistentProtocol
+                    .because(format!("the protocol type must have 1 to {PROTOCOL_TYPE_BYTES_MAX} bytes")));
+            }
         };
-        let topics: BTreeSet<_> =
-            subscriptions.ok_or_else(no_consumer)?.into_iter().flatten().flat_map(stream_name).collect();
         if !SESSION_MS.contains(&request.session_timeout_ms) {
             return Err(
                 Code::InvalidSessionTimeout.because("`session.timeout.ms` must be between 1 second and 30 minutes")
@@ -114,10 +136,6 @@ impl Session {
         }
         if request.member_id.len() > MEMBER_ID_BYTES_MAX {
             return Err(Code::UnknownMember.into());
-        }
-        for topic in &topics {
-            self.permit(Code::GroupDenied, READ_RECORDS, Some(topic))?;
-            self.check_group(topic, &request.group_id)?;
         }
         let protocols = request.protocols.iter().map(|it| (it.name.to_string(), Bytes::copy_from_slice(&it.metadata)));
         let duration = |ms: i32| Duration::from_millis(ms.max(0) as u64);
@@ -132,10 +150,37 @@ impl Session {
             } else {
                 request.rebalance_timeout_ms
             }),
+            protocol_type: request.protocol_type.to_string(),
             protocols: protocols.collect(),
             topics,
             assignment: Bytes::new(),
         })
+    }
+
+    /// The topics of a consumer, if it may read them and its group can commit in them.
+    async fn subscription(&self, request: &JoinGroupRequest) -> Result<BTreeSet<StreamName>> {
+        self.check_level(&request.group_id).await?;
+        let subscriptions = request.protocols.iter().map(|protocol| subscribed_topics(&protocol.metadata));
+        let malformed = || Code::InconsistentProtocol.because("the consumer's subscription is malformed");
+        let subscriptions = subscriptions.collect::<Option<Vec<_>>>().ok_or_else(malformed)?;
+        let topics: BTreeSet<_> = subscriptions.into_iter().flatten().flat_map(stream_name).collect();
+        for topic in &topics {
+            self.permit(Code::GroupDenied, READ_RECORDS, Some(topic))?;
+            self.check_group(topic, &request.group_id)?;
+        }
+        Ok(topics)
+    }
+
+    /// Fails if nodes of an earlier release could not store a group of this name.
+    pub(super) async fn check_level(&self, group: &str) -> Result<()> {
+        let level = kafka_group_level(group);
+        if level < FeatureLevel::OWNERSHIP || self.front.parts.node.has_level(level).await {
+            return Ok(());
+        }
+        Err(Code::InvalidGroupId.because(format!(
+            "group name `{group}` needs feature level {level}: upgrade all nodes, or use 1 to 128 characters from a-z \
+             A-Z 0-9 _ . -"
+        )))
     }
 
     /// Fails if the group cannot commit in the stream. A join fails then too, because clients hide failed automatic commits.
@@ -147,11 +192,10 @@ impl Session {
                 let refusal = Refusal::GroupProtocol { stream: name.clone(), group: group.to_owned() };
                 Err(Code::InconsistentProtocol.because(refusal.to_string()))
             }
-            None if stream.has_most_groups() => Err(Code::PolicyViolation.because(format!(
-                "stream `{name}` already has the maximum number of consumer groups: remove one with `thalweg group \
-                 delete`"
-            ))),
-            _ => Ok(()),
+            Some(_) => Ok(()),
+            None => stream
+                .check_group_count(true, catalog.feature_level())
+                .map_err(|refusal| Code::PolicyViolation.because(refusal.to_string())),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Rebalances, timeouts and the change of the coordinator.
 
+use proptest::prelude::*;
+
 use super::*;
 
 struct Story {
@@ -11,7 +13,7 @@ impl Story {
     fn new() -> Story {
         Story {
             group: Group::new(Share::new(1 << 20), BTreeMap::new()),
-            now: Now { at: Instant::now(), generation: 100, is_taking_over: false },
+            now: Now { at: Instant::now(), generation: 100, is_taking_over: false, coordinator_since: Instant::now() },
         }
     }
 
@@ -25,6 +27,7 @@ impl Story {
             instance: instance.map(str::to_owned),
             session: Duration::from_secs(10),
             rebalance: Duration::from_secs(30),
+            protocol_type: CONSUMER.to_owned(),
             protocols: vec![(protocol.to_owned(), Bytes::new())],
             topics: ["t".parse().unwrap()].into(),
             ..Member::default()
@@ -34,6 +37,26 @@ impl Story {
 
     fn join(&mut self, id: &str) -> oneshot::Receiver<Result<Joined>> {
         self.join_as(id, None, "range").unwrap()
+    }
+
+    /// Joins with the default timeouts of Kafka Connect.
+    fn join_worker(&mut self, id: &str) -> Result<oneshot::Receiver<Result<Joined>>> {
+        let member = Member {
+            session: Duration::from_secs(10),
+            rebalance: Duration::from_secs(60),
+            protocol_type: "connect".to_owned(),
+            protocols: vec![("sessioned".to_owned(), Bytes::from_static(b"opaque"))],
+            ..Member::default()
+        };
+        self.group.join(id, member, false, self.now)
+    }
+
+    /// A group at a node that has just become the coordinator.
+    fn taking_over() -> Story {
+        let mut story = Story::new();
+        story.now.is_taking_over = true;
+        story.now.coordinator_since = story.now.at;
+        story
     }
 
     fn pass(&mut self, secs: u64) {
@@ -178,4 +201,85 @@ fn a_newcomer_waits_for_the_members_of_the_last_coordinator() {
     let mut of_a = story.join("a");
     story.pass(2);
     assert_eq!([&mut of_a, &mut of_new].map(|join| join.try_recv().unwrap().unwrap().members.len()), [2, 0]);
+}
+
+#[test]
+fn a_member_id_that_its_client_has_discarded_delays_the_group_for_seconds_only() {
+    let mut story = Story::taking_over();
+    assert_eq!((story.commit("ghost", 7), story.beat("ghost", 7)), (None, Some(Code::Rebalancing)));
+    let mut of_new = story.join("new");
+    story.pass(6);
+    assert_eq!(of_new.try_recv().unwrap().unwrap().members.len(), 1);
+    assert_eq!(story.commit("ghost", 7), Some(Code::UnknownMember));
+}
+
+#[test]
+fn an_adopted_member_that_keeps_sending_heartbeats_may_finish_its_work() {
+    let mut story = Story::taking_over();
+    story.beat("slow", 7);
+    let mut of_new = story.join("new");
+    story.pass(3);
+    story.beat("slow", 7);
+    story.pass(40);
+    assert_eq!(story.commit("slow", 7), None);
+    assert!(of_new.try_recv().is_err());
+}
+
+#[test]
+fn a_new_coordinator_elects_no_leader_of_workers_while_the_former_one_may_act() {
+    let mut story = Story::taking_over();
+    let mut of_b = story.join_worker("b").unwrap();
+    story.pass(12);
+    assert!(of_b.try_recv().is_err());
+    // The leader has waited for its frozen coordinator, whose clock was ahead.
+    assert_eq!(story.beat("a", 500), Some(Code::Rebalancing));
+    let mut of_a = story.join_worker("a").unwrap();
+    story.pass(3);
+    let [a, b] = [&mut of_a, &mut of_b].map(|join| join.try_recv().unwrap().unwrap());
+    assert_eq!((a.generation, b.generation, &*a.leader, &*b.leader), (501, 501, "a", "a"));
+    assert_eq!(a.members[1], ("b".to_owned(), None, Bytes::from_static(b"opaque")));
+}
+
+#[test]
+fn the_members_of_a_group_have_one_protocol_type() {
+    assert_eq!(Story::stable().join_worker("w").unwrap_err().code, Code::InconsistentProtocol);
+    let mut story = Story::new();
+    let _joined = story.join_worker("w").unwrap();
+    assert_eq!(story.group.protocol_type(), "connect");
+    assert_eq!(story.join_as("c", None, "sessioned").unwrap_err().code, Code::InconsistentProtocol);
+    story.group.leave("w", None, story.now).unwrap();
+    assert!(story.join_as("c", None, "range").is_ok() && !story.group.has_workers());
+}
+
+#[test]
+fn a_member_that_has_not_joined_yet_may_read_any_topic() {
+    let [subscribed, other] = ["t", "other"].map(|name| name.parse::<StreamName>().unwrap());
+    let stable = Story::stable().group;
+    assert!(stable.may_read(&subscribed) && !stable.may_read(&other));
+    let mut story = Story::taking_over();
+    story.beat("a", 7);
+    assert!(story.group.may_read(&other));
+}
+
+proptest! {
+    #[test]
+    fn no_member_of_the_last_coordinator_commits_once_a_new_generation_has_begun(
+        steps in prop::collection::vec((0..4u8, prop::sample::select(vec!["a", "b", "c"]), 0..8u64), 0..40),
+    ) {
+        let mut story = Story::taking_over();
+        let mut joins = Vec::new();
+        let mut has_begun = false;
+        for (step, member, secs) in steps {
+            match step {
+                0 => joins.push(story.join(member)),
+                1 => story.pass(secs),
+                2 => _ = story.beat(member, 200),
+                _ => {
+                    let is_accepted = story.commit(member, 7).is_none();
+                    prop_assert!(!(is_accepted && has_begun));
+                }
+            }
+            has_begun |= joins.iter_mut().any(|join| matches!(join.try_recv(), Ok(Ok(_))));
+        }
+    }
 }
