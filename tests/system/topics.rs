@@ -1,7 +1,9 @@
 //! Topics with real processes: an offset names the same record whatever happens to shards, nodes and sites, and the groups of
 //! Kafka's clients are saved and described like others. The few requests of Kafka's protocol are encoded by hand.
 
+mod deleted_records;
 mod offset_gap;
+mod partitions;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,8 +12,8 @@ use std::time::Duration;
 use thalweg_backup::Progress;
 use thalweg_client::readers::ReaderState;
 use thalweg_client::{
-    Client, CreateStream, Edit, GroupShardState, GroupStart, Lag, ListShards, NodeId, Partitions, Record, ShardId,
-    ShardStart, StreamName, StreamPatch, StreamSettings,
+    Client, CreateStream, Edit, GroupShardState, GroupStart, Lag, NodeId, Partitions, Record, ShardId, ShardStart,
+    StreamName, StreamPatch, StreamSettings,
 };
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1;
@@ -67,10 +69,12 @@ impl Site {
 
     /// The shards that have had a partition, from the oldest.
     async fn shards_of(&self, partition: Partition) -> Vec<v1::ShardRef> {
-        let id = self.client.streams().describe(&orders()).await.unwrap().id;
-        let shards = self.client.streams().list_shards(&orders(), ListShards::default()).await.unwrap();
-        let own = shards.into_iter().filter(|shard| PARTITIONS.within(shard.range).contains(&partition));
-        own.map(|shard| to_shard_ref(id, shard.id)).collect()
+        let source = self.client.backups().source(&orders()).await.unwrap();
+        let own = source.definition.shards.iter().filter(|shard| {
+            let layout = shard.offsets.layout.resolve(source.definition.settings.partitions);
+            layout.is_some_and(|layout| layout.within(shard.range).contains(&partition))
+        });
+        own.map(|shard| to_shard_ref(source.stream_id, shard.id)).collect()
     }
 
     /// The numbers in a partition from `offset` on, by offset; `None` if the first one has expired.
