@@ -35,7 +35,7 @@ const THIRD_FORMAT: u32 = 3;
 /// That of [patches](patch), and of backups that name one. Earlier versions would delete the bases.
 const PATCH_FORMAT: u32 = 4;
 /// That of streams whose deliveries have a mapping or a predecessor, and of topics with changed partitions or Kafka's
-/// settings. Earlier versions would restore them without these.
+/// settings, deleted records or large headers. Earlier versions would restore them without these.
 const FIFTH_FORMAT: u32 = 5;
 /// The newest one that this program reads.
 const NEWEST_FORMAT: u32 = FIFTH_FORMAT;
@@ -205,6 +205,9 @@ pub(crate) struct ShardContent {
     /// Set if the shard could not be copied completely: the time up to which the entry has all its records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) complete_until_ms: Option<u64>,
+    /// Whether the shard has had a record with large headers. Earlier versions would report its objects as damaged.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_large_headers: bool,
 }
 
 /// The oldest batch of a shard that has not been trimmed.
@@ -524,6 +527,7 @@ impl ShardContent {
             horizon: None,
             tiered: None,
             complete_until_ms: None,
+            has_large_headers: false,
         }
     }
 }
@@ -558,7 +562,7 @@ impl StreamContent {
         self.format = match definition.settings.partitions {
             _ if jobs.any(|job| job["mapping"].is_object() || job["writer"].is_string()) => FIFTH_FORMAT,
             _ if definition.is_new_in_level_5() => FIFTH_FORMAT,
-            _ if shards.iter().any(|shard| !shard.start_offsets.is_empty()) => FIFTH_FORMAT,
+            _ if shards.iter().any(|shard| !shard.start_offsets.is_empty() || shard.has_large_headers) => FIFTH_FORMAT,
             Some(_) => THIRD_FORMAT,
             None if objects.any(|object| object.keeps_headers) => THIRD_FORMAT,
             None if shards.iter().any(|shard| shard.tiered.is_some()) => SECOND_FORMAT,

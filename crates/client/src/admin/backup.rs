@@ -79,6 +79,8 @@ pub struct BatchPage {
     pub tiered: Option<TieredRecords>,
     /// The index of the shard's first batch that had headers or offsets, if any.
     pub first_extended: Option<u64>,
+    /// Whether the shard has had a record with large headers, which programs of earlier releases cannot restore.
+    pub has_large_headers: bool,
 }
 
 /// Up to where a consumer group has handled a shard.
@@ -164,6 +166,7 @@ impl From<v1::ReadResponse> for BatchPage {
             write_load: f64::from(page.write_load_percent.min(100)) / 100.0,
             tiered: page.tiered,
             first_extended: Some(page.first_extended_index).filter(|index| *index > 0),
+            has_large_headers: page.has_large_headers,
         }
     }
 }

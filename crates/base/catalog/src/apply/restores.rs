@@ -18,9 +18,9 @@ use thalweg_types::{GroupId, NodeId, SequenceNumber, ShardId, StreamId, StreamNa
 use super::reshards::successors;
 use super::streams::check_settings;
 use super::wrong_status;
-use crate::groups::{GROUPS_MAX, check_name};
+use crate::groups::check_saved;
 use crate::history_ids::first_shard_id;
-use crate::jobs::{self, JOBS_MAX, Job};
+use crate::jobs::Job;
 use crate::streams::stream::Loading;
 use crate::{
     Applied, Catalog, ConsumerGroup, FeatureLevel, Outcome, Refusal, Shard, ShardClosing, ShardDefinition, ShardState,
@@ -189,14 +189,7 @@ pub(super) fn check_definition(definition: &StreamDefinition) -> Result<(), Refu
     if definition.shards.iter().any(|shard| shard.closed.is_none() != leaves.contains(&shard.id)) {
         return refuse("an open shard has children, or a closed shard has none");
     }
-    let job_count = definition.groups.iter().filter(|group| group.job.is_some()).count();
-    if definition.groups.len() - job_count > GROUPS_MAX || job_count > JOBS_MAX {
-        return refuse("it has too many consumer groups");
-    }
-    definition.groups.iter().try_for_each(|group| match &group.job {
-        Some(job) => jobs::check_group_name(job.kind, &group.name),
-        None => check_name(&group.name),
-    })?;
+    check_saved(&definition.groups)?;
     let as_it_was = definition.as_stream();
     invariants::check_stream(&as_it_was).map_err(|broken| Refusal::Definition { problem: broken.to_string() })
 }

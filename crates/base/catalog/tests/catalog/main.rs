@@ -7,6 +7,7 @@ mod expiry;
 mod histories;
 mod history_ids;
 mod kafka_settings;
+mod kafka_groups;
 mod listing;
 mod moves;
 mod nodes;
