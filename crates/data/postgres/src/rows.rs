@@ -210,12 +210,8 @@ impl Values {
             let deletes = match (record.facts.delete_matches.get(self.objects.len()), &layout.delete_where) {
                 _ if record.facts.deletes(self.objects.len()) => true,
                 (Some(matches), _) => *matches,
-                (None, Some(filter)) => match filter.decide(view, data, |_| false) {
-                    Some(matches) => matches,
-                    None if filter.lacks_time_unit(view) => return Err(AMBIGUOUS_TIME.to_owned()),
-                    // Only a mapping stage refuses values of another type. Stored deliveries rely on them not matching.
-                    None => filter.passes(view),
-                },
+                // Only a mapping stage refuses values of another type. Stored deliveries rely on them not matching.
+                (None, Some(filter)) => filter.passes_unless_ambiguous(view).ok_or(AMBIGUOUS_TIME)?,
                 (None, None) => false,
             };
             self.add_row(layout, picked, &record.facts, deletes)?;

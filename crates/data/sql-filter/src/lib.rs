@@ -110,20 +110,27 @@ impl Filter {
     pub fn decide(&self, record: RecordView<'_>, row: &[u8], is_unknown: impl Fn(&str) -> bool) -> Option<bool> {
         let mut values = Picked::default();
         self.picker.pick(row, &mut values).ok()?;
-        let row = Row { record, member: &|place| values.get(place), time_unit: self.time_unit };
-        let is_true = |assumed| self.condition.has_value(true, &row, &|place| is_unknown(&self.fields[place]), assumed);
+        self.decide_row(&Row { record, member: &|place| values.get(place), time_unit: self.time_unit }, is_unknown)
+    }
+
+    fn decide_row(&self, row: &Row<'_, '_>, is_unknown: impl Fn(&str) -> bool) -> Option<bool> {
+        let is_true = |assumed| self.condition.has_value(true, row, &|place| is_unknown(&self.fields[place]), assumed);
         let at_best = is_true(true);
         (at_best == is_true(false)).then_some(at_best)
     }
 
-    /// Whether the condition compares a time with a number of ambiguous unit. The record must be one JSON object.
-    pub fn lacks_time_unit(&self, record: RecordView<'_>) -> bool {
+    /// As [`Filter::passes`] for a record that is one JSON object, but `None` if the result may depend on a number whose
+    /// time unit is ambiguous.
+    pub fn passes_unless_ambiguous(&self, record: RecordView<'_>) -> Option<bool> {
         let mut values = Picked::default();
         if self.picker.pick(record.data, &mut values).is_err() {
-            return false;
+            return Some(self.passes(record));
         }
         let row = Row { record, member: &|place| values.get(place), time_unit: self.time_unit };
-        self.condition.lacks_time_unit(&row)
+        match self.condition.holds(&row) {
+            None if self.condition.lacks_time_unit(&row) => self.decide_row(&row, |_| false),
+            holds => Some(holds == Some(true)),
+        }
     }
 
     /// Whether the condition is true. A record with several JSON objects passes if one of them does.
