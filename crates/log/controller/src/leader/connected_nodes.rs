@@ -42,11 +42,17 @@ fn without(catalog: &Catalog, away: &[NodeId]) -> Catalog {
     rest
 }
 
+/// Whether a command places the replicas of new shards.
+pub(crate) fn creates_groups(command: &mut Command) -> bool {
+    !new_groups(command).is_empty()
+}
+
 /// The members of each group that a command creates.
 fn new_groups(command: &mut Command) -> &mut [Vec<NodeId>] {
     match command {
         Command::CreateStream { placement, .. }
         | Command::PlanReshard { placement, .. }
+        | Command::EndLoading { placement, .. }
         | Command::ChangeStandby { placement, .. } => placement,
         Command::OfIncarnation { command, .. } => new_groups(command),
         _ => &mut [],

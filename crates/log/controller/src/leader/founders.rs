@@ -13,14 +13,12 @@ pub(super) fn have_registered(catalog: &Catalog) -> bool {
     catalog.controller_voters().iter().all(|voter| catalog.node(*voter).is_some())
 }
 
-/// A stream that is created before the founders have registered would start with too few replicas, and could
+/// A shard that is created before the founders have registered would start with too few replicas, and could
 /// acknowledge records that are on only one disk.
 pub(super) async fn await_registration(catalog: &watch::Sender<Arc<Catalog>>) {
-    if !have_registered(&catalog.borrow()) {
-        let mut catalog = catalog.subscribe();
-        let registered = catalog.wait_for(|catalog| have_registered(catalog));
-        let _ = tokio::time::timeout(REGISTRATION_TIMEOUT, registered).await.is_ok();
-    }
+    let mut catalog = catalog.subscribe();
+    let registered = catalog.wait_for(|catalog| have_registered(catalog));
+    let _ = tokio::time::timeout(REGISTRATION_TIMEOUT, registered).await.is_ok();
 }
 
 #[cfg(test)]

@@ -152,9 +152,6 @@ pub(crate) async fn execute(proposer: &Proposer, operation: &CatalogOperation) -
             return Ok(refused);
         }
     }
-    if let CatalogOperation::CreateStream(_) = operation {
-        founders::await_registration(&replica.applied).await;
-    }
     let mut answer = plan_and_propose(proposer, operation).await?;
     for _ in 1..PLANS_MAX {
         let overtaken = |refusal: &Refusal| refusal.kind() == RefusalKind::Overtaken;
@@ -184,8 +181,14 @@ async fn plan_and_propose(proposer: &Proposer, operation: &CatalogOperation) -> 
     if !replica.leads() {
         return Err(Unanswered::NotLeader { leader: replica.elected() });
     }
-    let catalog = replica.applied.borrow().clone();
-    match plan(proposer, &catalog, operation) {
+    let mut catalog = replica.applied.borrow().clone();
+    let mut planned = plan(proposer, &catalog, operation);
+    if !founders::have_registered(&catalog) && planned.as_mut().is_ok_and(connected_nodes::creates_groups) {
+        founders::await_registration(&replica.applied).await;
+        catalog = replica.applied.borrow().clone();
+        planned = plan(proposer, &catalog, operation);
+    }
+    match planned {
         Ok(command) => propose(proposer, &command).await,
         Err(refusal) => Ok(Answer { revision: catalog.revision(), outcome: Err(refusal) }),
     }
