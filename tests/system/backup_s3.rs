@@ -13,9 +13,9 @@ use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use thalweg_backup::location::Store;
 use thalweg_backup::manifest::Made;
-use thalweg_backup::{BackupError, Created, Free, Location, Progress, S3Access, manifest};
+use thalweg_backup::{BackupError, Created, Free, Location, Progress, Restore, S3Access, manifest};
 use thalweg_client::{Client, Record, StreamName, UnixMillis};
-use thalweg_test_cluster::{ClusterOptions, TestCluster};
+use thalweg_test_cluster::{ClusterOptions, TestCluster, eventually};
 use thalweg_types::{Clock, SystemClock};
 use tokio::sync::Notify;
 
@@ -451,7 +451,7 @@ async fn a_listing_ends_at_an_empty_token_and_fails_at_a_repeated_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_backup_writes_archived_objects_again() {
+async fn a_restore_can_skip_an_archived_object_and_a_new_backup_writes_it_again() {
     let bucket = Bucket::with_full_pages();
     let store = store(&serve(&bucket).await, "s3://logs/x", "key");
     let cluster = TestCluster::start(ClusterOptions::new(env!("CARGO_BIN_EXE_test-node")).nodes(1)).await.unwrap();
@@ -463,6 +463,16 @@ async fn a_new_backup_writes_archived_objects_again() {
     }
     let oldest = bucket.sizes("x/records/").into_keys().next().unwrap();
     bucket.archive(oldest);
+
+    let earlier = manifest::find(&store, None).await.unwrap();
+    let (stream, partial) = (&earlier.streams[0], "partial".parse::<StreamName>().unwrap());
+    let (name, now) = (partial.clone(), SystemClock.now());
+    let skipping = Restore { backup: &earlier, stream, name, retention_hours: None, skip_damaged: true, now };
+    thalweg_backup::restore(&client, &store, skipping, &Progress::default()).await.unwrap();
+    assert_eq!(records(&client, &partial).await.len(), 5);
+    client.streams().delete(&partial).await.unwrap();
+    let is_gone = async || client.streams().describe(&partial).await.is_err().then_some(());
+    eventually("the partial copy is deleted", Duration::from_secs(60), is_gone).await.unwrap();
 
     let backup = back_up(&client, &store).await.unwrap().backup;
     let verified = thalweg_backup::verify(&store, &backup, &Progress::default()).await.unwrap();

@@ -11,6 +11,7 @@ use thalweg_memory::Reservation;
 use crate::layout::{self, RecordObject};
 use crate::location::Store;
 use crate::manifest::{ShardContent, StreamContent};
+use crate::store::content_or_damage;
 use crate::tiered::TieredRead;
 use crate::verify::objects;
 use crate::{BackupError, LeftOut, Memory, records, set_aside};
@@ -72,11 +73,8 @@ async fn read(reading: Reading<'_>, path: Path, object: RecordObject, from: u64)
     // A page of it is copied into a request.
     let bytes = object.bytes as usize;
     let memory = reading.memory.reserve(bytes.saturating_add(bytes.min(LOAD_BYTES_MAX))).await;
-    let content = set_aside::get(reading.store, &path).await?;
-    let whole = match &content {
-        Some(content) => records::read(&object, content),
-        None => Err("it is missing".to_owned()),
-    };
+    let content = content_or_damage(set_aside::get(reading.store, &path).await)?;
+    let whole = content.clone().and_then(|content| records::read(&object, &content));
     let (mut batches, left_out) = match whole {
         Ok(batches) => (batches, None),
         Err(what) if reading.skip_damaged => {

@@ -64,6 +64,15 @@ impl StoreError {
     }
 }
 
+/// The content of an object that was read, or why it has none. The outer error is a failure of the whole storage.
+pub(crate) fn content_or_damage(read: Result<Option<Bytes>, StoreError>) -> Result<Result<Bytes, String>, StoreError> {
+    match read {
+        Ok(content) => Ok(content.ok_or_else(|| "it is missing".to_owned())),
+        Err(error) if error.is_archived() => Ok(Err("it is archived, and cannot be read".to_owned())),
+        Err(error) => Err(error),
+    }
+}
+
 impl From<PlaceError> for StoreError {
     fn from(error: PlaceError) -> StoreError {
         match error {

@@ -8,6 +8,7 @@ use crate::layout::{self, RecordObject};
 use crate::location::Store;
 use crate::manifest::{self, Backup, ShardContent, StreamContent};
 use crate::scheduled::previous::request_recheck;
+use crate::store::content_or_damage;
 use crate::tiered::TieredRead;
 use crate::{BackupError, ManifestError, Memory, Progress, StoreError, records, set_aside, tables, written};
 
@@ -140,12 +141,8 @@ async fn check(store: &Store, path: Path, name: &str) -> Result<Checked, BackupE
     let Ok(object) = name.parse::<RecordObject>() else {
         return Ok(Checked { path, object: Err("its name is not valid for a record object".to_owned()) });
     };
-    let object = match set_aside::get(store, &path).await {
-        Ok(Some(content)) => records::read(&object, &content).map(|_| object),
-        Ok(None) => Err("it is missing".to_owned()),
-        Err(error) if error.is_archived() => Err("it is archived, and cannot be read".to_owned()),
-        Err(error) => return Err(error.into()),
-    };
+    let content = content_or_damage(set_aside::get(store, &path).await)?;
+    let object = content.and_then(|content| records::read(&object, &content).map(|_| object));
     Ok(Checked { path, object })
 }
 

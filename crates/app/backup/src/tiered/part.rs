@@ -17,6 +17,7 @@ use thalweg_types::UnixMillis;
 use super::{Listed, ShardKey, Table, TierStore, TieredObject};
 use crate::Memory;
 use crate::location::{Store, StoreError};
+use crate::store::content_or_damage;
 pub(crate) use coverage::Coverage;
 
 /// More objects than interrupted uploads leave at one index.
@@ -192,7 +193,7 @@ impl TieredPart {
         let memory = memory.reserve(bytes.saturating_add(bytes.min(LOAD_BYTES_MAX))).await;
         let mut best = None;
         for object in having {
-            let (batches, damage) = batches(&object, objects.get_whole(shard, &object).await?);
+            let (batches, damage) = batches(&object, content_or_damage(objects.get_whole(shard, &object).await)?);
             if damage.is_none() {
                 best = Some((object, batches, None));
                 break;
@@ -233,8 +234,11 @@ impl TieredPart {
 }
 
 /// The batches of the intact blocks of an object, and what is wrong with it.
-fn batches(object: &TieredObject, content: Option<Bytes>) -> (Vec<(StoredBatch, usize)>, Option<String>) {
-    let Some(content) = content else { return (Vec::new(), Some("it is missing".to_owned())) };
+fn batches(object: &TieredObject, content: Result<Bytes, String>) -> (Vec<(StoredBatch, usize)>, Option<String>) {
+    let content = match content {
+        Ok(content) => content,
+        Err(damage) => return (Vec::new(), Some(damage)),
+    };
     let decoded = || {
         if content.len() as u64 != object.bytes {
             return Err(format!("it has {} bytes instead of {}", content.len(), object.bytes));
