@@ -39,6 +39,7 @@ pub struct Invariants {
     members: members::Members,
     nodes: nodes::Nodes,
     trims: trims::Trims,
+    voters: durable::Voters,
     tiered: tiered::Tiered,
 }
 
@@ -64,7 +65,7 @@ impl Invariants {
     pub fn check(&mut self, world: &World, faults: bool) {
         let seen: Vec<Seen<'_>> = world.machines.iter().filter_map(see).collect();
         self.trims.check(world);
-        durable::note_voters(world);
+        self.voters.note(world);
         self.leaders.check(world, &seen);
         self.committed.check(world, &seen);
         self.votes.check(world);

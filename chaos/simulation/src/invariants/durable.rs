@@ -6,13 +6,24 @@ use crate::workload::stream;
 use crate::world::World;
 
 /// Tracks the sizes of the groups. Until a change of replicas is settled, any set since the last settled one may vote.
-pub(crate) fn note_voters(world: &World) {
-    let Some(image) = world.newest_image() else { return };
-    let mut fewest_voters = world.fewest_voters.lock();
-    for (_, shard) in image.catalog.shards() {
-        let wanted = shard.replicas.len();
-        let fewest = fewest_voters.entry(shard.group).or_insert(wanted);
-        *fewest = if shard.settled { wanted } else { wanted.min(*fewest) };
+#[derive(Default)]
+pub(crate) struct Voters {
+    /// The revision that was noted last.
+    revision: u64,
+}
+
+impl Voters {
+    pub(crate) fn note(&mut self, world: &World) {
+        let Some(image) = world.newest_image().filter(|image| image.catalog.revision() != self.revision) else {
+            return;
+        };
+        self.revision = image.catalog.revision();
+        let mut fewest_voters = world.fewest_voters.lock();
+        for (_, shard) in image.catalog.shards() {
+            let wanted = shard.replicas.len();
+            let fewest = fewest_voters.entry(shard.group).or_insert(wanted);
+            *fewest = if shard.settled { wanted } else { wanted.min(*fewest) };
+        }
     }
 }
 
