@@ -91,7 +91,10 @@ pub use admin::backup::Backups;
 pub use admin::cluster::{ArnScope, Cluster, DiskContents, DrainProgress, Recovery, RecoveryDisk, RollbackProgress};
 pub use admin::describe::{ClusterDescription, NodeDescription, ReplicaCounts, ShardDescription, StreamDescription};
 pub use admin::events::{ClusterEvent, EventPage, ListEvents};
-pub use admin::groups::{GroupDescription, GroupMember, GroupShard, Groups, KafkaClient, Lag, MoveEffect, ShardStart};
+pub use admin::groups::{
+    GroupDescription, GroupMember, GroupPartition, GroupShard, Groups, KafkaClient, KafkaGroup, Lag, MoveEffect,
+    ShardStart,
+};
 pub use admin::streams::{CreateStream, ListShards, ScaleProgress, Streams};
 pub use client::{Client, ConnectError};
 pub use consumer::{
@@ -124,15 +127,16 @@ pub use transport::call::CallError;
 pub use transport::connect::{Connector, TcpConnector};
 pub use transport::credentials::Credentials;
 pub use transport::inner_domain::in_domain;
-pub use user_record::{UserRecord, UserRecords};
+pub use user_record::{PartitionOffset, UserRecord, UserRecords};
 pub use worker::{
     GroupBatch, GroupRecord, LeaseId, RecordPlace, Retries, RunError, Unhandled, WorkError, Worker, WorkerBuilder,
 };
 
 pub use thalweg_catalog::{
     AccessKey, AccountPatch, AccountSettings, Commitment, CommitmentStatus, ConsumerGroup, ConsumerPatch, ConsumerRef,
-    Distribution, Edit, FanOutConsumer, GroupStart, LimitsProfile, OFFSET_GAP_MAX, Refusal, RetentionChange, Secret,
-    ShardLimits, ShardMetric, StreamDefinition, StreamMode, StreamPatch, StreamSettings, VideoPatch, VideoSettings,
+    Distribution, Edit, FanOutConsumer, GroupStart, KafkaPatch, KafkaSettings, LimitsProfile, OFFSET_GAP_MAX, Refusal,
+    RetentionChange, Secret, ShardLimits, ShardMetric, StreamDefinition, StreamMode, StreamPatch, StreamSettings,
+    VideoPatch, VideoSettings,
 };
 pub use thalweg_proto::errors::{Reason, WireError};
 pub use thalweg_proto::v1::{
@@ -141,6 +145,6 @@ pub use thalweg_proto::v1::{
 pub use thalweg_proto::wire;
 pub use thalweg_tls::TlsFiles;
 pub use thalweg_types::{
-    AttributeError, AttributeView, Attributes, HashKey, HashRange, Header, Marks, NodeId, OriginalKey, Partitions,
-    Record, SequenceNumber, ShardId, StreamId, StreamName, TRACEPARENT, UnixMillis,
+    AttributeError, AttributeView, Attributes, BatchFormat, HashKey, HashRange, Header, Marks, NodeId, OMITTED_HEADERS,
+    OriginalKey, Partitions, Record, SequenceNumber, ShardId, StreamId, StreamName, TRACEPARENT, UnixMillis,
 };

@@ -13,7 +13,7 @@ mod reshard_kind;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use thalweg_types::{NodeId, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
+use thalweg_types::{NodeId, Partitions, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 
 use crate::groups::{GroupTrouble, HandledRecords};
 use crate::{
@@ -449,6 +449,20 @@ pub enum Command {
         rules: Rules,
         /// The proposer's clock.
         now: UnixMillis,
+    },
+    /// Starts to add partitions to a topic, or to convert a stream into a topic.
+    SetPartitions {
+        /// Which stream.
+        stream: StreamName,
+        /// The wanted number of partitions.
+        partitions: Partitions,
+        /// The proposer's clock.
+        now: UnixMillis,
+    },
+    /// Shows the new partitions to clients, if all open shards have them.
+    FinishPartitions {
+        /// Which stream.
+        stream: StreamName,
     },
     /// Ends a scaling because it is complete, or because the operator stops it.
     EndScaling {

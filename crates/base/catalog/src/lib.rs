@@ -65,9 +65,9 @@ pub use events::{
     Event, EventKind, EventLog, EventPage, Incident, IncidentKind, LossCause, Proposed, StreamNote, UnhandledRecords,
 };
 pub use findings::{FieldSightings, Finding, Findings};
+pub use groups::kafka::{KAFKA_GROUPS_MAX, check_kafka_group_name, is_job_group, kafka_group_level};
 pub use groups::{
     ConsumerGroup, GroupBacklog, GroupShardStart, GroupStart, GroupTrouble, HandledRecords,
-    check_name as check_group_name,
 };
 pub use invariants::Broken;
 pub use jobs::{
@@ -98,12 +98,19 @@ pub use settings::account::{AccountPatch, AccountSettings, Commitment, Commitmen
 pub use settings::cluster_secret::{FORMER_SECRET_LIFE_MS, FormerSecret};
 pub use settings::fan_out::{ConsumerPatch, ConsumerRef, FanOutConsumer};
 pub use settings::functions::Function;
+pub use settings::kafka::table::{
+    CLEANUP_POLICY, KAFKA_SETTINGS, KafkaSetting, KafkaType, MAX_MESSAGE_BYTES, RETENTION_BYTES, RETENTION_MS,
+    check_kafka_setting,
+};
+pub use settings::kafka::{KafkaPatch, KafkaSettings};
 pub use settings::limits_profile::{LimitsProfile, ShardLimits};
 pub use settings::metric::{ShardMetric, ShardMetricError};
 pub use settings::places::Place;
 pub use settings::schemas::TableSchema;
 pub use settings::storage_address::StorageAddress;
-pub use settings::stream_settings::{Distribution, Edit, Rules, StreamMode, StreamPatch, StreamSettings};
+pub use settings::stream_settings::{
+    Distribution, Edit, Rules, StreamMode, StreamPatch, StreamSettings, retention_level,
+};
 pub(crate) use settings::tags;
 pub use settings::tags::is_reserved_tag;
 pub use settings::tiering::{Claim, Tiering, TieringChange};
@@ -120,6 +127,7 @@ pub use streams::create;
 pub use streams::definition::{ShardClosing, ShardDefinition, StreamDefinition};
 pub use streams::desired::{ReplicaSpec, desired_changes, desired_replicas};
 pub use streams::lineage::ShardFilter;
+pub use streams::partition_layouts::ShardLayout;
 pub use streams::shard::{Shard, ShardState};
 pub use streams::shards::Shards;
 pub use streams::size::{ByteSpan, SizeLimit, WhenFull};

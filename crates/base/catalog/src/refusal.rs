@@ -10,6 +10,7 @@ use thalweg_types::limits::{
 use thalweg_types::{HashKey, NodeId, ShardId, StreamId, StreamName};
 
 use crate::groups::GROUP_NAME_CHARS_MAX;
+use crate::groups::kafka::KAFKA_GROUP_NAME_BYTES_MAX;
 use crate::jobs::DEFINITION_BYTES_MAX;
 use crate::settings::access::{
     ACCESS_KEY_ID_CHARS_MAX, ACCESS_KEY_SECRET_CHARS_MAX, ACCESS_KEYS_MAX, ACTION_CHARS_MAX, ALLOWED_ACTIONS_MAX,
@@ -197,6 +198,11 @@ pub enum Refusal {
     #[error("invalid consumer group name `{name}`: use 1 to {GROUP_NAME_CHARS_MAX} characters from a-z A-Z 0-9 _ . -")]
     GroupName { name: String },
     #[error(
+        "invalid Kafka group name {name:?}: use 1 to {KAFKA_GROUP_NAME_BYTES_MAX} bytes without control characters, \
+         and do not begin with `deliver:`, `trigger:` or `queue:`, which are reserved"
+    )]
+    KafkaGroupName { name: String },
+    #[error(
         "stream `{stream}` already has a consumer group `{group}` with a different start position; use `thalweg group \
          seek` to move it"
     )]
@@ -222,13 +228,22 @@ pub enum Refusal {
         "a topic with {partitions} partitions cannot have {shards} shards: each shard needs at least one partition"
     )]
     TopicShards { partitions: u32, shards: u32 },
+    #[error(
+        "topic `{stream}` has {partitions} partitions, and cannot be reduced to {given}: partitions can only be added; \
+         create another topic instead"
+    )]
+    FewerPartitions { stream: StreamName, partitions: u32, given: u32 },
     #[error("cannot split {shard}: it contains only one partition of the topic, and a partition cannot be split")]
     OnePartition { shard: ShardId },
+    #[error("{problem}")]
+    TopicSetting { problem: String },
     #[error("an offset gap of {given} exceeds the maximum of {OFFSET_GAP_MAX}; choose a smaller one, or leave it out")]
     OffsetGap { given: u64 },
     #[error("stream `{stream}` has no consumer group `{group}`; create it first")]
     GroupUnknown { stream: StreamName, group: String },
-    #[error("stream `{stream}` already has the maximum of {limit} consumer groups")]
+    #[error(
+        "stream `{stream}` already has the maximum of {limit} consumer groups: remove one with `thalweg group delete`"
+    )]
     GroupLimit { stream: StreamName, limit: usize },
 
     // Jobs and places.
@@ -463,18 +478,19 @@ impl Refusal {
             JobVersion { .. } | VideoVersion { .. } => RefusalKind::InUse,
             NotVideo { .. } | VideoText | VideoShards | VideoLimits | VideoRecordBytes => RefusalKind::Invalid,
             KafkaGroupShard | Partitions { .. } | TopicShards { .. } | OnePartition { .. } => RefusalKind::Invalid,
+            FewerPartitions { .. } => RefusalKind::Invalid,
             JobLimit { .. } | PlaceLimit => RefusalKind::LimitExceeded,
             JobName { .. } | JobDefinition { .. } | PlaceName { .. } | PlaceBytes { .. } => RefusalKind::Invalid,
             SchemaName { .. } | SchemaBytes { .. } => RefusalKind::Invalid,
             SchemaLimit => RefusalKind::LimitExceeded,
             FunctionName { .. } | FunctionBytes { .. } => RefusalKind::Invalid,
             FunctionLimit => RefusalKind::LimitExceeded,
-            GroupName { .. } => RefusalKind::Invalid,
+            GroupName { .. } | KafkaGroupName { .. } => RefusalKind::Invalid,
             GroupLimit { .. } => RefusalKind::LimitExceeded,
             StreamHasConsumers { .. } => RefusalKind::InUse,
             TagKey { .. } | TagValue { .. } | EncryptionKey { .. } | Policy { .. } | ZeroLimit => RefusalKind::Invalid,
             WarmThroughput { .. } | WarmThroughputMode | WarmThroughputCommitment => RefusalKind::Invalid,
-            SizeLimit { .. } => RefusalKind::Invalid,
+            SizeLimit { .. } | TopicSetting { .. } => RefusalKind::Invalid,
             StorageAddress { .. } | NoTiering | TieringDuration { .. } | TieringDrops => RefusalKind::Invalid,
             PlaceInUse { .. } | TieringInUse => RefusalKind::InUse,
             DistributionMode | OnDemandReshard { .. } | ConsumerName { .. } => RefusalKind::Invalid,

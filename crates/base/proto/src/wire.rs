@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use thalweg_catalog::{
     AccountPatch, AccountSettings, Catalog, Commitment, ConsumerGroup, ConsumerPatch, ConsumerRef, Distribution, Edit,
-    FanOutConsumer, GroupStart, LimitsProfile, ShardLimits, ShardMetric, SizeLimit, StreamMode, StreamPatch,
-    StreamSettings, Traffic, UnhandledRecords, VideoPatch, VideoSettings, WhenFull,
+    FanOutConsumer, GroupStart, KafkaPatch, KafkaSettings, LimitsProfile, ShardLimits, ShardMetric, SizeLimit,
+    StreamMode, StreamPatch, StreamSettings, Traffic, UnhandledRecords, VideoPatch, VideoSettings, WhenFull,
 };
 use thalweg_types::{Partitions, StreamName, UnixMillis};
 
@@ -69,6 +69,7 @@ pub fn to_settings(settings: &StreamSettings) -> v1::StreamSettings {
         video: settings.video.clone().map(to_video),
         keep_local_seconds: settings.keep_local_secs.unwrap_or_default(),
         partitions: settings.partitions.map_or(0, |partitions| partitions.0),
+        kafka: to_kafka(&settings.kafka),
         mode_changes_ms: settings.mode_changes.iter().map(|time| time.0).collect(),
     }
 }
@@ -88,6 +89,7 @@ pub fn settings(message: v1::StreamSettings) -> Result<StreamSettings> {
         video: message.video.map(video),
         keep_local_secs: Some(message.keep_local_seconds).filter(|secs| *secs > 0),
         partitions: (message.partitions > 0).then_some(Partitions(message.partitions)),
+        kafka: kafka(message.kafka),
         mode_changes: message.mode_changes_ms.into_iter().map(UnixMillis).collect(),
     })
 }
@@ -110,6 +112,8 @@ pub fn to_patch(patch: &StreamPatch) -> v1::StreamPatch {
         record_bytes_max: patch.record_bytes_max,
         replication: patch.replication,
         video: patch.video.clone().map(to_video_patch),
+        remove_kafka: patch.kafka.remove.iter().cloned().collect(),
+        set_kafka: to_kafka(&patch.kafka.set),
         keep_local_seconds: match patch.keep_local_secs {
             Edit::Keep => None,
             Edit::Clear => Some(0),
@@ -141,6 +145,7 @@ pub fn patch(message: v1::StreamPatch) -> Result<StreamPatch> {
         record_bytes_max: message.record_bytes_max,
         replication: message.replication,
         video: message.video.map(video_patch),
+        kafka: KafkaPatch { remove: message.remove_kafka.into_iter().collect(), set: kafka(message.set_kafka) },
         keep_local_secs: match message.keep_local_seconds {
             None => Edit::Keep,
             Some(0) => Edit::Clear,
@@ -151,6 +156,18 @@ pub fn patch(message: v1::StreamPatch) -> Result<StreamPatch> {
             Some(limit) => size_limit(limit)?.map_or(Edit::Clear, Edit::Set),
         },
     })
+}
+
+fn to_kafka(settings: &KafkaSettings) -> Option<v1::KafkaSettings> {
+    (!settings.is_empty()).then(|| v1::KafkaSettings {
+        values: settings.values.clone().into_iter().collect(),
+        explicit: settings.explicit.iter().cloned().collect(),
+    })
+}
+
+fn kafka(message: Option<v1::KafkaSettings>) -> KafkaSettings {
+    let v1::KafkaSettings { values, explicit } = message.unwrap_or_default();
+    KafkaSettings { values: values.into_iter().collect(), explicit: explicit.into_iter().collect() }
 }
 
 fn to_video(settings: VideoSettings) -> v1::VideoSettings {

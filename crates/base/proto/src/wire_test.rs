@@ -58,6 +58,7 @@ fn any_settings() -> impl Strategy<Value = StreamSettings> {
                 }),
                 keep_local_secs: warm_mibps.map(u64::from),
                 partitions: warm_mibps.map(thalweg_types::Partitions),
+                kafka: KafkaSettings { values: tags.clone(), explicit: policy.iter().cloned().collect() },
                 size_limit: warm_mibps.map(|bytes| SizeLimit { bytes: bytes.into(), when_full: WhenFull::DropOldest }),
                 mode,
                 tags,
@@ -80,6 +81,17 @@ fn any_patch() -> impl Strategy<Value = StreamPatch> {
         |((mode, distribution, limits), (encryption_key, warm_mibps, policy), enable, disable, record_bytes_max)| {
             let (enable_metrics, disable_metrics) = (enable, disable);
             StreamPatch {
+                kafka: KafkaPatch {
+                    remove: policy.applied_to(&None).into_iter().collect(),
+                    set: KafkaSettings {
+                        values: encryption_key
+                            .applied_to(&None)
+                            .map(|name| (name, String::new()))
+                            .into_iter()
+                            .collect(),
+                        explicit: record_bytes_max.iter().map(u32::to_string).collect(),
+                    },
+                },
                 video: mode.map(|_| VideoPatch {
                     expected_version: record_bytes_max.map(u64::from),
                     device_name: policy.applied_to(&None),

@@ -29,15 +29,15 @@ pub use attribute_fields::{AttributeFields, HeaderFields};
 pub use backoff::Backoff;
 pub use batch::compression;
 pub use batch::{
-    AttributeError, AttributeView, Attributes, BatchBuilder, BatchError, BatchOffsets, BatchSummary, Header, Marks,
-    OriginalKey, PACKED_MAGIC, Record, RecordBatch, RecordRef, Records, Run, TRACEPARENT, crc32c, is_extended,
-    looks_packed,
+    AttributeError, AttributeView, Attributes, BatchBuilder, BatchError, BatchFormat, BatchOffsets, BatchSummary,
+    Header, Marks, OMITTED_HEADERS, OriginalKey, PACKED_MAGIC, Record, RecordBatch, RecordRef, Records, Run,
+    TRACEPARENT, crc32c, is_extended, looks_packed,
 };
 pub use bucket::Bucket;
 pub use clock::{Agreement, Clock, ManualClock, SystemClock, UnixMillis};
 pub use hash_key::{HashKey, HashKeyError, HashRange};
 pub use ids::{GroupId, Incarnation, NodeId, ProducerId, ProducerIdError, StreamId};
-pub use partitions::{Partition, Partitions};
+pub use partitions::{Partition, PartitionLayout, PartitionRange, Partitions};
 pub use reader_counts::{ERROR_BYTES_MAX, ReaderCounts, ReaderError, Tally};
 pub use record_view::RecordView;
 pub use sequence_number::{SequenceNumber, SequenceNumberError};

@@ -8,14 +8,8 @@ pub const PARTITION_KEY_CHARS_MAX: usize = 256;
 pub const RECORD_BYTES_DEFAULT_MAX: usize = 1024 * 1024;
 /// Largest limit on the size of a record that a stream can set (10 MiB).
 pub const RECORD_BYTES_MAX: usize = 10 * 1024 * 1024;
-/// Most headers of a record.
-pub const HEADERS_MAX: usize = 128;
-
-/// Most bytes of the name of a header.
-pub const HEADER_NAME_BYTES_MAX: usize = 256;
-
-/// Most bytes of the encoded attributes of a record, its headers above all. They count towards its size.
-pub const ATTRIBUTE_BYTES_MAX: usize = 64 * 1024;
+/// Most bytes of the name of a header. Otherwise only the size of the record limits its headers.
+pub const HEADER_NAME_BYTES_MAX: usize = u16::MAX as usize;
 
 /// Most partitions of a topic.
 pub const PARTITIONS_MAX: u32 = 10_000;
@@ -32,6 +26,12 @@ pub const BATCH_RECORDS_MAX: usize = (1 << 20) - 1;
 pub const RETENTION_HOURS_MIN: u32 = 24;
 /// Longest retention, in hours (365 days).
 pub const RETENTION_HOURS_MAX: u32 = 8_760;
+/// Longest limited retention of a topic, in hours (100 years).
+pub const TOPIC_RETENTION_HOURS_MAX: u32 = 100 * RETENTION_HOURS_MAX;
+/// The retention of a topic whose records never expire.
+pub const RETENTION_HOURS_UNLIMITED: u32 = u32::MAX;
+/// Retention of a topic that is created without one through Kafka's protocol, in hours (7 days).
+pub const TOPIC_RETENTION_HOURS_DEFAULT: u32 = 7 * 24;
 /// Default number of replicas of a shard. There are never more replicas than nodes.
 pub const REPLICATION_DEFAULT: u32 = 3;
 /// Most replicas of a shard.

@@ -7,6 +7,7 @@ use thalweg_types::StreamName;
 use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
 
 use crate::events::derive::{emptied, flipped, given_up, node_changed, open_shards, scaling_ended};
+use crate::reshards::repartition;
 use crate::revisions::encoding::SHARD_BYTES_MAX;
 use crate::{
     Applied, Catalog, Command, EventKind, FeatureLevel, JobChange, Outcome, ReplicasSeen, ReshardCause, ReshardKind,
@@ -32,6 +33,8 @@ enum CatalogGrowth<'c> {
     Restore(&'c StreamDefinition),
     /// By the shards that the stream lacks, and the content.
     Scaling { stream: &'c StreamName, target: u32 },
+    /// By the shards of a change of this stream's partitions.
+    Partitions(&'c StreamName),
     /// By a child for each open shard of the cluster.
     Rollback,
 }
@@ -56,7 +59,8 @@ impl Command {
                 (FeatureLevel::JOBS, CatalogGrowth::Shards(1))
             }
             Command::CreateStream { wanted, .. } => {
-                (wanted.settings.feature_level(), CatalogGrowth::Shards(wanted.shard_count.min(SHARDS_PER_STREAM_MAX)))
+                let level = wanted.settings.feature_level_with(wanted.retention_hours);
+                (level, CatalogGrowth::Shards(wanted.shard_count.min(SHARDS_PER_STREAM_MAX)))
             }
             Command::ShardsOpened { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::RestoreStream { definition, .. } => {
@@ -65,8 +69,8 @@ impl Command {
                 let level = if is_plain { NAMED_PEERS } else { FeatureLevel::INCIDENTS };
                 let has_jobs = definition.groups.iter().any(|group| group.job.is_some());
                 let level = if has_jobs { FeatureLevel::MANAGED_JOBS } else { level };
-                let level = level.max(definition.settings.feature_level()).max(contents_level(definition));
-                (level, CatalogGrowth::Restore(definition))
+                let level = level.max(definition.settings.feature_level_with(definition.retention_hours));
+                (level.max(contents_level(definition)), CatalogGrowth::Restore(definition))
             }
             Command::EndLoading { offset_gap: None, .. } => (NAMED_PEERS, CatalogGrowth::Nothing),
             Command::EndLoading { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
@@ -76,13 +80,15 @@ impl Command {
             Command::ChangeOwnership { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
             Command::ChangeStandby { change, .. } => match &**change {
                 StandbyChange::Define { definition, .. } => {
-                    (change.feature_level().max(contents_level(definition)), CatalogGrowth::Restore(definition))
+                    let level = definition.settings.feature_level_with(definition.retention_hours);
+                    let level = level.max(change.feature_level()).max(contents_level(definition));
+                    (level, CatalogGrowth::Restore(definition))
                 }
                 _ => (change.feature_level(), CatalogGrowth::Nothing),
             },
             Command::DeleteStream { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::FinishDelete { .. } => (FIRST, CatalogGrowth::Nothing),
-            Command::SetRetention { .. } => (FIRST, CatalogGrowth::Nothing),
+            Command::SetRetention { hours, .. } => (crate::retention_level(*hours), CatalogGrowth::Nothing),
             Command::TrimStream { .. } | Command::NoteStream { .. } => {
                 (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Nothing)
             }
@@ -139,10 +145,12 @@ impl Command {
             Command::PlanReshard { kind, .. } => (FIRST, CatalogGrowth::Shards(kind.child_count() as u32)),
             Command::SealParents { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::InheritOffsets { .. } => (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Nothing),
-            Command::CreateKafkaGroup { .. } => (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Content),
+            Command::CreateKafkaGroup { group, .. } => (crate::kafka_group_level(group), CatalogGrowth::Content),
             Command::FlipReshard { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::AbortReshard { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::StartScaling { stream, target, .. } => (FIRST, CatalogGrowth::Scaling { stream, target: *target }),
+            Command::SetPartitions { stream, .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Partitions(stream)),
+            Command::FinishPartitions { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
             Command::EndScaling { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::SetReplicas { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::ReplicasSettled { .. } => (FIRST, CatalogGrowth::Nothing),
@@ -166,6 +174,9 @@ impl Command {
             CatalogGrowth::Restore(definition) => return self.restored_bytes_max(definition, catalog),
             CatalogGrowth::Rollback => {
                 return u64::from(catalog.open_shard_count()) * REPLACED_SHARD_BYTES + REST_BYTES_MAX;
+            }
+            CatalogGrowth::Partitions(stream) => {
+                catalog.stream(stream).map_or(0, |stream| repartition::shards_max(catalog, stream))
             }
             CatalogGrowth::Scaling { stream, target } => {
                 let target = target.min(SHARDS_PER_STREAM_MAX);
@@ -271,6 +282,9 @@ impl Command {
                 from: open_shards(before, stream),
                 target: *target,
             }),
+            Command::FinishPartitions { stream } => {
+                Some(EventKind::StreamChanged { stream: stream.clone(), settings: vec!["partitions".to_owned()] })
+            }
             Command::EndScaling { stream } => scaling_ended(before, after, stream),
             Command::ReplicasSettled { stream, shard, .. } => {
                 let released = before.shard(stream, *shard)?.previous.clone();
@@ -299,6 +313,7 @@ impl Command {
             | Command::InheritOffsets { .. }
             | Command::CreateKafkaGroup { .. }
             | Command::SealParents { .. }
+            | Command::SetPartitions { .. }
             | Command::SetReplicas { .. }
             | Command::NoteReplicas { .. }
             | Command::NoteIncident { .. }
@@ -312,7 +327,11 @@ impl Command {
 fn contents_level(definition: &StreamDefinition) -> FeatureLevel {
     let has_gap = definition.shards.iter().any(|shard| shard.offsets.gap.is_some() || !shard.offsets.floors.is_empty());
     let mut jobs = definition.groups.iter().filter_map(|group| group.job.as_ref());
-    if has_gap || jobs.any(|job| job.has_mapping_or_predecessor()) {
+    if has_gap
+        || definition.has_changed_partitions()
+        || crate::groups::exceed_former_limits(&definition.groups)
+        || jobs.any(|job| job.has_mapping_or_predecessor())
+    {
         FeatureLevel::OWNERSHIP
     } else {
         FeatureLevel::FIRST
@@ -370,6 +389,8 @@ impl Catalog {
             Command::FlipReshard { reshard, endings, now } => self.flip_reshard(*reshard, endings, *now),
             Command::AbortReshard { reshard } => self.abort_reshard(*reshard),
             Command::StartScaling { stream, target, rules, now } => self.start_scaling(stream, *target, *rules, *now),
+            Command::SetPartitions { stream, partitions, now } => self.set_partitions(stream, *partitions, *now),
+            Command::FinishPartitions { stream } => self.finish_partitions(stream),
             Command::EndScaling { stream } => self.end_scaling(stream),
             Command::SetReplicas { stream, shard, replicas } => self.set_replicas(stream, *shard, replicas),
             Command::ReplicasSettled { stream, shard, voters, placement } => {

@@ -16,6 +16,7 @@ mod groups;
 mod jobs;
 mod nodes;
 mod ownership;
+mod partitions;
 mod recovery;
 mod replicas;
 mod reshards;

@@ -267,7 +267,11 @@ impl EventKind {
             EventKind::StreamNoted { note, .. } => note.what(),
             EventKind::StreamChanged { settings, .. } => format!("changed: {}", settings.join(", ")),
             EventKind::RetentionChanged { from_hours, to_hours, .. } => {
-                format!("retention changed from {from_hours} h to {to_hours} h")
+                let [from, to] = [*from_hours, *to_hours].map(|hours| match hours {
+                    thalweg_types::limits::RETENTION_HOURS_UNLIMITED => "unlimited".to_owned(),
+                    hours => format!("{hours} h"),
+                });
+                format!("retention changed from {from} to {to}")
             }
             EventKind::Resharded { kind, children, .. } => format!("{} into {}", done(kind), listed(children)),
             EventKind::ReshardGivenUp { kind, .. } => format!("aborted: {}", begun(kind)),

@@ -265,6 +265,7 @@ fn appended(shard: ShardId, index: usize, batch: &RecordBatch, duplicate: bool) 
         arrived_ms: 5_000,
         duplicate,
         first_offset: None,
+        removed_until: 0,
     }
 }
 

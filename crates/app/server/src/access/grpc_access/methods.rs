@@ -142,6 +142,7 @@ const METHODS: &[Method] = &[
     question("thalweg.v1.StreamService/ListShards", of_stream!(ListShardsRequest, name, &["ListShards"])),
     change("thalweg.v1.StreamService/SplitShard", of_stream!(SplitShardRequest, name, &["SplitShard"])),
     change("thalweg.v1.StreamService/MergeShards", of_stream!(MergeShardsRequest, name, &["MergeShards"])),
+    change("thalweg.v1.StreamService/SetPartitions", of_stream!(SetPartitionsRequest, name, &["UpdateShardCount"])),
     change(
         "thalweg.v1.StreamService/UpdateShardCount",
         of_stream!(UpdateShardCountRequest, name, &["UpdateShardCount"]),
@@ -250,6 +251,9 @@ const METHODS: &[Method] = &[
     records("thalweg.v1.PartitionService/ReadPartitions", Rule::Administrators),
     records("thalweg.v1.PartitionService/FindOffsets", Rule::Administrators),
     records("thalweg.v1.PartitionService/FindTime", Rule::Administrators),
+    records("thalweg.v1.PartitionService/FindHighestTime", Rule::Administrators),
+    records("thalweg.v1.PartitionService/DeleteRecords", Rule::Administrators),
+    records("thalweg.v1.PartitionService/ListStartOffsets", Rule::Administrators),
     records("thalweg.v1.PartitionService/CommitOffsets", Rule::Administrators),
     records("thalweg.v1.PartitionService/ListCommits", Rule::Administrators),
     records("thalweg.v1.PartitionService/DescribeProducer", Rule::Administrators),
@@ -260,6 +264,7 @@ const METHODS: &[Method] = &[
     records("thalweg.v1.AdviserService/Advise", Rule::Administrators),
     question("thalweg.v1.AdviserService/ListMembers", Rule::Administrators),
     question("thalweg.v1.AdviserService/ListKafkaMembers", Rule::Administrators),
+    question("thalweg.v1.AdviserService/ListRefusedCommits", Rule::Administrators),
     records("thalweg.v1.RecordService/Append", Rule::Permit),
     records("thalweg.v1.RecordService/AppendStream", Rule::Permit),
     records("thalweg.v1.RecordService/Read", Rule::Permit),
@@ -268,6 +273,7 @@ const METHODS: &[Method] = &[
     records("thalweg.v1.PlainRecordService/Put", Rule::Permit),
     records("thalweg.v1.PlainRecordService/PutStream", Rule::Permit),
     records("thalweg.v1.PlainRecordService/Follow", Rule::Permit),
+    question("thalweg.v1.PlainRecordService/SeekPartition", Rule::Permit),
     // Kinesis has no operations for consumer groups.
     change("thalweg.v1.GroupService/CreateGroup", of_stream!(CreateGroupRequest, stream_name, &["CreateGroup"])),
     question(
@@ -540,8 +546,11 @@ fn settings_change(patch: &StreamPatch) -> Vec<OneOf> {
         size_limit,
         video,
         keep_local_seconds,
+        remove_kafka,
+        set_kafka,
     } = patch;
-    let changes: [(bool, OneOf); 12] = [
+    let changes: [(bool, OneOf); 13] = [
+        (!remove_kafka.is_empty() || set_kafka.is_some(), &["UpdateStream"]),
         (video.as_ref().is_some_and(|to| to.device_name.is_some() || to.media_type.is_some()), &["UpdateStream"]),
         (patch.mode() != StreamMode::Unspecified, &["UpdateStreamMode"]),
         (encryption_key.as_ref().is_some_and(|key| !key.is_empty()), &["StartStreamEncryption"]),
@@ -557,8 +566,11 @@ fn settings_change(patch: &StreamPatch) -> Vec<OneOf> {
         (record_bytes_max.is_some(), &["UpdateMaxRecordSize"]),
     ];
     let changed = changes.into_iter().filter(|(changes, _)| *changes).map(|(_, action)| action);
-    let hours = video.iter().filter_map(|video| video.retention_hours);
-    let retention = hours.flat_map(|_| retention_change(RetentionChange::Unspecified));
+    // The cleanup policy decides whether records expire.
+    let kafka_names = set_kafka.iter().flat_map(|set| set.values.keys()).chain(remove_kafka);
+    let changes_retention = kafka_names.into_iter().any(|name| name == thalweg_catalog::CLEANUP_POLICY)
+        || video.as_ref().is_some_and(|video| video.retention_hours.is_some());
+    let retention = if changes_retention { retention_change(RetentionChange::Unspecified) } else { Vec::new() };
     or_describe(changed.chain(retention).chain(policy_change(policy.as_deref())).collect(), DESCRIBE)
 }
 
