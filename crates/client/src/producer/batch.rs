@@ -151,12 +151,13 @@ impl Batch {
         })
     }
 
-    /// The same batch without traces. Records with attributes of the application fail; `None` if no other one is left.
+    /// The same batch without traces. The records that need the batch's format fail; `None` if no other one is left.
     pub(super) fn without_attributes(self, limits: &ProducerLimits) -> Option<Batch> {
         let Batch { sequence, perhaps_applied, .. } = self;
+        let format = self.bytes.format();
         let (mut kept, refused): (VecDeque<_>, VecDeque<_>) =
-            self.unpack().partition(|pending| pending.whole().attributes.is_empty());
-        refused.into_iter().for_each(|pending| pending.ticket.resolve(Err(headers::refusal())));
+            self.unpack().partition(|pending| pending.whole().attributes.format() < format);
+        refused.into_iter().for_each(|pending| pending.ticket.resolve(Err(headers::refusal(format))));
         let mut bytes = kept.iter().map(Pending::counted_bytes).sum();
         // They all fit, because they did with their attributes.
         Some(Batch { sequence, perhaps_applied, ..pack(&mut kept, &mut bytes, limits, false)? })

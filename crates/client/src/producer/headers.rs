@@ -1,14 +1,15 @@
 //! The attributes of records that are sent, and the context of their trace. Pure.
 //!
 //! A cluster that does not know attributes yet refuses a whole batch for them. The producer then sends the batch again
-//! without traces, and without the records that the application has given attributes.
+//! without traces, and without the records that the application has given attributes. If the batch had large headers, only
+//! the records with those are left out.
 //!
 //! Holds: the context of a trace never makes a record fail.
 
 use std::sync::Arc;
 
 use thalweg_proto::errors::{META_NOT_UPGRADED, Reason, WireError, not_upgraded};
-use thalweg_types::{Attributes, BatchError};
+use thalweg_types::{Attributes, BatchError, BatchFormat};
 
 use super::ProduceError;
 
@@ -56,9 +57,9 @@ pub(super) fn is_too_new(error: &ProduceError) -> bool {
         || (*reason == Reason::InvalidArgument && message.contains(&BatchError::Malformed("").to_string()))
 }
 
-/// The error of a record whose attributes the cluster does not know.
-pub(super) fn refusal() -> ProduceError {
-    ProduceError::Refused(not_upgraded(Reason::InvalidArgument, "records with headers or a producer timestamp"))
+/// The error of a record that needs a format which the cluster does not know.
+pub(super) fn refusal(format: BatchFormat) -> ProduceError {
+    ProduceError::Refused(not_upgraded(Reason::InvalidArgument, format.feature()))
 }
 
 #[cfg(test)]
@@ -153,6 +154,23 @@ mod tests {
             let error = outcome.try_recv().unwrap().unwrap_err();
             assert!(!error.perhaps_applied() && error.to_string().contains("upgrade them"), "{error}");
             assert_eq!(names(&sender.send_after(TRACE_PAUSE)), [[""; 0]]);
+        }
+    }
+
+    #[test]
+    fn a_cluster_that_refuses_large_headers_gets_the_other_records_with_their_headers() {
+        for refusal in of_earlier_clusters() {
+            let mut sender = Sender::new();
+            let large = Attributes::NONE.with_header(Header::new(&"n".repeat(257), "")).unwrap();
+            let mut outcome = sender.push_traced(large, 0);
+            let _other = sender.push_traced(tenant(), 0);
+            for pause in [Duration::ZERO, ATTRIBUTE_PATIENCE] {
+                assert_eq!(sender.send_after(pause).format(), BatchFormat::LargeHeaders);
+                sender.refuse(refusal.clone());
+            }
+            let error = outcome.try_recv().unwrap().unwrap_err();
+            assert!(!error.perhaps_applied() && error.to_string().contains("more than 128 headers"), "{error}");
+            assert_eq!(names(&sender.send_after(TRACE_PAUSE)), [["tenant"]]);
         }
     }
 
