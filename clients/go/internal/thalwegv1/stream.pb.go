@@ -870,7 +870,7 @@ type StreamSettings struct {
 	Video *VideoSettings `protobuf:"bytes,11,opt,name=video,proto3" json:"video,omitempty"`
 	// Older records are tiered: they leave the disks for the storage of TieringService. 0 keeps all on the disks.
 	KeepLocalSeconds uint64 `protobuf:"varint,12,opt,name=keep_local_seconds,json=keepLocalSeconds,proto3" json:"keep_local_seconds,omitempty"`
-	// Makes the stream a topic that Kafka's clients can read: 1 to 10,000, and at least one for each shard. It never changes.
+	// Makes the stream a topic that Kafka's clients can read: 1 to 10,000, and at least one per shard. SetPartitions raises it.
 	// 0 for a stream without partitions.
 	Partitions uint32 `protobuf:"varint,13,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	// Only for a topic.
