@@ -111,7 +111,7 @@ test("group and queue workers get all of many headers", async () => {
   await producer.send({ ...RECORD, headers: Array.from({ length: 200 }, () => ["attempt", "1"] as const) });
   await producer.close();
   for (const queue of [false, true]) {
-    const [record] = await handleSome([stream, `${stream}-${String(queue)}`], { queue }, 1);
+    const [record] = await handleSome([stream, queue ? `${stream}-jobs` : "readers"], { queue }, 1);
     assert.equal(record?.headers.length, 200);
   }
 });
