@@ -561,7 +561,7 @@ impl StreamContent {
         let mut jobs = self.jobs.iter().flatten().filter_map(|saved| Some(saved.group.job.as_ref()?.settings()));
         self.format = match definition.settings.partitions {
             _ if jobs.any(|job| job["mapping"].is_object() || job["writer"].is_string()) => FIFTH_FORMAT,
-            _ if definition.is_new_in_level_5() => FIFTH_FORMAT,
+            _ if definition.needs_level_5_reader() => FIFTH_FORMAT,
             _ if shards.iter().any(|shard| !shard.start_offsets.is_empty() || shard.has_large_headers) => FIFTH_FORMAT,
             Some(_) => THIRD_FORMAT,
             None if objects.any(|object| object.keeps_headers) => THIRD_FORMAT,

@@ -87,12 +87,14 @@ fn a_topic_has_a_format_that_earlier_versions_refuse() {
         StreamContent::new(String::new(), StreamId(1), serde_json::from_str(&definition).unwrap(), Vec::new()).format
     };
     assert_eq!([format(""), format(r#","settings":{"partitions":4}"#)], [1, 3]);
+    let with = |values: &str| format(&format!(r#","settings":{{"partitions":4,"kafka":{{"values":{{{values}}}}}}}"#));
+    assert_eq!([with(r#""segment.ms":"1000""#), with(r#""cleanup.policy":"compact,delete""#)], [3, 5]);
 }
 
 #[test]
 fn a_stream_whose_partitions_have_changed_has_a_format_that_earlier_versions_refuse() {
     let shard = serde_json::json!({
-        "id": 0, "range": thalweg_types::HashRange::FULL, "created_at": 0, "opened_at": 0,
+        "id": ShardId(0), "range": thalweg_types::HashRange::FULL, "created_at": 0, "opened_at": 0,
         "offsets": {"layout": "unpartitioned"},
     });
     let definition = format!(

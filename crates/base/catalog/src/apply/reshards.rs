@@ -31,17 +31,11 @@ impl Catalog {
         self.check_placement(placement, ranges.len(), stream.replication)?;
         let id = self.next_reshard;
         let children = match *kind {
-            ReshardKind::Replace { .. } if cause == ReshardCause::Scaling => {
-                let mut children = children(stream, kind, &ranges, placement, self.next_group, now);
-                let layout = stream.pending_layout().map(ShardLayout::Partitioned).unwrap_or_default();
-                children.iter_mut().for_each(|child| child.offsets.layout = layout);
-                children
-            }
-            ReshardKind::Replace { shard } => {
+            ReshardKind::Replace { shard } if cause != ReshardCause::Scaling => {
                 let offset_gap = self.rollback().and_then(|rollback| rollback.offset_gap);
                 successors(stream, &[known_shard(stream, shard)?], placement, self.next_group, offset_gap, |_| now)
             }
-            ReshardKind::Split { .. } | ReshardKind::Merge { .. } => {
+            ReshardKind::Split { .. } | ReshardKind::Merge { .. } | ReshardKind::Replace { .. } => {
                 children(stream, kind, &ranges, placement, self.next_group, now)
             }
         };
@@ -263,7 +257,7 @@ impl Catalog {
     }
 }
 
-/// The new shards of a reshard whose parents have all their records.
+/// The new shards of a reshard whose parents have all their records. Such a parent is replaced only to change its partitions.
 fn children(
     stream: &Stream,
     kind: &ReshardKind,
@@ -275,7 +269,11 @@ fn children(
     let parents = kind.parents();
     let parents: Vec<&Shard> = parents.iter().filter_map(|id| stream.shards.get(*id)).collect();
     let places = ranges.iter().zip(placement).zip(new_ids(stream, first_group));
-    places.map(|((range, members), ids)| child(&parents, *range, members, ids, now)).collect()
+    let mut children = Vec::from_iter(places.map(|((range, members), ids)| child(&parents, *range, members, ids, now)));
+    if let (ReshardKind::Replace { .. }, Some(layout)) = (kind, stream.pending_layout()) {
+        children.iter_mut().for_each(|child| child.offsets.layout = ShardLayout::Partitioned(layout));
+    }
+    children
 }
 
 /// A new shard in the place of each of `parents`, which may have lost records, with the same range. `at` says when it

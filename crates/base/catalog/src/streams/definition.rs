@@ -10,12 +10,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use thalweg_types::limits::RETENTION_HOURS_MAX;
 use thalweg_types::{GroupId, HashRange, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 
 use super::stream::expired_until;
 use crate::{
-    ConsumerGroup, Durability, FanOutConsumer, FeatureLevel, LostObject, NewStream, RetentionGrace, Rules, Shard,
-    ShardOffsets, ShardState, Shards, Stream, StreamSettings, StreamStatus, StreamTiering,
+    ConsumerGroup, Durability, FanOutConsumer, LostObject, NewStream, RetentionGrace, Rules, Shard, ShardOffsets,
+    ShardState, Shards, Stream, StreamSettings, StreamStatus, StreamTiering,
 };
 
 /// A stream without the places where it runs.
@@ -138,10 +139,10 @@ impl StreamDefinition {
         expired_until(grace.map_or(self.retention_hours, |grace| grace.previous_hours), self.trimmed_until, now)
     }
 
-    /// Whether a backup program of a release below level 5 would silently drop a part of the definition.
-    pub fn is_new_in_level_5(&self) -> bool {
-        self.has_changed_partitions()
-            || self.settings.feature_level_with(self.retention_hours) >= FeatureLevel::OWNERSHIP
+    /// Whether a program of a release below level 5 would lose or misplace records of this stream, because it ignores parts
+    /// of the definition. It may drop those of Kafka's settings that have no effect.
+    pub fn needs_level_5_reader(&self) -> bool {
+        self.has_changed_partitions() || self.settings.kafka.has_effect() || self.retention_hours > RETENTION_HOURS_MAX
     }
 
     /// Encodes the definition as JSON.

@@ -174,7 +174,7 @@ impl Stream {
 }
 
 /// The step that gives new shards of a topic the ends of their sealed parents; `None` if they have them. A partition that no
-/// parent has begins at the floor, because a history that was lost may have had that partition.
+/// parent has begins at the floor, because a history that was lost may have had that partition. After a gap, that is 0.
 pub(crate) fn inheritance<'s>(
     stream: &'s Stream,
     shards: impl Iterator<Item = &'s Shard>,

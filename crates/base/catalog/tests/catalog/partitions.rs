@@ -164,13 +164,13 @@ fn a_change_and_the_restore_of_its_result_need_level_5_and_fit_into_the_reserved
     let catalog = &mut cluster_with(None, 7);
     let command = request(12).command(catalog, START, 1).unwrap();
     assert_eq!(command.feature_level(), FeatureLevel::OWNERSHIP);
-    assert!(!StreamDefinition::of(stream(catalog)).is_new_in_level_5());
+    assert!(!StreamDefinition::of(stream(catalog)).needs_level_5_reader());
     let bytes_max = catalog.bytes() + command.bytes_added_max(catalog);
     catalog.apply(&command).unwrap();
     finish(catalog);
     assert!(catalog.bytes() <= bytes_max, "{} of {bytes_max}", catalog.bytes());
     let definition = Box::new(StreamDefinition::of(stream(catalog)));
-    assert!(definition.is_new_in_level_5());
+    assert!(definition.needs_level_5_reader());
     let restore = Command::RestoreStream { definition, source: String::new(), placement: Vec::new() };
     assert_eq!(restore.feature_level(), FeatureLevel::OWNERSHIP);
 }

@@ -58,7 +58,8 @@ impl BackupApi {
             return Err(WireError::new(Reason::InvalidArgument, text));
         }
         let definition = StreamDefinition::of(stream);
-        if definition.is_new_in_level_5() && FeatureLevel::reported(request.feature_level) < FeatureLevel::OWNERSHIP {
+        if definition.needs_level_5_reader() && FeatureLevel::reported(request.feature_level) < FeatureLevel::OWNERSHIP
+        {
             let text = format!(
                 "stream `{name}` has partitions or settings that this client version cannot back up: upgrade the client"
             );
