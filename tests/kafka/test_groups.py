@@ -30,8 +30,9 @@ def array(*entries):
 
 
 def coordinator(topic):
+    """All groups have the same one."""
     admin = topic.admin()
-    return admin.describe_consumer_groups([topic.name])[topic.name].result().coordinator
+    return admin.describe_consumer_groups(["any"])["any"].result().coordinator
 
 
 def ask(topic, key, *fields):

@@ -11,7 +11,7 @@
 //! only in memory.
 //!
 //! Holds: a new coordinator takes over the members that report to it, and lets them commit before the partitions are assigned
-//! anew. So its change makes no member read a record twice.
+//! again. So its change makes no member read a record twice, if its heartbeats are at most five seconds apart.
 
 mod admin;
 mod commits;

@@ -247,7 +247,7 @@ impl GroupStart {
 }
 
 /// Checks that `name` is valid for a consumer group.
-pub fn check_name(name: &str) -> Result<(), Refusal> {
+pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-');
     let good = (1..=GROUP_NAME_CHARS_MAX).contains(&name.len()) && name.bytes().all(allowed);
     if good { Ok(()) } else { Err(Refusal::GroupName { name: tags::shown(name) }) }

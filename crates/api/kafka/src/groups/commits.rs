@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, TopicName,
 };
 use thalweg_access::OneOf;
-use thalweg_catalog::{Catalog, CatalogOperation, ConsumerGroup};
+use thalweg_catalog::{Catalog, CatalogOperation, ConsumerGroup, Shard};
 use thalweg_node_handles::catalog_with;
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::errors::Reason;
@@ -261,10 +261,13 @@ impl<'s> Commits<'s> {
             (None, Some(since)) => At::AtTimestampMs(since.0),
             (None, None) => At::TrimHorizon(true),
         };
+        // The first shard of a partition that was added has parents, too, but they never had a commit of it.
+        let has_lost_parent =
+            |shard: &Shard| shard.parents.iter().any(|id| self.topic.stream.shards.get(*id).is_none());
         let offset = match oldest {
             _ if group.first_start.is_some() => Some(starts.first(partition, start).await?),
             // Its commit may have expired with a parent of this shard.
-            Some(shard) if !shard.parents.is_empty() && group.created_at < shard.opened_at => {
+            Some(shard) if has_lost_parent(shard) && group.created_at < shard.opened_at => {
                 Some(shard.inherited_offset(self.topic.partitions, partition))
             }
             _ => None,
