@@ -35,7 +35,7 @@
 //   header: length of the name (2 bytes), the name in UTF-8, length of the value (4; 2^32-1 for none), the value
 //
 // A record has large headers if it has more than 128, a name of more than 256 bytes, or more than 64 KiB of attributes. Its
-// batch is extended, but begins with "TWB5", or with "TWB6" if it is compressed. A cluster accepts such a batch from feature
+// batch is extended, but begins with "TWL1", or with "TWL2" if it is compressed. A cluster accepts such a batch from feature
 // level 5 on, and you get one only if your request says so. Otherwise you get a copy in which such a record has the last
 // header of each name, as far as these fit, and then the header `thalweg-omitted-headers` with the number of the others.
 

@@ -57,7 +57,7 @@ impl BatchFormat {
         match self {
             BatchFormat::Basic => *b"TWB1",
             BatchFormat::Extended => *b"TWB3",
-            BatchFormat::LargeHeaders => *b"TWB5",
+            BatchFormat::LargeHeaders => *b"TWL1",
         }
     }
 
@@ -65,7 +65,7 @@ impl BatchFormat {
         match self {
             BatchFormat::Basic => *b"TWB2",
             BatchFormat::Extended => *b"TWB4",
-            BatchFormat::LargeHeaders => *b"TWB6",
+            BatchFormat::LargeHeaders => *b"TWL2",
         }
     }
 }
@@ -142,11 +142,22 @@ mod tests {
     #[test]
     fn large_headers_are_refused_under_the_magic_number_of_an_earlier_format() {
         let batch = packed(&[Attributes::new(Marks::default(), [Header::new("n", ""); 129]).unwrap()]);
-        assert!(batch.bytes().starts_with(b"TWB5"));
+        assert!(batch.bytes().starts_with(b"TWL1"));
         let mut bytes = batch.bytes().to_vec();
         finish_header(&mut bytes, BatchFormat::Extended.magic());
         let error = RecordBatch::parse(bytes.into()).unwrap_err();
         assert_eq!(error, BatchError::Malformed("a record's headers exceed the limits of the batch's format"));
+    }
+
+    /// The checksum of a batch does not cover its magic number.
+    #[test]
+    fn one_flipped_bit_neither_makes_nor_unmakes_the_magic_number_of_large_headers() {
+        for magic in [BatchFormat::LargeHeaders.magic(), BatchFormat::LargeHeaders.compressed_magic()] {
+            for bit in 0..32 {
+                let flipped = u32::from_le_bytes(magic) ^ (1 << bit);
+                assert_eq!(BatchFormat::named_by(&flipped.to_le_bytes()), None);
+            }
+        }
     }
 
     #[test]
