@@ -21,9 +21,9 @@ def create(topic, config=None, factor=-1):
     return topic
 
 
-def described(topic, resource=None):
+def described(topic, kind="topic", name=None):
     admin = topic.admin()
-    [answer] = admin.describe_configs([resource or ConfigResource("topic", topic.name)]).values()
+    [answer] = admin.describe_configs([ConfigResource(kind, name or topic.name)]).values()
     return answer.result()
 
 
@@ -106,7 +106,7 @@ def test_a_compacted_topic_keeps_every_record_and_refuses_what_could_lose_one(cl
     written = topic.write([("key", "old"), ("key", "new"), ("key", None)])
     with refusal("INVALID_RECORD"):
         topic.send([{"value": "no key"}])
-    with pytest.raises(ClientError, match="cleanup.policy=compact,delete"):
+    with pytest.raises(ClientError, match=r"cleanup\.policy=compact,delete"):
         cluster.kinesis().decrease_stream_retention_period(StreamName=topic.name, RetentionPeriodHours=24)
     assert topic.read() == written
 
@@ -152,7 +152,7 @@ def test_the_first_write_creates_a_topic_if_the_key_may_create_it(guarded):
     topic = topic_of_key(guarded, "PutRecords,CreateStream")
     assert topic.send([{"value": "first", "partition": 3}]) == [(3, 0, None, b"first")]
     assert overrides(topic) == {}
-    broker = described(topic, ConfigResource("broker", "1"))
+    broker = described(topic, "broker", "1")
     assert (broker["auto.create.topics.enable"].value, broker["num.partitions"].value) == ("true", "4")
 
 

@@ -82,7 +82,10 @@ impl Session {
             return Ok(name);
         }
         let mut operations = vec![CatalogOperation::SetPartitions { stream: name.clone(), partitions }];
-        if let Some(limit) = TopicConfigs::of(&stream).size_limit_for(partitions) {
+        let mut configs = TopicConfigs::of(&stream);
+        // The limit already covers the partitions that are still being added.
+        configs.settings.partitions = Some(current);
+        if let Some(limit) = configs.size_limit_for(partitions) {
             let patch = Box::new(StreamPatch { size_limit: Edit::Set(limit), ..StreamPatch::default() });
             operations.push(CatalogOperation::UpdateStream { stream: name.clone(), patch, rules: Rules::Free });
         }

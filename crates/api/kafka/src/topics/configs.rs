@@ -91,13 +91,16 @@ impl TopicConfigs {
     /// The settings after a request that lists all overrides, so that the others return to their defaults.
     pub(super) fn replaced(&self, changes: &[(&str, Change<'_>)]) -> Result<TopicConfigs> {
         let is_listed = |name: &str| changes.iter().any(|(listed, _)| *listed == name);
-        if self.settings.kafka.is_compacted() && !is_listed(CLEANUP_POLICY) {
+        let forbids_deletion = self.settings.kafka.forbids_deletion();
+        if (forbids_deletion || self.settings.kafka.is_compacted()) && !is_listed(CLEANUP_POLICY) {
             return Err(Code::InvalidConfig.because(
-                "AlterConfigs resets every setting that it omits, so this compacted topic would start to delete \
+                "AlterConfigs resets every setting that it omits, so this topic would start to delete \
                  records: include `cleanup.policy`, or use IncrementalAlterConfigs",
             ));
         }
-        let omitted = self.described().into_iter().filter(|setting| setting.is_override && !is_listed(setting.name));
+        // A change of the policy alone must not delete records, so the retention that the policy has caused stays.
+        let stays = |name: &str| is_listed(name) || (forbids_deletion && name == RETENTION_MS);
+        let omitted = self.described().into_iter().filter(|setting| setting.is_override && !stays(setting.name));
         let mut all: Vec<(&str, Change<'_>)> = omitted.map(|setting| (setting.name, Change::Delete)).collect();
         all.extend_from_slice(changes);
         self.changed(&all)
@@ -105,8 +108,7 @@ impl TopicConfigs {
 
     /// Leaves out what nodes of an earlier release cannot store, as long as it has no effect.
     pub(super) fn for_older_nodes(mut self) -> TopicConfigs {
-        let kafka = &self.settings.kafka;
-        if !(kafka.is_compacted() || kafka.forbids_deletion() || kafka.uses_append_time()) {
+        if !self.settings.kafka.has_effect() {
             self.settings.kafka = KafkaSettings::default();
         }
         self

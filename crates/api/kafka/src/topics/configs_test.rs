@@ -67,6 +67,9 @@ fn a_compacted_topic_ignores_the_limits_that_could_delete_the_last_record_of_a_k
     assert_eq!((windowed.retention_hours, windowed.settings.size_limit), (48, None));
 
     assert_eq!(compact.changed(&[("cleanup.policy", Delete)]).unwrap().retention_hours, RETENTION_HOURS_UNLIMITED);
+    let replaced = compact.replaced(&[("cleanup.policy", Set("compact,delete"))]).unwrap();
+    assert_eq!(replaced.retention_hours, RETENTION_HOURS_UNLIMITED);
+    assert!(topic(&[("cleanup.policy", "")]).unwrap().replaced(&[]).is_err());
     assert!(compact.replaced(&[("segment.ms", Set("5"))]).unwrap_err().text.contains("include `cleanup.policy`"));
 }
 

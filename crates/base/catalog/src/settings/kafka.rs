@@ -77,6 +77,11 @@ impl KafkaSettings {
         self.values.get(TIMESTAMP_TYPE).is_some_and(|value| value == "LogAppendTime")
     }
 
+    /// Whether the topic would behave differently without these settings. Most are only stored and described.
+    pub fn has_effect(&self) -> bool {
+        self.is_compacted() || self.forbids_deletion() || self.uses_append_time()
+    }
+
     fn check(&self) -> Result<(), Refusal> {
         let bytes: usize = self.values.iter().map(|(name, value)| name.len() + value.len()).sum();
         if bytes > KAFKA_SETTINGS_BYTES_MAX {
