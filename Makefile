@@ -27,7 +27,7 @@ BUILD := $(CARGO) build $(LOCKED) $(if $(filter dev,$(PROFILE)),,--profile $(PRO
 .DEFAULT_GOAL := help
 .PHONY: help dev test test-all test-sql check-sql unsteady soak simulate simulate-known simulate-new simulate-seed chaos \
 	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
-	compare install test-postgres test-iceberg test-debezium test-video test-kafka drill
+	compare install test-postgres test-iceberg test-debezium test-video test-kafka test-kafka-applications drill
 
 help: ## say what there is
 	@echo "Thalweg: make TARGET [ARGS=...] [PROFILE=release]"
@@ -82,6 +82,10 @@ test-kafka: ## test the Kafka front with seven clients and Kafka's tools, also w
 	$(CARGO) build $(LOCKED) -p thalweg
 	$(CARGO) build $(LOCKED) -p thalweg-checker
 	tests/kafka/run $(CARGO_TARGET_DIR)/debug/thalweg $(ARGS)
+
+test-kafka-applications: ## run Spring, Kafka Streams, Connect, MirrorMaker 2 and Flink with their defaults (ARGS="-k spring")
+	$(CARGO) build $(LOCKED) -p thalweg
+	tests/kafka/run $(CARGO_TARGET_DIR)/debug/thalweg applications $(ARGS)
 
 # What `make verify` and `make test` do for the other crates, and that the feature `sql` of `thalweg` compiles.
 check-sql:

@@ -259,6 +259,15 @@ SUITES = (
         commands=(Job("kafka", ("make", "--no-print-directory", "test-kafka"), repeat=Repeat.PYTEST),),
     ),
     Suite(
+        "applications",
+        "Spring Kafka, Kafka Streams, Connect with Debezium, MirrorMaker 2 and Flink, with their defaults",
+        subject=("crates/api/kafka", "crates/base/catalog", "crates/log/shard", "tests/kafka", "tests/sql/cluster.py"),
+        tools=(*LANGUAGES, "kcat", "openssl", "postgresql"),
+        commands=(
+            Job("applications", ("make", "--no-print-directory", "test-kafka-applications"), repeat=Repeat.PYTEST),
+        ),
+    ),
+    Suite(
         "browser",
         "the console in Chromium",
         subject=("crates/api/console", *VIDEO, *in_client_tests("console", "console.rs")),

@@ -18,8 +18,8 @@ PYTHON = [sys.executable, Path(__file__).parent / "clients/python.py"]
 CLIENTS = ("java", "confluent-kafka", "kcat", "franz-go", "sarama", "kafkajs", "kafka-python")
 
 
-def java(main, settings=None):
-    classes = f"{BUILT}/java:{(BUILT / 'java/libraries').read_text()}"
+def java(main, settings=None, project="java"):
+    classes = f"{BUILT / project}:{(BUILT / project / 'libraries').read_text()}"
     quick = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx512m"]
     # For SASL the client looks up the name of a node's address. With this file, it asks no name server.
     properties = ["-Djdk.net.hosts.file=/etc/hosts", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
