@@ -252,7 +252,7 @@ const METHODS: &[Method] = &[
     records("thalweg.v1.PartitionService/FindOffsets", Rule::Administrators),
     records("thalweg.v1.PartitionService/FindTime", Rule::Administrators),
     records("thalweg.v1.PartitionService/FindHighestTime", Rule::Administrators),
-    records("thalweg.v1.PartitionService/DeleteRecords", Rule::Administrators),
+    change("thalweg.v1.PartitionService/DeleteRecords", Rule::Administrators),
     records("thalweg.v1.PartitionService/ListStartOffsets", Rule::Administrators),
     records("thalweg.v1.PartitionService/CommitOffsets", Rule::Administrators),
     records("thalweg.v1.PartitionService/ListCommits", Rule::Administrators),
