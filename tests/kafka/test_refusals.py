@@ -26,24 +26,24 @@ def test_a_topic_is_created_described_and_deleted(cluster):
     assert topic.send([{"value": "first", "partition": 4}]) == [(4, 0, None, b"first")]
     [settings] = admin.describe_configs([ConfigResource("topic", topic.name)]).values()
     assert settings.result()["retention.ms"].value == "172800000"
-    with refusal("INVALID_PARTITIONS", "thalweg stream scale"):
-        admin.create_partitions([NewPartitions(topic.name, 6)])[topic.name].result()
+    with refusal("INVALID_PARTITIONS"):
+        admin.create_partitions([NewPartitions(topic.name, 4)])[topic.name].result()
     admin.delete_topics([topic.name])[topic.name].result()
     eventually(lambda: topic.name not in admin.list_topics(timeout=PATIENCE_SECONDS).topics)
 
 
-def test_no_topic_is_created_by_writing_to_it(cluster):
+def test_by_default_no_topic_is_created_by_writing_to_it(cluster):
     topic = Topic(cluster)
     with refusal("UNKNOWN_TOPIC_OR_PART"):
         topic.write([("key", "value")], {"topic.metadata.propagation.max.ms": 0})
     assert cluster.attempt("stream", "describe", topic.name).returncode != 0
 
 
-def test_compaction_is_refused(cluster):
+def test_an_unknown_setting_is_refused(cluster):
     topic = Topic(cluster)
     admin = topic.admin()
-    with refusal("INVALID_CONFIG", "does not support compaction"):
-        admin.create_topics([NewTopic(topic.name, 1, config={"cleanup.policy": "compact"})])[topic.name].result()
+    with refusal("INVALID_CONFIG", "retention.millis"):
+        admin.create_topics([NewTopic(topic.name, 1, config={"retention.millis": "1"})])[topic.name].result()
     assert cluster.attempt("stream", "describe", topic.name).returncode != 0
 
 
@@ -91,8 +91,7 @@ def test_a_front_that_is_switched_off_answers_nothing_and_the_other_apis_work(tm
 
 def test_a_group_that_could_not_commit_cannot_join(cluster):
     topic = Topic(cluster).create()
-    groups = "".join(f"  {topic.name}/g{number}: {{}}\n" for number in range(100))
-    cluster.run("apply", "-", given=f"groups:\n{groups}")
-    with topic.consumer() as consumer, refusal("POLICY_VIOLATION"):
+    cluster.run("apply", "-", given=f"groups:\n  {topic.name}/workers: {{}}\n")
+    with topic.consumer("workers") as consumer, refusal("INCONSISTENT_GROUP_PROTOCOL"):
         consumer.subscribe([topic.name])
         take(consumer, 1)

@@ -16,9 +16,9 @@ def text(value):
     return struct.pack(">h", len(value)) + value.encode()
 
 
-def produce(connection, topic, sequence):
+def produce(connection, topic, sequence, epoch=0):
     """Writes one record to partition 0 with version 3 of Produce. Returns the error code."""
-    builder = DefaultRecordBatchBuilder(2, 0, False, PRODUCER, 0, sequence, 1_024)
+    builder = DefaultRecordBatchBuilder(2, 0, False, PRODUCER, epoch, sequence, 1_024)
     builder.append(0, 1, b"key", str(sequence).encode(), [])
     batch = bytes(builder.build())
     request = struct.pack(">hhihhhii", 0, 3, 0, -1, -1, -1, 20_000, 1) + text(topic.name)
@@ -29,8 +29,8 @@ def produce(connection, topic, sequence):
     return struct.unpack_from(">h", answer, 8 + len(text(topic.name)) + 8)[0]
 
 
-def connect(cluster):
-    host, port = cluster.servers.split(",")[0].split(":")
+def connect(cluster, nth=0):
+    host, port = cluster.servers.split(",")[nth].split(":")
     return socket.create_connection((host, int(port)), PATIENCE_SECONDS)
 
 
