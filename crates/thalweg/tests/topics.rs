@@ -102,6 +102,9 @@ fn one_command_converts_a_stream_and_adds_partitions() {
     assert!(run("topic create orders --shards 2").2.contains(warning));
     assert!(!run("stream create topic").2.contains(warning));
     assert!(!run("topic create other --partitions 1").2.contains(warning));
+    for wrong in ["cleanup.polcy=compact", "cleanup.policy=compact --retention 7d"] {
+        assert_eq!(run(&format!("stream change orders --partitions 9 --kafka-setting {wrong}")).0, 2, "{wrong}");
+    }
     line(&dev, "put orders old --key k --hash-key 0");
 
     for (partitions, note) in [(3, "starting at offset 0"), (6, "6 partitions instead of 3")] {

@@ -58,7 +58,7 @@ pub enum Kind {
 /// Definitions by name.
 type Listed = Vec<(String, Values)>;
 /// The error has the setting that is wrong, and why.
-type Settled = Result<(), (&'static str, &'static str)>;
+type Settled = Result<(), (&'static str, String)>;
 /// Other definitions, each with the setting that leads to it.
 type Needed = Vec<(&'static str, Kind, String)>;
 
@@ -104,7 +104,10 @@ impl Table {
 
 /// The first of these mistakes that is made.
 fn refuse(mistakes: &[(bool, &'static str, &'static str)]) -> Settled {
-    mistakes.iter().find(|(is_made, ..)| *is_made).map_or(Ok(()), |(_, setting, why)| Err((setting, why)))
+    mistakes
+        .iter()
+        .find(|(is_made, ..)| *is_made)
+        .map_or(Ok(()), |(_, setting, why)| Err((*setting, (*why).to_owned())))
 }
 
 impl Kind {

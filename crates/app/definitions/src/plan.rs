@@ -187,7 +187,7 @@ fn step(kind: Kind, name: &str, entry: &Entry, before: &Values) -> Result<Step, 
     if let Some(missing) = table.settings.iter().find(|setting| setting.is_required && after[setting.name].is_null()) {
         return Err(refuse(missing.name, format!("`{}` is missing", missing.name)));
     }
-    (table.settle)(before, &mut after).map_err(|(setting, text)| refuse(setting, text.to_owned()))?;
+    (table.settle)(before, &mut after).map_err(|(setting, text)| refuse(setting, text))?;
     let after = normal(after);
     let shown = if before.is_null() { table.without_defaults(&after) } else { after.clone() };
     let mut changes = Vec::new();

@@ -70,7 +70,7 @@ fn settle(_: &Values, after: &mut Values) -> Settled {
             table["columns"] = format_columns(&columns).into();
         }
     }
-    timing(after).check().map_err(|why| ("every", why))
+    timing(after).check().map_err(|why| ("every", why.to_owned()))
 }
 
 fn columns(table: &Values) -> Option<Vec<Column>> {

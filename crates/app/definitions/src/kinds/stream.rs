@@ -165,7 +165,12 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
             "limits",
             "give either `limits` or `shard_limits`",
         ),
-    ])
+    ])?;
+    // The cluster would find these mistakes only after a change of the partitions, which cannot be undone.
+    match kafka.is_empty() {
+        true => Ok(()),
+        false => settings(after).check().map_err(|refusal| ("kafka_settings", refusal.to_string())),
+    }
 }
 
 fn implied(_: &str, values: &Values) -> Needed {

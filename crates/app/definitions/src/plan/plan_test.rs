@@ -147,6 +147,8 @@ fn a_file_that_does_not_name_the_cleanup_policy_keeps_it_and_its_records() {
     assert!(refusal(&compacted, &stream("retention: 7d"), false).contains("compact,delete"));
     let deleting = stream("kafka_settings: {cleanup.policy: delete}");
     assert!(plan(&compacted, &deleting, false).unwrap().steps[0].loss.is_some());
+    let misspelt = stream("partitions: 1, kafka_settings: {cleanup.polcy: compact}");
+    assert!(refusal(&stream(""), &misspelt, false).contains("check the spelling"));
     assert!(refusal("", &deleting, false).contains("needs `partitions`"));
     assert!(refusal(&compacted, &stream("kafka_settings: {retention.ms: 1}"), false).contains("as `retention`"));
 }

@@ -200,6 +200,7 @@ impl SetArgs {
 /// refused command has hidden no records.
 pub(super) async fn run(args: SetArgs) -> anyhow::Result<()> {
     if let Some(hours) = args.retention {
+        topic::check_retention(&args.settings.kafka(), hours)?;
         retention::confirm(&args.common.connect, &args.stream, hours, args.yes).await?;
     }
     let cluster = args.common.connect.open_for(&args.stream).await?;
@@ -211,7 +212,7 @@ pub(super) async fn run(args: SetArgs) -> anyhow::Result<()> {
     }
     if let Some(partitions) = args.partitions {
         let patience = args.common.connect.patience(None, scale::WAIT_DEFAULT);
-        topic::set_partitions(&cluster, &args.stream, partitions, patience).await?;
+        topic::set_partitions(&cluster, &args.stream, (partitions, &patch), patience).await?;
     }
     if patch != StreamPatch::default() {
         cluster.change(&doing, &look, cluster.streams().update(&args.stream, &patch)).await?;

@@ -2,23 +2,40 @@
 
 use clap::CommandFactory;
 use thalweg_cli::command_line;
-use thalweg_client::{KafkaSettings, Partitions, StreamDescription, StreamName, StreamStatus};
+use thalweg_client::{
+    KafkaSettings, Partitions, StreamDescription, StreamName, StreamPatch, StreamSettings, StreamStatus,
+};
+use thalweg_types::limits::RETENTION_HOURS_UNLIMITED;
 use thalweg_types::{trim_invisible, visible};
 use tokio::time::Duration;
 
 use super::{describe_command, described, scale};
 use crate::cli::Cli;
 use crate::connection::Connection;
+use crate::exit::Failure;
 use crate::output::tell;
 
-/// Adds partitions to a topic or converts a stream, and waits until clients see the result.
+/// Adds partitions to a topic or converts a stream, and waits until clients see the result. This cannot be undone, so it
+/// first checks the `patch` that will follow.
 pub(super) async fn set_partitions(
     cluster: &Connection,
     name: &StreamName,
-    wanted: u32,
+    (wanted, patch): (u32, &StreamPatch),
     patience: Duration,
 ) -> anyhow::Result<()> {
-    let before = described(cluster, name).await?.settings.partitions.map(|partitions| partitions.0);
+    let current = described(cluster, name).await?.settings;
+    let before = current.partitions.map(|partitions| partitions.0);
+    let planned = StreamSettings {
+        partitions: Some(Partitions(wanted)),
+        kafka: patch.kafka.applied_to(&current.kafka),
+        mode: patch.mode.unwrap_or(current.mode),
+        size_limit: patch.size_limit.applied_to(&current.size_limit),
+        keep_local_secs: patch.keep_local_secs.applied_to(&current.keep_local_secs),
+        ..StreamSettings::default()
+    };
+    if !planned.kafka.is_empty() {
+        planned.check().map_err(|refusal| Failure::usage(refusal.to_string()))?;
+    }
     let doing = match before {
         Some(_) => format!("adding partitions to `{name}`"),
         None => format!("converting `{name}` into a topic"),
@@ -41,6 +58,17 @@ pub(super) async fn set_partitions(
         Some(_) => {}
     }
     Ok(())
+}
+
+/// Refuses a retention that contradicts the cleanup policy of the same command, before either is changed.
+pub(super) fn check_retention(kafka: &KafkaSettings, hours: u32) -> Result<(), Failure> {
+    match kafka.forbids_deletion() && hours != RETENTION_HOURS_UNLIMITED {
+        true => Err(Failure::usage(
+            "a cleanup policy without `delete` makes the retention unlimited: omit --retention, or use \
+             cleanup.policy=compact,delete",
+        )),
+        false => Ok(()),
+    }
 }
 
 /// Warns a user who typed `thalweg topic create`, and received a stream without partitions.
