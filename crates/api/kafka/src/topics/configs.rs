@@ -155,6 +155,11 @@ impl TopicConfigs {
             }
             // The limit may be an operator's, which refuses writes or is not a multiple of the partition count.
             RETENTION_BYTES if limit == self.partition_bytes() => {}
+            RETENTION_BYTES if self.settings.size_limit.is_some_and(|limit| limit.when_full == WhenFull::Refuse) => {
+                return Err("the topic has a size limit that refuses writes, and this setting would make it delete \
+                            records instead: change that limit with `thalweg stream change --max-size --when-full`"
+                    .to_owned());
+            }
             RETENTION_BYTES => {
                 let partitions = self.partitions();
                 self.settings.size_limit = limit.map(|bytes| size_limit(bytes.max(PARTITION_BYTES_MIN), partitions));

@@ -95,6 +95,8 @@ fn deleting_or_omitting_a_setting_restores_its_default() {
 fn a_limit_that_refuses_writes_is_not_retention() {
     let mut limited = topic(&[]).unwrap();
     limited.settings.size_limit = Some(SizeLimit { bytes: 5_000, when_full: WhenFull::Refuse });
+    assert!(limited.changed(&[("retention.bytes", Set("2000000"))]).unwrap_err().text.contains("refuses writes"));
+    assert_eq!(limited.replaced(&[]).unwrap(), limited);
     for change in [Delete, Set("-1")] {
         assert_eq!(limited.patch_to(&limited.changed(&[("retention.bytes", change)]).unwrap()).size_limit, Edit::Keep);
     }
