@@ -123,6 +123,25 @@ def test_offsets_are_deleted_also_behind_a_split_but_not_under_a_member(topic):
     assert topic.cluster.run("group", "ls", "--stream", topic.name) == []
 
 
+def test_a_member_that_subscribed_to_a_plain_stream_reads_it_once_it_is_a_topic(cluster):
+    plain, assignments = Topic(cluster, partitions=None).create(), []
+    topic = Topic(cluster, partitions=6, name=plain.name)
+    with topic.consumer() as member:
+        member.subscribe([topic.name], on_assign=lambda *_: assignments.append(True))
+        eventually(lambda: (member.poll(0.5), assignments)[1])
+        member.poll(1)
+        cluster.run("stream", "change", topic.name, "--partitions", "6")
+        eventually(lambda: topic.name in topic.admin().list_topics(timeout=PATIENCE_SECONDS).topics)
+        written, read = fill(topic, 1), []
+
+        def has_read_all():
+            read.extend(record_of(message) for message in member.consume(6, 0.5) if not message.error())
+            return len(read) >= len(written)
+
+        eventually(has_read_all)
+    assert sorted(read) == sorted(written)
+
+
 def test_a_worker_group_passes_on_what_its_leader_assigns_and_admits_no_consumer(topic):
     joined = join_as_worker(topic, topic.name, 10_000)
     error, generation, _, length = struct.unpack(">hi4sh", joined[:12])

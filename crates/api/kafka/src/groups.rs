@@ -35,7 +35,7 @@ use crate::Kafka;
 use crate::failure::{Code, Failure, Result};
 use crate::wire::consumer::assigned_partitions;
 use expiry::LastUse;
-use group::{Group, Now, TAKEOVER};
+use group::{Group, Incarnation, Now, TAKEOVER};
 pub use refused::RefusedCommit;
 use refused::RefusedCommits;
 
@@ -186,7 +186,7 @@ impl Kafka {
     }
 
     /// Runs a step of a group, which may have no members. They are dismissed first if an operator has moved the group, or
-    /// has recreated one of its topics.
+    /// has recreated or converted one of its streams.
     fn with_group<T>(&self, name: &str, step: impl FnOnce(&mut Group, Now) -> Result<T>) -> Result<T> {
         let catalog = self.parts.node.catalog.borrow().clone();
         let mut tenure = self.coordinator.tenure.lock();
@@ -205,7 +205,10 @@ impl Kafka {
             !tenure.emptied.contains(name) && saved.values().all(|generation| *generation <= tenure.revision);
         if let Some(group) = tenure.groups.get_mut(name) {
             group.follow(generation);
-            group.follow_topics(|topic| Some(catalog.stream(topic)?.id));
+            group.follow_topics(|topic| {
+                let stream = catalog.stream(topic)?;
+                Some(Incarnation { stream: stream.id, is_topic: stream.settings.partitions.is_some() })
+            });
             return step(group, now);
         }
         let mut group = Group::new(self.coordinator.memory.clone(), saved);

@@ -50,6 +50,13 @@ pub(super) struct Now {
     pub(super) coordinator_since: Instant,
 }
 
+/// What gives the offsets of a stream their meaning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Incarnation {
+    pub(super) stream: StreamId,
+    pub(super) is_topic: bool,
+}
+
 /// The member and the generation that a request names.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Identity<'r> {
@@ -119,7 +126,7 @@ pub(super) struct Group {
     /// The generation of the group in each stream that has it.
     stream_generations: BTreeMap<StreamName, u64>,
     /// The incarnation of each topic to which the offsets of the members refer.
-    incarnations: BTreeMap<StreamName, StreamId>,
+    incarnations: BTreeMap<StreamName, Incarnation>,
     /// All that its members subscribe to.
     topics: BTreeSet<StreamName>,
     memory: Share,
@@ -221,7 +228,9 @@ impl Group {
 
     /// Dismisses all members if a topic was deleted and created again. They would continue at their old offsets, because
     /// these versions of the protocol have no topic ids.
-    pub(super) fn follow_topics(&mut self, incarnation_of: impl Fn(&StreamName) -> Option<StreamId>) {
+    ///
+    /// Also dismisses them if a stream has become a topic. librdkafka does not ask again for offsets that were refused.
+    pub(super) fn follow_topics(&mut self, incarnation_of: impl Fn(&StreamName) -> Option<Incarnation>) {
         if self.incarnations.iter().any(|(topic, known)| incarnation_of(topic).is_some_and(|id| id != *known)) {
             self.dismiss();
         }

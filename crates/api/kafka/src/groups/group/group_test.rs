@@ -261,6 +261,15 @@ fn a_member_that_has_not_joined_yet_may_read_any_topic() {
     assert!(story.group.may_read(&other));
 }
 
+#[test]
+fn members_rejoin_when_their_stream_becomes_a_topic() {
+    let mut story = Story::stable();
+    for (is_topic, expected) in [(false, None), (false, None), (true, Some(Code::UnknownMember))] {
+        story.group.follow_topics(|_| Some(Incarnation { stream: StreamId(1), is_topic }));
+        assert_eq!(story.beat("a", 100), expected);
+    }
+}
+
 proptest! {
     #[test]
     fn no_member_of_the_last_coordinator_commits_once_a_new_generation_has_begun(
