@@ -165,3 +165,15 @@ fn a_compacted_topic_keeps_its_settings_through_export_and_apply() {
     line(&dev, "stream change state --remove-kafka-setting segment.ms --retention 2y");
     assert_eq!(settings("state"), json!([4, 17_520, {"cleanup.policy": "compact,delete"}]));
 }
+
+#[test]
+fn a_name_with_blanks_means_the_kafka_group_with_exactly_that_name() {
+    let dev = Dev::start(1, &[]);
+    line(&dev, "stream create orders --partitions 1");
+    commit(&dev, "billing", 0);
+    commit(&dev, "billing ", 0);
+    dev.ok(&["group", "delete", "billing ", "--stream", "orders", "--yes"]);
+    let left = line(&dev, "group ls");
+    assert!(left.contains(r#""billing""#) && !left.contains(r#""billing ""#), "{left}");
+    dev.ok(&["group", "describe", "billing ", "--stream", "orders"]);
+}

@@ -9,10 +9,11 @@ use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
 use thalweg_client::readers::{ReaderKind, ReaderState};
 use thalweg_client::{GroupStart, MoveEffect, Reason, SequenceNumber, ShardId, ShardStart, StartPosition, StreamName};
-use thalweg_types::{Clock, SystemClock, visible};
+use thalweg_types::{Clock, SystemClock, trim_invisible, visible};
 
 use super::job::LsArgs;
 use crate::cli::{ConnectArgs, OutputArgs};
+use crate::connection::Connection;
 use crate::exit::Failure;
 use crate::names::{self, StreamArg};
 use crate::output::tell;
@@ -53,9 +54,9 @@ fn usage(verb: &str) -> String {
 #[derive(Args, Debug)]
 struct GroupArgs {
     /// Name of the group, which is unique within its stream (letters, digits, `_`, `-` and `.`; Kafka clients may use others)
-    #[arg(value_name = "GROUP", value_parser = names::plain)]
+    #[arg(value_name = "GROUP", value_parser = untrimmed)]
     first: String,
-    #[arg(value_name = "GROUP", value_parser = names::plain, hide = true, conflicts_with = "stream")]
+    #[arg(value_name = "GROUP", value_parser = untrimmed, hide = true, conflicts_with = "stream")]
     second: Option<String>,
     /// The group's stream. You can also put it before the name: STREAM NAME, or STREAM/NAME
     #[arg(long)]
@@ -77,9 +78,26 @@ impl GroupArgs {
     }
 }
 
+/// Accepts a name that is not blank, exactly as it was typed.
+fn untrimmed(given: &str) -> Result<String, String> {
+    names::plain(given).map(|_| given.to_owned())
+}
+
+/// The existing group that a typed name means. Blanks around it are ignored, unless a Kafka group has exactly this name.
+async fn resolve(cluster: &Connection, stream: &StreamName, typed: &str) -> anyhow::Result<String> {
+    let trimmed = trim_invisible(typed);
+    if trimmed == typed {
+        return Ok(typed.to_owned());
+    }
+    let groups = cluster.client().groups();
+    let all = cluster.wait("listing the consumer groups", groups.list(stream)).await?;
+    let is_exact = all.iter().any(|group| group.name == typed);
+    Ok(String::from(if is_exact { typed } else { trimmed }))
+}
+
 /// Splits `STREAM/NAME`. The ARN of a stream contains one slash, and the name of a Kafka group any number.
 fn split_stream(both: &str) -> Option<(&str, &str)> {
-    let (slash, _) = both.match_indices('/').nth(usize::from(both.starts_with("arn:")))?;
+    let (slash, _) = both.match_indices('/').nth(usize::from(trim_invisible(both).starts_with("arn:")))?;
     Some((&both[..slash], &both[slash + 1..]))
 }
 
@@ -170,6 +188,7 @@ pub(crate) async fn run(command: GroupCommand) -> anyhow::Result<()> {
             let CreateArgs { group, from, filter, connect, output } = args;
             crate::condition::note_data_prefix(filter.as_ref().map_or("", Filter::text));
             let (stream, group) = group.stream_and_name()?;
+            let group = trim_invisible(&group).to_owned();
             let cluster = connect.open_for(&stream).await?;
             let (groups, look) = (cluster.client().groups(), format!("thalweg group ls --stream {stream}"));
             let creating =
@@ -187,8 +206,14 @@ pub(crate) async fn run(command: GroupCommand) -> anyhow::Result<()> {
                  stream. To skip the backlog instead, use `thalweg group seek --to latest`. Kafka clients start at \
                  the position set by `auto.offset.reset`",
             );
-            confirm::by_typing("delete the consumer group", &group, "its positions will be lost", args.yes)?;
+            confirm::by_typing(
+                "delete the consumer group",
+                trim_invisible(&group),
+                "its positions will be lost",
+                args.yes,
+            )?;
             let cluster = args.connect.open_for(&stream).await?;
+            let group = resolve(&cluster, &stream, &group).await?;
             let (groups, look) = (cluster.client().groups(), format!("thalweg group ls --stream {stream}"));
             let deleting = groups.delete(&stream, &group);
             cluster.change(format!("deleting the consumer group `{group}`"), &look, deleting).await?;
@@ -201,6 +226,7 @@ pub(crate) async fn run(command: GroupCommand) -> anyhow::Result<()> {
 async fn describe(args: NameArgs) -> anyhow::Result<()> {
     let (stream, group) = args.group.stream_and_name()?;
     let cluster = args.connect.open_for(&stream).await?;
+    let group = resolve(&cluster, &stream, &group).await?;
     let doing = format!("describing the consumer group `{group}`");
     let groups = cluster.client().groups();
     let health = || cluster.health(|all| all.of_kind(ReaderKind::Group).of_stream(Some(&stream)).named(&group));
@@ -247,6 +273,7 @@ async fn seek(args: SeekArgs) -> anyhow::Result<()> {
     let SeekArgs { group, yes, connect, output, .. } = args;
     let (stream, group) = group.stream_and_name()?;
     let cluster = connect.open_for(&stream).await?;
+    let group = resolve(&cluster, &stream, &group).await?;
     let groups = cluster.client().groups();
     if !yes {
         // One after the other: the second answer relies on what the leaders have measured for the first.
@@ -260,7 +287,7 @@ async fn seek(args: SeekArgs) -> anyhow::Result<()> {
         };
         let effect = MoveEffect::of(&present.shards, &moved.shards);
         let effect = format!("{}; starting from {}, {effect}", show::summary(&present), shown(to));
-        confirm::by_typing("move the consumer group", &group, &effect, yes)?;
+        confirm::by_typing("move the consumer group", trim_invisible(&group), &effect, yes)?;
     }
     let doing = format!("moving `{group}`");
     // The name of a Kafka group may contain characters that a shell interprets.

@@ -149,6 +149,8 @@ fn a_file_that_does_not_name_the_cleanup_policy_keeps_it_and_its_records() {
     assert!(plan(&compacted, &deleting, false).unwrap().steps[0].loss.is_some());
     let misspelt = stream("partitions: 1, kafka_settings: {cleanup.polcy: compact}");
     assert!(refusal(&stream(""), &misspelt, false).contains("check the spelling"));
+    let on_demand = stream("partitions: 2, mode: on-demand, kafka_settings: {cleanup.policy: compact}");
+    assert!(refusal("", &on_demand, false).contains("cannot be on-demand"));
     assert!(refusal("", &deleting, false).contains("needs `partitions`"));
     assert!(refusal(&compacted, &stream("kafka_settings: {retention.ms: 1}"), false).contains("as `retention`"));
 }

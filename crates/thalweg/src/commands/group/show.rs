@@ -233,6 +233,14 @@ fn print_partitions(kafka: &KafkaGroup) -> std::io::Result<()> {
     if kafka.unknown_partitions > 0 {
         tell(&format!("partitions not shown, because a leader did not report them: {}", kafka.unknown_partitions));
     }
+    let is_beyond = |it: &&GroupPartition| it.committed_offset.is_some_and(|offset| offset > it.end_offset);
+    if let Some(beyond) = kafka.partitions.iter().find(is_beyond) {
+        tell(&format!(
+            "warning: the committed offset of partition {} is beyond its end, so consumers skip records or restart at \
+             the position set by `auto.offset.reset`; correct it with `kafka-consumer-groups --reset-offsets`",
+            beyond.partition
+        ));
+    }
     if kafka.uncommitted_partitions() > 0 {
         tell(
             "in a partition without a commit, all records count as left. If the consumers skip them on purpose \

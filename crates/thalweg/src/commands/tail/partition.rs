@@ -93,7 +93,9 @@ pub(super) async fn run(
 /// Explains why reading starts after the requested offset.
 fn skipped(requested: u64, found: &SeekPartitionResponse) -> String {
     let reason = match requested < found.first_offset {
-        true => "is before the oldest record of the partition; earlier records have expired or were deleted",
+        true => {
+            "is before the oldest record of the partition; lower offsets have expired, were deleted or were never used"
+        }
         false => "has no record, because offsets were skipped after a restore or a recovery",
     };
     format!("offset {requested} {reason}: starting at offset {}", found.offset)
