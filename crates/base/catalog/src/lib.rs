@@ -66,9 +66,7 @@ pub use events::{
 };
 pub use findings::{FieldSightings, Finding, Findings};
 pub use groups::kafka::{KAFKA_GROUPS_MAX, check_kafka_group_name, is_job_group, kafka_group_level};
-pub use groups::{
-    ConsumerGroup, GroupBacklog, GroupShardStart, GroupStart, GroupTrouble, HandledRecords,
-};
+pub use groups::{ConsumerGroup, GroupBacklog, GroupShardStart, GroupStart, GroupTrouble, HandledRecords};
 pub use invariants::Broken;
 pub use jobs::{
     DEFINITION_BYTES_MAX, JOB_NAME_CHARS_MAX, Job, JobChange, JobKind, Learned, RetentionHold, SCHEDULE_PAUSED,
