@@ -2,8 +2,10 @@
 //!
 //! Holds: the id of a call depends only on the trigger, its generation and the records, so every node makes the same one.
 
+use std::fmt;
+use std::io::Write;
+
 use base64_simd::STANDARD as BASE64;
-use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use thalweg_client::UserRecord;
@@ -51,12 +53,22 @@ fn attribute_bytes(record: &UserRecord) -> usize {
 }
 
 /// A record in the body of a webhook call. Its headers never become a [`Value`], which needs hundreds of bytes for each.
-#[derive(Serialize)]
 struct WebhookRecord {
-    #[serde(flatten)]
     fields: Value,
-    #[serde(flatten)]
     attributes: AttributeFields,
+}
+
+/// One JSON object with the fields of both. A [`Value`] escapes the data in `serde_json`'s own code, which is optimized in
+/// debug builds too; a derived `Serialize` would do so in this crate, several times more slowly.
+impl fmt::Display for WebhookRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let attributes = serde_json::to_string(&self.attributes).map_err(|_| fmt::Error)?;
+        if attributes == "{}" {
+            return write!(f, "{}", self.fields);
+        }
+        let fields = self.fields.to_string();
+        write!(f, "{},{}", &fields[..fields.len() - 1], &attributes[1..])
+    }
 }
 
 /// The trigger that makes a call.
@@ -79,11 +91,11 @@ pub(crate) fn record_id(record: &UserRecord) -> String {
 }
 
 /// A JSON text that ends with a list of records. Only one record at a time is built.
-fn with_records(start: &str, records: impl Iterator<Item = impl Serialize>) -> Vec<u8> {
+fn with_records(start: &str, records: impl Iterator<Item = impl fmt::Display>) -> Vec<u8> {
     let mut body = start.as_bytes().to_vec();
     for (index, record) in records.enumerate() {
         body.push(if index == 0 { b'[' } else { b',' });
-        serde_json::to_writer(&mut body, &record).expect("a record is a JSON object");
+        write!(body, "{record}").expect("a vector takes all bytes");
     }
     body.extend_from_slice(b"]}");
     body
