@@ -469,7 +469,7 @@ async fn a_restore_can_skip_an_archived_object_and_a_new_backup_writes_it_again(
     let (name, now) = (partial.clone(), SystemClock.now());
     let skipping = Restore { backup: &earlier, stream, name, retention_hours: None, skip_damaged: true, now };
     thalweg_backup::restore(&client, &store, skipping, &Progress::default()).await.unwrap();
-    assert_eq!(records(&client, &partial).await.len(), 5);
+    assert_eq!(records(&client, &partial).await.values().flatten().count(), 5);
     client.streams().delete(&partial).await.unwrap();
     let is_gone = async || client.streams().describe(&partial).await.is_err().then_some(());
     eventually("the partial copy is deleted", Duration::from_secs(60), is_gone).await.unwrap();
