@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use thalweg_types::limits::RETENTION_HOURS_MAX;
 use thalweg_types::{GroupId, HashRange, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 
 use super::stream::expired_until;
@@ -136,6 +137,12 @@ impl StreamDefinition {
     pub fn deletable_until(&self, now: UnixMillis) -> UnixMillis {
         let grace = self.retention_grace.filter(|grace| grace.runs_at(now));
         expired_until(grace.map_or(self.retention_hours, |grace| grace.previous_hours), self.trimmed_until, now)
+    }
+
+    /// Whether a program of a release below level 5 would lose or misplace records of this stream, because it ignores parts
+    /// of the definition. It may drop those of Kafka's settings that have no effect.
+    pub fn needs_level_5_reader(&self) -> bool {
+        self.has_changed_partitions() || self.settings.kafka.has_effect() || self.retention_hours > RETENTION_HOURS_MAX
     }
 
     /// Encodes the definition as JSON.
