@@ -188,7 +188,7 @@ impl Session {
             let creations = Vec::from_iter(names.iter().map(|name| timeout_at(deadline, self.auto_create(name))));
             for (name, outcome) in names.iter().zip(join_all(creations).await) {
                 match outcome {
-                    Ok(Ok(())) => created.push(name),
+                    Ok(Ok(())) => created.push(name.clone()),
                     Ok(Err(failure)) => drop(failures.insert(name.clone(), failure)),
                     Err(_) => {}
                 }
@@ -197,15 +197,9 @@ impl Session {
                 break;
             }
         }
-        let mut catalog = self.front.parts.node.catalog.clone();
-        let opened = catalog.wait_for(|catalog| created.iter().all(|name| serving(catalog, name).is_ok()));
-        let _ = timeout_at(deadline, opened).await;
+        // A topic that another node has just created may not be in this node's catalog yet.
+        self.wait_while(&created, deadline, |stream| stream.is_none_or(|stream| !stream.serves())).await;
         failures
-    }
-
-    /// See [`Kafka::check_quorum`].
-    pub(crate) fn check_quorum(&self, stream: &Stream, shard: ShardId) -> Result<()> {
-        self.front.check_quorum(stream, shard)
     }
 
     /// Only topics, because a consumer that subscribes by a pattern would fail at another stream. Producers ask by name.

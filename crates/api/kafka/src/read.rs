@@ -168,7 +168,7 @@ impl<'s> Shards<'s> {
         let answer = match self.answers.entry(shard.id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => {
-                self.session.check_quorum(&self.stream, shard.id)?;
+                self.session.front.check_quorum(&self.stream, shard.id)?;
                 let request = FindOffsetsRequest {
                     shard: Some(to_shard_ref(self.stream.id, shard.id)),
                     position: Some(Position { at: Some(at) }),
@@ -210,7 +210,7 @@ impl<'s> Shards<'s> {
     /// The offset and the time of the first record whose time is not below this one.
     async fn first_since(&self, partition: Partition, time_ms: i64) -> Result<(i64, i64)> {
         for shard in oldest_first(&self.stream, partition) {
-            self.session.check_quorum(&self.stream, shard.id)?;
+            self.session.front.check_quorum(&self.stream, shard.id)?;
             let request = FindTimeRequest {
                 shard: Some(to_shard_ref(self.stream.id, shard.id)),
                 partition: partition.into(),
@@ -228,7 +228,7 @@ impl<'s> Shards<'s> {
     async fn highest_time(&self, partition: Partition) -> Result<(i64, i64)> {
         let mut highest = None;
         for shard in oldest_first(&self.stream, partition) {
-            self.session.check_quorum(&self.stream, shard.id)?;
+            self.session.front.check_quorum(&self.stream, shard.id)?;
             let request = FindHighestTimeRequest {
                 shard: Some(to_shard_ref(self.stream.id, shard.id)),
                 partition: partition.into(),

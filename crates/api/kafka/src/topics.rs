@@ -23,6 +23,7 @@ use thalweg_catalog::{Catalog, CatalogOperation, Edit, Rules, Stream, StreamPatc
 use thalweg_proto::errors::Reason;
 use thalweg_types::limits::PARTITIONS_MAX;
 use thalweg_types::{Partitions, StreamName};
+use tokio::time::{Instant, timeout_at};
 
 use self::configs::TopicConfigs;
 use crate::connection::{Session, serving, stream_name};
@@ -60,8 +61,8 @@ impl Session {
             let result = CreatePartitionsTopicResult::default().with_name(topic.name);
             results.push(result.with_error_code(code).with_error_message(why));
         }
-        let is_growing = |stream: &Stream| stream.pending_layout().is_some();
-        self.wait_while(&growing, is_growing).await;
+        let deadline = Instant::now() + OPENING_WAIT;
+        self.wait_while(&growing, deadline, |stream| stream.is_some_and(|it| it.pending_layout().is_some())).await;
         CreatePartitionsResponse::default().with_results(results)
     }
 
@@ -122,11 +123,16 @@ impl Session {
         }
     }
 
-    /// Waits until none of these streams is busy, for at most [`OPENING_WAIT`].
-    async fn wait_while(&self, names: &[StreamName], is_busy: fn(&Stream) -> bool) {
-        let is_done = |catalog: &Catalog| names.iter().filter_map(|name| catalog.stream(name)).all(|it| !is_busy(it));
+    /// Waits until none of these streams is busy, or until the deadline. `is_busy` receives `None` for a missing stream.
+    pub(crate) async fn wait_while(
+        &self,
+        names: &[StreamName],
+        deadline: Instant,
+        is_busy: fn(Option<&Stream>) -> bool,
+    ) {
+        let is_done = |catalog: &Catalog| !names.iter().any(|name| is_busy(catalog.stream(name).map(|it| &**it)));
         let mut catalog = self.front.parts.node.catalog.clone();
-        let _ = tokio::time::timeout(OPENING_WAIT, catalog.wait_for(|catalog| is_done(catalog))).await;
+        let _ = timeout_at(deadline, catalog.wait_for(|catalog| is_done(catalog))).await;
     }
 }
 

@@ -117,7 +117,7 @@ impl Session {
     }
 
     async fn delete_in_shard(&self, stream: &Stream, shard: ShardId, starts: Vec<v1::StartOffset>) -> Result<Vec<u64>> {
-        self.check_quorum(stream, shard)?;
+        self.front.check_quorum(stream, shard)?;
         let request = v1::DeleteRecordsRequest { shard: Some(to_shard_ref(stream.id, shard)), starts };
         Ok(self.shard_calls(stream).delete_records(request).await?.removed_until)
     }

@@ -8,10 +8,11 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use thalweg_catalog::{CatalogOperation, FeatureLevel, Stream, StreamStatus};
 use thalweg_types::limits::{REPLICATION_DEFAULT, REPLICATION_MAX};
 use thalweg_types::{Partitions, StreamName};
+use tokio::time::Instant;
 
 use super::configs::{Change, TopicConfigs};
 use super::describe::source;
-use super::partition_count;
+use super::{OPENING_WAIT, partition_count};
 use crate::connection::{Session, stream_name};
 use crate::failure::{Code, Result};
 use crate::wire::text;
@@ -45,8 +46,8 @@ impl Session {
             }
             results.push(result);
         }
-        let is_opening = |stream: &Stream| stream.status == StreamStatus::Creating;
-        self.wait_while(&opening, is_opening).await;
+        let is_opening = |stream: Option<&Stream>| stream.is_some_and(|it| it.status == StreamStatus::Creating);
+        self.wait_while(&opening, Instant::now() + OPENING_WAIT, is_opening).await;
         CreateTopicsResponse::default().with_topics(results)
     }
 
