@@ -81,15 +81,28 @@ where
     lines.with_filter(filter.and(SkipOrderlyShutdown))
 }
 
-/// Drops one message: openraft logs an error when a message arrives for a group that was shut down on
-/// request, which is expected. If a group stops for another reason, openraft logs another text, and the
-/// node watches the group's health anyway.
+/// Drops the errors that openraft logs for the calls that are under way when a group is shut down on request. If a group
+/// stops for another reason, openraft logs the cause in another message, and so does the node.
 struct SkipOrderlyShutdown;
 
 /// Log target of the openraft module that delivers messages to a group.
 const HAND_OVER: &str = "openraft::raft::raft_inner";
-/// How openraft ends the message if the group was shut down on request.
-const CLOSED: &str = "error: raft stopped";
+/// Log target of openraft's public interface.
+const INTERFACE: &str = "openraft::raft";
+/// Log target of the task that sends a leader's heartbeats to one follower.
+const HEARTBEATS: &str = "openraft::core::heartbeat::worker";
+
+/// The log target and a part of each message that an orderly shutdown causes.
+const SHUTDOWN_MESSAGES: &[(&str, &str)] = &[
+    // A call arrived after the shutdown, or was still queued. A queued call logs both messages.
+    (HAND_OVER, "error: raft stopped"),
+    (HAND_OVER, "failed to receive from RaftCore"),
+    // A read of the group's state was still queued, or its task was stopped first.
+    (INTERFACE, "with_raft_state: rx recv error"),
+    (INTERFACE, "with_raft_state: to-Raft tx send error"),
+    // A follower answered a heartbeat during the shutdown.
+    (HEARTBEATS, " to RaftCore; when:"),
+];
 
 impl<S: Subscriber> Filter<S> for SkipOrderlyShutdown {
     fn enabled(&self, _: &Metadata<'_>, _: &Context<'_, S>) -> bool {
@@ -97,11 +110,12 @@ impl<S: Subscriber> Filter<S> for SkipOrderlyShutdown {
     }
 
     fn event_enabled(&self, event: &Event<'_>, _: &Context<'_, S>) -> bool {
-        let mut message = Message(String::new());
-        if event.metadata().target() == HAND_OVER {
+        let mut expected = SHUTDOWN_MESSAGES.iter().filter(|(target, _)| *target == event.metadata().target());
+        !expected.any(|(_, part)| {
+            let mut message = Message(String::new());
             event.record(&mut message);
-        }
-        !message.0.ends_with(CLOSED)
+            message.0.contains(*part)
+        })
     }
 }
 
@@ -161,6 +175,11 @@ mod tests {
             let (message, closed) = ("vote", "raft stopped");
             tracing::error!(target: HAND_OVER, "failed to send RaftMsg to RaftCore: {message}, error: {closed}");
             tracing::error!(target: HAND_OVER, "failed to send RaftMsg to RaftCore: {message}, error: broken disk");
+            tracing::error!(target: HAND_OVER, "RaftInner<_>::missing_response_error: error: {closed}");
+            tracing::error!(target: HAND_OVER, "failed to receive from RaftCore: None");
+            tracing::error!(target: INTERFACE, "openraft::raft::Raft<_, _>::with_raft_state: rx recv error: channel closed");
+            tracing::error!(target: INTERFACE, "openraft::raft::Raft<_, _>::with_raft_state: to-Raft tx send error");
+            tracing::error!(target: HEARTBEATS, "HeartbeatWorker(id=1, target=2) failed to send x to RaftCore; when:(y)");
             tracing::error!(target: "thalweg_raft", "{message}: error: {closed}");
             tracing::debug!("not asked for");
         });
