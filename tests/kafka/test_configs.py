@@ -111,6 +111,16 @@ def test_a_compacted_topic_keeps_every_record_and_refuses_what_could_lose_one(cl
     assert topic.read() == written
 
 
+def test_the_retention_of_a_compacted_topic_applies_once_its_policy_deletes(cluster):
+    settings = {"cleanup.policy": "compact", "retention.ms": str(3 * DAY_MS)}
+    topic = create(Topic(cluster, partitions=1), settings)
+    assert overrides(topic) == settings
+    assert cluster.run("stream", "describe", topic.name)[0]["retention_hours"] == 2**32 - 1
+    alter(topic, (APPEND, "cleanup.policy", "delete"))
+    eventually(lambda: cluster.run("stream", "describe", topic.name)[0]["retention_hours"] == 72)
+    eventually(lambda: overrides(topic) == {**settings, "cleanup.policy": "compact,delete"})
+
+
 def test_log_append_time_replaces_the_timestamp_of_the_producer(cluster):
     topic = create(Topic(cluster, partitions=1), {"message.timestamp.type": "LogAppendTime"})
     topic.send([{"value": "late", "timestamp": 1_000}])

@@ -167,6 +167,21 @@ fn a_compacted_topic_keeps_its_settings_through_export_and_apply() {
 }
 
 #[test]
+fn a_deferred_retention_applies_when_a_command_changes_the_cleanup_policy() {
+    let (dev, dir) = (Dev::start(1, &[]), tempfile::tempdir().unwrap());
+    let file = dir.path().join("set-up.yaml");
+    let topic = "{partitions: 1, kafka_settings: {cleanup.policy: compact, retention.ms: 172800000}}";
+    std::fs::write(&file, format!("streams: {{stored: {topic}, given: {topic}}}")).unwrap();
+    dev.ok(&["apply", file.to_str().unwrap()]);
+    for (arguments, hours) in [("stored", 48), ("given --retention 3d", 72)] {
+        let changed = line(&dev, &format!("stream change {arguments} --kafka-setting cleanup.policy=delete"));
+        let stream: Value = serde_json::from_str(&changed).unwrap();
+        assert_eq!(stream["retention_hours"], hours);
+        assert_eq!(stream["kafka_settings"], json!({"cleanup.policy": "delete"}));
+    }
+}
+
+#[test]
 fn a_name_with_blanks_means_the_kafka_group_with_exactly_that_name() {
     let dev = Dev::start(1, &[]);
     line(&dev, "stream create orders --partitions 1");

@@ -100,7 +100,7 @@ pub use settings::kafka::table::{
     CLEANUP_POLICY, KAFKA_SETTINGS, KafkaSetting, KafkaType, MAX_MESSAGE_BYTES, RETENTION_BYTES, RETENTION_MS,
     check_kafka_setting,
 };
-pub use settings::kafka::{KafkaPatch, KafkaSettings};
+pub use settings::kafka::{KafkaPatch, KafkaSettings, kafka_retention_hours};
 pub use settings::limits_profile::{LimitsProfile, ShardLimits};
 pub use settings::metric::{ShardMetric, ShardMetricError};
 pub use settings::places::Place;

@@ -147,9 +147,10 @@ fn change(config: &AlterableConfig) -> Result<(&str, Change<'_>)> {
 
 fn required_actions(patch: &StreamPatch, changes_retention: bool) -> Vec<OneOf> {
     let kafka = &patch.kafka;
-    let marks = |name: &str| kafka.set.explicit.contains(name) || kafka.remove.contains(name);
+    let names = || kafka.set.values.keys().chain(&kafka.set.explicit).chain(&kafka.remove);
+    let marks = |wanted: &str| names().any(|name| name == wanted);
     let retention = changes_retention || marks(RETENTION_MS) || kafka.changes_policy();
-    let stores = !kafka.set.values.is_empty() || kafka.remove.iter().any(|name| !KafkaSettings::is_native(name));
+    let stores = names().any(|name| !KafkaSettings::is_native(name));
     let actions: [(bool, OneOf); 6] = [
         (stores, &["UpdateStream"]),
         (retention, &["IncreaseStreamRetentionPeriod"]),
@@ -182,5 +183,9 @@ mod tests {
         assert_eq!(required("cleanup.policy", "compact,delete"), format!("UpdateStream {RETENTION}"));
         assert_eq!(required("retention.bytes", "5"), "UpdateStreamLimits TrimStream");
         assert_eq!(required("max.message.bytes", "5"), "UpdateMaxRecordSize");
+
+        let compact = before.changed(&[("cleanup.policy", Change::Set("compact"))]).unwrap();
+        let deferring = compact.patch_to(&compact.changed(&[("retention.ms", Change::Set("5"))]).unwrap());
+        assert_eq!(required_actions(&deferring, false).concat().join(" "), RETENTION);
     }
 }

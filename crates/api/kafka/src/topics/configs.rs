@@ -8,11 +8,10 @@ use thalweg_access::cut_for_log;
 use thalweg_catalog::{
     CLEANUP_POLICY, Edit, KAFKA_SETTINGS, KafkaPatch, KafkaSetting, KafkaSettings, KafkaType, MAX_MESSAGE_BYTES,
     NewStream, RETENTION_BYTES, RETENTION_MS, SizeLimit, Stream, StreamPatch, StreamSettings, WhenFull,
-    check_kafka_setting,
+    check_kafka_setting, kafka_retention_hours,
 };
 use thalweg_types::limits::{
-    RECORD_BYTES_DEFAULT_MAX, RECORD_BYTES_MAX, RETENTION_HOURS_MIN, RETENTION_HOURS_UNLIMITED,
-    TOPIC_RETENTION_HOURS_DEFAULT, TOPIC_RETENTION_HOURS_MAX,
+    RECORD_BYTES_DEFAULT_MAX, RECORD_BYTES_MAX, RETENTION_HOURS_UNLIMITED, TOPIC_RETENTION_HOURS_DEFAULT,
 };
 use thalweg_types::{Partitions, StreamName, visible};
 
@@ -80,6 +79,9 @@ impl TopicConfigs {
     /// The settings after these changes.
     pub(super) fn changed(&self, changes: &[(&str, Change<'_>)]) -> Result<TopicConfigs> {
         let mut next = self.clone();
+        if let Some(hours) = next.settings.kafka.take_deferred_retention() {
+            next.retention_hours = hours;
+        }
         for (name, change) in changes {
             next.change(name, *change).map_err(|why| refused(name, *change, &why))?;
         }
@@ -98,12 +100,14 @@ impl TopicConfigs {
                  records: include `cleanup.policy`, or use IncrementalAlterConfigs",
             ));
         }
-        // A change of the policy alone must not delete records, so the retention that the policy has caused stays.
+        // If the request omits the retention, the unlimited one that the policy has caused stays, and a deferred one ends.
+        let mut kept = self.clone();
+        kept.settings.kafka.values.remove(RETENTION_MS);
         let stays = |name: &str| is_listed(name) || (forbids_deletion && name == RETENTION_MS);
         let omitted = self.described().into_iter().filter(|setting| setting.is_override && !stays(setting.name));
         let mut all: Vec<(&str, Change<'_>)> = omitted.map(|setting| (setting.name, Change::Delete)).collect();
         all.extend_from_slice(changes);
-        self.changed(&all)
+        kept.changed(&all)
     }
 
     /// Leaves out what nodes of an earlier release cannot store, as long as it has no effect.
@@ -148,7 +152,7 @@ impl TopicConfigs {
         // A negative number means "no limit".
         let limit = value.parse::<u64>().ok();
         match name {
-            RETENTION_MS => self.retention_hours = retention_hours(limit),
+            RETENTION_MS => self.retention_hours = kafka_retention_hours(value),
             MAX_MESSAGE_BYTES => {
                 let bytes = limit.unwrap_or_default().clamp(MESSAGE_BYTES_MIN, RECORD_BYTES_MAX as u64);
                 self.record_bytes_max = bytes as u32;
@@ -175,12 +179,17 @@ impl TopicConfigs {
         Ok(())
     }
 
-    /// As in Kafka, the retention has no effect unless the policy contains `delete`. A size limit has none in any
+    /// As in Kafka, the retention is only stored until the policy contains `delete`. A size limit has no effect in any
     /// compacted topic, because the log is larger than Kafka's would be and would lose records that Kafka keeps.
     fn follow_cleanup_policy(&mut self) {
         let forbids_deletion = self.settings.kafka.forbids_deletion();
         if forbids_deletion {
-            self.retention_hours = RETENTION_HOURS_UNLIMITED;
+            let hours = std::mem::replace(&mut self.retention_hours, RETENTION_HOURS_UNLIMITED);
+            let is_override =
+                hours != TOPIC_RETENTION_HOURS_DEFAULT || self.settings.kafka.explicit.contains(RETENTION_MS);
+            if is_override && hours != RETENTION_HOURS_UNLIMITED {
+                self.settings.kafka.defer_retention(hours);
+            }
         }
         if forbids_deletion || self.settings.kafka.is_compacted() {
             self.settings.size_limit.take_if(|limit| limit.when_full == WhenFull::DropOldest);
@@ -202,7 +211,7 @@ impl TopicConfigs {
     fn value(&self, setting: &KafkaSetting) -> Cow<'_, str> {
         let stored = self.settings.kafka.values.get(setting.name);
         let number = match setting.name {
-            RETENTION_MS => Some(self.retention_hours)
+            RETENTION_MS if stored.is_none() => Some(self.retention_hours)
                 .filter(|hours| *hours != RETENTION_HOURS_UNLIMITED)
                 .map(|hours| u64::from(hours) * HOUR_MS),
             RETENTION_BYTES => self.partition_bytes(),
@@ -223,10 +232,8 @@ impl TopicConfigs {
         let mut described = Vec::new();
         for setting in KAFKA_SETTINGS {
             let value = self.value(setting);
-            let is_override = match KafkaSettings::is_native(setting.name) {
-                true => kafka.explicit.contains(setting.name) || value != setting.default,
-                false => kafka.values.contains_key(setting.name),
-            };
+            let is_given = kafka.values.contains_key(setting.name) || kafka.explicit.contains(setting.name);
+            let is_override = is_given || (KafkaSettings::is_native(setting.name) && value != setting.default);
             described.push(Described { name: setting.name, value, is_override });
         }
         for (name, value) in kafka.values.iter().filter(|(name, _)| KafkaSetting::named(name).is_none()) {
@@ -259,13 +266,6 @@ impl TopicConfigs {
             ..NewStream::named(name, self.partitions().min(nodes.max(1)))
         }
     }
-}
-
-/// The shortest retention that keeps records for `ms`.
-fn retention_hours(ms: Option<u64>) -> u32 {
-    let hours = ms.and_then(|ms| u32::try_from(ms.div_ceil(HOUR_MS)).ok());
-    let limited = hours.filter(|hours| *hours <= TOPIC_RETENTION_HOURS_MAX);
-    limited.map_or(RETENTION_HOURS_UNLIMITED, |hours| hours.max(RETENTION_HOURS_MIN))
 }
 
 fn size_limit(partition_bytes: u64, partitions: u32) -> SizeLimit {

@@ -62,15 +62,36 @@ fn unknown_names_and_wrong_values_are_refused_by_name() {
 fn a_compacted_topic_ignores_the_limits_that_could_delete_the_last_record_of_a_key() {
     let limits = [("retention.ms", "172800000"), ("retention.bytes", "2000000")];
     let compact = topic(&[limits[0], limits[1], ("cleanup.policy", "compact")]).unwrap();
-    assert_eq!(overrides(&compact), ["cleanup.policy=compact", "retention.bytes=-1", "retention.ms=-1"]);
+    assert_eq!(overrides(&compact), ["cleanup.policy=compact", "retention.bytes=-1", "retention.ms=172800000"]);
+    assert_eq!(compact.retention_hours, RETENTION_HOURS_UNLIMITED);
     let windowed = topic(&[limits[0], limits[1], ("cleanup.policy", "compact,delete")]).unwrap();
     assert_eq!((windowed.retention_hours, windowed.settings.size_limit), (48, None));
 
-    assert_eq!(compact.changed(&[("cleanup.policy", Delete)]).unwrap().retention_hours, RETENTION_HOURS_UNLIMITED);
     let replaced = compact.replaced(&[("cleanup.policy", Set("compact,delete"))]).unwrap();
     assert_eq!(replaced.retention_hours, RETENTION_HOURS_UNLIMITED);
     assert!(topic(&[("cleanup.policy", "")]).unwrap().replaced(&[]).is_err());
     assert!(compact.replaced(&[("segment.ms", Set("5"))]).unwrap_err().text.contains("include `cleanup.policy`"));
+}
+
+#[test]
+fn a_retention_is_stored_until_the_policy_contains_delete() {
+    let (compact, deleting) = (("cleanup.policy", Set("compact")), ("cleanup.policy", Append("delete")));
+    for ms in ["172800000", "604800000"] {
+        let limited = topic(&[("retention.ms", ms)]).unwrap();
+        let deferred = limited.changed(&[compact]).unwrap();
+        assert_eq!(deferred, topic(&[("cleanup.policy", "compact"), ("retention.ms", ms)]).unwrap());
+        assert_eq!(overrides(&deferred), ["cleanup.policy=compact".to_owned(), format!("retention.ms={ms}")]);
+        assert_eq!(deferred.retention_hours, RETENTION_HOURS_UNLIMITED);
+        assert_eq!(deferred.changed(&[]).unwrap(), deferred);
+        assert_eq!(deferred.changed(&[("cleanup.policy", Delete)]).unwrap(), limited);
+        assert_eq!(deferred.patch_to(&limited).kafka.applied_to(&deferred.settings.kafka), limited.settings.kafka);
+
+        let hours_after = |changes: &[(&str, Change<'_>)]| deferred.changed(changes).unwrap().retention_hours;
+        assert_eq!(hours_after(&[deleting]), limited.retention_hours);
+        assert_eq!(hours_after(&[deleting, ("retention.ms", Set("-1"))]), RETENTION_HOURS_UNLIMITED);
+    }
+    let never_given = topic(&[]).unwrap().changed(&[compact]).unwrap();
+    assert_eq!(never_given.changed(&[deleting]).unwrap().retention_hours, RETENTION_HOURS_UNLIMITED);
 }
 
 #[test]
@@ -119,12 +140,6 @@ fn during_an_upgrade_only_settings_without_an_effect_are_left_out() {
 }
 
 proptest! {
-    #[test]
-    fn a_retention_is_never_rounded_down(ms in prop_oneof![0..1u64 << 43, 0..=i64::MAX as u64]) {
-        let hours = retention_hours(Some(ms));
-        prop_assert!(hours == RETENTION_HOURS_UNLIMITED || u64::from(hours) * HOUR_MS >= ms);
-    }
-
     #[test]
     fn sending_back_a_description_changes_nothing_in_force(
         retention_hours in 24..20_000u32,

@@ -21,6 +21,8 @@ use crate::values::{Typed, Values, removed};
 use crate::{Action, ApplyError, Cluster, Step};
 
 const HOUR_MS: u64 = 3_600_000;
+/// The Kafka setting that a topic stores only while its cleanup policy lacks `delete`.
+const DEFERRED_RETENTION: &str = "retention.ms";
 /// How long a step waits for the shards of a stream, and how often it looks.
 const ACTIVE_TIMEOUT: Duration = Duration::from_secs(600);
 const ACTIVE_INTERVAL: Duration = Duration::from_millis(100);
@@ -89,6 +91,13 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         after["shards"] = before["shards"].clone();
     }
     after["shard_metrics"] = json!(settings(after).monitoring);
+    // A deferred retention ends with the policy that deferred it, and the file's `retention` applies instead.
+    if !kafka(after).forbids_deletion()
+        && after["kafka_settings"][DEFERRED_RETENTION] == before["kafka_settings"][DEFERRED_RETENTION]
+        && let Some(values) = after.get_mut("kafka_settings").and_then(Value::as_object_mut)
+    {
+        values.remove(DEFERRED_RETENTION);
+    }
     let is_topic = !after["partitions"].is_null();
     let is_unlimited = after["retention"] == UNLIMITED_MS;
     let has_retention_up_to = |max: u32| hours(after).is_some_and(|hours| (RETENTION_HOURS_MIN..=max).contains(&hours));
@@ -112,7 +121,7 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         ),
         (!is_topic && !kafka.is_empty(), "kafka_settings", "`kafka_settings` needs `partitions`"),
         (
-            kafka.values.keys().any(|name| KafkaSettings::is_native(name)),
+            kafka.values.keys().any(|name| !kafka.may_store(name)),
             "kafka_settings",
             "write retention.ms as `retention`, retention.bytes as `max_size`, and max.message.bytes as `max_record_size`",
         ),

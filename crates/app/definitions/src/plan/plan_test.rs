@@ -152,5 +152,15 @@ fn a_file_that_does_not_name_the_cleanup_policy_keeps_it_and_its_records() {
     let on_demand = stream("partitions: 2, mode: on-demand, kafka_settings: {cleanup.policy: compact}");
     assert!(refusal("", &on_demand, false).contains("cannot be on-demand"));
     assert!(refusal("", &deleting, false).contains("needs `partitions`"));
-    assert!(refusal(&compacted, &stream("kafka_settings: {retention.ms: 1}"), false).contains("as `retention`"));
+    let native = stream("kafka_settings: {cleanup.policy: delete, retention.ms: 1}");
+    assert!(refusal(&compacted, &native, false).contains("as `retention`"));
+}
+
+#[test]
+fn a_deferred_retention_stays_until_the_file_changes_the_cleanup_policy() {
+    let deferring = stream("partitions: 1, kafka_settings: {cleanup.policy: compact, retention.ms: 172800000}");
+    assert_eq!(actions(&deferring, &stream(""), true), [(Kind::Stream, Action::Keep)]);
+    let deleting = stream("retention: 7d, kafka_settings: {cleanup.policy: delete}");
+    let step = plan(&deferring, &deleting, false).unwrap().steps.remove(0);
+    assert!(step.loss.is_some() && step.after["kafka_settings"]["retention.ms"].is_null());
 }

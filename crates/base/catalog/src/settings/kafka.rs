@@ -1,7 +1,8 @@
 //! The settings that a topic has under Kafka's names, and the rules of compacted topics.
 //!
 //! Three of Kafka's settings are other names for settings of every stream: the retention, the size limit and the maximum
-//! record size. Their values are not stored here, so that they cannot disagree.
+//! record size. Their values are not stored here, so that they cannot disagree. The exception is a *deferred* retention: a
+//! `retention.ms` that has no effect yet, because the cleanup policy lacks `delete`.
 //!
 //! Holds: only a topic has such settings. If its cleanup policy lacks `delete`, its retention is unlimited. A compacted
 //! topic never drops records at a size limit.
@@ -11,7 +12,7 @@ pub(crate) mod table;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use thalweg_types::limits::RETENTION_HOURS_UNLIMITED;
+use thalweg_types::limits::{RETENTION_HOURS_MIN, RETENTION_HOURS_UNLIMITED, TOPIC_RETENTION_HOURS_MAX};
 
 use self::table::{
     CLEANUP_POLICY, KafkaType, MAX_MESSAGE_BYTES, RETENTION_BYTES, RETENTION_MS, TIMESTAMP_TYPE, check_kafka_setting,
@@ -22,12 +23,13 @@ use crate::{Refusal, StreamMode, StreamSettings, WhenFull};
 const KAFKA_SETTINGS_BYTES_MAX: usize = 8 * 1024;
 /// Most characters of a name or a value that a refusal quotes.
 const QUOTED_CHARS_MAX: usize = 100;
+const HOUR_MS: u64 = 3_600_000;
 
 /// The Kafka settings that were given for a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KafkaSettings {
-    /// The values by name, except for those that are settings of every stream.
+    /// The values by name, except for those that are settings of every stream. See [`KafkaSettings::may_store`].
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub values: BTreeMap<String, String>,
     /// Which of `retention.ms`, `retention.bytes` and `max.message.bytes` were given. Kafka's tools see these as
@@ -50,6 +52,25 @@ impl KafkaSettings {
     /// Whether this is Kafka's name for a setting of every stream.
     pub fn is_native(name: &str) -> bool {
         [RETENTION_MS, RETENTION_BYTES, MAX_MESSAGE_BYTES].contains(&name)
+    }
+
+    /// Whether [`KafkaSettings::values`] may contain this name. It contains `retention.ms` only while the cleanup policy
+    /// keeps that value from taking effect.
+    pub fn may_store(&self, name: &str) -> bool {
+        !KafkaSettings::is_native(name) || (name == RETENTION_MS && self.forbids_deletion())
+    }
+
+    /// Stores a retention that takes effect when the cleanup policy contains `delete`.
+    pub fn defer_retention(&mut self, hours: u32) {
+        self.explicit.remove(RETENTION_MS);
+        self.values.insert(RETENTION_MS.to_owned(), (u64::from(hours) * HOUR_MS).to_string());
+    }
+
+    /// Removes the deferred retention, and returns its hours.
+    pub fn take_deferred_retention(&mut self) -> Option<u32> {
+        let ms = self.values.remove(RETENTION_MS)?;
+        self.explicit.insert(RETENTION_MS.to_owned());
+        Some(kafka_retention_hours(&ms))
     }
 
     /// Whether no setting was given.
@@ -91,9 +112,11 @@ impl KafkaSettings {
             ));
         }
         for (name, value) in &self.values {
-            let checked = match KafkaSettings::is_native(name) {
-                true => Err("set the stream's retention, size limit or maximum record size instead".to_owned()),
-                false => check_kafka_setting(name, value),
+            let checked = match self.may_store(name) {
+                true => check_kafka_setting(name, value),
+                false => Err("remove this setting, and set the stream's retention, size limit or maximum record size \
+                              instead"
+                    .to_owned()),
             };
             checked.or_else(|why| refuse(format!("`{}={}`: {why}", quoted(name), quoted(value))))?;
         }
@@ -151,6 +174,19 @@ impl KafkaPatch {
         self.remove.contains(CLEANUP_POLICY) || self.set.values.contains_key(CLEANUP_POLICY)
     }
 
+    /// If the change makes a deferred retention due, also removes that setting and returns its hours. The caller sets them
+    /// as the stream's retention after the change.
+    pub fn release_retention(&mut self, current: &KafkaSettings) -> Option<u32> {
+        let mut next = self.applied_to(current);
+        if next.forbids_deletion() {
+            return None;
+        }
+        let hours = next.take_deferred_retention()?;
+        self.remove.insert(RETENTION_MS.to_owned());
+        self.set.explicit.insert(RETENTION_MS.to_owned());
+        Some(hours)
+    }
+
     /// The settings after the change. They are not checked yet.
     pub fn applied_to(&self, current: &KafkaSettings) -> KafkaSettings {
         let mut next = current.clone();
@@ -188,6 +224,13 @@ impl StreamSettings {
     }
 }
 
+/// The shortest retention that keeps records for a valid value of `retention.ms`. A negative value means "no limit".
+pub fn kafka_retention_hours(ms: &str) -> u32 {
+    let hours = ms.parse::<u64>().ok().and_then(|ms| u32::try_from(ms.div_ceil(HOUR_MS)).ok());
+    let limited = hours.filter(|hours| *hours <= TOPIC_RETENTION_HOURS_MAX);
+    limited.map_or(RETENTION_HOURS_UNLIMITED, |hours| hours.max(RETENTION_HOURS_MIN))
+}
+
 fn refuse(problem: impl Into<String>) -> Result<(), Refusal> {
     Err(Refusal::TopicSetting { problem: problem.into() })
 }
@@ -214,6 +257,12 @@ mod tests {
             let patch = KafkaPatch::between(&before, &after);
             prop_assert_eq!(patch.is_empty(), before == after);
             prop_assert_eq!(patch.applied_to(&before), after);
+        }
+
+        #[test]
+        fn a_retention_is_never_rounded_down(ms in prop_oneof![0..1u64 << 43, 0..=i64::MAX as u64]) {
+            let hours = kafka_retention_hours(&ms.to_string());
+            prop_assert!(hours == RETENTION_HOURS_UNLIMITED || u64::from(hours) * HOUR_MS >= ms);
         }
     }
 }

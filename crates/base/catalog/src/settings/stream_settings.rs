@@ -182,11 +182,22 @@ pub struct StreamPatch {
 impl StreamPatch {
     /// The settings after the change at `now`. They are not checked yet.
     pub(crate) fn applied_to(&self, stream: &Stream, now: UnixMillis) -> Result<StreamSettings, Refusal> {
-        let current = &stream.settings;
+        let mut next = self.preview(&stream.settings);
+        if next.mode != stream.settings.mode {
+            note_within_day(&mut next.mode_changes, now, MODE_CHANGES_PER_DAY_MAX);
+        }
+        if let Some(video) = &self.video {
+            next.video = Some(video.applied_to(stream)?);
+        }
+        Ok(next)
+    }
+
+    /// The settings after the change, as far as they follow from the current ones alone: without a change of the video
+    /// settings, and without the time of a change of mode. They are not checked yet.
+    pub fn preview(&self, current: &StreamSettings) -> StreamSettings {
         let mut next = current.clone();
         next.mode = self.mode.unwrap_or(current.mode);
         if next.mode != current.mode {
-            note_within_day(&mut next.mode_changes, now, MODE_CHANGES_PER_DAY_MAX);
             // Warm throughput has no meaning if the user chooses the number of shards.
             next.warm_mibps = next.warm_mibps.filter(|_| next.mode == StreamMode::OnDemand);
         }
@@ -200,10 +211,7 @@ impl StreamPatch {
         next.size_limit = self.size_limit.applied_to(&current.size_limit);
         next.keep_local_secs = self.keep_local_secs.applied_to(&current.keep_local_secs);
         next.kafka = self.kafka.applied_to(&current.kafka);
-        if let Some(video) = &self.video {
-            next.video = Some(video.applied_to(stream)?);
-        }
-        Ok(next)
+        next
     }
 
     /// Whether it may be sent again if its outcome is unknown. A change that expects a version would then be refused,

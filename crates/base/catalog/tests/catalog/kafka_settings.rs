@@ -90,6 +90,22 @@ fn a_change_of_the_cleanup_policy_deletes_nothing() {
 }
 
 #[test]
+fn a_retention_is_stored_only_while_the_cleanup_policy_defers_it() {
+    let catalog = &mut cluster_with(topic(UNLIMITED, &[("cleanup.policy", "compact"), ("retention.ms", "172800000")]));
+    assert!(stream(catalog).has_unlimited_retention());
+    let current = stream(catalog).settings.kafka.clone();
+    let mut unrelated = KafkaPatch { set: kafka(&[("segment.ms", "5")]), ..KafkaPatch::default() };
+    assert_eq!(unrelated.release_retention(&current), None);
+
+    let deleting = [("cleanup.policy", "compact,delete")];
+    assert_refused(ask(catalog, set(&deleting), START), "`retention.ms=172800000`: remove this setting");
+    let mut releasing = KafkaPatch { set: kafka(&deleting), ..KafkaPatch::default() };
+    assert_eq!(releasing.release_retention(&current), Some(48));
+    ask(catalog, update(StreamPatch { kafka: releasing, ..StreamPatch::default() }), START).unwrap();
+    assert_eq!(stream(catalog).settings.kafka.values, kafka(&deleting).values);
+}
+
+#[test]
 fn stored_settings_are_checked_bounded_and_part_of_the_definition() {
     let catalog = &mut cluster_with(topic(24, &[("segment.ms", "5")]));
     assert_refused(ask(catalog, set(&[("segment.ms", "soon")]), START), "`segment.ms=soon`: the value must be");

@@ -199,20 +199,28 @@ impl SetArgs {
 /// Changes the partitions first, because only a topic accepts some of the other settings. Retention comes last, so that a
 /// refused command has hidden no records.
 pub(super) async fn run(args: SetArgs) -> anyhow::Result<()> {
-    if let Some(hours) = args.retention {
+    let mut patch = args.patch();
+    let mut retention_hours = args.retention;
+    // A new cleanup policy can make a `retention.ms` due that Kafka's tools have set under the old one.
+    if patch.kafka.changes_policy() {
+        let cluster = args.common.connect.open_for(&args.stream).await?;
+        let current = described(&cluster, &args.stream).await?.settings.kafka;
+        let deferred = patch.kafka.release_retention(&current);
+        retention_hours = retention_hours.or(deferred);
+    }
+    if let Some(hours) = retention_hours {
         topic::check_retention(&args.settings.kafka(), hours)?;
         retention::confirm(&args.common.connect, &args.stream, hours, args.yes).await?;
     }
     let cluster = args.common.connect.open_for(&args.stream).await?;
     let (doing, look) = (format!("changing the settings of `{}`", args.stream), describe_command(&args.stream));
-    let mut patch = args.patch();
     if args.settings.max_size.is_some() || args.settings.when_full.is_some() {
         let current = described(&cluster, &args.stream).await?.settings.size_limit;
         patch.size_limit = args.settings.size_limit(current)?.map_or(Edit::Clear, Edit::Set);
     }
     if let Some(partitions) = args.partitions {
         let patience = args.common.connect.patience(None, scale::WAIT_DEFAULT);
-        topic::set_partitions(&cluster, &args.stream, (partitions, &patch), patience).await?;
+        topic::set_partitions(&cluster, &args.stream, partitions, &patch, patience).await?;
     }
     if patch != StreamPatch::default() {
         cluster.change(&doing, &look, cluster.streams().update(&args.stream, &patch)).await?;
@@ -222,7 +230,7 @@ pub(super) async fn run(args: SetArgs) -> anyhow::Result<()> {
         let unset = args.untag.into_iter().collect();
         cluster.change(&doing, &look, cluster.streams().tag(&args.stream, set, unset)).await?;
     }
-    if let Some(hours) = args.retention {
+    if let Some(hours) = retention_hours {
         cluster.change(&doing, &look, cluster.streams().set_retention(&args.stream, hours)).await?;
     }
     show_with_size(&cluster, &described(&cluster, &args.stream).await?, args.common.output.format()).await

@@ -20,19 +20,13 @@ use crate::output::tell;
 pub(super) async fn set_partitions(
     cluster: &Connection,
     name: &StreamName,
-    (wanted, patch): (u32, &StreamPatch),
+    wanted: u32,
+    patch: &StreamPatch,
     patience: Duration,
 ) -> anyhow::Result<()> {
     let current = described(cluster, name).await?.settings;
     let before = current.partitions.map(|partitions| partitions.0);
-    let planned = StreamSettings {
-        partitions: Some(Partitions(wanted)),
-        kafka: patch.kafka.applied_to(&current.kafka),
-        mode: patch.mode.unwrap_or(current.mode),
-        size_limit: patch.size_limit.applied_to(&current.size_limit),
-        keep_local_secs: patch.keep_local_secs.applied_to(&current.keep_local_secs),
-        ..StreamSettings::default()
-    };
+    let planned = StreamSettings { partitions: Some(Partitions(wanted)), ..patch.preview(&current) };
     if !planned.kafka.is_empty() {
         planned.check().map_err(|refusal| Failure::usage(refusal.to_string()))?;
     }
