@@ -81,6 +81,32 @@ fn a_group_of_kafka_is_marked_everywhere_and_is_neither_exported_nor_pruned() {
 }
 
 #[test]
+fn a_kafka_group_shows_a_start_and_offsets_after_a_seek_and_a_long_name_widens_no_table() {
+    let dev = Dev::start(1, &[]);
+    line(&dev, "stream create orders --partitions 1");
+    line(&dev, "put orders a b c");
+    let group = "g".repeat(200);
+    commit(&dev, &group, 0);
+    let listed = || {
+        let table = line(&dev, "group ls -o table");
+        Vec::from_iter(table.lines().nth(1).unwrap().split_whitespace().take(3).map(str::to_owned))
+    };
+    let shortened = format!("{0}…{0}", "g".repeat(24));
+    assert_eq!(listed(), [shortened.as_str(), "orders", "-"]);
+    assert!(line(&dev, "group ls").contains(&group));
+    let status = dev.run(&words("status --all -o table --timeout 120s"));
+    assert!(text(&status.stdout).contains(&shortened), "{status:?}");
+
+    for (to, start, offset) in [("latest", "latest", 3), ("oldest", "trim-horizon", 0)] {
+        line(&dev, &format!("group seek {group} --stream orders --to {to} --yes"));
+        assert_eq!(listed()[2], start);
+        let described = line(&dev, &format!("group describe {group} --stream orders"));
+        let described: Value = serde_json::from_str(&described).unwrap();
+        assert_eq!(described["partitions"][0]["committed_offset"], offset);
+    }
+}
+
+#[test]
 fn the_console_finds_a_kafka_group_of_any_name_and_quotes_it_in_commands() {
     let dev = Dev::start(1, &[]);
     line(&dev, "stream create orders --partitions 1");

@@ -12,6 +12,9 @@ use crate::connection::Connection;
 use crate::human;
 use crate::output::{Listing, tell};
 
+/// Most characters of the name of a Kafka group in a table.
+const KAFKA_NAME_CHARS_MAX: usize = 49;
+
 impl Connection {
     /// Measures the readers that `select` leaves. If that fails, it says so and returns none, because the rest of a
     /// description is still of use.
@@ -56,9 +59,8 @@ impl<'a> ReaderListing<'a> {
         let health = measured.iter().filter(|health| row.first() == Some(&health.name)).find(is_of_stream);
         row.extend(health.map_or_else(|| [unmeasured(is_paused), String::new(), String::new()], cells));
         fields["health"] = health.map(member).into();
-        // Kafka clients choose the names of their groups freely.
         if let Some(name) = row.first_mut() {
-            let shown = visible(name).to_string();
+            let shown = name_cell(name, fields["is_kafka"] == true);
             *name = shown;
         }
         self.listing.push(row, fields);
@@ -72,6 +74,17 @@ impl<'a> ReaderListing<'a> {
 
 /// The columns of [`cells`].
 pub const COLUMNS: [&str; 3] = ["STATE", "BEHIND", "REASON"];
+
+/// The name of a reader in a table. Kafka clients choose the names of their groups freely, and some generate very long
+/// ones. These lose their middle, so that one name does not widen every row.
+pub fn name_cell(name: &str, is_kafka: bool) -> String {
+    let shown = Vec::from_iter(visible(name).to_string().chars());
+    if !is_kafka || shown.len() <= KAFKA_NAME_CHARS_MAX {
+        return String::from_iter(shown);
+    }
+    let kept = (KAFKA_NAME_CHARS_MAX - 1) / 2;
+    format!("{}…{}", String::from_iter(&shown[..kept]), String::from_iter(&shown[shown.len() - kept..]))
+}
 
 /// The health of a reader in a table.
 pub fn cells(health: &ReaderHealth) -> [String; 3] {
@@ -147,4 +160,20 @@ pub fn facts(health: Option<&ReaderHealth>, is_paused: bool) -> Vec<(&'static st
     facts.extend((health.records_skipped > 0).then(|| ("skipped records", health.records_skipped.to_string())));
     facts.extend(health.unmapped_summary().map(|fields| ("unmapped fields", fields)));
     facts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_long_name_of_a_kafka_group_is_shortened() {
+        let long = format!("spark-{}-driver-0", "ä".repeat(200));
+        let cell = name_cell(&long, true);
+        assert_eq!(cell.chars().count(), KAFKA_NAME_CHARS_MAX);
+        assert!(cell.starts_with("spark-ä") && cell.contains("ä…ä") && cell.ends_with("ä-driver-0"), "{cell}");
+        assert_eq!(name_cell(&long, false), long);
+        let longest = "g".repeat(KAFKA_NAME_CHARS_MAX);
+        assert_eq!(name_cell(&longest, true), longest);
+    }
 }

@@ -31,7 +31,7 @@ pub(crate) async fn group(
     }
     let (members, (mut shards, reports)) = join(kafka::members_of(context, image), shards(context, moved)).await;
     shards.iter_mut().for_each(|shard| kafka::describe(&image.stream, members.as_deref(), shard));
-    let partitions = reports.by_partition(&image.stream);
+    let partitions = reports.by_partition(&image.stream, moved.group.first_start.is_some());
     DescribeGroupResponse {
         group,
         members: members.unwrap_or_default(),

@@ -156,7 +156,11 @@ fn print_readers(readers: &[ReaderHealth], shown: usize) -> std::io::Result<()> 
     let mut listing = Listing::new(&[["KIND", "NAME", "STREAM"], health::COLUMNS].concat());
     for reader in readers.iter().take(shown) {
         let kind = if reader.is_kafka { "kafka-group" } else { reader.kind().name() };
-        let names = [kind, &reader.name, &reader.stream_name].map(|name| visible(name).to_string());
+        let names = [
+            kind.to_owned(),
+            health::name_cell(&reader.name, reader.is_kafka),
+            visible(&reader.stream_name).to_string(),
+        ];
         listing.push([names, health::cells(reader)].concat(), Value::Null);
     }
     print_text("\n")?;

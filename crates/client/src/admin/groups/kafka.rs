@@ -14,8 +14,6 @@ pub struct KafkaGroup {
     pub partitions: Vec<GroupPartition>,
     /// How many partitions are missing from that list, because a leader did not report them.
     pub unknown_partitions: u32,
-    /// A group that was moved has a position in every partition, even without a commit.
-    was_moved: bool,
 }
 
 /// The position of a group of Kafka's clients in one partition.
@@ -24,7 +22,7 @@ pub struct KafkaGroup {
 pub struct GroupPartition {
     /// The partition.
     pub partition: u32,
-    /// The next offset that the group reads; `None` if it has not committed one.
+    /// The next offset that the group reads; `None` if it has neither committed one nor been moved.
     pub committed_offset: Option<u64>,
     /// The offset after the newest record.
     pub end_offset: u64,
@@ -36,7 +34,9 @@ pub struct GroupPartition {
 
 impl KafkaGroup {
     pub(super) fn of(described: &v1::DescribeGroupResponse) -> KafkaGroup {
-        let Some(group) = described.group.as_ref().filter(|group| group.is_kafka) else { return KafkaGroup::default() };
+        if !described.group.as_ref().is_some_and(|group| group.is_kafka) {
+            return KafkaGroup::default();
+        }
         let mut owners = BTreeMap::new();
         for member in &described.members {
             owners.extend(member.partitions.iter().map(|partition| (*partition, &member.name)));
@@ -52,7 +52,6 @@ impl KafkaGroup {
             clients: described.members.iter().map(KafkaClient::of).collect(),
             partitions: partitions.collect(),
             unknown_partitions: described.unknown_partitions,
-            was_moved: group.first_start.is_some(),
         }
     }
 
@@ -68,7 +67,7 @@ impl KafkaGroup {
     /// How many partitions have records that all count as unread, because the group has no position there.
     pub fn uncommitted_partitions(&self) -> usize {
         let is_uncommitted = |it: &&GroupPartition| it.committed_offset.is_none() && it.records_behind > 0;
-        if self.was_moved { 0 } else { self.partitions.iter().filter(is_uncommitted).count() }
+        self.partitions.iter().filter(is_uncommitted).count()
     }
 }
 

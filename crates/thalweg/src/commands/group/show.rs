@@ -27,6 +27,11 @@ pub(super) fn start(start: GroupStart) -> String {
     }
 }
 
+/// The start of a group for people. Kafka's clients choose their own start, unless an operator has moved their group.
+fn start_cell(group: &ConsumerGroup) -> String {
+    if group.is_kafka && group.first_start.is_none() { "-".to_owned() } else { start(group.start) }
+}
+
 fn object(group: &ConsumerGroup) -> Value {
     json!({
         "group": group.name,
@@ -59,7 +64,7 @@ pub(super) fn groups(
     let mut listing = ReaderListing::new(&header, health);
     for (stream, group) in groups {
         let mut cells =
-            vec![group.name.clone(), stream.to_string(), start(group.start), human::instant(group.created_at)];
+            vec![group.name.clone(), stream.to_string(), start_cell(group), human::instant(group.created_at)];
         cells.extend(has_kafka.then(|| if group.is_kafka { "kafka" } else { "thalweg" }.to_owned()));
         let mut object = object(group);
         object["stream"] = stream.as_str().into();
@@ -173,7 +178,7 @@ pub(super) fn group(
     }
     let mut facts = vec![
         ("group", visible(&group.name).to_string()),
-        ("start", start(group.start)),
+        ("start", start_cell(group)),
         ("behind", if lag.records == 0 { "no".to_owned() } else { duration(lag.millis_behind) }),
         ("records left", counted(lag.records, lag.has_more)),
         ("bytes left", human::bytes(lag.bytes)),
