@@ -101,6 +101,13 @@ fn deleted_records_are_skipped_with_a_note_in_tail_and_in_the_console() {
     assert_eq!(text(&output.stdout), "d\ne\n");
     assert!(text(&output.stderr).contains("starting at offset 3"), "{output:?}");
     assert_eq!(tail(&dev, "--partition 1 --last 9"), "1@3=d 1@4=e");
+    for options in ["--from oldest", "--from oldest --key k", "--last 9"] {
+        let printed = tail(&dev, options);
+        let mut records = Vec::from_iter(printed.split(' '));
+        records.sort_unstable();
+        assert_eq!(records, ["0@0=x", "0@1=y", "1@3=d", "1@4=e"], "{options}");
+    }
+    assert_eq!(line(&dev, "tail orders --from oldest --shard 3 -n 1 -o raw"), "d\n");
     assert_eq!(listed("partition=1").0, [3, 4]);
     assert!(listed("partition=1&offset=0").1.contains("The next record has offset 3"));
 }

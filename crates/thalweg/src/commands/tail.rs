@@ -6,6 +6,7 @@
 //! ([`filtered`]). `--partition` reads the shards of one partition of a topic ([`partition`]).
 
 mod args;
+mod deleted;
 mod ends;
 mod filtered;
 mod page_through;
@@ -30,6 +31,7 @@ use crate::output::tell;
 use crate::start::Start;
 pub(crate) use args::TailArgs;
 use args::following;
+use deleted::DeletedRecords;
 use ends::{Shards, lacks_leader, no_shard};
 use print::Printer;
 pub(super) use print::{add_attributes, object};
@@ -40,7 +42,7 @@ pub(crate) async fn run(args: TailArgs) -> anyhow::Result<()> {
     let now = SystemClock.now();
     args.from.tell_if_utc();
     let end = end(&args, now)?;
-    let sieve = RecordFilter::new(&args);
+    let mut sieve = RecordFilter::new(&args);
     let printer = Printer::new(args.output, args.format.clone());
     if sieve.is_done() {
         return Ok(());
@@ -64,6 +66,10 @@ pub(crate) async fn run(args: TailArgs) -> anyhow::Result<()> {
     }
     if let Some(partition) = args.partition {
         return partition::run(&connection, (&args, partition), end, sieve, printer, now).await;
+    }
+    // Records that are written from now on have not been deleted.
+    if args.from != Start::Latest || args.last.is_some() {
+        sieve.skip(DeletedRecords::new(connection.watcher(), &args.stream));
     }
     // All shards are read: with an explicit hash key, a record is not in the shard of its partition key.
     let of_key =
@@ -115,7 +121,7 @@ async fn read(
         {
             let batch = batch?;
             sieve.note_misplaced(batch.misplaced);
-            printer.print(&sieve.wanted(batch.records))?;
+            printer.print(&sieve.wanted(batch.records).await)?;
         }
     }
     Ok(())
@@ -186,7 +192,7 @@ async fn follow(
     let mut tail = connection.watcher().tail(&args.stream, shard.id, from, options);
     while let Some(page) = connection.attend(following(args), tail.next_with_headers()).await {
         let page = page?;
-        printer.print(&sieve.pass(page.records, &shard.range))?;
+        printer.print(&sieve.pass(page.records, &shard.range).await)?;
         if sieve.is_done() {
             break;
         }

@@ -35,7 +35,7 @@ pub(super) async fn run(
     {
         // A node of an earlier version ignores the filter.
         records.retain(|record| filter.passes(record.view()));
-        printer.print(&sieve.wanted(records))?;
+        printer.print(&sieve.wanted(records).await)?;
     }
     Ok(())
 }

@@ -44,7 +44,7 @@ pub(super) async fn read(
         let mut reader = shards.reader(shard.id, from, end);
         while !sieve.is_done() {
             match reader.next(PAGE_BYTES).await? {
-                Step::Page(page) => printer.print(&sieve.pass(page.records, &shard.range))?,
+                Step::Page(page) => printer.print(&sieve.pass(page.records, &shard.range).await)?,
                 Step::Reached | Step::Closed(_) | Step::Lagging(_) => break,
                 Step::Expired => return Err(no_shard(&args.stream, shard.id).into()),
             }

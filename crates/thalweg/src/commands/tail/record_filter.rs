@@ -1,9 +1,11 @@
-//! Applies `--from`, `--key`, `--partition`, `--limit` and `--aggregated` to the records that were read.
+//! Applies `--from`, `--key`, `--partition`, `--limit` and `--aggregated` to the records that were read, and leaves out
+//! deleted records.
 
 use thalweg_client::{HashRange, PartitionOffset, UnixMillis, UserRecord, UserRecords};
 use thalweg_sql_filter::Filter;
 
 use super::args::TailArgs;
+use super::deleted::DeletedRecords;
 use crate::output::tell;
 use crate::start::Start;
 
@@ -16,6 +18,7 @@ pub(super) struct RecordFilter {
     unpacks: bool,
     misplaced: bool,
     selection: Option<Selection>,
+    deleted: Option<DeletedRecords>,
 }
 
 /// The records of one partition.
@@ -48,6 +51,7 @@ impl RecordFilter {
             unpacks: !args.aggregated,
             misplaced: false,
             selection: None,
+            deleted: None,
         }
     }
 
@@ -56,23 +60,42 @@ impl RecordFilter {
         self.selection = Some(Selection { first, before, filter });
     }
 
+    /// Passes no record that a Kafka client has deleted.
+    pub(super) fn skip(&mut self, deleted: DeletedRecords) {
+        self.deleted = Some(deleted);
+    }
+
     /// Returns the records of a page that are to be printed. `range` is the hash key range of their shard.
-    pub(super) fn pass(&mut self, page: Vec<UserRecord>, range: &HashRange) -> Vec<UserRecord> {
+    pub(super) async fn pass(&mut self, page: Vec<UserRecord>, range: &HashRange) -> Vec<UserRecord> {
+        let page = self.without_deleted(page).await;
         let mut passed = Vec::new();
         for record in page {
             match self.unpacks {
                 true => {
                     let UserRecords { records, misplaced, .. } = record.unpack(range);
                     self.note_misplaced(misplaced);
-                    passed.extend(self.wanted(records));
+                    passed.extend(self.take_matching(records));
                 }
-                false => passed.extend(self.wanted(vec![record])),
+                false => passed.extend(self.take_matching(vec![record])),
             }
         }
         passed
     }
 
-    pub(super) fn wanted(&mut self, records: Vec<UserRecord>) -> Vec<UserRecord> {
+    /// As [`RecordFilter::pass`], for records that are unpacked already.
+    pub(super) async fn wanted(&mut self, records: Vec<UserRecord>) -> Vec<UserRecord> {
+        let records = self.without_deleted(records).await;
+        self.take_matching(records)
+    }
+
+    async fn without_deleted(&mut self, mut records: Vec<UserRecord>) -> Vec<UserRecord> {
+        if let Some(deleted) = &mut self.deleted {
+            deleted.remove_from(&mut records).await;
+        }
+        records
+    }
+
+    fn take_matching(&mut self, records: Vec<UserRecord>) -> Vec<UserRecord> {
         let left = usize::try_from(self.left).unwrap_or(usize::MAX);
         let has_key = |record: &UserRecord| self.key.as_deref().is_none_or(|key| key == &*record.partition_key);
         let selection = self.selection.as_ref();
