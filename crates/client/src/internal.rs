@@ -1,14 +1,18 @@
 //! Code that the crates of this workspace share, and that is not part of the client's released API.
 //!
-//! [`ShardReader`] pages through one shard, from a [`PageSource`] such as [`ClusterSource`]. New calls that only nodes
-//! need belong here too.
+//! [`ShardReader`] pages through one shard, from a [`PageSource`] such as [`ClusterSource`]. A [`HomePort`] takes the calls
+//! of a node to itself. New calls that only nodes need, such as [`append_merged`], belong here too.
 //!
 //! Holds: any release may change this module. No signature outside it mentions its types, which `tests/released` checks.
 
 mod cluster_source;
+mod home_port;
+mod merged;
 mod page;
 mod reader;
 
 pub use cluster_source::ClusterSource;
+pub use home_port::HomePort;
+pub use merged::append_merged;
 pub use page::{Fetch, Page, PageSource, Until};
 pub use reader::{OnLag, ReadPlan, ShardReader, Step};

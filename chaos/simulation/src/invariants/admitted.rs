@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_shard::command::ShardCommand;
+use thalweg_shard::command::{ProducerTag, ShardCommand};
 use thalweg_storage::LogEntry;
 use thalweg_types::{GroupId, ProducerId, UnixMillis};
 
@@ -49,20 +49,28 @@ impl Admitted {
 }
 
 impl Shard {
+    /// Applies one producer batch. Returns what is wrong with it, if anything.
+    fn append(&mut self, index: u64, arrived: UnixMillis, tag: Option<ProducerTag>) -> Option<String> {
+        if self.sealed {
+            return Some("an append after the seal".to_owned());
+        }
+        let before = self.arrived;
+        self.arrived = before.max(arrived);
+        if arrived < before {
+            return Some(format!("the arrival falls below {before:?}"));
+        }
+        let tag = tag?;
+        let (last, _) = self.producers.insert(tag.producer, (tag.sequence, index))?;
+        let follows = tag.sequence == last + 1 || ((self.trimmed || tag.is_rising()) && tag.sequence > last);
+        (!follows).then(|| format!("the producer's last batch was {last}"))
+    }
+
     /// Applies the command to this state. Returns what is wrong with it, if anything.
     fn take(&mut self, index: u64, command: &ShardCommand) -> Option<String> {
         match *command {
-            ShardCommand::Append { .. } if self.sealed => Some("an append after the seal".to_owned()),
-            ShardCommand::Append { arrived, tag, .. } => {
-                let before = self.arrived;
-                self.arrived = before.max(arrived);
-                if arrived < before {
-                    return Some(format!("the arrival falls below {before:?}"));
-                }
-                let tag = tag?;
-                let (last, _) = self.producers.insert(tag.producer, (tag.sequence, index))?;
-                let follows = tag.sequence == last + 1 || ((self.trimmed || tag.is_rising()) && tag.sequence > last);
-                (!follows).then(|| format!("the producer's last batch was {last}"))
+            ShardCommand::Append { arrived, tag, .. } => self.append(index, arrived, tag),
+            ShardCommand::AppendMerged { arrived, ref batches } => {
+                batches.as_slice().iter().find_map(|batch| self.append(index, arrived, Some(batch.tag())))
             }
             // Conditions are checked when an entry is applied, so the log may contain any write.
             ShardCommand::Tables { .. } => None,

@@ -6,7 +6,8 @@
 //! ```
 //! Holds: batches of a shard are proposed in the order in which `submit` was called. A batch with a
 //! producer tag is proposed at most once at a time: a retry shares the outcome of the attempt that is in
-//! flight. If a leader proposes a duplicate by mistake, `state::ReplicatedState::apply` rejects it. A
+//! flight, or is deferred if that attempt is part of a merged entry.
+//! If a leader proposes a duplicate by mistake, `state::ReplicatedState::apply` rejects it. A
 //! batch waits here only if the budgets of shard and node allow its bytes.
 
 mod admission;

@@ -16,6 +16,7 @@
 //!                                                     relocate: generation u32
 //!                                                     hide, recall: as a trim; index 0 recalls all hidden records
 //!                                                     delete records: start offsets, see `topic::starts`
+//!                                                     merged append: batches, see `merged`
 //! ```
 //! `time` is the arrival of an append, or the moment of a seal. A trim and a cut carry the time and the
 //! record count of the last entry that they remove, because a replica that starts there needs them. For cursors, the
@@ -24,6 +25,8 @@
 //!
 //! Holds: a command becomes an entry only in [`ShardCommand::to_payload`], which refuses what a node of the cluster may
 //! not understand. A replica stops at an entry that it cannot read.
+
+mod merged;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thalweg_catalog::FeatureLevel;
@@ -34,6 +37,8 @@ use crate::cursor::{Cursor, CursorChange, NAME_BYTES_MAX, Note, codec};
 use crate::queue::{self, QueueChange};
 use crate::state::TierChange;
 use crate::topic::starts::StartOffsets;
+
+pub use merged::{MergedBatch, MergedBatches};
 
 const VERSION: u8 = 1;
 const KIND_APPEND: u8 = 1;
@@ -49,6 +54,7 @@ const KIND_RELOCATE: u8 = 10;
 const KIND_HIDE: u8 = 11;
 const KIND_RECALL: u8 = 12;
 const KIND_DELETE_RECORDS: u8 = 13;
+const KIND_APPEND_MERGED: u8 = 14;
 const COMMON_BYTES: usize = 16;
 const NUMBERING_RISING: u16 = 1;
 const NUMBERING_RISING_RETRY: u16 = 3;
@@ -100,6 +106,14 @@ pub enum ShardCommand {
         record_count: u32,
         /// Present when the producer wants retries recognised.
         tag: Option<ProducerTag>,
+    },
+    /// The entry's body is one record batch with the records of several producer batches. The shard accepts all of them
+    /// or none, and remembers each under its own tag.
+    AppendMerged {
+        /// As in an append.
+        arrived: UnixMillis,
+        /// The producer batches.
+        batches: MergedBatches,
     },
     /// The entry's body has writes to the lease tables.
     Tables {
@@ -188,6 +202,15 @@ impl From<NotUpgraded> for ProposeError {
 }
 
 impl ShardCommand {
+    /// The arrival time and the record count, if the entry's body is a record batch.
+    pub fn appended(&self) -> Option<(UnixMillis, u32)> {
+        match self {
+            ShardCommand::Append { arrived, record_count, .. } => Some((*arrived, *record_count)),
+            ShardCommand::AppendMerged { arrived, batches } => Some((*arrived, batches.record_count())),
+            _ => None,
+        }
+    }
+
     /// The feature level that replicas need for this command with this body, and the feature that demands it.
     ///
     /// The patterns name every field, so that a new one cannot be added without its level.
@@ -206,6 +229,7 @@ impl ShardCommand {
                     (FeatureLevel::FIRST, "appends")
                 }
             },
+            ShardCommand::AppendMerged { arrived: _, batches: _ } => (FeatureLevel::OWNERSHIP, "merged batches"),
             ShardCommand::Tables { at: _ } => (FeatureLevel::JOBS, "lease tables"),
             ShardCommand::Seal { reshard: _, at: _ } => (FeatureLevel::FIRST, "seals"),
             ShardCommand::Trim { last: _, at: _ } => (FeatureLevel::FIRST, "trims"),
@@ -244,6 +268,7 @@ impl ShardCommand {
     fn encode(&self) -> Bytes {
         let (kind, record_count, time) = match self {
             ShardCommand::Append { arrived, record_count, .. } => (KIND_APPEND, *record_count, *arrived),
+            ShardCommand::AppendMerged { arrived, batches } => (KIND_APPEND_MERGED, batches.record_count(), *arrived),
             ShardCommand::Tables { at } => (KIND_TABLES, 0, *at),
             ShardCommand::Seal { at, .. } => (KIND_SEAL, 0, *at),
             ShardCommand::Trim { last, .. } => (KIND_TRIM, last.record_count, last.arrived),
@@ -278,6 +303,7 @@ impl ShardCommand {
                 to.put_u128_le(tag.producer.0);
                 to.put_u64_le(tag.sequence);
             }
+            ShardCommand::AppendMerged { batches, .. } => batches.encode(&mut to),
             ShardCommand::Seal { reshard, .. } => to.put_u64_le(*reshard),
             ShardCommand::Place { placement, .. } => to.put_u64_le(*placement),
             ShardCommand::DeleteRecords { starts, .. } => starts.encode(&mut to),
@@ -320,6 +346,11 @@ impl ShardCommand {
                 let (producer, sequence) = (ProducerId(head.get_u128_le()), head.get_u64_le());
                 let tag = ProducerTag { producer, sequence, numbering };
                 Ok(ShardCommand::Append { arrived: time, record_count, tag: Some(tag) })
+            }
+            (KIND_APPEND_MERGED, _) => {
+                let batches = MergedBatches::decode(head).filter(|batches| batches.record_count() == record_count);
+                let batches = batches.ok_or(CommandError("malformed merged batches"))?;
+                Ok(ShardCommand::AppendMerged { arrived: time, batches })
             }
             (KIND_TABLES, 0) => Ok(ShardCommand::Tables { at: time }),
             (KIND_SEAL, 8) => Ok(ShardCommand::Seal { reshard: head.get_u64_le(), at: time }),

@@ -23,12 +23,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_catalog::{ReplicaSpec, Traffic, WriteRate};
 use thalweg_raft::{Group, GroupStatus, OpenError, RaftGroups, StateMachine};
-use thalweg_types::NodeId;
+use thalweg_types::{NodeId, Run};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::append::{AppendError, Appended, Appender, NodeLimits, SubmittedAppend};
-use crate::command::{EntryFacts, ProducerTag, ShardCommand};
+use crate::command::{EntryFacts, MergedBatches, ProducerTag, ShardCommand};
 use crate::cursor::keeper::CursorKeeper;
 use crate::queue::turns::QueueKeeper;
 use crate::read::subscriptions::{Rules, Subscriptions};
@@ -168,6 +168,24 @@ impl Replica {
         }
         let submitted = tokio::time::timeout(timeout, self.appender.submit(batch, tag)).await;
         submitted.unwrap_or(Err(AppendError::Timeout { waited: timeout }))
+    }
+
+    /// Appends the records of several producer batches as one entry, or none of them. Waits at most `timeout` until they
+    /// are durable on a majority, and returns the offsets of each partition.
+    pub async fn append_merged(
+        &self,
+        batch: Bytes,
+        merged: MergedBatches,
+        timeout: Duration,
+    ) -> Result<Vec<Run>, AppendError> {
+        if self.is_removed() {
+            return Err(AppendError::NotLeader { leader: None });
+        }
+        let deadline = Instant::now() + timeout;
+        let submitted = tokio::time::timeout_at(deadline, self.appender.submit_merged(batch, merged)).await;
+        let (submitted, runs) = submitted.unwrap_or(Err(AppendError::Timeout { waited: timeout }))?;
+        submitted.outcome(deadline - Instant::now()).await?;
+        Ok(runs)
     }
 
     /// Finds the place of a position in the log.

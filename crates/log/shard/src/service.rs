@@ -7,6 +7,7 @@ mod append_stream;
 mod cursor;
 mod leader;
 mod load;
+mod merged;
 mod partition;
 mod position;
 mod queue;

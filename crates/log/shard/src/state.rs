@@ -28,7 +28,7 @@ use std::collections::BTreeSet;
 
 use thalweg_types::{BatchFormat, BatchOffsets, UnixMillis};
 
-use crate::command::{EntryFacts, ProducerTag, ShardCommand};
+use crate::command::{EntryFacts, MergedBatches, ProducerTag, ShardCommand};
 use crate::cursor::CursorTable;
 use crate::queue::QueueTable;
 use crate::queue::state::LogEnds;
@@ -50,6 +50,14 @@ pub struct ShardSeal {
     pub reshard: u64,
     /// When, by the leader's clock.
     pub at: UnixMillis,
+}
+
+/// The producer batches that the records of an entry belong to.
+#[derive(Clone, Copy)]
+enum Tags<'c> {
+    Untagged,
+    One(ProducerTag),
+    Merged(&'c MergedBatches),
 }
 
 /// The replicated state of one shard.
@@ -89,7 +97,12 @@ impl ReplicatedState {
     pub fn apply_counted(&mut self, index: u64, command: &ShardCommand, offsets: BatchOffsets<'_>) -> ApplyOutcome {
         match command {
             ShardCommand::Append { arrived, record_count, tag } => {
-                self.append(EntryFacts { index, arrived: *arrived, record_count: *record_count }, *tag, offsets)
+                let facts = EntryFacts { index, arrived: *arrived, record_count: *record_count };
+                self.append(facts, tag.map_or(Tags::Untagged, Tags::One), offsets)
+            }
+            ShardCommand::AppendMerged { arrived, batches } => {
+                let facts = EntryFacts { index, arrived: *arrived, record_count: batches.record_count() };
+                self.append(facts, Tags::Merged(batches), offsets)
             }
             // The tables are kept beside this state.
             ShardCommand::Tables { .. } => ApplyOutcome::Done,
@@ -122,12 +135,12 @@ impl ReplicatedState {
         }
     }
 
-    fn append(&mut self, facts: EntryFacts, tag: Option<ProducerTag>, offsets: BatchOffsets<'_>) -> ApplyOutcome {
+    fn append(&mut self, facts: EntryFacts, tags: Tags<'_>, offsets: BatchOffsets<'_>) -> ApplyOutcome {
         if self.sealed.is_some() {
             return ApplyOutcome::Closed;
         }
-        let tag = tag.filter(|_| self.producers_until.is_none());
-        let outcome = match self.outcome_of_append(facts, tag) {
+        let tags = if self.producers_until.is_none() { tags } else { Tags::Untagged };
+        let outcome = match self.outcome_of_append(facts, tags) {
             ApplyOutcome::Done if !self.partitions.is_followed_by(facts.index, offsets) => ApplyOutcome::Stale,
             outcome => outcome,
         };
@@ -135,8 +148,14 @@ impl ReplicatedState {
             self.rejected_entries.insert(facts.index);
             return outcome;
         }
-        if let Some(tag) = tag {
-            self.producers.remember(tag, facts);
+        match tags {
+            Tags::Untagged => {}
+            Tags::One(tag) => self.producers.remember(tag, facts),
+            Tags::Merged(batches) => {
+                for batch in batches.as_slice() {
+                    self.producers.remember(batch.tag(), EntryFacts { record_count: batch.record_count, ..facts });
+                }
+            }
         }
         self.last = Some(facts);
         self.producers_until.take_if(|until| *until <= facts.index);
@@ -145,12 +164,17 @@ impl ReplicatedState {
         ApplyOutcome::Done
     }
 
-    fn outcome_of_append(&self, facts: EntryFacts, tag: Option<ProducerTag>) -> ApplyOutcome {
+    fn outcome_of_append(&self, facts: EntryFacts, tags: Tags<'_>) -> ApplyOutcome {
         let stale = self.last.is_some_and(|last| facts.arrived < last.arrived);
         if stale || self.rejected_entries.contains(&facts.index) {
             return ApplyOutcome::Stale;
         }
-        tag.map_or(ApplyOutcome::Done, |tag| ApplyOutcome::of(self.producers.check_sequence(tag)))
+        match tags {
+            Tags::Untagged => ApplyOutcome::Done,
+            Tags::One(tag) => ApplyOutcome::of(self.producers.check_sequence(tag)),
+            Tags::Merged(batches) if self.producers.are_all_new(batches) => ApplyOutcome::Done,
+            Tags::Merged(_) => ApplyOutcome::Superseded,
+        }
     }
 
     fn trim_to(&mut self, index: u64, last: EntryFacts) -> ApplyOutcome {

@@ -11,16 +11,16 @@ use parking_lot::Mutex;
 use thalweg_catalog::{Catalog, FeatureLevel, ReplicaSpec};
 use thalweg_memory::{Purpose, Reservation};
 use thalweg_raft::{Group, GroupStatus};
-use thalweg_types::{Clock, NodeId, RecordBatch, UnixMillis};
+use thalweg_types::{BatchError, BatchOffsets, Clock, NodeId, RecordBatch, Run, UnixMillis};
 use tokio::sync::{MutexGuard, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
 
 use super::in_flight::{BatchDecision, InFlight};
 use super::leader_hint::{LeaderHint, WAITING_REFUSALS_MAX};
-use super::pending_append::{PendingAppend, SubmittedAppend, to_append_error, to_append_result};
+use super::pending_append::{NOT_ALL_NEW, PendingAppend, SubmittedAppend, to_append_error, to_append_result};
 use super::sealed_answer::{SealedAnswer, leading_term};
 use super::{AppendError, Appended, admit};
-use crate::command::{EntryFacts, ProducerTag, ShardCommand};
+use crate::command::{EntryFacts, MergedBatches, ProducerTag, ShardCommand};
 use crate::host::stream_counters::StreamCounters;
 use crate::metrics::Metrics;
 use crate::options::Options;
@@ -225,6 +225,42 @@ impl Appender {
         }
     }
 
+    /// Proposes the records of several producer batches as one entry, and returns the offsets that they will have.
+    ///
+    /// This covers only the ordinary case, in which the shard is open and all batches are new. After a refusal the caller
+    /// submits each batch separately, and so learns its own outcome.
+    pub(crate) async fn submit_merged(
+        &self,
+        batch: Bytes,
+        merged: MergedBatches,
+    ) -> Result<(SubmittedAppend, Vec<Run>), AppendError> {
+        let batch = RecordBatch::parse(batch)?;
+        if batch.record_count() != merged.record_count() as usize {
+            return Err(BatchError::Malformed("its record count differs from that of the merged batches").into());
+        }
+        let admitted = self.admit(batch)?;
+        let _order = self.order.lock().await;
+        let term = self.leading_term()?;
+        self.check_merged(term, &merged)?;
+        let (submitted, stored) = self.propose(term, admitted, None, Some(merged)).await?;
+        let offsets = BatchOffsets::of(&stored).expect("the batch was parsed, and its offsets were encoded here");
+        let runs = offsets.runs().filter(|run| run.records > 0).collect();
+        Ok((submitted, runs))
+    }
+
+    fn check_merged(&self, term: u64, merged: &MergedBatches) -> Result<(), AppendError> {
+        let takes_appends = self.spec.borrow().takes_appends();
+        let mut in_flight = self.in_flight.lock();
+        in_flight.enter_term(term);
+        let refusal = self.state.with(|state| {
+            if !takes_appends || in_flight.sealing() || state.sealed().is_some() {
+                return Some("it is not open");
+            }
+            (!in_flight.accepts_merged(merged, state)).then_some(NOT_ALL_NEW)
+        });
+        refusal.map_or(Ok(()), |reason| Err(AppendError::Unavailable { reason: reason.to_owned() }))
+    }
+
     /// Checks a batch, and reserves its bytes from here on. If a batch with a tag is refused, its tag is
     /// still checked in its turn, without the bytes. An earlier attempt may have been written when the
     /// limits were different.
@@ -273,9 +309,13 @@ impl Appender {
             BatchDecision::Answer(outcome) => {
                 return self.to_append_result(outcome, None, tag).map(SubmittedAppend::known);
             }
+            BatchDecision::Defer => {
+                let reason = "an earlier attempt, or a later batch of the producer, is still in flight".to_owned();
+                return Err(AppendError::OutcomeUnknown { reason });
+            }
             BatchDecision::Propose => {}
         }
-        self.propose(term, admitted?, tag).await
+        self.propose(term, admitted?, tag, None).await.map(|(submitted, _)| submitted)
     }
 
     /// The answer to a batch if the shard is sealed. This is cheap while the shard takes batches.
@@ -368,12 +408,14 @@ impl Appender {
         Ok(InFlightPermits { _of_shard: of_shard, of_node: Some(of_node) })
     }
 
+    /// Also returns the batch as the log stores it. At most one of `tag` and `merged` is set.
     async fn propose(
         &self,
         term: u64,
         Admitted { batch, tally, permits }: Admitted,
         tag: Option<ProducerTag>,
-    ) -> Result<SubmittedAppend, AppendError> {
+        merged: Option<MergedBatches>,
+    ) -> Result<(SubmittedAppend, Bytes), AppendError> {
         let spec = self.spec.borrow().clone();
         let record_count = batch.record_count() as u32;
         let (sender, outcome) = watch::channel(None);
@@ -391,12 +433,16 @@ impl Appender {
             if let Some(tag) = tag {
                 in_flight.insert(tag, outcome.clone());
             }
+            if let Some(batches) = &merged {
+                in_flight.insert_merged(batches);
+            }
             (arrived, stamped)
         };
         let since = Instant::now();
         let entry = PendingAppend {
             term,
             tag,
+            merged: merged.clone(),
             facts: EntryFacts { index: 0, arrived, record_count },
             first_offset: stamped.as_ref().map(|stamped| stamped.first_offset),
             stamp: stamped.as_ref().map(|stamped| stamped.number),
@@ -412,12 +458,15 @@ impl Appender {
             permits: Some(permits),
             node_permit_until: since + APPEND_TIMEOUT_MAX,
         };
-        let command = ShardCommand::Append { arrived, record_count, tag };
-        let payload = command
-            .to_payload(stamped.map_or_else(|| batch.bytes().clone(), |it| it.batch), self.node.feature_level())?;
+        let command = match merged {
+            Some(batches) => ShardCommand::AppendMerged { arrived, batches },
+            None => ShardCommand::Append { arrived, record_count, tag },
+        };
+        let stored = stamped.map_or_else(|| batch.bytes().clone(), |it| it.batch);
+        let payload = command.to_payload(stored.clone(), self.node.feature_level())?;
         let proposal = self.group.propose(payload).await.map_err(to_append_error)?;
         tokio::spawn(entry.follow(proposal, spec, self.node.metrics.clone()));
-        Ok(SubmittedAppend { outcome, duplicate: false, leader_hint: Some(self.leader_hint.clone()) })
+        Ok((SubmittedAppend { outcome, duplicate: false, leader_hint: Some(self.leader_hint.clone()) }, stored))
     }
 
     fn to_append_result(

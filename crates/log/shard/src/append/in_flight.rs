@@ -4,13 +4,13 @@
 //! applied state then knows more. Only producers with batches in flight, or whose very first batch was
 //! refused, take memory.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use thalweg_types::{ProducerId, UnixMillis};
 use tokio::sync::watch;
 
 use super::{AppendError, Appended};
-use crate::command::ProducerTag;
+use crate::command::{MergedBatch, MergedBatches, ProducerTag};
 use crate::state::{ApplyOutcome, PRODUCERS_MAX, ReplicatedState};
 use crate::topic::stamp::Stamper;
 
@@ -24,6 +24,8 @@ pub(crate) enum BatchDecision {
     Propose,
     /// An earlier attempt is in flight: wait for its outcome.
     Attach(OutcomeReceiver),
+    /// The batch, or a later one of its producer, is in flight in a merged entry. The caller has to try again.
+    Defer,
     /// The applied state has the answer; never `Done`.
     Answer(ApplyOutcome),
 }
@@ -35,6 +37,8 @@ pub(crate) struct InFlight {
     stamped: UnixMillis,
     sealing: bool,
     by_producer: BTreeMap<ProducerId, VecDeque<(u64, OutcomeReceiver)>>,
+    /// The producer and the sequence of each batch in a merged entry.
+    merged: BTreeSet<(ProducerId, u64)>,
     /// First batches of unknown producers that were refused. Later batches must not overtake them.
     refused_first: BTreeMap<ProducerId, u64>,
     pub(crate) offsets: Stamper,
@@ -66,6 +70,9 @@ impl InFlight {
         if let Some((_, outcome)) = known {
             return BatchDecision::Attach(outcome.clone());
         }
+        if self.has_merged_from(tag.producer, tag.sequence) {
+            return BatchDecision::Defer;
+        }
         let by_applied = || match ApplyOutcome::of(applied.check_sequence(tag)) {
             ApplyOutcome::Done => BatchDecision::Propose,
             outcome => BatchDecision::Answer(outcome),
@@ -87,6 +94,32 @@ impl InFlight {
             Some(last) if last.checked_add(1) == Some(tag.sequence) => BatchDecision::Propose,
             Some(last) if tag.sequence > last => BatchDecision::Answer(ApplyOutcome::Gap { expected: last + 1 }),
             _ => by_applied(),
+        }
+    }
+
+    /// Whether each batch follows everything that its producer has written or has in flight.
+    pub(crate) fn accepts_merged(&self, batches: &MergedBatches, applied: &ReplicatedState) -> bool {
+        let is_overtaken = |batch: &MergedBatch| {
+            let mut unmerged = self.by_producer.get(&batch.producer).into_iter().flatten();
+            unmerged.any(|(sequence, _)| *sequence >= batch.sequence)
+                || self.has_merged_from(batch.producer, batch.sequence)
+        };
+        applied.producers().are_all_new(batches) && !batches.as_slice().iter().any(is_overtaken)
+    }
+
+    fn has_merged_from(&self, producer: ProducerId, sequence: u64) -> bool {
+        self.merged.range((producer, sequence)..=(producer, u64::MAX)).next().is_some()
+    }
+
+    pub(crate) fn insert_merged(&mut self, batches: &MergedBatches) {
+        self.merged.extend(batches.as_slice().iter().map(|batch| (batch.producer, batch.sequence)));
+    }
+
+    pub(crate) fn remove_merged(&mut self, term: u64, batches: &MergedBatches) {
+        if self.term == term {
+            for batch in batches.as_slice() {
+                self.merged.remove(&(batch.producer, batch.sequence));
+            }
         }
     }
 
@@ -158,6 +191,7 @@ mod tests {
         match in_flight.decide(tag(sequence), state) {
             BatchDecision::Propose => "propose".to_owned(),
             BatchDecision::Attach(_) => "attach".to_owned(),
+            BatchDecision::Defer => "defer".to_owned(),
             BatchDecision::Answer(outcome) => format!("{outcome:?}"),
         }
     }
@@ -173,6 +207,24 @@ mod tests {
         assert!(decision(&in_flight, 2, &state).starts_with("Duplicate"));
         in_flight.remove(0, tag(3));
         assert_eq!(decision(&in_flight, 3, &state), "propose");
+    }
+
+    #[test]
+    fn a_batch_is_never_in_flight_both_alone_and_merged() {
+        let state = ReplicatedState::default();
+        let batch = |sequence: u64| MergedBatch { producer: ProducerId(1), sequence, record_count: 1 };
+        let merged = |sequences: [u64; 2]| MergedBatches::new(sequences.map(batch).into()).unwrap();
+        let mut in_flight = InFlight::default();
+        in_flight.insert(batch(3).tag(), watch::channel(None).1);
+        assert!(!in_flight.accepts_merged(&merged([3, 5]), &state));
+        assert!(in_flight.accepts_merged(&merged([5, 7]), &state));
+
+        in_flight.insert_merged(&merged([5, 7]));
+        assert!(!in_flight.accepts_merged(&merged([7, 9]), &state));
+        assert!(matches!(in_flight.decide(batch(5).tag(), &state), BatchDecision::Defer));
+        assert!(matches!(in_flight.decide(batch(9).tag(), &state), BatchDecision::Propose));
+        in_flight.remove_merged(0, &merged([5, 7]));
+        assert!(matches!(in_flight.decide(batch(5).tag(), &state), BatchDecision::Propose));
     }
 
     #[test]

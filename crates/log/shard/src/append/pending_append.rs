@@ -18,12 +18,15 @@ use super::appender::InFlightPermits;
 use super::in_flight::{InFlight, OutcomeReceiver};
 use super::leader_hint::LeaderHint;
 use super::{AppendError, Appended};
-use crate::command::{EntryFacts, ProducerTag};
+use crate::command::{EntryFacts, MergedBatches, ProducerTag};
 use crate::metrics::Metrics;
 use crate::replica::machine::SharedState;
 use crate::replica::spec::ReplicaRules;
 use crate::replica::traffic::WriteCounters;
 use crate::state::ApplyOutcome;
+
+/// Why merged batches were refused.
+pub(super) const NOT_ALL_NEW: &str = "it has another attempt of one of the merged batches";
 
 /// A batch that is in flight, or waits for the seal of its shard, or whose outcome was known at once.
 #[derive(Debug)]
@@ -80,6 +83,8 @@ impl SubmittedAppend {
 pub(super) struct PendingAppend {
     pub(super) term: u64,
     pub(super) tag: Option<ProducerTag>,
+    /// Set instead of `tag` in a merged entry.
+    pub(super) merged: Option<MergedBatches>,
     pub(super) facts: EntryFacts,
     /// Set in a topic.
     pub(super) first_offset: Option<(Partition, u64)>,
@@ -163,6 +168,9 @@ impl Drop for PendingAppend {
         if let Some(tag) = self.tag {
             self.in_flight.lock().remove(self.term, tag);
         }
+        if let Some(batches) = &self.merged {
+            self.in_flight.lock().remove_merged(self.term, batches);
+        }
     }
 }
 
@@ -191,8 +199,7 @@ pub(super) fn to_append_result(
         (ApplyOutcome::Gap { expected }, _) => Err(AppendError::OutOfOrder { sequence, expected }),
         (ApplyOutcome::Forgotten, _) => Err(AppendError::TooOld { sequence }),
         (ApplyOutcome::Stale, _) => unavailable("its leader was being replaced"),
-        // This is the outcome of another kind of command.
-        (ApplyOutcome::Superseded, _) => unavailable("it returned no result"),
+        (ApplyOutcome::Superseded, _) => unavailable(NOT_ALL_NEW),
         (ApplyOutcome::NotUnderstood, _) => unavailable("a replica did not understand the command"),
     }
 }

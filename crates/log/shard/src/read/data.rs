@@ -93,12 +93,8 @@ pub(crate) async fn data_from(replica: &Replica, from: u64, max_bytes: usize) ->
 }
 
 pub(crate) fn as_data(index: u64, payload: Payload) -> Option<DataEntry> {
-    match ShardCommand::decode(&payload.head) {
-        Ok(ShardCommand::Append { arrived, record_count, .. }) => {
-            Some(DataEntry { facts: EntryFacts { index, arrived, record_count }, batch: payload.body })
-        }
-        _ => None,
-    }
+    let (arrived, record_count) = ShardCommand::decode(&payload.head).ok()?.appended()?;
+    Some(DataEntry { facts: EntryFacts { index, arrived, record_count }, batch: payload.body })
 }
 
 fn failure(error: LogError) -> ReadError {

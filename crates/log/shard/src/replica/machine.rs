@@ -128,7 +128,7 @@ impl StateMachine for ShardMachine {
             let answers = self.0.apply_to_tables(index, at, &payload.body);
             return answers.map_err(|reason| UnknownCommand { index, reason });
         }
-        let is_append = matches!(command, ShardCommand::Append { .. });
+        let is_append = command.appended().is_some();
         let is_extended = is_append && is_extended(&payload.body);
         let offsets = match is_extended {
             true => {
@@ -147,8 +147,7 @@ impl StateMachine for ShardMachine {
             self.0.ledger().trim(trimmed);
         }
         drop(state);
-        if !matches!(command, ShardCommand::Append { .. } | ShardCommand::Cursors { .. } | ShardCommand::Queues { .. })
-        {
+        if !is_append && !matches!(command, ShardCommand::Cursors { .. } | ShardCommand::Queues { .. }) {
             self.0.state_changes.send_modify(|count| *count += 1);
         }
         Ok(outcome.encode())
@@ -185,7 +184,7 @@ impl StateMachine for ShardMachine {
 
     /// A record is an object like those of `thalweg tail -o json`, as far as the log tells.
     fn describe(&self, index: u64, payload: &Payload) -> String {
-        let Ok(ShardCommand::Append { arrived, .. }) = ShardCommand::decode(&payload.head) else {
+        let Some((arrived, _)) = ShardCommand::decode(&payload.head).ok().and_then(|command| command.appended()) else {
             return format!("{}\n", json!({ "index": index }));
         };
         let batch = RecordBatch::parse(payload.body.clone());

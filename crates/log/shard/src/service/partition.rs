@@ -8,11 +8,11 @@ use thalweg_proto::convert;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::partition_service_server::{PartitionService, PartitionServiceServer};
 use thalweg_proto::v1::{
-    CommitOffsetsRequest, CommitOffsetsResponse, DeleteRecordsRequest, DeleteRecordsResponse, DescribeProducerRequest,
-    DescribeProducerResponse, FindHighestTimeRequest, FindOffsetsRequest, FindOffsetsResponse, FindTimeRequest,
-    FindTimeResponse, ListCommitsRequest, ListCommitsResponse, ListStartOffsetsRequest, ListStartOffsetsResponse,
-    OffsetCommit, PartitionProgress, PartitionRead, ProducerBatch, ProducerTag, ReadPartitionsRequest,
-    ReadPartitionsResponse, StartOffset,
+    AppendMergedRequest, AppendMergedResponse, CommitOffsetsRequest, CommitOffsetsResponse, DeleteRecordsRequest,
+    DeleteRecordsResponse, DescribeProducerRequest, DescribeProducerResponse, FindHighestTimeRequest,
+    FindOffsetsRequest, FindOffsetsResponse, FindTimeRequest, FindTimeResponse, ListCommitsRequest,
+    ListCommitsResponse, ListStartOffsetsRequest, ListStartOffsetsResponse, OffsetCommit, PartitionProgress,
+    PartitionRead, ProducerBatch, ProducerTag, ReadPartitionsRequest, ReadPartitionsResponse, StartOffset,
 };
 use thalweg_types::Partition;
 use thalweg_types::compression::uncompressed_len;
@@ -20,7 +20,7 @@ use thalweg_types::limits::{COMMIT_TEXT_BYTES_MAX, PARTITIONS_MAX};
 use tonic::{Request, Response, Status};
 
 use super::cursor::consumer_group_key;
-use super::{Directory, LeaderCheck, position};
+use super::{Directory, LeaderCheck, merged, position};
 use crate::command::EntryFacts;
 use crate::cursor::Commit;
 use crate::cursor::commits::Commits;
@@ -253,6 +253,13 @@ impl PartitionService for PartitionApi {
         let (replica, reader) = (self.0.replica(shard.as_ref())?, consumer_group_key(group)?);
         let listed = |_| ListCommitsResponse { commits: to_commits(&replica.commits(&reader)) };
         self.answer(&replica, replica.read_barrier().await.map(listed))
+    }
+
+    async fn append_merged(
+        &self,
+        request: Request<AppendMergedRequest>,
+    ) -> Result<Response<AppendMergedResponse>, Status> {
+        Ok(Response::new(merged::append(&self.0, request.into_inner()).await?))
     }
 
     async fn describe_producer(

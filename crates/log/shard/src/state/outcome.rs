@@ -27,7 +27,8 @@ pub enum ApplyOutcome {
     /// Rejected: its time or its offsets are below those of the entry before it, because its leader was just being
     /// replaced.
     Stale,
-    /// Rejected: a later placement, or another change of its queue, precedes it in the log.
+    /// Rejected: a later placement, another change of its queue, or another attempt of one of its merged batches precedes
+    /// it in the log.
     Superseded,
     /// This version does not know the command.
     NotUnderstood,

@@ -8,11 +8,11 @@
 //! A producer with [`Numbering::Rising`] begins with any sequence, so it says which batches are retries. It is refused
 //! what may have been forgotten, and what would follow a later batch.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use thalweg_types::{ProducerId, UnixMillis};
 
-use crate::command::{EntryFacts, Numbering, ProducerTag};
+use crate::command::{EntryFacts, MergedBatches, Numbering, ProducerTag};
 
 /// Batches remembered of each producer.
 pub const WINDOW_BATCHES: usize = 16;
@@ -37,7 +37,8 @@ pub enum SequenceCheck {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Window {
-    /// In ascending order of sequence and index; never empty, at most [`WINDOW_BATCHES`] long.
+    /// In ascending order of sequence and index; never empty, at most [`WINDOW_BATCHES`] long. Merged batches share their
+    /// index, and each has its own record count.
     pub(super) batches: VecDeque<(u64, EntryFacts)>,
 }
 
@@ -56,7 +57,7 @@ impl Window {
 pub struct ProducerWindows {
     windows: BTreeMap<ProducerId, Window>,
     /// Index of each producer's newest batch. The producer that has been silent for longest comes first.
-    by_last_index: BTreeMap<u64, ProducerId>,
+    by_last_index: BTreeSet<(u64, ProducerId)>,
     window_batches: usize,
     producers_max: usize,
 }
@@ -70,7 +71,7 @@ impl Default for ProducerWindows {
 impl ProducerWindows {
     /// Only tests use other bounds than the default ones, because all replicas must use the same.
     pub(super) fn bounded(window_batches: usize, producers_max: usize) -> ProducerWindows {
-        ProducerWindows { windows: BTreeMap::new(), by_last_index: BTreeMap::new(), window_batches, producers_max }
+        ProducerWindows { windows: BTreeMap::new(), by_last_index: BTreeSet::new(), window_batches, producers_max }
     }
 
     /// What to do with a batch.
@@ -95,6 +96,11 @@ impl ProducerWindows {
         }
     }
 
+    /// Whether each of these batches follows everything that its producer has written.
+    pub(crate) fn are_all_new(&self, batches: &MergedBatches) -> bool {
+        batches.as_slice().iter().all(|batch| self.check_sequence(batch.tag()) == SequenceCheck::Next)
+    }
+
     /// Whether a batch that the window does not have may have been in it.
     fn may_have_dropped(&self, window: &Window, sequence: u64) -> bool {
         let is_full = window.batches.len() >= self.window_batches;
@@ -113,7 +119,7 @@ impl ProducerWindows {
 
     /// The time until which producers may have been forgotten to make room for others.
     pub(crate) fn evicted_until(&self) -> Option<UnixMillis> {
-        let (_, silent) = self.by_last_index.first_key_value().filter(|_| self.windows.len() >= self.producers_max)?;
+        let (_, silent) = self.by_last_index.first().filter(|_| self.windows.len() >= self.producers_max)?;
         self.batches(*silent).last().map(|(_, facts)| facts.arrived)
     }
 
@@ -122,15 +128,15 @@ impl ProducerWindows {
         !tag.is_rising() && tag.sequence > 1 && !self.windows.contains_key(&tag.producer)
     }
 
-    /// Notes a batch that was written. Its index must be above all earlier ones.
+    /// Notes a batch that was written. Its index must not be below an earlier one.
     pub(super) fn remember(&mut self, tag: ProducerTag, facts: EntryFacts) {
         let window = self.windows.entry(tag.producer).or_insert_with(|| Window { batches: VecDeque::new() });
-        self.by_last_index.remove(&window.last_index());
+        self.by_last_index.remove(&(window.last_index(), tag.producer));
         window.batches.push_back((tag.sequence, facts));
         if window.batches.len() > self.window_batches {
             window.batches.pop_front();
         }
-        self.by_last_index.insert(facts.index, tag.producer);
+        self.by_last_index.insert((facts.index, tag.producer));
         if self.windows.len() > self.producers_max
             && let Some((_, silent)) = self.by_last_index.pop_first()
         {
@@ -145,7 +151,7 @@ impl ProducerWindows {
             window.batches.drain(..keep_from);
             !window.batches.is_empty()
         });
-        self.by_last_index = self.by_last_index.split_off(&(index + 1));
+        self.by_last_index = self.by_last_index.split_off(&(index + 1, ProducerId(0)));
     }
 
     pub(super) fn windows(&self) -> &BTreeMap<ProducerId, Window> {
@@ -155,9 +161,9 @@ impl ProducerWindows {
     /// Restores a window from a checkpoint. Returns false if the window cannot be valid.
     pub(super) fn restore_window(&mut self, producer: ProducerId, window: Window) -> bool {
         let rising = window.batches.iter().zip(window.batches.iter().skip(1));
-        let valid = !window.batches.is_empty() && rising.into_iter().all(|(a, b)| a.0 < b.0 && a.1.index < b.1.index);
+        let valid = !window.batches.is_empty() && rising.into_iter().all(|(a, b)| a.0 < b.0 && a.1.index <= b.1.index);
         valid
-            && self.by_last_index.insert(window.last_index(), producer).is_none()
+            && self.by_last_index.insert((window.last_index(), producer))
             && self.windows.insert(producer, window).is_none()
     }
 }

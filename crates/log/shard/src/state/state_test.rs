@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use thalweg_types::{ProducerId, UnixMillis};
 
 use super::*;
-use crate::command::Numbering;
+use crate::command::{MergedBatch, Numbering};
 use crate::cursor::CursorChange;
 use crate::cursor::cursor_test::any_change;
 
@@ -32,6 +32,7 @@ fn reread(state: &ReplicatedState) -> ReplicatedState {
 #[derive(Clone, Debug)]
 enum Step {
     Append { producer: Option<u128>, ahead: i64 },
+    Merged { producers: Vec<u128>, ahead: i64 },
     Trim { place: prop::sample::Index },
     Cut { place: prop::sample::Index, is_outdated: bool },
     Seal,
@@ -44,6 +45,8 @@ fn any_step() -> impl Strategy<Value = Step> {
     prop_oneof![
         20 => (proptest::option::of(0u128..5), prop_oneof![6 => Just(1i64), 1 => -4i64..4])
             .prop_map(|(producer, ahead)| Step::Append { producer, ahead }),
+        6 => (vec(0u128..5, 1..5), prop_oneof![6 => Just(1i64), 1 => -4i64..4])
+            .prop_map(|(producers, ahead)| Step::Merged { producers, ahead }),
         3 => any::<prop::sample::Index>().prop_map(|place| Step::Trim { place }),
         3 => (any::<prop::sample::Index>(), prop::bool::weighted(0.2))
             .prop_map(|(place, is_outdated)| Step::Cut { place, is_outdated }),
@@ -73,6 +76,22 @@ fn log_of(steps: &[Step]) -> Vec<(u64, ShardCommand)> {
                 });
                 appended.push(EntryFacts { index, arrived, record_count: 1 });
                 ShardCommand::Append { arrived, record_count: 1, tag }
+            }
+            Step::Merged { producers, ahead } => {
+                let mut batches = Vec::new();
+                for producer in producers {
+                    let last = sent.entry(*producer).or_insert(0);
+                    let sequence = (*last + ahead).max(1);
+                    *last = (*last).max(sequence);
+                    batches.push(MergedBatch {
+                        producer: ProducerId(*producer),
+                        sequence: sequence as u64,
+                        record_count: 1,
+                    });
+                }
+                let Some(batches) = MergedBatches::new(batches) else { continue };
+                appended.push(EntryFacts { index, arrived, record_count: batches.record_count() });
+                ShardCommand::AppendMerged { arrived, batches }
             }
             Step::Trim { place } if appended.is_empty() => {
                 let _ = place;
@@ -134,7 +153,19 @@ impl Model {
                 ApplyOutcome::Done
             }
             ShardCommand::Tier { .. } => ApplyOutcome::Superseded,
-            ShardCommand::Append { .. } if self.sealed.is_some() => ApplyOutcome::Closed,
+            ShardCommand::Append { .. } | ShardCommand::AppendMerged { .. } if self.sealed.is_some() => {
+                ApplyOutcome::Closed
+            }
+            ShardCommand::AppendMerged { arrived, batches } => {
+                if batches.as_slice().iter().any(|batch| self.check_sequence(batch.tag()) != ApplyOutcome::Done) {
+                    return ApplyOutcome::Superseded;
+                }
+                for batch in batches.as_slice() {
+                    let facts = EntryFacts { index, arrived, record_count: batch.record_count };
+                    self.valid.push((Some(batch.tag()), facts));
+                }
+                ApplyOutcome::Done
+            }
             ShardCommand::Append { arrived, record_count, tag } => {
                 let outcome = tag.map_or(ApplyOutcome::Done, |tag| self.check_sequence(tag));
                 if outcome == ApplyOutcome::Done {
@@ -213,6 +244,9 @@ fn few_producers() -> impl Strategy<Value = Vec<Step>> {
             if let Step::Append { producer: Some(producer), .. } = step {
                 *producer %= PRODUCERS as u128;
             }
+            if let Step::Merged { producers, .. } = step {
+                producers.iter_mut().for_each(|producer| *producer %= PRODUCERS as u128);
+            }
         }
         steps
     })
@@ -225,8 +259,9 @@ proptest! {
         for (index, command) in log_of(&steps) {
             prop_assert_eq!(state.apply(index, &command), model.apply(index, &command), "entry {}: {:?}", index, command);
         }
-        let data: Vec<u64> = model.valid.iter().map(|(_, facts)| facts.index).filter(|index| *index > model.trim.max(model.tiered)).collect();
-        let is_append = |command: &ShardCommand| matches!(command, ShardCommand::Append { .. });
+        let mut data: Vec<u64> = model.valid.iter().map(|(_, facts)| facts.index).filter(|index| *index > model.trim.max(model.tiered)).collect();
+        data.dedup();
+        let is_append = |command: &ShardCommand| command.appended().is_some();
         let read = log_of(&steps).into_iter().filter(|(index, command)| is_append(command) && state.is_data(*index));
         let read: Vec<u64> = read.map(|(index, _)| index).filter(|index| *index >= state.extent().local_first()).collect();
         prop_assert_eq!(state.horizon(), model.trim + 1);

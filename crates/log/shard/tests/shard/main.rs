@@ -7,6 +7,7 @@ mod deleted_records;
 mod feature_levels;
 mod group_lag;
 mod load;
+mod merged;
 #[allow(dead_code, unreachable_pub, reason = "shared with other test programs")]
 #[path = "../../../../../chaos/sandbox/src/notice.rs"]
 mod notice;

@@ -257,6 +257,7 @@ const METHODS: &[Method] = &[
     records("thalweg.v1.PartitionService/CommitOffsets", Rule::Administrators),
     records("thalweg.v1.PartitionService/ListCommits", Rule::Administrators),
     records("thalweg.v1.PartitionService/DescribeProducer", Rule::Administrators),
+    records("thalweg.v1.PartitionService/AppendMerged", Rule::Administrators),
     question("thalweg.v1.ReaderService/ListReaders", Rule::Permit),
     question("thalweg.v1.ReaderService/MeasureReaders", Rule::Administrators),
     question("thalweg.v1.HistoryService/GetHistory", Rule::Message(history)),
