@@ -15,7 +15,7 @@ use thalweg_controller::Advertised;
 use thalweg_delivery::{Outside, PlacelessBuckets, Storage};
 use thalweg_kafka::{Kafka, Listener};
 use thalweg_server::core::{Core, CoreOptions, CoreParts};
-use thalweg_server::{Calling, Data, serve, without_access_control};
+use thalweg_server::{Calling, Data, InProcessPort, serve, without_access_control};
 use thalweg_storage::{Driver, RecordStore};
 use thalweg_types::{Clock, Incarnation};
 
@@ -118,7 +118,10 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
     }
     let public_routes = without_access_control(services.routes);
     let peer_routes = core.peer_routes();
-    core.serve_clients(tokio::spawn(serve(public, public_routes, core.stopping())));
+    let router = public_routes.clone().into_axum_router();
+    let in_process = InProcessPort::open(&calling.client, calling.address.clone(), router);
+    let sockets = serve(public, public_routes, core.stopping());
+    core.serve_clients(tokio::spawn(in_process.serve_with(sockets, core.stopping())));
     core.add_task(tokio::spawn(serve(peer, peer_routes, core.ending())));
     let view = View { groups: core.groups().clone(), log, host: core.host().clone(), image: core.image() };
     *machine.view.lock() = Some(view);

@@ -1,13 +1,12 @@
 //! The handle of a cluster: connections, random source and routing caches, which all clones share.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_proto::errors::WireError;
 use thalweg_tls::TlsFiles;
 use thalweg_types::StreamName;
 
-use crate::fronts::home::Home;
 use crate::producer::append::Appenders;
 use crate::random::Random;
 use crate::routing::{Routing, RoutingCache};
@@ -34,7 +33,6 @@ struct Inner {
     routing_cache: RoutingCache,
     appenders: Appenders,
     tail_connections: TailConnections,
-    home: OnceLock<Home>,
     /// Whether connections use TLS.
     secure: bool,
 }
@@ -81,7 +79,6 @@ impl Client {
             routing_cache: RoutingCache::default(),
             appenders: Appenders::default(),
             tail_connections: TailConnections::default(),
-            home: OnceLock::new(),
             secure,
             options,
         };
@@ -161,10 +158,6 @@ impl Client {
 
     pub(crate) fn appenders(&self) -> &Appenders {
         &self.inner.appenders
-    }
-
-    pub(crate) fn home(&self) -> &OnceLock<Home> {
-        &self.inner.home
     }
 
     pub(crate) fn tail_connections(&self) -> &TailConnections {

@@ -163,7 +163,7 @@ impl Node {
             config.kafka.then_some(&access),
         );
         let ports = PortParts { tls, grpc_access, metrics_token, sealing_keys: key_watch, unfound };
-        serve::start(&mut core, listeners, fronts, ports);
+        serve::start(&mut core, listeners, &calling, fronts, ports);
         Ok(Node { core, client: calling.client, rebuilds, operator_key, data_dir: config.data_dir })
     }
 

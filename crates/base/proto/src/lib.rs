@@ -20,6 +20,8 @@ pub mod receipt;
 mod unary;
 pub mod wire;
 
+pub use unary::SkipResponseEncoding;
+
 /// The public API: package `thalweg.v1`.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
 pub mod v1 {

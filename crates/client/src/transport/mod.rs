@@ -2,8 +2,8 @@
 //!
 //! [`call`] is a call that any node answers, [`leader_call`] one to the leader of a shard. Both repeat it as [`retry`]
 //! decides, with the pauses of [`backoff`]. The [`pool`] has a connection to each node: [`endpoint`] reads its address,
-//! [`connect`] opens it, and [`inner_domain`] has
-//! other names for it. A [`stub`] sends the messages of one service, with the [`credentials`] of the client.
+//! [`connect`] opens it, and [`inner_domain`] has other names for it. A [`link`] is such a connection, or leads to the node
+//! in this process. A [`stub`] sends the messages of one service, with the [`credentials`] of the client.
 //! [`version`] keeps new fields from nodes that would ignore them. [`erased`] lets all methods share one copy of this code.
 
 pub(crate) mod backoff;
@@ -14,6 +14,7 @@ pub(crate) mod endpoint;
 pub(crate) mod erased;
 pub(crate) mod inner_domain;
 pub(crate) mod leader_call;
+pub(crate) mod link;
 pub(crate) mod pool;
 pub(crate) mod read_trouble;
 pub(crate) mod retry;

@@ -1,12 +1,13 @@
-//! One connection to each node, shared by all calls but tails, and a second one for routing images.
+//! One connection to each node, shared by all calls but tails, and a second one for routing images. The client of a
+//! node needs no connection for the calls that name this node by its advertised address.
 //!
 //! Connections are opened explicitly, so that "could not connect" (certainly not applied) stays
 //! apart from "broke while a request was on its way" (perhaps applied).
 
 use std::borrow::Cow;
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -17,8 +18,10 @@ use tokio::time::{Instant, timeout_at};
 use tonic::transport::{Channel, Endpoint};
 
 use crate::Options;
+use crate::fronts::home::Home;
 use crate::transport::connect;
 use crate::transport::inner_domain::in_domain;
+use crate::transport::link::Link;
 use crate::transport::retry::{CallChannel, call_channel};
 
 /// A node could not be connected to, so nothing was sent.
@@ -43,8 +46,9 @@ impl From<Unreachable> for WireError {
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub(crate) address: String,
-    channel: Channel,
-    slot: Arc<OnceCell<Channel>>,
+    link: Link,
+    /// Where the pool keeps it; `None` for the node in this process.
+    slot: Option<Arc<OnceCell<Channel>>>,
 }
 
 /// Connections of one kind by address.
@@ -59,13 +63,24 @@ pub(crate) struct Pool {
     preferred: AtomicUsize,
     /// The error of the last attempt to connect, if it failed.
     trouble: Mutex<Option<Unreachable>>,
+    home: OnceLock<Home>,
 }
 
 impl Pool {
     pub(crate) fn new(options: Options) -> Pool {
         let known = Mutex::new(options.endpoints.clone());
         let (slots, watches, preferred) = Default::default();
-        Pool { options, slots, watches, known, preferred, trouble: Mutex::default() }
+        Pool { options, slots, watches, known, preferred, trouble: Mutex::default(), home: OnceLock::new() }
+    }
+
+    /// The node in whose process the client runs.
+    pub(crate) fn home(&self) -> Option<&Home> {
+        self.home.get()
+    }
+
+    /// Only the first call counts.
+    pub(crate) fn set_home(&self, home: Home) {
+        let _ = self.home.set(home);
     }
 
     /// The error of the last attempt to connect, if it failed.
@@ -75,6 +90,9 @@ impl Pool {
 
     /// The open connection to `address`, or a new one. Concurrent callers share one attempt.
     pub(crate) async fn connection(&self, address: &str) -> Result<Connection, Unreachable> {
+        if let Some(home) = self.home().filter(|home| home.address == address && home.port.replaces_connection()) {
+            return Ok(Connection { address: address.to_owned(), link: home.link(), slot: None });
+        }
         self.connect(&self.slots, address, |endpoint| endpoint).await
     }
 
@@ -92,7 +110,7 @@ impl Pool {
         let slot = slots.lock().entry(address.to_owned()).or_default().clone();
         let connected = slot.get_or_try_init(|| open(address, &self.options, tuned)).await.cloned();
         *self.trouble.lock() = connected.as_ref().err().cloned();
-        Ok(Connection { address: address.to_owned(), channel: connected?, slot })
+        Ok(Connection { address: address.to_owned(), link: Link::Socket(connected?), slot: Some(slot) })
     }
 
     /// As [`Pool::connection`], until `deadline`. The next caller starts an attempt that was given up anew.
@@ -104,14 +122,15 @@ impl Pool {
 
     /// The channel for one call on a connection.
     pub(crate) fn call_channel(&self, connection: &Connection, limit: Option<Duration>) -> CallChannel {
-        call_channel(&connection.channel, &self.options, limit)
+        call_channel(connection.link.clone(), &self.options, limit)
     }
 
     /// Removes a broken connection, unless it was replaced already.
     pub(crate) fn forget(&self, connection: &Connection) {
+        let Some(broken) = &connection.slot else { return };
         for slots in [&self.slots, &self.watches] {
             let mut slots = slots.lock();
-            if slots.get(&connection.address).is_some_and(|slot| Arc::ptr_eq(slot, &connection.slot)) {
+            if slots.get(&connection.address).is_some_and(|slot| Arc::ptr_eq(slot, broken)) {
                 slots.remove(&connection.address);
             }
         }

@@ -11,9 +11,9 @@ use thalweg_proto::grant::Grant;
 use thalweg_proto::origin::Origin;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Channel;
 use tonic::{Code, GrpcMethod, Request, Status};
 
+use crate::transport::link::Link;
 use crate::{Credentials, Options};
 
 /// Why a call returned no usable answer.
@@ -71,7 +71,7 @@ impl From<WireError> for CallError {
 }
 
 /// The channel of one call. It tells the node how long the call waits for its answer, and shows the access key.
-pub(crate) type CallChannel = InterceptedService<Channel, CallHeaders>;
+pub(crate) type CallChannel = InterceptedService<Link, CallHeaders>;
 
 /// What a call tells the node besides its message.
 #[derive(Clone, Debug)]
@@ -109,8 +109,8 @@ impl Interceptor for CallHeaders {
 }
 
 /// The channel for a call that waits for at most `limit` and shows the access key of the options.
-pub(crate) fn call_channel(channel: &Channel, options: &Options, limit: Option<Duration>) -> CallChannel {
-    InterceptedService::new(channel.clone(), CallHeaders { limit, credentials: options.credentials.clone() })
+pub(crate) fn call_channel(link: Link, options: &Options, limit: Option<Duration>) -> CallChannel {
+    InterceptedService::new(link, CallHeaders { limit, credentials: options.credentials.clone() })
 }
 
 /// What repeating a call means.

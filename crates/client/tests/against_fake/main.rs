@@ -4,6 +4,7 @@
 mod calling;
 mod consuming;
 mod fake;
+mod home;
 mod producing;
 mod reading;
 mod restoring;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use thalweg_proto::DESCRIPTORS;
-use thalweg_shard::{RecordApi, cursor_service, load_service, record_service, traffic_service};
+use thalweg_shard::{cursor_service, load_service, record_service, traffic_service};
 
 use super::{Front, FrontParts};
 use crate::metrics::memory::MemoryMetrics;
@@ -12,7 +12,6 @@ use crate::ports::grpc::ImageDirectory;
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let (host, controller) = (parts.core.host(), parts.core.controller());
     let directory = Arc::new(ImageDirectory { image: controller.image() });
-    parts.calling.client.set_home(parts.calling.address.clone(), RecordApi::new(host.clone(), directory.clone()));
     // It reports "serving" from the start.
     let (_, health) = tonic_health::server::health_reporter();
     let reflection = tonic_reflection::server::Builder::configure()

@@ -17,7 +17,7 @@ use crate::metrics::{self, Sources};
 use crate::ports::public::Connections;
 use crate::ports::{admin, grpc, public};
 use crate::tls::{Tls, peer_sockets};
-use crate::{Listeners, PublicServices, node_calls};
+use crate::{Calling, InProcessPort, Listeners, PublicServices, node_calls};
 
 /// What the ports need besides the core and the fronts.
 pub(super) struct PortParts {
@@ -30,7 +30,13 @@ pub(super) struct PortParts {
 }
 
 /// Starts the tasks that serve the ports, the jobs and the fronts, and hands them to `core`.
-pub(super) fn start(core: &mut Core, listeners: Listeners, fronts: PublicServices, parts: PortParts) {
+pub(super) fn start(
+    core: &mut Core,
+    listeners: Listeners,
+    calling: &Calling,
+    fronts: PublicServices,
+    parts: PortParts,
+) {
     let PortParts { tls, grpc_access, metrics_token, sealing_keys, unfound } = parts;
     let PublicServices { routes, jobs, tasks, http, metrics: mut collectors, kafka } = fronts;
     let (refusals, connections, disk_forecast) = (Refusals::default(), Connections::default(), DiskForecast::default());
@@ -69,12 +75,14 @@ pub(super) fn start(core: &mut Core, listeners: Listeners, fronts: PublicService
         core.add_task(tokio::spawn(tls.clone().keep_current(core.clock())));
     }
     let nodes = NodeKeyCheck::new(core.image(), core.clock());
+    let in_process = InProcessPort::open(&calling.client, calling.address.clone(), router.clone());
     let for_nodes = node_calls::serve(left_for_nodes, router.clone(), nodes, tls.clone(), core.stopping());
     let kafka = kafka.map(|kafka| (kafka, Listener::Public));
     let for_clients = public::serve(public, connections, router, kafka, tls.clone(), core.stopping());
-    core.serve_clients(tokio::spawn(async move {
+    let sockets = async move {
         tokio::join!(for_clients, for_nodes, OptionFuture::from(kafka_inner));
-    }));
+    };
+    core.serve_clients(tokio::spawn(in_process.serve_with(sockets, core.stopping())));
     core.add_task(tokio::spawn(grpc::serve(peer_sockets(peers, tls), core.peer_routes(), core.ending())));
     core.add_task(tokio::spawn(admin));
     core.add_task(tokio::spawn(disk_forecast.watch(core.log().clone())));

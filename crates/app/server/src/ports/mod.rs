@@ -3,11 +3,12 @@
 //! [`public`] is the port for clients and [`admin`] the one for monitoring. [`grpc`] has the services of the public port
 //! and of the peer port. [`protocol_timeout`] closes connections that send nothing, and [`open_requests`] counts what a
 //! node that stops has to wait for. [`wrong_port`] answers clients that call another port than theirs.
-//! [`gathered_writes`] saves system calls in long answers.
+//! [`gathered_writes`] saves system calls in long answers. [`in_process`] takes the calls of the node itself.
 
 pub(crate) mod admin;
 mod gathered_writes;
 pub(crate) mod grpc;
+pub(crate) mod in_process;
 pub(crate) mod open_requests;
 pub(crate) mod protocol_timeout;
 pub(crate) mod public;

@@ -52,7 +52,7 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// sent at this moment would fail.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(620);
 /// How long a node waits for the answers to requests that have arrived, before it closes their connections.
-const ANSWERS_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const ANSWERS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Routes gRPC calls that are authorized to one router, and all other requests to the other.
 pub(crate) fn by_content_type(grpc: Router, kinesis: Router, grpc_access: GrpcAccess) -> Router {

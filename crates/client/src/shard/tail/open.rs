@@ -15,6 +15,7 @@ use super::{TailError, TailOptions};
 use crate::client::Client;
 use crate::routing::{LEADER_TIMEOUT, Routing, RoutingState};
 use crate::shard::read::{Position, may_lack_records};
+use crate::transport::link::Link;
 use crate::transport::retry::{call_channel, is_broken_connection};
 use crate::transport::stub;
 
@@ -122,7 +123,7 @@ impl TailAttempt {
             accepts_extended: true,
             accepts_large_headers: true,
         };
-        match stub::records(call_channel(&channel, self.client.options(), None)).tail(request).await {
+        match stub::records(call_channel(Link::Socket(channel), self.client.options(), None)).tail(request).await {
             Ok(answer) => Ok(answer.into_inner()),
             Err(status) => Err(wire_error(&self.client, share, &status)),
         }

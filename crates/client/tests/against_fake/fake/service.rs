@@ -35,6 +35,11 @@ pub(crate) fn router(fake: &Fake, id: u64) -> Router {
         .add_service(StreamServiceServer::new(node))
 }
 
+/// The record service of a node, without a network.
+pub(crate) fn records(fake: &Fake, id: u64) -> impl RecordService + use<> {
+    Node { fake: fake.clone(), id }
+}
+
 impl Node {
     async fn held(&self) {
         let mut changes = self.fake.changes();

@@ -1,0 +1,48 @@
+//! What carries a call to a node: an HTTP/2 connection, or the port of the node in this process.
+//!
+//! Holds: both carry the same request, with its credentials, grant and timeout. No code above this layer depends on which
+//! of them is used.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures::future::BoxFuture;
+use futures::{FutureExt, TryFutureExt};
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::{Service, http};
+use tonic::transport::{Channel, Error};
+
+use crate::internal::HomePort;
+
+/// The transport of the calls to one node.
+#[derive(Clone)]
+pub(crate) enum Link {
+    Socket(Channel),
+    InProcess(Arc<dyn HomePort>),
+}
+
+impl Service<http::Request<Body>> for Link {
+    type Response = http::Response<Body>;
+    type Error = Status;
+    type Future = BoxFuture<'static, Result<http::Response<Body>, Status>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        match self {
+            Link::Socket(channel) => channel.poll_ready(context).map_err(to_status),
+            Link::InProcess(_) => Poll::Ready(Ok(())),
+        }
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        match self {
+            Link::Socket(channel) => channel.call(request).map_err(to_status).boxed(),
+            Link::InProcess(port) => HomePort::call(&**port, request),
+        }
+    }
+}
+
+/// The conversion that tonic applies itself. It keeps the cause, which shows whether the request was sent.
+fn to_status(error: Error) -> Status {
+    Status::from_error(Box::new(error))
+}
