@@ -50,6 +50,15 @@ struct Led {
     spec: QueueSpec,
 }
 
+/// Keeps other nodes from hearing of the records that a take is about to hide, until it is dropped.
+struct HeldOffer<'a>(&'a Led);
+
+impl Drop for HeldOffer<'_> {
+    fn drop(&mut self) {
+        self.0.offers().release(self.0.spec.generation);
+    }
+}
+
 impl Led {
     async fn supply(&self, dead_letters: bool) -> v1::ShardSupply {
         let supply = self.replica.queue_supply(&self.spec, dead_letters).await;
@@ -58,6 +67,15 @@ impl Led {
 
     fn offers(&self) -> MutexGuard<'_, Offers> {
         self.replica.queue_keeper().offers.lock()
+    }
+
+    /// Holds the offer if a take has room for all visible records. Another node would ask for them in vain.
+    async fn hold_offer(&self, take: Take) -> Option<HeldOffer<'_>> {
+        if take.dead_letters || self.supply(false).await.visible as usize > take.limit {
+            return None;
+        }
+        self.offers().hold(self.spec.generation);
+        Some(HeldOffer(self))
     }
 
     /// The supply for a node that watches, without records that are offered to another one.
@@ -119,6 +137,7 @@ impl QueueShardApi {
         let led = self.open(request.queue, request.shard).await?;
         let (limit, dead_letters) = ((request.limit as usize).clamp(1, RECEIPTS_MAX), request.dead_letters);
         let take = Take { limit, hidden_ms: request.visibility_ms.min(VISIBILITY_MS_MAX), dead_letters };
+        let _held = led.hold_offer(take).await;
         let taken = led.replica.take(led.spec.clone(), take).await.map_err(|error| self.error(&led.replica, error))?;
         let supply = led.supply(dead_letters).await;
         // The node keeps the offer while one receive at a time has room for all records.
