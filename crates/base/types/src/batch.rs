@@ -28,6 +28,7 @@ mod downgrade;
 mod format;
 mod frame;
 mod offsets;
+mod select;
 mod summary;
 
 use std::sync::OnceLock;
