@@ -193,6 +193,8 @@ impl Sources {
             bytes,
             shards.read_bytes.get(),
         )?;
+        let help = "Bytes of record batches loaded for reads of partitions, including other partitions' records";
+        counter(to, "partition_loaded", help, bytes, shards.partition_loaded_bytes.get())?;
         gauge(to, "tail_readers", "Open calls that tail a shard", None, shards.tail_readers())?;
         gauge(to, "subscriptions", "Open calls that tail a shard for a named consumer", None, shards.subscriptions())?;
         let help = "Time from the arrival of a record batch to its acknowledgement";

@@ -5,8 +5,8 @@
 //!           ├─ recent records: as many as asked for, but at most a quarter
 //!           └─ the rest, in proportion to the sizes on the smallest node: storage, and a share for each purpose
 //! ```
-//! Video, tiering and backups have no parts of their own, because most nodes use none of them. What they use is taken from
-//! the other shares.
+//! Video, tiering, backups and the partition index have no parts of their own, because most nodes use none of them. What they
+//! use is taken from the other shares.
 //!
 //! Holds: all parts, these uses and the replicated state together fit into the memory, until the shares have shrunk to their floors.
 
@@ -59,6 +59,8 @@ pub enum Purpose {
     ColdReads,
     /// Objects that scheduled backups write, and that a standby loads.
     Backups,
+    /// The index of the log entries that contain each partition of a topic.
+    PartitionIndex,
 }
 
 /// The name and the sizes of a share.
@@ -75,7 +77,7 @@ struct Row {
 
 impl Purpose {
     /// All, in the order of their declaration.
-    pub const ALL: [Purpose; 17] = [
+    pub const ALL: [Purpose; 18] = [
         Purpose::Appends,
         Purpose::PlainRecords,
         Purpose::Requests,
@@ -93,6 +95,7 @@ impl Purpose {
         Purpose::Tiering,
         Purpose::ColdReads,
         Purpose::Backups,
+        Purpose::PartitionIndex,
     ];
 
     /// Its label in metrics.
@@ -130,8 +133,9 @@ impl Purpose {
             Purpose::VideoUploads => Row { taken_percent: 50, ..row("video_uploads", 0, 0, 8192) },
             Purpose::VideoPlayback => Row { taken_percent: 25, ..row("video_playback", 0, 0, 2048) },
             Purpose::Tiering => Row { taken_percent: 8, ..row("tiering", 0, 0, 128) },
-            Purpose::ColdReads => Row { taken_percent: 9, ..row("cold_reads", 0, 0, 256) },
+            Purpose::ColdReads => Row { taken_percent: 8, ..row("cold_reads", 0, 0, 256) },
             Purpose::Backups => Row { taken_percent: 8, ..row("backups", 0, 0, 256) },
+            Purpose::PartitionIndex => Row { taken_percent: 1, ..row("partition_index", 0, 0, 64) },
         }
     }
 }

@@ -130,6 +130,13 @@ impl Group {
         read::read(&self.0.log, from, applied, max_bytes).await
     }
 
+    /// The committed commands at the first of these rising indexes, until they reach `max_bytes`. The result ends before
+    /// an index whose command cannot be read; [`Self::read`] reports the reason.
+    pub async fn read_at(&self, indexes: &[u64], max_bytes: usize) -> Vec<read::CommittedEntry> {
+        let applied = *self.applied().borrow();
+        read::read_at(&self.0.log, indexes, applied, max_bytes).await
+    }
+
     /// Makes `voters` the group's voters. New ones catch up as learners first, then one joint change
     /// replaces the voters, and at last the old ones are removed. Works only on the leader and as long as
     /// its term lasts. The call can be repeated.

@@ -5,11 +5,11 @@ pub(crate) mod read_index;
 
 use std::io;
 
-use thalweg_storage::GroupLog;
+use thalweg_storage::{GroupLog, LogEntry};
 
 use crate::Payload;
 use crate::adapter::codec;
-use crate::log_io::read_entries;
+use crate::log_io::{read_entries, read_entries_at};
 
 /// A committed command and its place.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,11 +75,19 @@ pub(crate) async fn read(log: &GroupLog, from: u64, applied: u64, max_bytes: usi
     }
     let stored = read_entries(log, from, applied + 1, max_bytes).await.map_err(classify)?;
     let next_index = stored.last().map_or(from, |entry| entry.index + 1);
-    let entries = stored.into_iter().filter_map(|entry| {
-        let (index, term) = (entry.index, entry.term);
-        codec::command_of(entry).map(|payload| CommittedEntry { index, term, payload })
-    });
-    Ok(Page { entries: entries.collect(), next_index })
+    Ok(Page { entries: stored.into_iter().filter_map(committed).collect(), next_index })
+}
+
+/// The commands at the first of these rising indexes, up to `applied`.
+pub(crate) async fn read_at(log: &GroupLog, indexes: &[u64], applied: u64, max_bytes: usize) -> Vec<CommittedEntry> {
+    let indexes = &indexes[..indexes.partition_point(|index| *index <= applied)];
+    read_entries_at(log, indexes, max_bytes).await.into_iter().map_while(committed).collect()
+}
+
+/// `None` for an entry of Raft's own.
+fn committed(entry: LogEntry) -> Option<CommittedEntry> {
+    let (index, term) = (entry.index, entry.term);
+    codec::command_of(entry).map(|payload| CommittedEntry { index, term, payload })
 }
 
 /// Extracts the storage error from the I/O error that wraps it.

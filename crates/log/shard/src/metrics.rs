@@ -72,6 +72,8 @@ pub struct Metrics {
     pub read_pages: Counter,
     /// Bytes of batches served.
     pub read_bytes: Counter,
+    /// Bytes of batches that reads by offset have loaded, including the records of other partitions.
+    pub partition_loaded_bytes: Counter,
     tails: AtomicI64,
     subscriptions: AtomicI64,
     errors: ErrorCounters,

@@ -20,6 +20,7 @@ mod page_size;
 mod position;
 mod repair;
 mod search;
+mod sparse;
 mod subscription;
 pub(crate) mod subscriptions;
 mod tail;
@@ -36,6 +37,7 @@ pub(crate) use page_size::CompressedPart;
 pub use position::StartPosition;
 pub(crate) use position::resolve;
 pub(crate) use search::{Search, first_from, first_since, last_before};
+pub(crate) use sparse::data_at;
 pub(crate) use subscription::{EndSignal, Subscription};
 pub(crate) use tail::Tail;
 

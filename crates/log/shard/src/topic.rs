@@ -11,13 +11,20 @@
 //! [`read`] serves many partitions with one pass over the log, [`times`] finds records by time, and [`commits`] are the
 //! positions of Kafka's groups.
 //!
+//! The cost of a consumer should not depend on the other partitions. So [`readers`] share an [`index`] in memory, with which a
+//! pass can [`select`] the batches that it needs, and an append wakes only its own [`waiters`].
+//!
 //! Holds: the offsets of a partition rise with the log, and are counted without gaps unless a proposed batch is refused.
 
 pub(crate) mod commits;
 pub(crate) mod ends;
+pub(crate) mod index;
 pub(crate) mod read;
+pub(crate) mod readers;
 pub(crate) mod removed;
 pub(crate) mod seek;
+mod select;
 pub(crate) mod stamp;
 pub(crate) mod starts;
 pub(crate) mod times;
+mod waiters;

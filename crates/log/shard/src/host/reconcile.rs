@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use imbl::ordmap::DiffItem;
 use thalweg_catalog::{Durability, ReplicaSpec};
+use thalweg_memory::Purpose;
 use thalweg_raft::GroupOptions;
 use thalweg_types::{Backoff, GroupId};
 use tokio::sync::Semaphore;
@@ -125,6 +126,8 @@ async fn act(host: Arc<Host>, action: Action, slots: Arc<Semaphore>, failures: u
 
 async fn open(host: &Arc<Host>, spec: Arc<ReplicaSpec>) -> Result<(), String> {
     let state = host.node.new_state();
+    let index_memory = host.node.options.memory.share(Purpose::PartitionIndex).clone();
+    state.topic_readers().index.lock().enable(index_memory);
     // A replica that returns to a group has lost its votes, so only the replicas of a new group may
     // initialise it.
     let initial_members = if spec.bootstrap { spec.initial_members.clone() } else { Vec::new() };

@@ -1,5 +1,5 @@
 //! The node's timers: they let failed duties be tried again, trim records that are past retention or dropped, and count
-//! the bytes of batches and the memory of replicated state.
+//! the bytes of batches and the memory of replicated state. They also shrink the partition indexes.
 //!
 //! Holds: nothing is trimmed by an outdated retention, even if this node has not learnt yet that it was
 //! raised. The controller confirms the retention before each sweep, and nothing is trimmed without that.
@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use thalweg_catalog::ReplicaSpec;
+use thalweg_memory::Purpose;
 use thalweg_types::UnixMillis;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::Host;
 use crate::load::loading_log::LoadingLog;
-use crate::replica::retention;
+use crate::replica::{Replica, retention};
+use crate::topic::index;
 
 /// Shards that are checked for expired records at the same time; each check may read a few entries from
 /// disk.
@@ -35,16 +37,27 @@ pub(super) async fn run(host: Arc<Host>) {
     let mut ticks = tokio::time::interval(host.node.options.sweep_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut replicated = host.node.options.memory.count(0);
-    loop {
+    for number in 1_u64.. {
         ticks.tick().await;
         host.steady_clock.start_comparison();
         let replicas = host.replicas();
         replicated.set(replicas.iter().map(|replica| replica.state().memory_bytes()).sum());
+        shrink_indexes(&host, &replicas, number);
         replicas
             .iter()
             .filter(|replica| replica.has_open_duties())
             .for_each(|replica| replica.retry_duties.notify_one());
     }
+}
+
+/// Frees the parts of the partition indexes that describe trimmed entries, and the least recently used parts if memory is short.
+fn shrink_indexes(host: &Host, replicas: &[Arc<Replica>], sweep_number: u64) {
+    let indexes = Vec::from_iter(replicas.iter().map(|replica| &replica.state().topic_readers().index));
+    for (replica, index) in replicas.iter().zip(&indexes) {
+        let first_index = replica.extent().local_first();
+        index.lock().sweep(sweep_number, first_index);
+    }
+    index::evict(&indexes, host.node.options.memory.share(Purpose::PartitionIndex));
 }
 
 /// Trims what the catalog has dropped. A new leader finds it at the next interval.

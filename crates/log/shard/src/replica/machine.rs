@@ -18,6 +18,7 @@ use crate::size::ledger::Ledger;
 use crate::state::ReplicatedState;
 use crate::tables::decoding;
 use crate::tables::state::TablesState;
+use crate::topic::readers::TopicReaders;
 
 /// The memory of an unacknowledged record of a queue: in two trees, and in a checkpoint.
 const OPEN_RECORD_BYTES: usize = 160;
@@ -36,6 +37,7 @@ pub(crate) struct SharedState {
     /// The feature level of the cluster, which decides what a checkpoint may contain.
     feature_level: Arc<AtomicU32>,
     state_changes: watch::Sender<u64>,
+    topic_readers: TopicReaders,
 }
 
 impl SharedState {
@@ -50,6 +52,7 @@ impl SharedState {
             ledger: Mutex::default(),
             feature_level,
             state_changes: watch::Sender::new(0),
+            topic_readers: TopicReaders::default(),
         })
     }
 
@@ -61,6 +64,11 @@ impl SharedState {
     /// Changes when the shard was sealed, trimmed or placed, or the state was replaced.
     pub(crate) fn state_changes(&self) -> watch::Receiver<u64> {
         self.state_changes.subscribe()
+    }
+
+    /// What the readers of partitions share. Committed entries never change, so it stays valid when the state is replaced.
+    pub(crate) fn topic_readers(&self) -> &TopicReaders {
+        &self.topic_readers
     }
 
     /// The sizes of the retained batches.
@@ -137,16 +145,21 @@ impl StateMachine for ShardMachine {
             false => BatchOffsets::default(),
         };
         let mut state = self.0.state.lock();
+        let after_previous_batch = state.last().map_or(1, |last| last.index + 1);
         let outcome = state.apply_counted(index, &command, offsets);
         if is_extended {
             state.note_extended(index, BatchFormat::of(&payload.body));
         }
-        if let Some(batch) = state.last().filter(|last| is_append && last.index == index) {
+        let accepted = state.last().filter(|last| is_append && last.index == index);
+        if let Some(batch) = accepted {
             self.0.ledger().append(batch, payload.body.len() as u64);
         } else if let Some(trimmed) = state.extent().before_local() {
             self.0.ledger().trim(trimmed);
         }
         drop(state);
+        if accepted.is_some() {
+            self.0.topic_readers.on_append(after_previous_batch, index, offsets);
+        }
         if !is_append && !matches!(command, ShardCommand::Cursors { .. } | ShardCommand::Queues { .. }) {
             self.0.state_changes.send_modify(|count| *count += 1);
         }

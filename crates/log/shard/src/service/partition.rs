@@ -54,13 +54,9 @@ impl PartitionApi {
 async fn wait_for_records(replica: &Replica, wanted: &[PartitionRead], wait: Duration) {
     let spec = replica.spec();
     let Some(shard) = spec.topic.as_ref().filter(|_| !wait.is_zero()) else { return };
-    let has_news = |_: &u64| {
-        replica.state().with(|state| {
-            let end = |read: &PartitionRead| state.partitions().get(shard, read.partition as Partition).offset;
-            state.sealed().is_some() || wanted.iter().any(|read| read.max_bytes > 0 && read.offset < end(read))
-        })
-    };
-    let _ = tokio::time::timeout(wait, replica.applied_changes().wait_for(has_news)).await;
+    let reads = wanted.iter().filter(|read| read.max_bytes > 0);
+    let offsets = Vec::from_iter(reads.map(|read| (read.partition as Partition, read.offset)));
+    let _ = tokio::time::timeout(wait, replica.wait_for_records(shard, &offsets)).await;
 }
 
 async fn read(replica: &Replica, request: ReadPartitionsRequest) -> Result<ReadPartitionsResponse, ReadError> {

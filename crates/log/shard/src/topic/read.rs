@@ -1,16 +1,17 @@
-//! Reads many partitions of a shard by offset. One pass over the log serves all whose next records it meets.
+//! Reads many partitions of a shard by offset. One pass over the log serves all whose next records it meets. In the local
+//! log, a pass loads only the batches of those partitions.
 //!
 //! Holds: a partition gets its runs in order and leaves none out, and learns it if its next record has expired or was
 //! deleted. The offsets of an abandoned object are skipped like those of a compacted topic.
 
 use thalweg_types::compression::uncompressed_len;
-use thalweg_types::{BatchOffsets, Run};
+use thalweg_types::{BatchOffsets, Partition, Run};
 
 use super::ends::End;
-use super::seek::{TopicView, offsets_of};
-use crate::read::{DataEntry, ReadError, data_from};
+use super::seek::{PROBE_PAGE_BYTES, TopicView, offsets_of};
+use super::select::PAGE_BYTES;
+use crate::read::{DataEntry, DataPage, ReadError, data_from};
 
-const PAGE_BYTES: usize = 1024 * 1024;
 /// How many bytes a read passes over at most, unless it has searched and found nothing yet.
 const SCAN_BYTES_MAX: usize = 16 * 1024 * 1024;
 
@@ -27,9 +28,9 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Takes a run of the batch at `index`, if it is the next one. The pass began at `from`.
-    fn take(&mut self, run: Run, from: u64, index: u64, bytes: usize) -> bool {
-        let is_next = run.first <= self.offset || self.index >= Some(from);
+    /// Takes a run of the batch at `index`, if it is the next one.
+    fn take(&mut self, run: Run, offer: Offer, index: u64, bytes: usize) -> bool {
+        let is_next = self.index >= Some(offer.from) || offer.has_all_batches && run.first <= self.offset;
         let takes = self.bytes_left > 0 && is_next && run.end() > self.offset;
         if takes {
             (self.offset, self.index) = (run.end(), Some(index + 1));
@@ -37,6 +38,16 @@ impl Progress {
         }
         takes && run.records > 0
     }
+}
+
+/// How the batches of a page were obtained.
+#[derive(Clone, Copy)]
+struct Offer {
+    /// The index at which the pass began.
+    from: u64,
+    /// If not, the page is complete only for the partitions whose index is at or after `from`. No other partition may join
+    /// the pass then, because it would miss its later batches in the page.
+    has_all_batches: bool,
 }
 
 /// One read.
@@ -51,6 +62,8 @@ struct Read<'v> {
 
 impl TopicView<'_> {
     /// The batches with the next records of the partitions, by rising index. `order` has the places of those that are preferred first.
+    ///
+    /// A batch that also has other records is replaced by a copy without them, so an index may appear several times.
     pub(crate) async fn read(
         &self,
         progress: &mut [Progress],
@@ -72,7 +85,6 @@ impl TopicView<'_> {
             }
         }
         read.batches.sort_by_key(|entry| entry.facts.index);
-        read.batches.dedup_by_key(|entry| entry.facts.index);
         Ok(read.batches)
     }
 }
@@ -95,7 +107,7 @@ impl Read<'_> {
         }
         let Some(from) = self.progress[place].index else { return Ok(()) };
         let before = self.progress.to_vec();
-        let until = self.pass(from, is_searched).await?;
+        let until = self.pass(from, is_searched, &before).await?;
         let may_end_in_gap = until == self.view.end_index() && !self.view.replica.spec().gaps.is_empty();
         for place in Vec::from_iter(self.wanting()) {
             let progress = &mut self.progress[place];
@@ -103,8 +115,10 @@ impl Read<'_> {
                 // The pass has offered every later batch, so the remaining offsets were in an abandoned object.
                 (progress.offset, progress.index) = (self.view.ends[place].offset, Some(until));
             } else if progress.index.is_some_and(|index| (from..until).contains(&index)) {
-                // If the pass had nothing for it, a search is faster than more passes.
-                progress.index = (progress.offset > before[place].offset).then_some(until);
+                // If the pass had nothing for it, a search is faster than more passes. If the log has ended before the
+                // partition, the remaining offsets are unused, and a search finds the table that skips them.
+                let continues = progress.offset > before[place].offset && until < self.view.end_index();
+                progress.index = continues.then_some(until);
             }
         }
         Ok(())
@@ -137,7 +151,7 @@ impl Read<'_> {
     }
 
     /// Reads on while a partition that it has reached wants more. Returns the index at which it has stopped.
-    async fn pass(&mut self, from: u64, is_searched: bool) -> Result<u64, ReadError> {
+    async fn pass(&mut self, from: u64, is_searched: bool, before: &[Progress]) -> Result<u64, ReadError> {
         let mut next = from;
         let is_reached = |progress: &Progress, next| progress.index.is_some_and(|index| (from..=next).contains(&index));
         while next < self.view.end_index()
@@ -145,7 +159,8 @@ impl Read<'_> {
             && (self.scan_bytes_left > 0 || is_searched && self.batches.is_empty())
             && self.wanting().any(|place| is_reached(&self.progress[place], next))
         {
-            let page = data_from(self.view.replica, next, PAGE_BYTES).await?;
+            let is_seeking = is_searched && *self.progress == *before;
+            let (page, offer) = self.page(from, next, is_seeking).await?;
             // After a trim, the page begins later than it was asked for. The next read finds out what has expired.
             if self.view.replica.extent().horizon() > next {
                 self.bytes_left = 0;
@@ -156,9 +171,9 @@ impl Read<'_> {
                     return Ok(entry.facts.index);
                 }
                 self.scan_bytes_left = self.scan_bytes_left.saturating_sub(entry.batch.len());
-                if self.offer(&entry, offsets_of(&entry)?, from)? {
-                    self.bytes_left = self.bytes_left.saturating_sub(uncompressed_len(&entry.batch));
-                    self.batches.push(entry);
+                if let Some(taken) = self.offer(entry, offer)? {
+                    self.bytes_left = self.bytes_left.saturating_sub(uncompressed_len(&taken.batch));
+                    self.batches.push(taken);
                 }
             }
             next = page.next_index.max(next + 1);
@@ -166,14 +181,57 @@ impl Read<'_> {
         Ok(next.min(self.view.end_index()))
     }
 
-    /// Whether any partition takes records of this batch.
-    fn offer(&mut self, entry: &DataEntry, offsets: BatchOffsets<'_>, from: u64) -> Result<bool, ReadError> {
-        let record_bytes = uncompressed_len(&entry.batch).div_ceil(entry.facts.record_count.max(1) as usize);
-        let mut is_taken = false;
-        for run in offsets.runs() {
-            let progress = &mut self.progress[self.view.place(run.partition.into())?];
-            is_taken |= progress.take(run, from, entry.facts.index, record_bytes * run.records as usize);
+    /// The page at `next` of a pass that began at `from`. The pass `is_seeking` from a search until a partition advances.
+    async fn page(&self, from: u64, next: u64, is_seeking: bool) -> Result<(DataPage, Offer), ReadError> {
+        let replica = self.view.replica;
+        let is_cold = next < replica.extent().local_first();
+        // A search may lead to a table that only skips unused offsets, and the index does not list empty runs.
+        let has_all_batches = is_cold || is_seeking;
+        let page = if has_all_batches {
+            data_from(replica, next, if is_cold { PAGE_BYTES } else { PROBE_PAGE_BYTES }).await?
+        } else {
+            let (wanted, wanted_bytes) = self.wanted_from(from);
+            self.view.select(&wanted, next, wanted_bytes.min(self.bytes_left)).await?
+        };
+        let loaded_bytes = page.entries.iter().map(|entry| uncompressed_len(&entry.batch) as u64).sum();
+        replica.node().metrics.partition_loaded_bytes.add(loaded_bytes);
+        Ok((page, Offer { from, has_all_batches }))
+    }
+
+    /// The partitions that take part in a pass from `from`, sorted and with their indexes, and the bytes that they still take.
+    fn wanted_from(&self, from: u64) -> (Vec<(Partition, u64)>, usize) {
+        let mut wanted = Vec::new();
+        let mut bytes = 0_usize;
+        for (place, partition) in self.view.shard.own.clone().enumerate() {
+            let progress = self.progress[place];
+            if let Some(index) = progress.index.filter(|index| *index >= from && self.is_wanting(place)) {
+                wanted.push((partition, index));
+                bytes = bytes.saturating_add(progress.bytes_left);
+            }
         }
-        Ok(is_taken)
+        wanted.sort_unstable();
+        (wanted, bytes)
+    }
+
+    /// The part of a batch that the partitions take, if they take any records.
+    fn offer(&mut self, entry: DataEntry, offer: Offer) -> Result<Option<DataEntry>, ReadError> {
+        let index = entry.facts.index;
+        let record_bytes = uncompressed_len(&entry.batch).div_ceil(entry.facts.record_count.max(1) as usize);
+        let mut taken = Vec::new();
+        let mut has_others = false;
+        for run in offsets_of(&entry)?.runs() {
+            let progress = &mut self.progress[self.view.place(run.partition.into())?];
+            if progress.take(run, offer, index, record_bytes * run.records as usize) {
+                taken.push(run.partition);
+            } else {
+                has_others |= run.records > 0;
+            }
+        }
+        if taken.is_empty() || !has_others {
+            return Ok((!taken.is_empty()).then_some(entry));
+        }
+        let batch = BatchOffsets::select(&entry.batch, &taken)
+            .map_err(|error| ReadError::Corrupt { index, reason: error.to_string() })?;
+        Ok(Some(DataEntry { facts: entry.facts, batch }))
     }
 }

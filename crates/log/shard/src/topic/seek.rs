@@ -103,9 +103,22 @@ impl TopicView<'_> {
         offset.max(self.shard.inherited_offset(partition)).max(self.shard.offset_floor(partition)) < start
     }
 
+    fn known_probe(&self, index: u64) -> Option<Arc<Probe>> {
+        let known = self.replica.probes.get(&index)?;
+        self.replica.probes.set(index, known.clone());
+        Some(known)
+    }
+
     async fn probe(&self, index: u64) -> Result<Arc<Probe>, ReadError> {
-        if let Some(known) = self.replica.probes.get(&index) {
-            self.replica.probes.set(index, known.clone());
+        if let Some(known) = self.known_probe(index) {
+            return Ok(known);
+        }
+        // Object storage may hang, and its reader has a cache of its own.
+        let _only_scan = match index >= self.extent.local_first() {
+            true => Some(self.replica.state().topic_readers().lock_scan(index).await),
+            false => None,
+        };
+        if let Some(known) = self.known_probe(index) {
             return Ok(known);
         }
         let (mut found, mut missing) = (vec![None; self.ends.len()], self.ends.len());

@@ -1,6 +1,7 @@
 //! Shards of topics: offsets are counted, and any offset and any time is found, however rare its partition is.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use thalweg_catalog::{ReplicaSpec, ShardOffsets, TopicShard};
 use thalweg_proto::v1::partition_service_client::PartitionServiceClient;
@@ -134,6 +135,81 @@ async fn any_offset_and_any_time_is_found_and_the_next_leader_counts_on() {
             let expected = model.from(partition, INHERITED, 0).into_iter().find(|(_, time)| *time >= time_ms);
             assert_eq!(found.offset.map(|offset| (offset, found.time_ms)), expected, "{partition} at {time_ms}");
         }
+    }
+}
+
+/// Writes batches of about 1 KiB to the partitions in turn, and returns the bytes of all.
+async fn write_in_turn(shard: &Arc<Replica>, partitions: Partitions, batches: u32) -> u64 {
+    let mut bytes = 0;
+    let mut submitted = Vec::new();
+    let partition_key = "k".repeat(256);
+    for nth in 0..batches {
+        let key = partitions.range((nth % partitions.0) as Partition).start();
+        let (attributes, data) = (Attributes::NONE, &i64::from(nth).to_le_bytes());
+        let record = RecordRef {
+            partition_key: &partition_key,
+            explicit_hash_key: Some(key),
+            attributes: attributes.view(),
+            data,
+        };
+        let mut batch = BatchBuilder::with_capacity(0);
+        (0..4).for_each(|_| batch.push_ref(record, key).unwrap());
+        let batch = batch.finish().unwrap();
+        bytes += batch.uncompressed_len() as u64;
+        submitted.push(shard.submit(batch.bytes().clone(), None, PATIENCE).await.unwrap());
+    }
+    for batch in submitted {
+        batch.outcome(PATIENCE).await.unwrap();
+    }
+    bytes
+}
+
+/// Without the index, the consumers would load the log once each.
+#[tokio::test(flavor = "multi_thread")]
+async fn consumers_of_single_partitions_together_load_the_log_about_once_also_after_a_restart() {
+    const CONSUMERS: u32 = 32;
+    const BATCHES: u32 = 100 * CONSUMERS;
+    let mut cluster = Cluster::start(1).await;
+    let wide = TopicShard::new(Partitions(CONSUMERS).into(), HashRange::FULL, ShardOffsets::default());
+    let wide = [ReplicaSpec { topic: Some(wide), ..spec(1, &[1]) }];
+    cluster.apply(&wide);
+    let written = write_in_turn(&cluster.leader(1).await, Partitions(CONSUMERS), BATCHES).await;
+    for is_restarted in [false, true] {
+        if is_restarted {
+            cluster.restart(1).await;
+            cluster.apply(&wide);
+        }
+        cluster.leader(1).await;
+        let client = client(&cluster, 1).await;
+        let consumers = (0..CONSUMERS).map(|partition| {
+            let mut client = client.clone();
+            async move { read(&mut client, &[(partition, 0)]).await }
+        });
+        for (partition, found) in (0..CONSUMERS).zip(futures::future::join_all(consumers).await) {
+            let batches = (partition..BATCHES).step_by(CONSUMERS as usize);
+            let records = (0_u64..).zip(batches.flat_map(|nth| [i64::from(nth); 4]));
+            assert_eq!(found, [Some(Vec::from_iter(records))], "partition {partition}");
+        }
+        // Each consumer also scans from the end of its search to its first batch, and a restart costs one scan of the log.
+        let loaded = cluster.node(1).host.metrics().partition_loaded_bytes.get();
+        assert!(loaded < 6 * written, "{loaded} bytes were loaded from a log of {written}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_read_returns_only_its_own_records_of_a_batch() {
+    let cluster = Cluster::start(1).await;
+    cluster.apply(&[topic(&[1], 0)]);
+    let (shard, mut client) = (cluster.leader(1).await, client(&cluster, 1).await);
+    let partitions = vec![PartitionRead { partition: 5, offset: INHERITED, index: 0, max_bytes: 8_000 }];
+    let request = ReadPartitionsRequest { shard: SHARD, partitions, max_bytes: 8_000, wait_ms: 30_000 };
+    let mut model = Model::default();
+    let reading = tokio::time::timeout(Duration::from_secs(25), client.read_partitions(request));
+    let (answer, ()) = tokio::join!(reading, model.write(&shard, 0..100));
+    let answer = answer.expect("an append ends the wait").unwrap().into_inner();
+    assert!(!answer.batches.is_empty());
+    for batch in &answer.batches {
+        assert!(BatchOffsets::of(batch).unwrap().runs().all(|run| run.partition == 5 || run.records == 0));
     }
 }
 

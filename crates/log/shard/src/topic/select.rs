@@ -1,0 +1,62 @@
+//! Loads the batches of some partitions from the local log, with the help of the [`index`](super::index).
+//!
+//! Holds: a page contains every wanted batch up to its `next_index`, and may contain others. Where the index has a gap, one
+//! reader scans the log and fills the gap for all readers.
+
+use thalweg_types::Partition;
+
+use super::index::Listed;
+use super::seek::{TopicView, offsets_of};
+use crate::read::{DataPage, ReadError, data_at, data_from};
+
+/// How much of the log is read at once.
+pub(super) const PAGE_BYTES: usize = 1024 * 1024;
+
+impl TopicView<'_> {
+    /// The next batches from `from` on, which must be below the end of the view. `wanted` is sorted, and has each partition
+    /// with the log index from which its batches are needed. `max_bytes` only limits what is loaded with the index.
+    pub(super) async fn select(
+        &self,
+        wanted: &[(Partition, u64)],
+        from: u64,
+        max_bytes: usize,
+    ) -> Result<DataPage, ReadError> {
+        let listed = match self.list(wanted, from) {
+            Some(listed) => listed,
+            None => {
+                let _only_scan = self.replica.state().topic_readers().lock_scan(from).await;
+                match self.list(wanted, from) {
+                    Some(listed) => listed,
+                    None => return self.scan(from).await,
+                }
+            }
+        };
+        data_at(self.replica, &listed.indexes, listed.until, max_bytes.min(PAGE_BYTES)).await
+    }
+
+    fn list(&self, wanted: &[(Partition, u64)], from: u64) -> Option<Listed> {
+        let is_wanted = |partition: Partition, index: u64| {
+            let place = wanted.binary_search_by_key(&partition, |(partition, _)| *partition);
+            place.is_ok_and(|place| wanted[place].1 <= index)
+        };
+        self.replica.state().topic_readers().index.lock().list(from..self.end_index(), is_wanted)
+    }
+
+    /// Reads a page with the batches of all partitions, and adds them to the index.
+    async fn scan(&self, from: u64) -> Result<DataPage, ReadError> {
+        let mut page = data_from(self.replica, from, PAGE_BYTES).await?;
+        // After a trim or a cut, the page may have skipped batches.
+        if page.entries.is_empty() || from < self.replica.extent().local_first() {
+            return Ok(page);
+        }
+        let mut index = self.replica.state().topic_readers().index.lock();
+        let mut next = from;
+        for entry in &page.entries {
+            index.add(next, entry.facts.index, offsets_of(entry)?);
+            next = entry.facts.index + 1;
+        }
+        // The next page begins where the index ends, so that no gap remains between the two.
+        page.next_index = next;
+        Ok(page)
+    }
+}
