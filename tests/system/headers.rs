@@ -192,19 +192,33 @@ async fn readers_of_feature_level_4_get_a_copy_of_large_headers_within_their_lim
     assert_eq!(attributes::of_work(&received.records[0]).unwrap(), copy);
 }
 
+/// Why a node refuses the first request that `backup create --without-majority` of feature level 4 sends for `orders`.
+pub(crate) async fn refusal_without_majority(url: &str) -> Option<String> {
+    let name = "orders".to_owned();
+    let request =
+        v1::GetStreamDefinitionRequest { name, without_majority: true, knows_topics: true, ..Default::default() };
+    let mut service = BackupServiceClient::connect(url.to_owned()).await.unwrap();
+    service.get_stream_definition(request).await.err().map(|refusal| refusal.message().to_owned())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_of_feature_level_4_can_neither_back_up_nor_restore_large_headers() {
     let (_cluster, client, url) = start().await;
     let producer = client.producer(&orders()).build();
     let tagged = Attributes::NONE.with_header(Header::new("tenant", "7")).unwrap();
     producer.send_with(Record::new("k", "tagged"), tagged).await.unwrap().await.unwrap();
-    let mut service = RecordServiceClient::connect(url).await.unwrap();
+    let mut service = RecordServiceClient::connect(url.clone()).await.unwrap();
+    let is_accepted = async || refusal_without_majority(&url).await.is_none().then_some(());
+    eventually("a backup without a majority is accepted", PATIENCE, is_accepted).await.unwrap();
     let end_for_backup = level_4_read(&client, position::At::Latest(true), 0).await;
     assert!(service.read(end_for_backup.clone()).await.unwrap().into_inner().first_extended_index > 0);
 
     producer.send_with(Record::new("k", "retried"), retried()).await.unwrap().await.unwrap();
     let refused = service.read(end_for_backup).await.unwrap_err();
     assert!(refused.message().contains("this version of the program cannot back up"), "{refused}");
+    let is_refused =
+        async || refusal_without_majority(&url).await.filter(|text| text.contains("has records with large"));
+    eventually("a backup without a majority is refused", PATIENCE, is_refused).await.unwrap();
     let end_for_consumer = level_4_read(&client, position::At::Latest(true), 1).await;
     let page = service.read(end_for_consumer).await.unwrap().into_inner();
     assert_eq!(page.first_extended_index, 0, "a backup without a majority must not mark its objects as complete");

@@ -14,6 +14,7 @@ mod calls_end;
 mod console;
 mod consumer_groups;
 mod deliveries;
+mod earlier_backups;
 mod front;
 mod functions;
 mod health_paths;

@@ -60,7 +60,7 @@ pub use membership::past::OwnRun;
 pub use options::{Advertised, Options};
 pub use problems::Problems;
 pub use replicas::{Presence, ReplicaCounts};
-pub use services::backup::BackupApi;
+pub use services::backup::{BackupApi, EarlierBackupCheck};
 pub use services::cluster::ClusterApi;
 pub use services::peer::PeerService;
 pub use services::stream::BeforeDeletion;

@@ -297,8 +297,8 @@ impl ControllerHandle {
     }
 
     /// The backup service for the public port.
-    pub fn backup_service(&self) -> BackupServiceServer<BackupApi> {
-        backup::service(self.forwarder.clone())
+    pub fn backup_service(&self, check_earlier_backup: backup::EarlierBackupCheck) -> BackupServiceServer<BackupApi> {
+        backup::service(self.forwarder.clone(), check_earlier_backup)
     }
 
     /// The cluster service for the public port.

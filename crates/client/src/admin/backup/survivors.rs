@@ -54,7 +54,7 @@ impl Backups {
     pub async fn survivors(&self, stream: &StreamName, id: StreamId) -> Result<Survivors, RoutingError> {
         let client = self.client.clone();
         let image = client.routing(stream).known_of(Some(id), client.request_timeout()).await?;
-        let deadline = Instant::now() + CONNECT_TIMEOUT;
+        let deadline = Instant::now() + CONNECT_TIMEOUT.min(client.request_timeout());
         let connects = image.addresses().map(async |address| {
             let connected = client.pool().connection_by(address, deadline).await;
             connected.is_ok().then(|| address.to_owned())

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use thalweg_catalog::{
     Catalog, CatalogOperation, FeatureLevel, JobResource, Refusal, SavedJob, Stream, StreamDefinition,
 };
@@ -30,13 +31,20 @@ const MESSAGE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// How long a new cluster may take to find out that all its nodes can restore jobs.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Queries the reachable replicas of a stream, and fails if a program below feature level 5 cannot back up their records.
+pub type EarlierBackupCheck = Arc<dyn Fn(Arc<Stream>) -> BoxFuture<'static, Result<(), WireError>> + Send + Sync>;
+
 /// The public backup API of one node, over that for streams.
 pub struct BackupApi {
     streams: StreamApi,
+    check_earlier_backup: EarlierBackupCheck,
 }
 
-pub(crate) fn service(forwarder: Arc<Forwarder>) -> BackupServiceServer<BackupApi> {
-    BackupServiceServer::new(BackupApi { streams: StreamApi::new(forwarder) })
+pub(crate) fn service(
+    forwarder: Arc<Forwarder>,
+    check_earlier_backup: EarlierBackupCheck,
+) -> BackupServiceServer<BackupApi> {
+    BackupServiceServer::new(BackupApi { streams: StreamApi::new(forwarder), check_earlier_backup })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
@@ -58,12 +66,16 @@ impl BackupApi {
             return Err(WireError::new(Reason::InvalidArgument, text));
         }
         let definition = StreamDefinition::of(stream);
-        if definition.needs_level_5_reader() && FeatureLevel::reported(request.feature_level) < FeatureLevel::OWNERSHIP
-        {
+        let is_earlier_program = FeatureLevel::reported(request.feature_level) < FeatureLevel::OWNERSHIP;
+        if definition.needs_level_5_reader() && is_earlier_program {
             let text = format!(
                 "stream `{name}` has partitions or settings that this client version cannot back up: upgrade the client"
             );
             return Err(WireError::new(Reason::InvalidArgument, text));
+        }
+        // With a majority, each shard recognizes such a program by its requests, and refuses it.
+        if is_earlier_program && request.without_majority && catalog.feature_level() >= FeatureLevel::OWNERSHIP {
+            (self.check_earlier_backup)(stream.clone()).await?;
         }
         Ok(GetStreamDefinitionResponse {
             definition: definition.encode().into(),
