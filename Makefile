@@ -142,6 +142,7 @@ simulate-known:
 	$(SIMULATE) sweep --seeds 6 --twice 1 --from 4500000 -- --seconds 70
 	$(SIMULATE) sweep --seeds 3 --twice 1 --from 10000007 -- --seconds 55
 	$(SIMULATE) sweep --seeds 3 --twice 1 --from 11000003 -- --seconds 55
+	$(SIMULATE) sweep --seeds 3 --twice 1 --from 12000000 -- --seconds 70
 
 # Each commit tries other seeds, and the same ones again. `thalweg-simulate sweep --help` says what the ranges have.
 NEW_SEED = $(shell echo $$((0x$$(git rev-parse --short=8 HEAD 2> /dev/null || echo 0) % 999900)))
@@ -153,6 +154,7 @@ simulate-new:
 	$(SIMULATE) sweep --seeds 20 --twice 1 --from $$((9000000 + $(NEW_SEED)))
 	$(SIMULATE) sweep --seeds 20 --twice 1 --from $$((10000000 + $(NEW_SEED)))
 	$(SIMULATE) sweep --seeds 20 --twice 1 --from $$((11000000 + $(NEW_SEED)))
+	$(SIMULATE) sweep --seeds 20 --twice 1 --from $$((12000000 + $(NEW_SEED))) -- --seconds 70
 
 simulate-seed: ## simulate one seed, or shrink it (ARGS="--seed 17 --trace trace.txt", ARGS="shrink --seed 17")
 	$(BUILD_SIMULATE)

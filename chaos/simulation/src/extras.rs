@@ -46,6 +46,8 @@ pub const BACKUP_SEED: u64 = 9_000_000;
 pub const TIERING_SEED: u64 = 10_000_000;
 /// Seeds from here on back up on a schedule, and open a standby in place of restoring a backup.
 pub const FAILOVER_SEED: u64 = 11_000_000;
+/// These seeds have only the additions of [`KAFKA_SEEDS`], and clients that delete records and add partitions.
+pub const TOPIC_CHANGE_SEEDS: std::ops::Range<u64> = 12_000_000..13_000_000;
 /// First event numbers of the additions, so that all other events keep their numbers.
 const FIRST_EVENT: u32 = 10_000;
 const LATER_EVENT: u32 = 20_000;
@@ -84,11 +86,19 @@ pub struct Extras {
     pub failover: Option<FailoverPlan>,
     /// Kafka's clients, with streams of their own.
     pub has_kafka: bool,
+    /// Kafka's clients also delete records and add partitions.
+    pub changes_topic: bool,
+}
+
+/// The number that decides which additions a seed has, by comparison with the limits above.
+pub(crate) fn rank(seed: u64) -> u64 {
+    if TOPIC_CHANGE_SEEDS.contains(&seed) { KAFKA_SEEDS.start } else { seed }
 }
 
 /// Adds the additional events and clients of a plan's seed. If `only` is not empty, only these kinds are added.
 pub(crate) fn add(plan: &mut Plan, only: &[FaultKind]) {
-    if plan.seed < FIRST_SEED {
+    let rank = rank(plan.seed);
+    if rank < FIRST_SEED {
         return;
     }
     let mut random = StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_3031);
@@ -114,51 +124,52 @@ pub(crate) fn add(plan: &mut Plan, only: &[FaultKind]) {
     if random.random_bool(0.5) {
         drawing.reshards_under_fire(&mut random);
     }
-    if plan.seed >= LATER_SEED {
+    if rank >= LATER_SEED {
         drawing.events.extend(later(plan));
     }
-    if plan.seed >= SIZES_SEED {
+    if rank >= SIZES_SEED {
         draw_sizes(plan);
     }
-    if plan.seed >= IDENTITY_SEED {
+    if rank >= IDENTITY_SEED {
         drawing.events.extend(identity(plan));
     }
-    if plan.seed >= OPERATOR_SEED {
+    if rank >= OPERATOR_SEED {
         drawing.events.extend(operator(plan));
     }
-    if plan.seed >= THIN_SEED {
+    if rank >= THIN_SEED {
         let mut random = StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_3035);
         plan.extras.workers = random.random_range(1..=4);
         plan.extras.plain_producers = random.random_range(1..=2);
     }
-    if (BACKUP_SEED..FAILOVER_SEED).contains(&plan.seed) {
+    if (BACKUP_SEED..FAILOVER_SEED).contains(&rank) {
         plan.extras.backs_up = true;
         drawing.events.extend(long_copy(plan));
     }
-    if WORK_SEEDS.contains(&plan.seed) || plan.seed >= BACKUP_SEED {
+    if WORK_SEEDS.contains(&rank) || rank >= BACKUP_SEED {
         let mut random = StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_776b);
         plan.extras.trigger = Some(TriggerPlan::draw(plan, &mut random));
         plan.extras.queue = Some(QueuePlan::draw(&mut random));
     }
-    plan.extras.tables = (plan.seed >= TABLES_SEED).then(|| TablesPlan::draw(plan.seed));
-    if plan.seed >= RESERVE_SEED {
+    plan.extras.tables = (rank >= TABLES_SEED).then(|| TablesPlan::draw(plan.seed));
+    if rank >= RESERVE_SEED {
         let mut random = StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_3036);
         // The usual reserve is the smallest that a log accepts, so zero must have the same effect.
         plan.tuning.reserve_bytes *= [1, 0, 4, 64][random.random_range(0..4)];
     }
-    if plan.seed >= DELIVERY_SEED {
+    if rank >= DELIVERY_SEED {
         plan.extras.delivery = Some(draw_delivery(plan));
     }
-    if plan.seed >= TIERING_SEED {
+    if rank >= TIERING_SEED {
         drawing.events.extend(add_tiering(plan));
     }
-    if plan.seed >= FAILOVER_SEED {
+    if rank >= FAILOVER_SEED {
         drawing.events.retain(|event| !event.kind.moves_time());
         drawing.events.extend(add_failover(plan));
     }
-    if KAFKA_SEEDS.contains(&plan.seed) {
+    if KAFKA_SEEDS.contains(&rank) {
         drawing.events.retain(|event| !event.kind.moves_time());
         drawing.events.extend(add_kafka(plan));
+        plan.extras.changes_topic = TOPIC_CHANGE_SEEDS.contains(&plan.seed);
     }
     let wanted = |event: &Event| event.at_ms < plan.load_ms && (only.is_empty() || only.contains(&event.kind));
     plan.events.extend(drawing.events.into_iter().filter(wanted));

@@ -152,14 +152,16 @@ impl FaultKind {
 
     /// The kinds that a seed may draw from, with its additions.
     pub(crate) fn of_seed(seed: u64) -> impl Iterator<Item = FaultKind> {
-        let known = match seed {
+        let rank = extras::rank(seed);
+        let known = match rank {
             0..extras::FIRST_SEED => FIRST_KINDS,
             extras::FIRST_SEED..extras::LATER_SEED => FIRST_EXTRA_KINDS,
             extras::LATER_SEED..extras::IDENTITY_SEED => LATER_EXTRA_KINDS,
             extras::IDENTITY_SEED..extras::OPERATOR_SEED => IDENTITY_KINDS,
             extras::OPERATOR_SEED.. => FaultKind::ALL.len(),
         };
-        FaultKind::ALL[..known].iter().copied().filter(move |kind| seed < extras::FAILOVER_SEED || !kind.moves_time())
+        let may_move_time = rank < extras::FAILOVER_SEED && !extras::KAFKA_SEEDS.contains(&rank);
+        FaultKind::ALL[..known].iter().copied().filter(move |kind| may_move_time || !kind.moves_time())
     }
 
     /// Whether all clocks show days more afterwards. A standby then expires records by itself, so that missing ones could

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_simulation::extras::{FIRST_SEED, IDENTITY_SEED, LATER_SEED, OPERATOR_SEED, RESERVE_SEED};
+use thalweg_simulation::extras::{
+    FIRST_SEED, IDENTITY_SEED, KAFKA_SEEDS, LATER_SEED, OPERATOR_SEED, RESERVE_SEED, TOPIC_CHANGE_SEEDS,
+};
 use thalweg_simulation::faults::FaultKind;
 use thalweg_simulation::{Plan, Request};
 
@@ -45,6 +47,17 @@ fn only_the_highest_seeds_vary_the_reserve_of_disk_space() {
     };
     assert_eq!(reserves(RESERVE_SEED - 100), BTreeSet::from([1]));
     assert_eq!(reserves(RESERVE_SEED), BTreeSet::from([0, 1, 4, 64]));
+}
+
+#[test]
+fn only_the_later_seeds_with_kafka_change_their_topic() {
+    for (first, changes_topic) in [(KAFKA_SEEDS.start, false), (TOPIC_CHANGE_SEEDS.start, true)] {
+        for seed in first..first + 50 {
+            let extras = Plan::of(&request(seed)).extras;
+            assert_eq!((extras.has_kafka, extras.changes_topic), (true, changes_topic));
+            assert!(extras.failover.is_none() && extras.tiering.is_none() && extras.delivery.is_none());
+        }
+    }
 }
 
 #[test]

@@ -2,14 +2,16 @@
 //!
 //! Holds: no acknowledged record is lost, doubled or out of order; offsets never change their records, and no fetch
 //! skips one; only the offsets of a refused batch stay unused; an offset that exists is never out of range;
-//! a group gets back its last commit.
+//! a group gets back its last commit; a deletion removes the records below its offset, and no others.
 
+mod admin;
 mod ledger;
 mod readers;
 mod wire;
 mod writers;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -35,6 +37,8 @@ const KEYED: &str = "keyed";
 const HEADER: &str = "copy";
 /// As many as operations make shards.
 const PARTITIONS: i32 = 6;
+/// The numbers to which clients raise the partitions, in any order. Neither divides the hash space evenly.
+const RAISED_PARTITIONS: [i32; 2] = [7, 10];
 /// Number of the first client, which also seeds its choices.
 const FIRST_CLIENT: u32 = 1_100;
 const PAUSE_MS_MAX: u64 = 600;
@@ -67,7 +71,12 @@ pub(super) async fn prepare(world: &World, client: &Client) {
 
 /// Runs the clients until the faults end, and then reads and judges both streams.
 pub async fn run(world: Arc<World>) {
-    let shared = Arc::new(Shared { world: world.clone(), topic: Mutex::default(), keyed: Mutex::default() });
+    let shared = Arc::new(Shared {
+        world: world.clone(),
+        topic: Mutex::default(),
+        keyed: Mutex::default(),
+        partitions: AtomicI32::new(PARTITIONS),
+    });
     let mut numbers = FIRST_CLIENT..;
     let mut actor = || Actor::new(shared.clone(), numbers.next().expect("the range has no end"));
     let mut actors = JoinSet::new();
@@ -78,6 +87,14 @@ pub async fn run(world: Arc<World>) {
         actors.spawn(writers::produce(actor(), Partition { stream: KEYED, index }));
         actors.spawn(readers::follow(actor(), partition));
         actors.spawn(readers::commit(actor(), partition));
+    }
+    if world.plan.extras.changes_topic {
+        for index in [0, 3] {
+            actors.spawn(admin::delete(actor(), Partition { stream: TOPIC, index }));
+        }
+        for count in RAISED_PARTITIONS {
+            actors.spawn(admin::add_partitions(actor(), count, [actor(), actor(), actor()]));
+        }
     }
     let _ = world.phase.subscribe().wait_for(|phase| *phase != Phase::Load).await.is_ok();
     if timeout(ENDS_WITHIN, actors.join_all()).await.is_err() {
@@ -91,8 +108,15 @@ pub async fn run(world: Arc<World>) {
 
 async fn judge(mut actor: Actor) {
     let (shared, mut marks) = (actor.shared.clone(), Vec::new());
-    for index in 0..PARTITIONS {
-        marks.extend(readers::read_partition(&mut actor, Partition { stream: TOPIC, index }).await);
+    let partitions = shared.partitions.load(Ordering::Relaxed);
+    if partitions > PARTITIONS {
+        admin::await_partitions(&mut actor, partitions).await;
+    }
+    // A key only moves to a higher partition, so this order keeps that of its records.
+    for index in 0..partitions {
+        let partition = Partition { stream: TOPIC, index };
+        marks.extend(readers::read_partition(&mut actor, partition).await);
+        admin::judge_deletion(&mut actor, partition).await;
     }
     shared.check(shared.topic.lock().judge(&marks));
     shared.check(shared.topic.lock().judge_gaps(logs::was_refused));
@@ -110,6 +134,8 @@ struct Shared {
     world: Arc<World>,
     topic: Mutex<Ledger>,
     keyed: Mutex<Ledger>,
+    /// The highest number of partitions that was acknowledged for the topic.
+    partitions: AtomicI32,
 }
 
 impl Shared {

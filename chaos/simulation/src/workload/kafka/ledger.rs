@@ -31,6 +31,15 @@ pub(super) struct Ledger {
     offsets: BTreeMap<(i32, i64), Mark>,
     /// The offsets that a fetch has passed over.
     unused: BTreeSet<(i32, i64)>,
+    deletions: BTreeMap<i32, Deletion>,
+}
+
+/// The offsets below which the records of a partition were deleted. Every record below them has been placed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Deletion {
+    /// The highest offset that was sent. A request without an acknowledgement may take effect at any later time.
+    pub(super) requested: i64,
+    pub(super) acknowledged: i64,
 }
 
 impl Ledger {
@@ -56,6 +65,37 @@ impl Ledger {
         known.map_or(Ok(()), |mark| {
             Err(format!("offset {offset} of partition {partition} has {mark:?}, and is passed over"))
         })
+    }
+
+    pub(super) fn deletion(&self, partition: i32) -> Deletion {
+        self.deletions.get(&partition).copied().unwrap_or_default()
+    }
+
+    /// Call it before the request is sent.
+    pub(super) fn request_deletion(&mut self, partition: i32, offset: i64) {
+        let deletion = self.deletions.entry(partition).or_default();
+        deletion.requested = deletion.requested.max(offset);
+    }
+
+    /// The response to a deletion reports a start that includes it.
+    pub(super) fn acknowledge_deletion(&mut self, partition: i32, offset: i64, start: i64) -> Result<(), String> {
+        let deletion = self.deletions.entry(partition).or_default();
+        deletion.acknowledged = deletion.acknowledged.max(offset);
+        self.note_start(partition, start, offset)
+    }
+
+    /// A partition starts at `least` or later, and after no record that nobody has asked to delete.
+    pub(super) fn note_start(&mut self, partition: i32, start: i64, least: i64) -> Result<(), String> {
+        if start < least {
+            return Err(format!("partition {partition} was deleted below offset {least}, and starts at {start}"));
+        }
+        (self.deletion(partition).requested..start).try_for_each(|offset| self.pass_over(partition, offset))
+    }
+
+    /// The records of a partition that may be deleted, in order.
+    pub(super) fn deleted_records(&self, partition: i32) -> Vec<Mark> {
+        let deleted = self.offsets.range((partition, 0)..(partition, self.deletion(partition).requested));
+        deleted.map(|(_, mark)| *mark).collect()
     }
 
     /// Only the offsets of a refused batch stay unused.
@@ -98,6 +138,22 @@ mod tests {
         assert_eq!(after_refusal_of((3, 6)), Ok(()));
         assert!(after_refusal_of((3, 5)).is_err());
         assert!(after_refusal_of((2, 6)).is_err());
+    }
+
+    #[test]
+    fn a_partition_starts_between_its_acknowledged_and_its_requested_deletion() {
+        let marks = [0, 1, 2].map(|serial| Mark { writer: 1, key: 2, serial });
+        let mut ledger = Ledger::default();
+        for (offset, mark) in (0..).zip(marks) {
+            ledger.place(3, offset, mark).unwrap();
+        }
+        assert_eq!(ledger.deleted_records(3), []);
+        ledger.request_deletion(3, 2);
+        ledger.request_deletion(3, 1);
+        assert_eq!(ledger.acknowledge_deletion(3, 1, 1), Ok(()));
+        assert_eq!((ledger.deletion(3).acknowledged, ledger.deletion(3).requested), (1, 2));
+        assert_eq!(ledger.deleted_records(3), marks[..2]);
+        assert_eq!([0, 1, 2, 3].map(|start| ledger.note_start(3, start, 1).is_ok()), [false, true, true, false]);
     }
 
     #[test]

@@ -50,9 +50,10 @@ pub(super) async fn commit(mut actor: Actor, partition: Partition) {
     }
 }
 
-/// All records of a partition.
+/// All records of a partition. Those that may be deleted come from the ledger.
 pub(super) async fn read_partition(actor: &mut Actor, partition: Partition) -> Vec<Mark> {
-    let (mut marks, mut offset) = (Vec::new(), 0);
+    let mut marks = actor.shared.topic.lock().deleted_records(partition.index);
+    let mut offset = actor.shared.topic.lock().deletion(partition.index).requested;
     loop {
         match fetch(actor, partition, &mut offset).await {
             Some(fetched) if !fetched.is_empty() => marks.extend(fetched),
@@ -96,14 +97,18 @@ async fn end(actor: &mut Actor, partition: Partition) -> Option<i64> {
     Some(end)
 }
 
-/// The next records, with rising offsets. Moves `offset` behind them.
-async fn fetch(actor: &mut Actor, partition: Partition, offset: &mut i64) -> Option<Vec<Mark>> {
+/// The next records, with rising offsets. Moves `offset` behind them, or behind records that may be deleted.
+pub(super) async fn fetch(actor: &mut Actor, partition: Partition, offset: &mut i64) -> Option<Vec<Mark>> {
     let from = *offset;
     let fetched = actor.call("fetch", async |it: &mut Connection| it.fetch(partition, from).await).await;
     let shared = &actor.shared;
-    // A consumer would skip or repeat records after this.
     if fetched == Err(Failure::OUT_OF_RANGE) {
-        shared.violated(format!("offset {offset} of {partition:?} exists, and is called out of range"));
+        let deleted_until = shared.topic.lock().deletion(partition.index).requested;
+        // A consumer would skip or repeat records after this.
+        if from >= deleted_until {
+            shared.violated(format!("offset {offset} of {partition:?} exists, and is called out of range"));
+        }
+        *offset = from.max(deleted_until);
     }
     let mut marks = Vec::new();
     for record in fetched.ok()? {

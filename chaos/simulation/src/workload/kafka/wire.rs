@@ -1,4 +1,4 @@
-//! A connection that speaks Kafka's protocol. Each request is about one partition.
+//! A connection that speaks Kafka's protocol. Each request is about one partition or topic.
 //!
 //! The messages are written by hand, so that they do not share a mistake with the node's.
 
@@ -14,7 +14,7 @@ use crate::network::{Dialler, KAFKA_PORT, Wire};
 
 /// Shorter than the node tries, so that it still works on requests that the client has sent to another node.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
-const PRODUCE_TIMEOUT_MS: i32 = 10_000;
+const REQUEST_TIMEOUT_MS: i32 = 10_000;
 const FETCH_WAIT_MS: i32 = 500;
 const FETCH_BYTES: i32 = 16 * 1024;
 const GROUP: &str = "billing";
@@ -25,6 +25,12 @@ const FETCH: [i16; 2] = [1, 4];
 const LIST_OFFSETS: [i16; 2] = [2, 1];
 const OFFSET_COMMIT: [i16; 2] = [8, 2];
 const OFFSET_FETCH: [i16; 2] = [9, 2];
+const DELETE_RECORDS: [i16; 2] = [21, 0];
+const CREATE_PARTITIONS: [i16; 2] = [37, 0];
+
+/// The times that stand for the ends of a partition.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
 
 /// Why a request has no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +43,7 @@ pub(super) enum Failure {
 
 impl Failure {
     pub(super) const OUT_OF_RANGE: Failure = Failure::Code(1);
+    pub(super) const INVALID_PARTITIONS: Failure = Failure::Code(37);
     pub(super) const OUT_OF_ORDER: Failure = Failure::Code(45);
 }
 
@@ -70,7 +77,7 @@ impl Connection {
         // No transaction, and `acks=all`.
         body.put_i16(-1);
         body.put_i16(-1);
-        body.put_i32(PRODUCE_TIMEOUT_MS);
+        body.put_i32(REQUEST_TIMEOUT_MS);
         put_partition(&mut body, partition);
         body.put_i32(batch.len() as i32);
         body.put(batch);
@@ -104,11 +111,20 @@ impl Connection {
 
     /// The offset after the newest record.
     pub(super) async fn end(&mut self, partition: Partition) -> Result<i64, Failure> {
+        self.offset_at(partition, LATEST).await
+    }
+
+    /// The offset of the oldest record.
+    pub(super) async fn start(&mut self, partition: Partition) -> Result<i64, Failure> {
+        self.offset_at(partition, EARLIEST).await
+    }
+
+    async fn offset_at(&mut self, partition: Partition, time: i64) -> Result<i64, Failure> {
         let mut body = BytesMut::new();
-        // No replica, and the time that stands for the end.
+        // No replica.
         body.put_i32(-1);
         put_partition(&mut body, partition);
-        body.put_i64(-1);
+        body.put_i64(time);
         self.send(LIST_OFFSETS, &body).await?;
         let mut answer = at_partition(self.receive().await?);
         check(&mut answer)?;
@@ -141,6 +157,35 @@ impl Connection {
         skip_text(&mut answer);
         // The code of the partition, and that of the whole answer.
         check(&mut answer).and(check(&mut answer)).map(|()| offset)
+    }
+
+    /// Deletes the records below an offset, and returns the new start of the partition.
+    pub(super) async fn delete_records(&mut self, partition: Partition, offset: i64) -> Result<i64, Failure> {
+        let mut body = BytesMut::new();
+        put_partition(&mut body, partition);
+        body.put_i64(offset);
+        body.put_i32(REQUEST_TIMEOUT_MS);
+        self.send(DELETE_RECORDS, &body).await?;
+        let mut answer = at_partition(self.receive().await?.split_off(4));
+        let start = answer.get_i64();
+        check(&mut answer).map(|()| start)
+    }
+
+    /// Raises the number of partitions of a topic to `count`.
+    pub(super) async fn add_partitions(&mut self, topic: &str, count: i32) -> Result<(), Failure> {
+        let mut body = BytesMut::new();
+        body.put_i32(1);
+        put_text(&mut body, topic);
+        body.put_i32(count);
+        // No assignments, the timeout, and not only a validation.
+        body.put_i32(-1);
+        body.put_i32(REQUEST_TIMEOUT_MS);
+        body.put_i8(0);
+        self.send(CREATE_PARTITIONS, &body).await?;
+        // The throttle time, and the length of the list.
+        let mut answer = self.receive().await?.split_off(4 + 4);
+        skip_text(&mut answer);
+        check(&mut answer)
     }
 
     async fn send(&mut self, api: [i16; 2], body: &[u8]) -> Result<(), Failure> {
