@@ -5,7 +5,7 @@ use std::sync::Arc;
 use thalweg_proto::DESCRIPTORS;
 use thalweg_shard::{cursor_service, load_service, record_service, traffic_service};
 
-use super::{Front, FrontParts};
+use super::{Front, FrontParts, earlier_backups};
 use crate::metrics::memory::MemoryMetrics;
 use crate::ports::grpc::ImageDirectory;
 
@@ -26,7 +26,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         .service(traffic_service(host.clone()))
         .service(controller.stream_service_with(parts.sizes.before_deletion()))
         .service(controller.cluster_service())
-        .service(controller.backup_service())
+        .service(controller.backup_service(earlier_backups::check(&parts.calling.client)))
         .service(health)
         .service(reflection)
         .metrics(Some("memory"), MemoryMetrics(host.memory().clone()))
