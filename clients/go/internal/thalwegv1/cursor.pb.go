@@ -1078,7 +1078,7 @@ func (x *DescribeCursorResponse) GetPartitions() []*PartitionLag {
 type PartitionLag struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Partition uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	// The next offset that the group reads, from its last commit. Absent if it has not committed one.
+	// The next offset that the group reads, from its last commit or seek. Absent if it has had neither.
 	CommittedOffset *uint64 `protobuf:"varint,2,opt,name=committed_offset,json=committedOffset,proto3,oneof" json:"committed_offset,omitempty"`
 	// The offset after the newest record.
 	EndOffset uint64 `protobuf:"varint,3,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`

@@ -1011,7 +1011,7 @@ func (x *StreamSettings) GetKafka() *KafkaSettings {
 type KafkaSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Without `retention.ms`, `retention.bytes` and `max.message.bytes`, which are the stream's retention, size limit and
-	// largest record.
+	// largest record. While `cleanup.policy` lacks `delete`, it may contain a `retention.ms`, which has no effect yet.
 	Values map[string]string `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Which of those three were given. Kafka's tools see them as overrides even if they have their default values.
 	Explicit      []string `protobuf:"bytes,2,rep,name=explicit,proto3" json:"explicit,omitempty"`

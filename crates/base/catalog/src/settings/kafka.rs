@@ -155,13 +155,17 @@ impl KafkaSettings {
 impl KafkaPatch {
     /// The change that turns `before` into `after`.
     pub fn between(before: &KafkaSettings, after: &KafkaSettings) -> KafkaPatch {
-        let values = after.values.iter().filter(|(name, value)| before.values.get(*name) != Some(*value));
+        let removed = before.values.keys().filter(|name| !after.values.contains_key(*name));
+        let remove = BTreeSet::from_iter(removed.chain(before.explicit.difference(&after.explicit)).cloned());
+        // A removal affects both collections, and `retention.ms` can be in either.
+        let removal = KafkaPatch { remove, set: KafkaSettings::default() };
+        let kept = removal.applied_to(before);
+        let values = after.values.iter().filter(|(name, value)| kept.values.get(*name) != Some(*value));
         let set = KafkaSettings {
             values: values.map(|(name, value)| (name.clone(), value.clone())).collect(),
-            explicit: &after.explicit - &before.explicit,
+            explicit: &after.explicit - &kept.explicit,
         };
-        let removed = before.values.keys().filter(|name| !after.values.contains_key(*name));
-        KafkaPatch { remove: removed.chain(before.explicit.difference(&after.explicit)).cloned().collect(), set }
+        KafkaPatch { set, ..removal }
     }
 
     /// Whether it changes nothing.
@@ -247,7 +251,7 @@ mod tests {
     use super::*;
 
     fn any_settings() -> impl Strategy<Value = KafkaSettings> {
-        (btree_map("[a-d]", "[0-2]", 0..4), btree_set("[x-z]", 0..3))
+        (btree_map("[a-d]", "[0-2]", 0..4), btree_set("[c-f]", 0..3))
             .prop_map(|(values, explicit)| KafkaSettings { values, explicit })
     }
 

@@ -567,9 +567,10 @@ fn settings_change(patch: &StreamPatch) -> Vec<OneOf> {
         (record_bytes_max.is_some(), &["UpdateMaxRecordSize"]),
     ];
     let changed = changes.into_iter().filter(|(changes, _)| *changes).map(|(_, action)| action);
-    // The cleanup policy decides whether records expire.
+    // The cleanup policy decides whether records expire, and a deferred retention decides when.
+    let is_of_retention = |name: &str| name == thalweg_catalog::CLEANUP_POLICY || name == thalweg_catalog::RETENTION_MS;
     let kafka_names = set_kafka.iter().flat_map(|set| set.values.keys()).chain(remove_kafka);
-    let changes_retention = kafka_names.into_iter().any(|name| name == thalweg_catalog::CLEANUP_POLICY)
+    let changes_retention = kafka_names.into_iter().any(|name| is_of_retention(name))
         || video.as_ref().is_some_and(|video| video.retention_hours.is_some());
     let retention = if changes_retention { retention_change(RetentionChange::Unspecified) } else { Vec::new() };
     or_describe(changed.chain(retention).chain(policy_change(policy.as_deref())).collect(), DESCRIBE)

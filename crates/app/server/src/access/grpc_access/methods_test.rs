@@ -35,6 +35,13 @@ fn a_change_of_settings_demands_an_action_for_each_setting() {
 }
 
 #[test]
+fn a_deferred_retention_demands_the_actions_of_a_retention() {
+    let patch = StreamPatch { remove_kafka: vec!["retention.ms".to_owned()], ..StreamPatch::default() };
+    let actions = ["UpdateStream", "IncreaseStreamRetentionPeriod", "DecreaseStreamRetentionPeriod"];
+    assert_eq!(settings_change(&patch).concat(), actions);
+}
+
+#[test]
 fn no_limit_of_the_account_changes_along_with_its_commitment() {
     let update = |limit| UpdateAccountRequest { commitment: Some(true), shards_max: limit, ..Default::default() };
     for (limit, action) in [(None, "UpdateAccountSettings"), (Some(1), ADMINISTER)] {
