@@ -2,6 +2,7 @@
 
 import socket
 import struct
+from itertools import pairwise
 
 import pytest
 from kafka.record.default_records import DefaultRecordBatchBuilder
@@ -10,23 +11,48 @@ from brokers import Topic
 from cluster import PATIENCE_SECONDS, eventually
 
 PRODUCER = 77
+OUT_OF_ORDER = 45
 
 
 def text(value):
     return struct.pack(">h", len(value)) + value.encode()
 
 
-def produce(connection, topic, sequence, epoch=0):
-    """Writes one record to partition 0 with version 3 of Produce. Returns the error code."""
-    builder = DefaultRecordBatchBuilder(2, 0, False, PRODUCER, epoch, sequence, 1_024)
+def request(topic, sequence, epoch=0, partitions=(0,), acks=-1, producer=PRODUCER):
+    """A frame in version 3 of Produce, with one record for each partition."""
+    builder = DefaultRecordBatchBuilder(2, 0, False, producer, epoch, sequence, 1_024)
     builder.append(0, 1, b"key", str(sequence).encode(), [])
     batch = bytes(builder.build())
-    request = struct.pack(">hhihhhii", 0, 3, 0, -1, -1, -1, 20_000, 1) + text(topic.name)
-    request += struct.pack(">iii", 1, 0, len(batch)) + batch
-    connection.sendall(struct.pack(">i", len(request)) + request)
+    body = struct.pack(">hhihhhii", 0, 3, 0, -1, -1, acks, 20_000, 1) + text(topic.name)
+    body += struct.pack(">i", len(partitions))
+    body += b"".join(struct.pack(">ii", partition, len(batch)) + batch for partition in partitions)
+    return struct.pack(">i", len(body)) + body
+
+
+def receive(connection, topic):
+    """The error code and the offset of each partition in the next answer."""
     (length,) = struct.unpack(">i", connection.recv(4, socket.MSG_WAITALL))
     answer = connection.recv(length, socket.MSG_WAITALL)
-    return struct.unpack_from(">h", answer, 8 + len(text(topic.name)) + 8)[0]
+    partitions = answer[8 + len(text(topic.name)) + 4 : -4]
+    return [(code, offset) for _, code, offset, _ in struct.iter_unpack(">ihqq", partitions)]
+
+
+def produce(connection, topic, sequence, epoch=0):
+    """Writes one record to partition 0. Returns the error code."""
+    connection.sendall(request(topic, sequence, epoch))
+    return receive(connection, topic)[0][0]
+
+
+def pipeline(connection, topic, sequences, **options):
+    """Sends the requests in one packet, so that the node receives them together. Returns their answers."""
+    connection.sendall(b"".join(request(topic, sequence, **options) for sequence in sequences))
+    return [receive(connection, topic) for _ in sequences]
+
+
+def log_entries(topic):
+    """The sequence numbers of the records of one entry are 2^80 apart."""
+    numbers = [int(record["SequenceNumber"]) for record in topic.by_kinesis()]
+    return 1 + sum(later - earlier != 2**80 for earlier, later in pairwise(numbers))
 
 
 def connect(cluster, nth=0):
@@ -50,3 +76,44 @@ def test_batches_that_a_closed_shard_has_are_not_written_to_its_child(cluster, p
         # A request of the first connection arrives after its retry.
         write(slow, topic, 1)
     assert [record["Data"] for record in topic.by_kinesis()] == [b"0", b"1", b"2", b"3", b"4"]
+
+
+def test_requests_that_arrive_together_share_a_log_entry_and_each_can_be_repeated(cluster):
+    topic, both = Topic(cluster, 4).create(1), (0, 1)
+    with connect(cluster) as first, connect(cluster, -1) as second:
+        eventually(lambda: pipeline(first, topic, [0], partitions=both) == [[(0, 0), (0, 0)]])
+        expected = [[(0, offset), (0, offset)] for offset in range(1, 6)]
+        assert pipeline(first, topic, range(1, 6), partitions=both) == expected
+        assert log_entries(topic) == 3, "the first batch of a partition has an entry of its own"
+        assert pipeline(second, topic, range(3, 6), partitions=both) == expected[2:]
+        topic.scale(2)
+        assert pipeline(second, topic, range(4, 8))[:2] == [[(0, 4)], [(0, 5)]]
+    values = [record.value for record in topic.read() if record.partition == 0]
+    assert values == [str(sequence).encode() for sequence in range(8)]
+
+
+def test_late_requests_are_not_merged_if_another_connection_has_repeated_one(cluster):
+    topic = Topic(cluster, 4).create(1)
+    with connect(cluster) as slow, connect(cluster) as second:
+        write(slow, topic, 0)
+        write(second, topic, 1)
+        assert pipeline(slow, topic, [1, 2, 3]) == [[(0, 1)], [(0, 2)], [(0, 3)]]
+    assert [record.value for record in topic.read()] == [b"0", b"1", b"2", b"3"]
+
+
+def test_a_request_behind_a_missing_one_is_refused_and_those_before_it_are_written(cluster):
+    topic = Topic(cluster, 4).create(1)
+    with connect(cluster) as connection:
+        write(connection, topic, 0)
+        answers = pipeline(connection, topic, [1, 2, 4, 5])
+    assert answers == [[(0, 1)], [(0, 2)], [(OUT_OF_ORDER, -1)], [(OUT_OF_ORDER, -1)]]
+
+
+def test_requests_without_a_sequence_or_an_answer_keep_their_order(cluster):
+    topic = Topic(cluster, 4).create(1)
+    with connect(cluster) as connection:
+        write(connection, topic, 0)
+        unanswered = b"".join(request(topic, value, acks=0, producer=-1) for value in range(1, 20))
+        connection.sendall(unanswered + request(topic, 20, producer=-1))
+        assert receive(connection, topic) == [(0, 20)]
+    assert [record.value for record in topic.read()] == [str(value).encode() for value in range(21)]

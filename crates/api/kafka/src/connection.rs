@@ -1,12 +1,16 @@
-//! One connection: reads a request, carries it out, writes the answer, and reads the next.
+//! One connection: reads a request, carries it out, writes the answer, and reads the next. Produce requests that have
+//! arrived together are carried out together, as one round.
 //!
-//! Holds: a client that stalls in the middle of a frame holds the memory for it for [`FRAME_TIMEOUT`] at most.
+//! Holds: answers are in the order of the requests. A request of another kind starts only after all earlier ones are
+//! answered. A client that stalls in the middle of a frame holds the memory for it for at most [`FRAME_TIMEOUT`] after that.
+
+mod frames;
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 use kafka_protocol::messages::{
     ApiKey, ConsumerGroupHeartbeatResponse, DescribeConfigsRequest, FetchRequest, OffsetFetchRequest, ProduceRequest,
 };
@@ -17,7 +21,7 @@ use thalweg_memory::{Purpose, Reservation};
 use thalweg_node_handles::catalog_with;
 use thalweg_proto::origin::Origin;
 use thalweg_types::{StreamName, visible};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::time::timeout;
 
 use crate::failure::{Code, Failure, Result};
@@ -27,12 +31,8 @@ use crate::read::Fetcher;
 use crate::wire::parts::Parts;
 use crate::wire::{Api, Request, text};
 use crate::{Kafka, Listener};
+use frames::{FRAME_TIMEOUT, Frame, Frames};
 
-/// The largest record and some more. Its first byte is 0.
-const FRAME_BYTES_MAX: usize = 12 * 1024 * 1024;
-/// A frame of this size needs no reservation, and is the largest before a login.
-const SMALL_FRAME_BYTES: usize = 64 * 1024;
-const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 /// As in Kafka. Clients close an idle connection after nine minutes.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 const LOG_LINES_PER_SECOND: u32 = 2;
@@ -89,25 +89,31 @@ impl Session {
         stop: impl Future<Output = ()>,
     ) -> Result<(), String> {
         let mut stop = pin!(stop);
+        let mut frames = Frames::new(self.front.parts.memory.share(Purpose::Requests).clone());
         while !self.login.has_failed() {
-            let length = tokio::select! {
+            let has_request = tokio::select! {
                 biased;
                 () = &mut stop => break,
-                length = timeout(IDLE_TIMEOUT, io.read_u32()) => length,
+                has_request = timeout(IDLE_TIMEOUT, frames.wait(&mut io)) => has_request,
             };
-            let Ok(Ok(length)) = length else { break };
+            let Ok(true) = has_request else { break };
             self.api = None;
-            let Some((frame, memory)) = self.read_frame(&mut io, length as usize).await? else { break };
-            let answer = match self.login.expects_bare_token() {
-                true => self.bare_token(&frame).await,
-                false => self.answer(Request::parse(frame)?).await?,
+            let is_trusted = self.caller().is_ok();
+            let Some(frame) = frames.next(&mut io, is_trusted).await? else { break };
+            let (answer, outcome) = if frame.is_produce() && !self.login.expects_bare_token() {
+                let round = frames.round(frame, &mut io);
+                let mut answers = Vec::new();
+                let outcome = while_also(self.answer_round(round, &mut answers), frames.read_ahead(&mut io)).await;
+                (Bytes::from(answers), outcome)
+            } else {
+                (self.answer_frame(frame).await?, Ok(()))
             };
-            drop(memory);
             let writing = async { io.write_all(&answer).await.and(io.flush().await) };
             let written = timeout(FRAME_TIMEOUT, writing)
                 .await
                 .map_err(|_| "timed out waiting for the client to read the response")?;
             self.answer_memory = None;
+            outcome?;
             if written.is_err() {
                 break;
             }
@@ -116,35 +122,49 @@ impl Session {
         Ok(())
     }
 
-    /// `None` if the client has gone.
-    async fn read_frame(
-        &self,
-        io: &mut (impl AsyncRead + Unpin),
-        length: usize,
-    ) -> Result<Option<(Bytes, Option<Reservation>)>, String> {
-        let limit = if self.caller().is_ok() { FRAME_BYTES_MAX } else { SMALL_FRAME_BYTES };
-        if length > limit {
-            return Err(format!(
-                "request size {length} exceeds the maximum of {limit} bytes: lower `max.request.size`"
-            ));
+    /// Writes the batches of these Produce requests, and appends their answers to `answers`. After an error the connection
+    /// has to end, but the answers to the earlier requests are still sent.
+    async fn answer_round(&mut self, round: Vec<Frame>, answers: &mut Vec<u8>) -> Result<(), String> {
+        let mut requests = Vec::with_capacity(round.len());
+        let mut messages = Vec::with_capacity(round.len());
+        let decoded = round.iter().try_for_each(|frame| -> Result<(), String> {
+            let request = Request::parse(frame.bytes.clone())?;
+            self.begin(&request)?;
+            messages.push(request.decode::<ProduceRequest>()?.distinct()?);
+            requests.push(request);
+            Ok(())
+        });
+        let responses = self.produce(messages).await;
+        for (request, response) in requests.iter().zip(responses) {
+            if let Some(response) = response? {
+                answers.extend_from_slice(&request.answer(&response, request.version)?);
+            }
+            self.front.calls.note(request.api.name, None);
         }
-        let share = self.front.parts.memory.share(Purpose::Requests);
-        let memory = if length > SMALL_FRAME_BYTES { Some(share.reserve(length).await) } else { None };
-        let mut frame = Vec::with_capacity(length).limit(length);
-        let reading =
-            async { while frame.has_remaining_mut() && io.read_buf(&mut frame).await.is_ok_and(|bytes| bytes > 0) {} };
-        timeout(FRAME_TIMEOUT, reading).await.map_err(|_| "timed out waiting for the rest of a request")?;
-        Ok((!frame.has_remaining_mut()).then(|| (frame.into_inner().into(), memory)))
+        decoded
     }
 
-    /// The frame with the answer; empty if the client expects none.
-    async fn answer(&mut self, request: Request) -> Result<Bytes, String> {
+    /// The answer to anything but a Produce request. The memory of the frame is free when this returns.
+    async fn answer_frame(&mut self, frame: Frame) -> Result<Bytes, String> {
+        match self.login.expects_bare_token() {
+            true => Ok(self.bare_token(&frame.bytes).await),
+            false => self.answer(Request::parse(frame.bytes.clone())?).await,
+        }
+    }
+
+    /// Makes this request the current one. Fails if the login is no longer valid.
+    fn begin(&mut self, request: &Request) -> Result<(), String> {
         (self.api, self.version) = (Some(request.api), request.version);
         // A copy, so that the frame is not kept.
         if self.client_id != request.client_id {
             self.client_id = text(cut_for_log(&request.client_id));
         }
-        self.check_login()?;
+        self.check_login()
+    }
+
+    /// The frame with the answer.
+    async fn answer(&mut self, request: Request) -> Result<Bytes, String> {
+        self.begin(&request)?;
         let version = request.version;
         macro_rules! answer {
             ($answer:expr) => {
@@ -152,10 +172,7 @@ impl Session {
             };
         }
         let answer = match request.api.key {
-            ApiKey::Produce => self
-                .produce(request.decode::<ProduceRequest>()?.distinct()?)
-                .await?
-                .map_or(Ok(Bytes::new()), |it| answer!(it)),
+            ApiKey::Produce => unreachable!("Produce requests are answered in rounds"),
             ApiKey::Fetch => answer!(self.fetch(request.decode::<FetchRequest>()?.distinct()?).await),
             ApiKey::ListOffsets => answer!(self.list_offsets(request.decode()?).await),
             ApiKey::Metadata => answer!(self.metadata(request.decode()?).await),
@@ -246,6 +263,17 @@ impl Session {
         self.audit(Some(stream), outcome.as_ref().map(drop).map_err(|failure| &*failure.text));
         outcome
     }
+}
+
+/// Awaits `main`. Until it ends, `background` runs too.
+async fn while_also<T>(main: impl Future<Output = T>, background: impl Future<Output = ()>) -> T {
+    let mut main = pin!(main);
+    tokio::select! {
+        biased;
+        output = &mut main => return output,
+        () = background => {}
+    }
+    main.await
 }
 
 /// Audits a change whose outcome the request has not waited for.

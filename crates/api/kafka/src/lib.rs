@@ -9,8 +9,9 @@
 //! Any node answers for any partition, and calls the leaders of shards as a client does. The leader of the controller
 //! coordinates all groups. Read in this order: [`connection`], [`produce`], [`read`], [`groups`].
 //!
-//! Holds: the requests of a connection are carried out one after the other, as in Kafka. The front has no task, timer or
-//! memory for a client that is not connected, except for the members of groups and the raised epochs of producers.
+//! Holds: the requests of a connection are answered in order, and take effect in order in each partition, as in Kafka. The
+//! front has no task, timer or memory for a client that is not connected, except for the members of groups and the raised
+//! epochs of producers.
 
 mod connection;
 mod failure;
@@ -25,7 +26,6 @@ mod wire;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use thalweg_access::{Access, CallCounts};
 use thalweg_memory::{Budget, Purpose};
@@ -73,7 +73,7 @@ pub struct Kafka {
     parts: KafkaParts,
     coordinator: groups::Coordinator,
     fetch_memory: read::FetchMemory,
-    epochs: Mutex<produce::Epochs>,
+    epochs: produce::Epochs,
     calls: Arc<CallCounts>,
     log: LineLimit,
     draws: AtomicU64,

@@ -9,47 +9,51 @@
 //! writers, so a batch has a part for several shards. Each part has the producer's [`sequence`], and so each shard knows a
 //! retry of its part.
 //!
+//! A [`round`] has the requests that a connection has received together. Its small batches for a topic are [`merge`]d into
+//! shared log entries. This file writes a single batch, which covers every other case.
+//!
 //! Holds: no part of a batch is written before all parts of its predecessor are, on whichever node either arrives.
 
 mod divide;
 mod epochs;
+mod merge;
+mod round;
+mod route;
 mod sequence;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
-use kafka_protocol::messages::produce_request::PartitionProduceData;
-use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
-use kafka_protocol::messages::{
-    InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse, ProducerId,
-};
+use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 use parking_lot::Mutex;
-use thalweg_catalog::{FeatureLevel, Shard, Stream};
+use thalweg_catalog::{Shard, Stream};
 use thalweg_memory::{Purpose, Reservation};
 use thalweg_proto::convert::{sequence_number, to_shard_ref};
 use thalweg_proto::errors::Reason;
 use thalweg_proto::v1::position::At;
 use thalweg_proto::v1::{DescribeProducerRequest, ProducerTag};
-use thalweg_types::{Partition, RecordBatch, ShardId};
+use thalweg_types::{RecordBatch, ShardId};
 use tokio::time::Instant;
 
-use crate::connection::{Session, serving, stream_name};
+use crate::connection::Session;
 use crate::failure::{Code, Failure, Result};
 use crate::first_bits;
-use crate::read::{Shards, Topic};
+use crate::read::{Shards, log_start};
 use crate::wire::batch::Batch;
 use divide::Division;
+use epochs::Admission;
 pub(crate) use epochs::Epochs;
-use sequence::{Known, Numbered, OpenShards, Start, Windows};
+pub(crate) use round::ROUND_REQUESTS_MAX;
+use route::Route;
+use sequence::{Known, Numbered, Start, Windows};
 
 /// The partitions that producers see in a stream that is no topic. The number is fixed, so that a key stays in its
 /// partition, and thus in order, while the shards change.
 pub(crate) const WRITE_PARTITIONS: u32 = 6;
-/// Batches of a request, and questions to shards, that are under way at the same time.
+/// Log entries of a round, and questions to shards, that are under way at the same time.
 const CALLS_MAX: usize = 64;
 /// Producers and partitions that a connection remembers. For others, the shards are asked.
 const REMEMBERED_MAX: usize = 16_384;
@@ -57,33 +61,73 @@ const REMEMBERED_MAX: usize = 16_384;
 const CLOSED_SHARDS_MS: u64 = 3_600_000;
 /// After this silence, a producer may have raised its epoch at another node. Clients give up on a batch much later.
 const EPOCH_CHECK_AFTER: Duration = Duration::from_secs(30);
-/// Shorter than clients wait by default, so that they get the reason.
-const TIMEOUT_MAX: Duration = Duration::from_secs(20);
-const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// What a connection knows of its producers.
 pub(crate) struct Producers {
     /// The id and the sequence for batches that have none, so that the node's own retries write nothing twice.
     random: u128,
     records: AtomicU64,
-    /// With the arrival of the producer's last batch, unless the shards have yet to confirm its epoch.
-    known: Mutex<BTreeMap<u128, (Known, Option<Instant>)>>,
+    remembered: Mutex<BTreeMap<u128, Remembered>>,
+}
+
+/// What a connection knows of an idempotent producer in one epoch and one partition.
+#[derive(Clone, Copy)]
+struct Remembered {
+    known: Known,
+    /// `None` while the shards have yet to confirm its epoch.
+    heard: Option<Heard>,
+}
+
+/// The last batch of a producer whose epoch was not fenced.
+#[derive(Clone, Copy)]
+struct Heard {
+    at: Instant,
+    admission: Admission,
+}
+
+impl Heard {
+    fn is_recent(&self) -> bool {
+        self.at.elapsed() < EPOCH_CHECK_AFTER
+    }
 }
 
 impl Producers {
     pub(crate) fn new(random: u128) -> Producers {
-        Producers { random, records: AtomicU64::new(0), known: Mutex::default() }
+        Producers { random, records: AtomicU64::new(0), remembered: Mutex::default() }
     }
+
+    fn get(&self, producer: u128) -> Option<Remembered> {
+        self.remembered.lock().get(&producer).copied()
+    }
+
+    fn set(&self, producer: u128, remembered: Remembered) {
+        let mut all = self.remembered.lock();
+        if all.len() >= REMEMBERED_MAX && !all.contains_key(&producer) {
+            all.pop_first();
+        }
+        all.insert(producer, remembered);
+    }
+}
+
+/// A well-formed batch of a request.
+struct Incoming {
+    batch: Batch,
+    /// Stands for the producer, its epoch, the stream and the partition.
+    producer: u128,
+    /// Provisional if the producer is idempotent, because its sequence may have wrapped around.
+    numbered: Numbered,
+    /// The error says why the batch may not be written.
+    route: Result<Route>,
 }
 
 /// One batch on its way.
 struct Write<'s> {
     session: &'s Session,
-    stream: Arc<Stream>,
-    partition: Partition,
+    route: Route,
     batch: Batch,
-    /// Stands for the producer, its epoch, the stream and the partition.
     producer: u128,
+    /// Whether a merged entry may have written the batch already.
+    is_retry: bool,
     append_time_ms: Option<i64>,
     deadline: Instant,
 }
@@ -114,131 +158,84 @@ impl Session {
         InitProducerIdResponse::default().with_error_code(self.code(&id)).with_producer_id(ProducerId(id.unwrap_or(-1)))
     }
 
-    /// `None` if the producer wants no answer. It can then only learn of a failure by the end of its connection.
-    pub(crate) async fn produce(&self, request: ProduceRequest) -> Result<Option<ProduceResponse>, String> {
-        let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64).clamp(TIMEOUT_MIN, TIMEOUT_MAX);
-        let catalog = self.catalog_with(request.topic_data.iter().map(|topic| topic.name.as_str())).await;
-        let (deadline, mut responses) = (Instant::now() + timeout, Vec::new());
-        let mut writes = Vec::new();
-        for (place, topic) in request.topic_data.into_iter().enumerate() {
-            let stream = stream_name(&topic.name).and_then(|name| {
-                self.permit(Code::TopicDenied, &[&["PutRecords"]], Some(&name))?;
-                check_request(request.acks, catalog.feature_level())?;
-                serving(&catalog, &name)
-            });
-            responses.push(TopicProduceResponse::default().with_name(topic.name.clone()));
-            writes
-                .extend(topic.partition_data.into_iter().map(|data| (place, topic.name.clone(), stream.clone(), data)));
-        }
-        let written = futures::stream::iter(writes).map(|(place, name, stream, data)| async move {
-            let answer = PartitionProduceResponse::default().with_index(data.index);
-            let written = self.write_batch(&name, stream, data, deadline).await;
-            let (code, why) = self.code_and_text(&written);
-            let Written { offset, log_start, append_time_ms } = written.unwrap_or_default();
-            let answer = answer
-                .with_base_offset(offset.map_or(-1, u64::cast_signed))
-                .with_log_start_offset(log_start.map_or(-1, u64::cast_signed))
-                .with_log_append_time_ms(append_time_ms.unwrap_or(-1));
-            (place, answer.with_error_code(code).with_error_message(why))
-        });
-        let written: Vec<_> = written.buffered(CALLS_MAX).collect().await;
-        if request.acks == 0 {
-            let has_failed = written.iter().any(|(_, answer)| answer.error_code != 0);
-            return if has_failed { Err("records with `acks=0` were not written".to_owned()) } else { Ok(None) };
-        }
-        written.into_iter().for_each(|(place, answer)| responses[place].partition_responses.push(answer));
-        Ok(Some(ProduceResponse::default().with_responses(responses)))
-    }
-
     /// Whatever makes the batch fail, the connection remembers it, so that the batches behind it do not overtake it.
-    async fn write_batch(
-        &self,
-        name: &str,
-        stream: Result<Arc<Stream>>,
-        data: PartitionProduceData,
-        deadline: Instant,
-    ) -> Result<Written> {
-        let batch = Batch::parse(&data.records.unwrap_or_default())?;
-        let id = batch.producer.map(|(id, epoch)| with_epoch(id, epoch));
-        let producer = producer_key(id.unwrap_or(self.producers.random), data.index, name);
-        let (known, heard) = self.producers.known.lock().get(&producer).copied().unzip();
-        let is_recent = heard.flatten().is_some_and(|heard| heard.elapsed() < EPOCH_CHECK_AFTER);
-        let arrived = Instant::now();
+    async fn write_batch(&self, incoming: Incoming, is_retry: bool, deadline: Instant) -> Result<Written> {
+        let Incoming { batch, producer, mut numbered, route } = incoming;
+        let is_idempotent = batch.producer.is_some();
+        let before = self.producers.get(producer);
+        let known = before.map(|before| before.known);
         let mut heard = None;
-        let mut numbered = Numbered::at(batch.first_sequence as u64, batch.record_count);
         let outcome = async {
-            let stream = stream?;
-            let count = stream.settings.partitions.map_or(WRITE_PARTITIONS, |partitions| partitions.0);
-            let partition = crate::read::partition(&stream, count, data.index)?;
-            let append_time_ms =
-                stream.settings.kafka.uses_append_time().then(|| self.front.parts.node.clock.now().0 as i64);
-            let mut write = Write { session: self, stream, partition, batch, producer, append_time_ms, deadline };
-            write.check_epoch(is_recent).await?;
-            heard = Some(arrived);
-            let mut start = write.start(known).await?;
+            let route = route?;
+            if Instant::now() >= deadline {
+                return Err(Code::TimedOut.because("earlier batches have used up the request's timeout"));
+            }
+            let append_time_ms = self.append_time_ms(&route.stream);
+            let mut write = Write { session: self, route, batch, producer, is_retry, append_time_ms, deadline };
+            heard = write.check_epoch(before.and_then(|before| before.heard)).await?;
+            let mut start = if is_idempotent { write.start(known).await? } else { Start::new(numbered) };
             numbered = start.numbered;
             let written = write.write(&mut start).await?;
-            Ok((
-                written,
-                if start.has_successor { Known::Repeated } else { Known::Written(numbered, write.open_shards()) },
-            ))
+            let whole = Known::Written(numbered, write.route.open_shards);
+            Ok((written, if start.has_successor { Known::Repeated } else { whole }))
         };
-        let outcome: Result<_> = outcome.await;
-        if id.is_some() {
-            let mut remembered = self.producers.known.lock();
-            if remembered.len() >= REMEMBERED_MAX {
-                remembered.pop_first();
-            }
+        let outcome: Result<(Written, Known)> = outcome.await;
+        if is_idempotent {
             let known = outcome.as_ref().map_or(Known::after_failure(known, numbered), |(_, known)| *known);
-            remembered.insert(producer, (known, heard));
+            self.producers.set(producer, Remembered { known, heard });
         }
         outcome.map(|(written, _)| written)
     }
-}
 
-fn check_request(acks: i16, level: FeatureLevel) -> Result<()> {
-    match acks {
-        _ if level < FeatureLevel::MANAGED_JOBS => {
-            Err(Code::LeaderNotAvailable.because("the Kafka API is unavailable until all nodes are upgraded"))
-        }
-        -1..=1 => Ok(()),
-        _ => Err(Code::InvalidAcks.because("`acks` must be 0, 1 or all")),
+    /// The time that replaces the producer's times, if the topic has `LogAppendTime`.
+    fn append_time_ms(&self, stream: &Stream) -> Option<i64> {
+        stream.settings.kafka.uses_append_time().then(|| self.front.parts.node.clock.now().0 as i64)
     }
 }
 
 impl Write<'_> {
     /// Fails if the producer has a later epoch. The shards are asked unless the connection has recently heard from it.
-    async fn check_epoch(&self, is_recent: bool) -> Result<()> {
-        let Some((id, epoch)) = self.batch.producer else { return Ok(()) };
-        self.session.front.epochs.lock().admit((id, epoch), self.stream.id, self.partition)?;
-        let Some(next) = epoch.checked_add(1).filter(|_| !is_recent) else { return Ok(()) };
-        let successor = producer_key(with_epoch(id, next), self.partition.into(), self.stream.name.as_str());
-        if self.ask_shards(successor).await?.is_empty() { Ok(()) } else { Err(epochs::fenced(id, epoch)) }
-    }
-
-    /// Decides whether the batch may be written. `known` is what the connection has seen of its producer.
-    async fn start(&mut self, known: Option<Known>) -> Result<Start> {
-        let (first, count) = (self.batch.first_sequence, self.batch.record_count);
-        match (self.batch.producer, known) {
-            (Some(_), Some(Known::Written(last, shards)))
-                if last.is_followed_by(first) && shards == self.open_shards() =>
-            {
-                Ok(Start::new(last.next(count)))
-            }
-            (Some(_), _) => self.decide(|windows| sequence::judge(first, count, known, windows)).await,
-            (None, _) => {
-                let first = self.session.producers.records.fetch_add(count.into(), Ordering::Relaxed);
-                Ok(Start::new(Numbered::at(first, count)))
+    async fn check_epoch(&self, before: Option<Heard>) -> Result<Option<Heard>> {
+        let Some((id, epoch)) = self.batch.producer else { return Ok(None) };
+        let Route { stream, partition, .. } = &self.route;
+        let at = Instant::now();
+        let earlier = before.map(|heard| heard.admission);
+        let admission = self.session.front.epochs.admit((id, epoch), stream.id, *partition, earlier)?;
+        let is_recent = before.is_some_and(|heard| heard.is_recent());
+        if let Some(next) = epoch.checked_add(1).filter(|_| !is_recent) {
+            let successor = producer_key(with_epoch(id, next), (*partition).into(), stream.name.as_str());
+            if !self.ask_shards(successor).await?.is_empty() {
+                return Err(epochs::fenced(id, epoch));
             }
         }
+        Ok(Some(Heard { at, admission }))
     }
 
-    fn open_shards(&self) -> OpenShards {
-        OpenShards::of(&self.stream, self.partition)
+    /// Decides whether the batch of an idempotent producer may be written. `known` is what the connection has seen of it.
+    async fn start(&mut self, known: Option<Known>) -> Result<Start> {
+        let (first, count) = (self.batch.first_sequence, self.batch.record_count);
+        match known {
+            Some(Known::Written(last, shards)) if last.is_followed_by(first) && shards == self.route.open_shards => {
+                Ok(Start::new(last.next(count)))
+            }
+            _ => self.decide(|windows| sequence::judge(first, count, known, windows)).await,
+        }
     }
 
     fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
+    }
+
+    /// Waits until the catalog has the children of a sealed shard.
+    async fn follow_seal(&mut self, shard: ShardId) -> Result<()> {
+        let stream = self.session.after_closing(&self.route.stream, shard, self.deadline).await?;
+        self.route = Route::new(stream, self.route.partition);
+        Ok(())
+    }
+
+    fn describe_request(&self, shard: ShardId, producer: u128) -> DescribeProducerRequest {
+        let shard = Some(to_shard_ref(self.route.stream.id, shard));
+        DescribeProducerRequest { shard, producer_id: producer.to_le_bytes().to_vec().into() }
     }
 
     /// Asks again before a refusal: shards answer at different moments, between which another attempt may write its parts.
@@ -254,8 +251,8 @@ impl Write<'_> {
         loop {
             let windows = self.ask_shards(self.producer).await?;
             let mut sealed = windows.shards.iter().filter(|(.., window)| window.is_sealed).map(|(shard, ..)| *shard);
-            match sealed.find(|shard| self.stream.shards.get(*shard).is_some_and(Shard::is_open)) {
-                Some(shard) => self.stream = self.session.after_closing(&self.stream, shard, self.deadline).await?,
+            match sealed.find(|shard| self.route.stream.shards.get(*shard).is_some_and(Shard::is_open)) {
+                Some(shard) => self.follow_seal(shard).await?,
                 None => return Ok(windows),
             }
         }
@@ -263,29 +260,27 @@ impl Write<'_> {
 
     /// Asks all shards that may have a part of a producer's last batches.
     async fn ask_shards(&self, producer: u128) -> Result<Windows> {
+        let Route { stream, partition, .. } = &self.route;
         let node = &self.session.front.parts.node;
         let since = node.clock.now().minus_ms(CLOSED_SHARDS_MS);
         let is_old = |shard: &Shard| shard.closed_at().is_some_and(|closed| closed < since);
         // Until the stream became a topic, its batches were divided by key.
-        let may_have_parts = self.stream.settings.partitions.is_none()
-            || self.stream.visible_shards().any(|shard| !is_old(shard) && self.stream.partitions_of(shard).is_none());
+        let may_have_parts = stream.settings.partitions.is_none()
+            || stream.visible_shards().any(|shard| !is_old(shard) && stream.partitions_of(shard).is_none());
         let shards = match may_have_parts {
-            true => Vec::from_iter(self.stream.visible_shards()),
-            false => self.stream.shards_of_partition(self.partition).collect(),
+            true => Vec::from_iter(stream.visible_shards()),
+            false => stream.shards_of_partition(*partition).collect(),
         };
         let (old, asked) = shards.into_iter().partition::<Vec<&Shard>, _>(|shard| is_old(shard));
-        asked.iter().try_for_each(|shard| self.session.check_quorum(&self.stream, shard.id))?;
-        let calls = &node.client.partitions(&self.stream.name, self.left());
+        asked.iter().try_for_each(|shard| self.session.front.check_quorum(stream, shard.id))?;
+        let calls = &node.client.partitions(&stream.name, self.left());
         let asks = Vec::from_iter(asked.into_iter().map(|shard| {
             let (id, range) = (shard.id, shard.range);
-            let request = DescribeProducerRequest {
-                shard: Some(to_shard_ref(self.stream.id, id)),
-                producer_id: producer.to_le_bytes().to_vec().into(),
-            };
+            let request = self.describe_request(id, producer);
             async move { calls.producer(request).await.map(|window| (id, range, window)) }
         }));
         let shards = futures::stream::iter(asks).buffered(CALLS_MAX).try_collect().await?;
-        let unasked_until = old.iter().filter_map(|shard| shard.closed_at()).fold(self.stream.trimmed_until, Ord::max);
+        let unasked_until = old.iter().filter_map(|shard| shard.closed_at()).fold(stream.trimmed_until, Ord::max);
         Ok(Windows { shards, unasked_until })
     }
 
@@ -295,28 +290,28 @@ impl Write<'_> {
             if start.is_whole() {
                 let is_one_part = start.written.len() == 1;
                 let place = start.written.first().filter(|_| is_one_part).map(|(shard, _, index)| (*shard, *index));
-                return self.written_at(place).await;
+                return self.written_at(place, start.numbered).await;
             }
-            let has_offsets = self.division(start).partition_hash_key().is_some();
+            let has_offsets = self.division(start).partition_hash_key.is_some();
             let (parts, _memory) = self.divide(start).await?;
-            parts.iter().try_for_each(|(shard, _)| self.session.check_quorum(&self.stream, *shard))?;
+            parts.iter().try_for_each(|(shard, _)| self.session.front.check_quorum(&self.route.stream, *shard))?;
             let tag = ProducerTag {
                 producer_id: self.producer.to_le_bytes().to_vec().into(),
                 sequence: start.numbered.tag(),
                 has_gaps: true,
-                is_retry: false,
+                is_retry: self.is_retry,
             };
             let client = &self.session.front.parts.node.client;
             let appends = parts
                 .iter()
-                .map(|(shard, part)| client.append_numbered(&self.stream.name, *shard, part, &tag, self.left()));
+                .map(|(shard, part)| client.append_numbered(&self.route.stream.name, *shard, part, &tag, self.left()));
             let mut place = None;
             let mut closed = None;
             for ((shard, part), answer) in parts.iter().zip(join_all(appends).await) {
                 match answer {
                     // Another attempt has divided the batch differently. The retry finds out what is missing.
                     Ok(answer) if answer.record_count as usize != part.record_count() => {
-                        return Err(Code::TimedOut.because(format!("`{}` is becoming a topic", self.stream.name)));
+                        return Err(Code::TimedOut.because(format!("`{}` is becoming a topic", self.route.stream.name)));
                     }
                     Ok(_) if !has_offsets => {}
                     Ok(answer) if answer.first_offset.is_some() => {
@@ -330,15 +325,14 @@ impl Write<'_> {
                     Err(failed) => return Err(failed.error.into()),
                 }
             }
-            let Some(closed) = closed else { return self.written_at(place).await };
-            self.stream = self.session.after_closing(&self.stream, closed, self.deadline).await?;
+            let Some(closed) = closed else { return self.written_at(place, start.numbered).await };
+            self.follow_seal(closed).await?;
             *start = self.decide(|windows| windows.start(start.numbered)).await?;
         }
     }
 
     fn division<'d>(&'d self, start: &'d Start) -> Division<'d> {
-        let Write { partition, producer, append_time_ms, .. } = *self;
-        Division { stream: &self.stream, partition, producer, start, append_time_ms }
+        self.route.division(self.producer, start, self.append_time_ms)
     }
 
     async fn divide(&self, start: &Start) -> Result<(Vec<(ShardId, RecordBatch)>, Reservation)> {
@@ -358,20 +352,32 @@ impl Write<'_> {
     }
 
     fn written(&self, offset: Option<u64>, removed_until: u64) -> Written {
-        let topic = offset.and_then(|_| Topic::of(self.stream.clone()).ok());
-        let log_start = topic.map(|topic| topic.log_start(self.partition, removed_until));
+        let log_start = offset.map(|_| log_start(&self.route.stream, self.route.partition, removed_until));
         Written { offset, log_start, append_time_ms: self.append_time_ms }
     }
 
     /// Looks up the offset of a batch that an earlier attempt has written at this log index.
-    async fn written_at(&self, place: Option<(ShardId, u64)>) -> Result<Written> {
-        let shard = place.and_then(|(shard, index)| Some((self.stream.shards.get(shard)?, index)));
-        let has_partition = |shard: &Shard| self.stream.shards_of_partition(self.partition).any(|it| it.id == shard.id);
+    async fn written_at(&self, place: Option<(ShardId, u64)>, numbered: Numbered) -> Result<Written> {
+        let Route { stream, partition, .. } = &self.route;
+        let shard = place.and_then(|(shard, index)| Some((stream.shards.get(shard)?, index)));
+        let has_partition = |shard: &Shard| stream.shards_of_partition(*partition).any(|it| it.id == shard.id);
         let Some((shard, index)) = shard.filter(|(shard, _)| has_partition(shard)) else {
             return Ok(self.written(None, 0));
         };
-        let offsets =
-            Shards::new(self.session, self.stream.clone()).offsets(shard, self.partition, At::AtIndex(index)).await?;
-        Ok(self.written(Some(offsets.start), 0))
+        match self.offset_at(shard, index, numbered).await {
+            Ok(offset) => Ok(self.written(offset, 0)),
+            // The other transient codes would tell the client that the batch is not written.
+            Err(failure) if failure.code.is_transient() => Err(Code::TimedOut.because(failure.text)),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// In a merged entry, earlier batches of the producer may precede this one.
+    async fn offset_at(&self, shard: &Shard, index: u64, numbered: Numbered) -> Result<Option<u64>> {
+        let mut shards = Shards::new(self.session, self.route.stream.clone());
+        let offsets = shards.offsets(shard, self.route.partition, At::AtIndex(index)).await?;
+        let calls = self.session.shard_calls(&self.route.stream);
+        let window = calls.producer(self.describe_request(shard.id, self.producer)).await?;
+        Ok(sequence::records_before(numbered, &window.batches).map(|records| offsets.start + records))
     }
 }

@@ -62,12 +62,17 @@ impl Topic {
         partition(&self.stream, self.partitions.0, given)
     }
 
-    /// The first offset of a partition, given the highest `removed_until` that its shards have reported. It is too low if
-    /// a shard that was not queried has removed records, so a client never skips a record because of it.
+    /// See [`log_start`].
     pub(crate) fn log_start(&self, partition: Partition, removed_until: u64) -> u64 {
-        let oldest = self.stream.shards_of_partition(partition).last();
-        oldest.map_or(0, |shard| shard.inherited_offset(self.partitions, partition)).max(removed_until)
+        log_start(&self.stream, partition, removed_until)
     }
+}
+
+/// The first offset of a partition, given the highest `removed_until` that its shards have reported. It is too low if
+/// a shard that was not queried has removed records, so a client never skips a record because of it.
+pub(crate) fn log_start(stream: &Stream, partition: Partition, removed_until: u64) -> u64 {
+    let oldest = stream.shards_of_partition(partition).last().zip(stream.settings.partitions);
+    oldest.map_or(0, |(shard, partitions)| shard.inherited_offset(partitions, partition)).max(removed_until)
 }
 
 /// One of `count` partitions of a stream.

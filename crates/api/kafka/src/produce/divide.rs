@@ -18,12 +18,14 @@ use crate::failure::{Code, Failure, Result};
 use crate::wire::batch::Batch;
 
 /// About how many more bytes a record takes here than in Kafka's batch.
-const RECORD_OVERHEAD_BYTES: usize = 48;
+pub(super) const RECORD_OVERHEAD_BYTES: usize = 48;
 
 /// What decides where the records of a batch go.
 pub(super) struct Division<'d> {
     pub(super) stream: &'d Stream,
     pub(super) partition: Partition,
+    /// The hash key of all records, or `None` if their own keys decide.
+    pub(super) partition_hash_key: Option<HashKey>,
     pub(super) producer: u128,
     pub(super) start: &'d Start,
     /// Replaces the producer's times.
@@ -31,26 +33,43 @@ pub(super) struct Division<'d> {
 }
 
 impl Division<'_> {
-    /// The hash key of all records, or `None` if their own keys decide. The first key of the partition will do, because no
-    /// shard ends within it. It also compresses well.
-    ///
-    /// A batch that was begun before its stream became a topic is completed by key.
-    pub(super) fn partition_hash_key(&self) -> Option<HashKey> {
-        let layout = self.stream.partition_layout().filter(|layout| u32::from(self.partition) < layout.count)?;
-        self.start.written.is_empty().then(|| layout.range(self.partition).start())
-    }
-
     /// The parts for the open shards, without the records that other shards have. They are compressed if the batch was.
     pub(super) fn parts(&self, batch: &Batch) -> Result<Vec<(ShardId, RecordBatch)>> {
         let unpacked = batch.unpack()?;
-        let explicit_hash_key = self.partition_hash_key();
-        let needs_keys = self.stream.settings.kafka.is_compacted();
-        let shards = if explicit_hash_key.is_some() { 1 } else { self.stream.shards.open_count().max(1) };
+        let shards = if self.partition_hash_key.is_some() { 1 } else { self.stream.shards.open_count().max(1) };
         let capacity =
             (unpacked.len() + (batch.record_count as usize).min(unpacked.len() / 7) * RECORD_OVERHEAD_BYTES) / shards;
+        let mut parts = BTreeMap::new();
+        self.each_record(batch, &unpacked, |record, hash_key| {
+            if self.start.written.iter().any(|(_, range, _)| range.contains(hash_key)) {
+                return Ok(());
+            }
+            let shard = self.stream.shard_for(hash_key).ok_or(Code::LeaderNotAvailable)?;
+            let part = parts.entry(shard.id).or_insert_with(|| BatchBuilder::with_capacity(capacity));
+            Ok(part.push_ref(record, hash_key)?)
+        })?;
+        let packed = |part: RecordBatch| if batch.is_compressed() { part.into_compressed() } else { part };
+        Ok(parts.into_iter().filter_map(|(shard, part)| Some((shard, packed(part.finish()?)))).collect())
+    }
+
+    /// Adds all records to the batch of a merged entry. After an error, some of them may have been added.
+    pub(super) fn add_to(&self, merged: &mut BatchBuilder, batch: &Batch) -> Result<()> {
+        let unpacked = batch.unpack()?;
+        self.each_record(batch, &unpacked, |record, hash_key| Ok(merged.push_ref(record, hash_key)?))
+    }
+
+    /// Visits each record as a shard stores it, with its hash key.
+    fn each_record(
+        &self,
+        batch: &Batch,
+        unpacked: &[u8],
+        mut visit: impl FnMut(RecordRef<'_>, HashKey) -> Result<()>,
+    ) -> Result<()> {
+        let explicit_hash_key = self.partition_hash_key;
+        let needs_keys = self.stream.settings.kafka.is_compacted();
         let (without_key, limit) = (self.key_of_keyless(), self.stream.record_bytes_max as usize);
-        let (mut parts, mut attributes, mut digest) = (BTreeMap::new(), Vec::new(), String::new());
-        batch.each(&unpacked, |record, headers| {
+        let (mut attributes, mut digest) = (Vec::new(), String::new());
+        batch.each(unpacked, |record, headers| {
             let (partition_key, key) = match record.key {
                 Some(key) => partition_key(key, &mut digest),
                 None if needs_keys => return Err(self.key_is_missing()),
@@ -68,17 +87,8 @@ impl Division<'_> {
                 return Err(BatchError::RecordTooLarge { bytes: record.counted_bytes(), limit }.into());
             }
             let hash_key = record.hash_key();
-            if self.start.written.iter().any(|(_, range, _)| range.contains(hash_key)) {
-                return Ok(());
-            }
-            let shard = self.stream.shard_for(hash_key).ok_or(Code::LeaderNotAvailable)?;
-            Ok(parts
-                .entry(shard.id)
-                .or_insert_with(|| BatchBuilder::with_capacity(capacity))
-                .push_ref(record, hash_key)?)
-        })?;
-        let packed = |part: RecordBatch| if batch.is_compressed() { part.into_compressed() } else { part };
-        Ok(parts.into_iter().filter_map(|(shard, part)| Some((shard, packed(part.finish()?)))).collect())
+            visit(record, hash_key)
+        })
     }
 
     fn key_is_missing(&self) -> Failure {
@@ -91,7 +101,7 @@ impl Division<'_> {
     /// In a topic, records without a key share one, so that handlers keep the order of the partition. Elsewhere each batch has
     /// its own, which spreads them over the shards.
     fn key_of_keyless(&self) -> String {
-        match self.partition_hash_key() {
+        match self.partition_hash_key {
             Some(_) => format!("p{}", self.partition),
             None => format!("{:x}", self.producer as u64 ^ self.start.numbered.tag()),
         }

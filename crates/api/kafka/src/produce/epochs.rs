@@ -1,34 +1,65 @@
-//! Fences the old epochs of idempotent producers. Pure.
+//! Fences the old epochs of idempotent producers.
 //!
 //! A producer that has given up on a batch raises its epoch, and sends the batches behind that one again. If their first
 //! attempts were still written, they would be stored twice. The shards know each epoch as a producer of its own. So a node
 //! remembers the raised epochs that it has seen, and asks the shards about the next epoch when it has not heard from a
 //! producer for a while.
+//!
+//! Epochs are raised rarely. Until the next one is, a connection that was admitted before does not take the table's lock.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use thalweg_types::{Partition, StreamId};
 
 use crate::failure::{Code, Failure, Result};
 
 const REMEMBERED_MAX: usize = 16_384;
 
-/// The highest epoch of each producer in each partition, unless it is the first.
+/// The raised epochs that a node has seen.
 #[derive(Default)]
-pub(crate) struct Epochs(BTreeMap<(i64, StreamId, Partition), i16>);
+pub(crate) struct Epochs {
+    /// The highest epoch of each producer in each partition, unless it is the first.
+    highest: Mutex<BTreeMap<(i64, StreamId, Partition), i16>>,
+    /// How often `highest` has changed. It is incremented under that lock.
+    changes: AtomicU64,
+}
+
+/// Proves that an epoch was not fenced in one state of the table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Admission {
+    stream: StreamId,
+    changes: u64,
+}
 
 impl Epochs {
-    /// Fails if the producer has already used a later epoch in this partition.
-    pub(super) fn admit(&mut self, (id, epoch): (i64, i16), stream: StreamId, partition: Partition) -> Result<()> {
-        let key = (id, stream, partition);
-        let highest = self.0.get(&key).copied().unwrap_or(0);
-        if epoch > highest {
-            if self.0.len() >= REMEMBERED_MAX {
-                self.0.pop_first();
-            }
-            self.0.insert(key, epoch);
+    /// Fails if the producer has already used a later epoch in this partition. `earlier` must be for the same producer,
+    /// epoch and partition.
+    pub(super) fn admit(
+        &self,
+        (id, epoch): (i64, i16),
+        stream: StreamId,
+        partition: Partition,
+        earlier: Option<Admission>,
+    ) -> Result<Admission> {
+        let current = || Admission { stream, changes: self.changes.load(Ordering::SeqCst) };
+        if let Some(earlier) = earlier.filter(|earlier| *earlier == current()) {
+            return Ok(earlier);
         }
-        if epoch.max(0) < highest { Err(fenced(id, epoch)) } else { Ok(()) }
+        let key = (id, stream, partition);
+        let mut table = self.highest.lock();
+        let highest = table.get(&key).copied().unwrap_or(0);
+        if epoch > highest {
+            if table.len() >= REMEMBERED_MAX {
+                table.pop_first();
+            }
+            table.insert(key, epoch);
+            self.changes.fetch_add(1, Ordering::SeqCst);
+        }
+        let admission = current();
+        drop(table);
+        if epoch.max(0) < highest { Err(fenced(id, epoch)) } else { Ok(admission) }
     }
 }
 
@@ -49,10 +80,16 @@ mod tests {
         fn only_an_epoch_below_the_highest_of_its_partition_is_fenced(
             batches in prop::collection::vec((0i64..2, 0i16..4, 0..2 as Partition), 0..30),
         ) {
-            let mut epochs = Epochs::default();
+            let epochs = Epochs::default();
+            let mut admissions: BTreeMap<_, Admission> = BTreeMap::new();
             for (nth, &(id, epoch, partition)) in batches.iter().enumerate() {
                 let is_old = batches[..nth].iter().any(|it| (it.0, it.2) == (id, partition) && it.1 > epoch);
-                prop_assert_eq!(epochs.admit((id, epoch), StreamId(1), partition).is_err(), is_old);
+                let earlier = admissions.get(&(id, epoch, partition)).copied();
+                let admitted = epochs.admit((id, epoch), StreamId(1), partition, earlier);
+                prop_assert_eq!(admitted.is_err(), is_old);
+                if let Ok(admission) = admitted {
+                    admissions.insert((id, epoch, partition), admission);
+                }
             }
         }
     }

@@ -12,12 +12,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use thalweg_catalog::Stream;
 use thalweg_proto::v1::{DescribeProducerResponse, ProducerBatch};
-use thalweg_types::{HashRange, Partition, ShardId, UnixMillis};
+use thalweg_types::{HashRange, ShardId, UnixMillis};
 
 use crate::failure::{Code, Result};
 
 const COUNT_BITS: u32 = 20;
 const LAP: u64 = 1 << 31;
+/// How many batches of a producer a shard remembers.
+pub(super) const WINDOW_BATCHES: usize = 16;
 
 /// The place of a batch among the records of its producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,11 +67,12 @@ impl Numbered {
 pub(super) struct OpenShards(u64);
 
 impl OpenShards {
-    pub(super) fn of(stream: &Stream, partition: Partition) -> OpenShards {
+    /// `shard` is the open shard of the partition, if the stream is a topic.
+    pub(super) fn of(stream: &Stream, shard: Option<ShardId>) -> OpenShards {
         let mut hasher = DefaultHasher::new();
         stream.id.hash(&mut hasher);
         match stream.settings.partitions {
-            Some(_) => stream.shards_of_partition(partition).next().map(|shard| shard.id).hash(&mut hasher),
+            Some(_) => shard.hash(&mut hasher),
             None => stream.shards.open().for_each(|shard| shard.id.hash(&mut hasher)),
         }
         OpenShards(hasher.finish())
@@ -150,6 +153,17 @@ impl Windows {
         let start = Start { numbered, written: written.collect(), written_records, has_successor };
         if has_successor && start.written.is_empty() { Err(Code::OutOfOrder.into()) } else { Ok(start) }
     }
+}
+
+/// How many records of its producer precede a batch in its log entry. `window` is what the shard remembers of the
+/// producer. Returns `None` if the shard may have forgotten some of them.
+pub(super) fn records_before(batch: Numbered, window: &[ProducerBatch]) -> Option<u64> {
+    let index = window.iter().find(|part| part.sequence == batch.tag())?.index;
+    if window.len() >= WINDOW_BATCHES && window[0].index == index {
+        return None;
+    }
+    let earlier = window.iter().filter(|part| part.index == index && part.sequence < batch.tag());
+    Some(earlier.map(|part| u64::from(part.record_count)).sum())
 }
 
 /// Decides about a batch that does not simply follow the last one of its connection.
@@ -237,6 +251,19 @@ mod tests {
         let is_whole = |shards: &[&[(u64, u32, u32)]]| windows(shards, 0).start(Numbered::at(0, 5)).unwrap().is_whole();
         assert!(is_whole(&[&[(0, 5, 5)], &[]]) && is_whole(&[&[(0, 5, 2)], &[(0, 5, 3)]]));
         assert!(!is_whole(&[&[(0, 5, 2)], &[]]) && !is_whole(&[&[], &[]]));
+    }
+
+    #[test]
+    fn a_merged_batch_follows_the_earlier_records_of_its_entry() {
+        let batch = |nth: u64| Numbered::at(nth * 5, 5);
+        // Three batches share each entry.
+        let part =
+            |nth: u64| ProducerBatch { sequence: batch(nth).tag(), index: nth / 3, record_count: 5, arrived_ms: 1 };
+        let window = Vec::from_iter((0..6).map(part));
+        let before = [0, 2, 3, 4, 6].map(|nth| records_before(batch(nth), &window));
+        assert_eq!(before, [Some(0), Some(10), Some(0), Some(5), None]);
+        let full = Vec::from_iter((1..=WINDOW_BATCHES as u64).map(part));
+        assert_eq!([2, 5].map(|nth| records_before(batch(nth), &full)), [None, Some(10)]);
     }
 
     proptest! {

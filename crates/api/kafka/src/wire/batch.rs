@@ -108,6 +108,11 @@ impl Batch {
         self.codec != 0
     }
 
+    /// The size of the records as they were sent.
+    pub(crate) fn packed_bytes(&self) -> usize {
+        self.records.len()
+    }
+
     /// The encoded records, for [`Batch::each`].
     pub(crate) fn unpack(&self) -> Result<Cow<'_, [u8]>> {
         codecs::unpack(self.codec, &self.records)

@@ -1,0 +1,261 @@
+//! Writes several batches of a round that go to the same shard of a topic as one log entry.
+//!
+//! Only the ordinary case is merged: each batch directly follows the last one that the connection has written for its
+//! producer, and the partition is still in the same shard. The shard accepts all batches or none. If anything fails, each
+//! batch is written separately under the same tag, which finds out its own outcome.
+//!
+//! Holds: an entry has the batches of one producer for each partition, in their order.
+
+use std::collections::BTreeMap;
+
+use thalweg_client::internal::append_merged;
+use thalweg_memory::{Purpose, Reservation};
+use thalweg_proto::convert::to_shard_ref;
+use thalweg_proto::v1::{AppendMergedRequest, AppendMergedResponse, MergedBatch};
+use thalweg_types::{BatchBuilder, ShardId, StreamId};
+use tokio::time::Instant;
+
+use super::divide::RECORD_OVERHEAD_BYTES;
+use super::round::Lane;
+use super::route::Route;
+use super::sequence::{Known, Numbered, Start};
+use super::{Heard, Incoming, Remembered, Written};
+use crate::connection::Session;
+use crate::wire::batch::Batch;
+
+/// The estimated size of an entry with several partitions. A consumer of one partition has to read all of it.
+const SHARED_BYTES_MAX: usize = 128 * 1024;
+/// The batches in an entry with several partitions.
+const SHARED_BATCHES_MAX: usize = 256;
+/// The estimated size of an entry with one partition.
+const LANE_BYTES_MAX: usize = 1024 * 1024;
+/// The real size of any entry before compression. It must fit into a gRPC message of 4 MiB.
+const ENTRY_BYTES_MAX: usize = 3 * 1024 * 1024;
+/// The size of a compressed batch is known only after it is unpacked.
+const ASSUMED_COMPRESSION_RATIO: usize = 4;
+
+/// What became of the mergeable batches of a group.
+pub(super) enum MergeOutcome {
+    /// The position of each batch, lane by lane.
+    Written(Vec<Written>),
+    NotApplied,
+    PerhapsApplied,
+}
+
+/// What a lane would add to an entry.
+#[derive(Clone, Copy, Debug)]
+struct Load {
+    shard: (StreamId, ShardId),
+    bytes: usize,
+    batches: usize,
+}
+
+impl Load {
+    fn fits(&self) -> bool {
+        self.bytes <= SHARED_BYTES_MAX && self.batches <= SHARED_BATCHES_MAX
+    }
+}
+
+fn estimated_bytes(batch: &Batch) -> usize {
+    let ratio = if batch.is_compressed() { ASSUMED_COMPRESSION_RATIO } else { 1 };
+    batch.packed_bytes() * ratio + batch.record_count as usize * RECORD_OVERHEAD_BYTES
+}
+
+impl Lane {
+    fn merged(&self) -> impl Iterator<Item = &Incoming> {
+        self.batches[..self.mergeable].iter().map(|(_, incoming)| incoming)
+    }
+
+    /// The route of the mergeable batches, if there are any.
+    fn route(&self) -> Option<&Route> {
+        self.merged().next()?.route.as_ref().ok()
+    }
+
+    fn load(&self) -> Option<Load> {
+        let route = self.route()?;
+        let bytes = self.merged().map(|incoming| estimated_bytes(&incoming.batch)).sum();
+        Some(Load { shard: (route.stream.id, route.shard?), bytes, batches: self.mergeable })
+    }
+}
+
+/// Divides the lanes into groups whose mergeable batches share an entry.
+pub(super) fn groups(lanes: Vec<Lane>) -> Vec<Vec<Lane>> {
+    group_by_load(lanes, Lane::load)
+}
+
+/// An item without a load, or with too large a load, forms a group of its own.
+fn group_by_load<T>(items: Vec<T>, load_of: impl Fn(&T) -> Option<Load>) -> Vec<Vec<T>> {
+    let mut groups: Vec<Vec<T>> = Vec::new();
+    // The last group of each shard, with its load.
+    let mut last: BTreeMap<(StreamId, ShardId), (usize, Load)> = BTreeMap::new();
+    for item in items {
+        if let Some(load) = load_of(&item).filter(Load::fits) {
+            if let Some((group, total)) = last.get_mut(&load.shard) {
+                let sum = Load { bytes: total.bytes + load.bytes, batches: total.batches + load.batches, ..load };
+                if sum.fits() {
+                    *total = sum;
+                    groups[*group].push(item);
+                    continue;
+                }
+            }
+            last.insert(load.shard, (groups.len(), load));
+        }
+        groups.push(vec![item]);
+    }
+    groups
+}
+
+impl Session {
+    /// Determines how many of the first batches of a lane may be merged, and gives them their final numbers.
+    pub(super) fn find_mergeable(&self, lane: &mut Lane) {
+        let Some((_, first)) = lane.batches.first() else { return };
+        let Some(route) = first.route.as_ref().ok().filter(|route| route.shard.is_some()) else { return };
+        let producer = first.producer;
+        // The batches of a producer without a sequence are numbered already.
+        let mut last = None;
+        if let Some(id_and_epoch) = first.batch.producer {
+            let Some(confirmed) = self.confirm_last(producer, id_and_epoch, route) else { return };
+            last = Some(confirmed);
+        }
+        let mut bytes = 0;
+        for (_, incoming) in &mut lane.batches {
+            bytes += estimated_bytes(&incoming.batch);
+            if incoming.producer != producer || incoming.route.is_err() || bytes > LANE_BYTES_MAX {
+                break;
+            }
+            if let Some(last) = &mut last {
+                if !last.is_followed_by(incoming.batch.first_sequence) {
+                    break;
+                }
+                *last = last.next(incoming.batch.record_count);
+                incoming.numbered = *last;
+            }
+            lane.mergeable += 1;
+        }
+    }
+
+    /// The last batch of an idempotent producer, if its successor may be written without querying the shards.
+    fn confirm_last(&self, producer: u128, id_and_epoch: (i64, i16), route: &Route) -> Option<Numbered> {
+        let Remembered { known, heard } = self.producers.get(producer)?;
+        let Known::Written(last, shards) = known else { return None };
+        let heard = heard.filter(|heard| heard.is_recent() && shards == route.open_shards)?;
+        let epochs = &self.front.epochs;
+        let admission = epochs.admit(id_and_epoch, route.stream.id, route.partition, Some(heard.admission)).ok()?;
+        let heard = Some(Heard { at: Instant::now(), admission });
+        self.producers.set(producer, Remembered { known, heard });
+        Some(last)
+    }
+
+    /// Makes one attempt to write the mergeable batches of a group, if there are several.
+    pub(super) async fn write_merged(&self, lanes: &[Lane], deadline: Instant) -> MergeOutcome {
+        let count: usize = lanes.iter().map(|lane| lane.mergeable).sum();
+        let Some(route) = lanes.first().and_then(Lane::route).filter(|_| count > 1 && Instant::now() < deadline) else {
+            return MergeOutcome::NotApplied;
+        };
+        let append_time_ms = self.append_time_ms(&route.stream);
+        let Some((request, _memory)) = self.merged_request(lanes, route, append_time_ms) else {
+            return MergeOutcome::NotApplied;
+        };
+        match append_merged(&self.front.parts.node.client, &route.stream.name, request, deadline).await {
+            Ok(response) => MergeOutcome::Written(self.note_merged(lanes, &response, append_time_ms)),
+            Err(error) => {
+                tracing::debug!(stream = %route.stream.name, %error, "writing merged batches separately");
+                if error.perhaps_applied() { MergeOutcome::PerhapsApplied } else { MergeOutcome::NotApplied }
+            }
+        }
+    }
+
+    /// Returns `None` if a batch is invalid, or the entry cannot be written now. The separate writes report the reason.
+    fn merged_request(
+        &self,
+        lanes: &[Lane],
+        route: &Route,
+        append_time_ms: Option<i64>,
+    ) -> Option<(AppendMergedRequest, Reservation)> {
+        let shard = route.shard?;
+        self.front.check_quorum(&route.stream, shard).ok()?;
+        let capacity = lanes.iter().filter_map(Lane::load).map(|load| load.bytes).sum();
+        let mut builder = BatchBuilder::with_capacity(capacity);
+        let mut merged = Vec::new();
+        let mut is_compressed = false;
+        for Incoming { batch, producer, numbered, route } in lanes.iter().flat_map(Lane::merged) {
+            let start = Start::new(*numbered);
+            let division = route.as_ref().ok()?.division(*producer, &start, append_time_ms);
+            division.add_to(&mut builder, batch).ok()?;
+            if builder.byte_count() > ENTRY_BYTES_MAX {
+                return None;
+            }
+            let producer_id = producer.to_le_bytes().to_vec().into();
+            merged.push(MergedBatch { producer_id, sequence: numbered.tag(), record_count: batch.record_count });
+            is_compressed |= batch.is_compressed();
+        }
+        let batch = builder.finish()?;
+        let batch = if is_compressed { batch.into_compressed() } else { batch };
+        let memory = self.front.parts.memory.share(Purpose::PlainRecords).try_reserve(batch.bytes().len())?;
+        let shard = Some(to_shard_ref(route.stream.id, shard));
+        Some((AppendMergedRequest { shard, batch: batch.bytes().clone(), merged }, memory))
+    }
+
+    /// Remembers the last batch of each producer, and returns the position of each batch.
+    fn note_merged(
+        &self,
+        lanes: &[Lane],
+        response: &AppendMergedResponse,
+        append_time_ms: Option<i64>,
+    ) -> Vec<Written> {
+        let mut written = Vec::new();
+        for lane in lanes {
+            let Some((route, last)) = lane.route().zip(lane.merged().last()) else { continue };
+            let appended = response.partitions.iter().find(|it| it.partition == u32::from(route.partition));
+            let log_start = appended.map(|it| crate::read::log_start(&route.stream, route.partition, it.removed_until));
+            let mut offset = appended.map(|it| it.first_offset);
+            for incoming in lane.merged() {
+                written.push(Written { offset, log_start, append_time_ms });
+                offset = offset.map(|offset| offset + u64::from(incoming.batch.record_count));
+            }
+            if last.batch.producer.is_some() {
+                let heard = self.producers.get(last.producer).and_then(|remembered| remembered.heard);
+                let known = Known::Written(last.numbered, route.open_shards);
+                self.producers.set(last.producer, Remembered { known, heard });
+            }
+        }
+        written
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn load(shard: u32, bytes: usize, batches: usize) -> Option<Load> {
+        Some(Load { shard: (StreamId(1), ShardId(shard)), bytes, batches })
+    }
+
+    #[test]
+    fn small_batches_of_many_partitions_need_one_entry_per_shard() {
+        let lanes = Vec::from_iter((0..48).map(|partition| load(partition % 3, 1_024, 1)));
+        let sizes = Vec::from_iter(group_by_load(lanes, |load| *load).iter().map(Vec::len));
+        assert_eq!(sizes, [16, 16, 16]);
+    }
+
+    proptest! {
+        #[test]
+        fn each_lane_is_in_one_group_and_a_shared_entry_is_small_and_of_one_shard(
+            lanes in prop::collection::vec(prop::option::of((0u32..3, 1usize..200_000, 1usize..100)), 0..60),
+        ) {
+            let loads = Vec::from_iter(lanes.iter().map(|lane| lane.and_then(|it| load(it.0, it.1, it.2))));
+            let groups = group_by_load(Vec::from_iter(0..loads.len()), |lane: &usize| loads[*lane]);
+            let mut all = groups.concat();
+            all.sort_unstable();
+            prop_assert_eq!(all, Vec::from_iter(0..loads.len()));
+            for group in groups.iter().filter(|group| group.len() > 1) {
+                let shared = Vec::from_iter(group.iter().map(|lane| loads[*lane].unwrap()));
+                prop_assert!(shared.iter().all(|load| load.shard == shared[0].shard));
+                prop_assert!(shared.iter().map(|load| load.bytes).sum::<usize>() <= SHARED_BYTES_MAX);
+                prop_assert!(shared.iter().map(|load| load.batches).sum::<usize>() <= SHARED_BATCHES_MAX);
+            }
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Writes the batches of a round: the Produce requests of a connection that have arrived together.
+//!
+//! ```text
+//!   requests ──► a lane for each partition ──► groups of lanes ──► one merged entry ──► the other batches of each lane,
+//!                                              of the same shard                        one after the other
+//! ```
+//! Holds: a lane has the batches of its partition in the order of their requests, and starts a write only when its previous
+//! one has an outcome. A connection runs one round at a time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::{FutureExt, StreamExt};
+use kafka_protocol::messages::produce_request::PartitionProduceData;
+use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
+use thalweg_catalog::{Catalog, FeatureLevel, Stream};
+use tokio::time::Instant;
+
+use super::merge::{self, MergeOutcome};
+use super::route::Route;
+use super::sequence::{Numbered, WINDOW_BATCHES};
+use super::{CALLS_MAX, Incoming, WRITE_PARTITIONS, Written, producer_key, with_epoch};
+use crate::connection::{Session, serving, stream_name};
+use crate::failure::{Code, Result};
+use crate::wire::batch::Batch;
+
+/// A request has at most one batch for a partition. So a shard still remembers all batches of a merged entry when the
+/// client repeats them, even if it has sent some more since.
+pub(crate) const ROUND_REQUESTS_MAX: usize = WINDOW_BATCHES / 2;
+/// Lanes of one group that write separate batches at the same time.
+const GROUP_CALLS_MAX: usize = 16;
+/// Shorter than clients wait by default, so that they get the reason.
+const TIMEOUT_MAX: Duration = Duration::from_secs(20);
+const TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
+/// The position of a batch's answer among the responses of a round.
+#[derive(Clone, Copy)]
+pub(super) struct Slot {
+    request: usize,
+    topic: usize,
+    partition: usize,
+}
+
+type Outcomes = Vec<(Slot, Result<Written>)>;
+
+/// The batches of a round for one partition.
+#[derive(Default)]
+pub(super) struct Lane {
+    pub(super) batches: Vec<(Slot, Incoming)>,
+    /// How many of the first ones may be part of a merged entry.
+    pub(super) mergeable: usize,
+}
+
+/// A round whose requests are checked.
+#[derive(Default)]
+struct Round {
+    /// They report a failure for each batch until it has an outcome.
+    responses: Vec<ProduceResponse>,
+    lanes: BTreeMap<(TopicName, i32), Lane>,
+    malformed: Outcomes,
+}
+
+impl Session {
+    /// The response to each request, or `None` if the producer wants none. It can then only learn of a failure by the end
+    /// of its connection, for which the error gives the reason.
+    pub(crate) async fn produce(&self, requests: Vec<ProduceRequest>) -> Vec<Result<Option<ProduceResponse>, String>> {
+        let timeout_ms = requests.iter().map(|request| request.timeout_ms).min().unwrap_or(0);
+        let timeout = Duration::from_millis(timeout_ms.max(0) as u64).clamp(TIMEOUT_MIN, TIMEOUT_MAX);
+        let acks = Vec::from_iter(requests.iter().map(|request| request.acks));
+        let names = Vec::from_iter(requests.iter().flat_map(|it| &it.topic_data).map(|topic| topic.name.as_str()));
+        let catalog = self.catalog_with(names.into_iter()).await;
+        let deadline = Instant::now() + timeout;
+
+        let mut round = Round::default();
+        for request in requests {
+            self.add_request(&mut round, &catalog, request);
+        }
+        let Round { mut responses, lanes, malformed } = round;
+        let mut lanes = Vec::from_iter(lanes.into_values());
+        if catalog.feature_level() >= FeatureLevel::OWNERSHIP {
+            lanes.iter_mut().for_each(|lane| self.find_mergeable(lane));
+        }
+        let groups = futures::stream::iter(merge::groups(lanes)).map(|group| self.write_group(group, deadline));
+        let outcomes: Outcomes = groups.buffer_unordered(CALLS_MAX).concat().await;
+
+        for (slot, outcome) in malformed.into_iter().chain(outcomes) {
+            let topic = &mut responses[slot.request].responses[slot.topic];
+            self.fill(&mut topic.partition_responses[slot.partition], outcome);
+        }
+        acks.into_iter().zip(responses).map(|(acks, response)| response_for(acks, response)).collect()
+    }
+
+    /// Checks the caller's rights, and adds each batch to its lane.
+    fn add_request(&self, round: &mut Round, catalog: &Catalog, request: ProduceRequest) {
+        let mut topics = Vec::with_capacity(request.topic_data.len());
+        for topic in request.topic_data {
+            let stream = stream_name(&topic.name).and_then(|name| {
+                self.permit(Code::TopicDenied, &[&["PutRecords"]], Some(&name))?;
+                check_request(request.acks, catalog.feature_level())?;
+                serving(catalog, &name)
+            });
+            let mut answers = Vec::with_capacity(topic.partition_data.len());
+            for data in topic.partition_data {
+                let slot = Slot { request: round.responses.len(), topic: topics.len(), partition: answers.len() };
+                let key = (topic.name.clone(), data.index);
+                let answer = PartitionProduceResponse::default().with_index(data.index);
+                answers.push(answer.with_error_code(Code::Unknown as i16));
+                match self.incoming(&topic.name, stream.clone(), data) {
+                    Ok(incoming) => round.lanes.entry(key).or_default().batches.push((slot, incoming)),
+                    Err(failure) => round.malformed.push((slot, Err(failure))),
+                }
+            }
+            topics.push(TopicProduceResponse::default().with_name(topic.name).with_partition_responses(answers));
+        }
+        round.responses.push(ProduceResponse::default().with_responses(topics));
+    }
+
+    fn incoming(&self, name: &str, stream: Result<Arc<Stream>>, data: PartitionProduceData) -> Result<Incoming> {
+        let index = data.index;
+        let batch = Batch::parse(&data.records.unwrap_or_default())?;
+        let (id, first) = match batch.producer {
+            Some((id, epoch)) => (with_epoch(id, epoch), batch.first_sequence as u64),
+            None => {
+                (self.producers.random, self.producers.records.fetch_add(batch.record_count.into(), Ordering::Relaxed))
+            }
+        };
+        let route = stream.and_then(|stream| {
+            let count = stream.settings.partitions.map_or(WRITE_PARTITIONS, |partitions| partitions.0);
+            let partition = crate::read::partition(&stream, count, index)?;
+            Ok(Route::new(stream, partition))
+        });
+        let numbered = Numbered::at(first, batch.record_count);
+        Ok(Incoming { batch, producer: producer_key(id, index, name), numbered, route })
+    }
+
+    /// Writes the mergeable batches of these lanes as one entry, and then all batches that are left separately.
+    async fn write_group(&self, mut lanes: Vec<Lane>, deadline: Instant) -> Outcomes {
+        let mut outcomes = Outcomes::new();
+        let mut is_in_doubt = false;
+        match self.write_merged(&lanes, deadline).await {
+            MergeOutcome::Written(written) => {
+                let slots = lanes.iter_mut().flat_map(Lane::take_mergeable);
+                outcomes.extend(slots.zip(written.into_iter().map(Ok)));
+                lanes.retain(|lane| !lane.batches.is_empty());
+            }
+            MergeOutcome::NotApplied => {}
+            MergeOutcome::PerhapsApplied => is_in_doubt = true,
+        }
+        let rest = futures::stream::iter(lanes).map(|lane| self.write_lane(lane, is_in_doubt, deadline).boxed());
+        let rest: Outcomes = rest.buffer_unordered(GROUP_CALLS_MAX).concat().await;
+        outcomes.extend(rest);
+        outcomes
+    }
+
+    /// `is_in_doubt` says that the mergeable batches are in an entry whose outcome is unknown.
+    async fn write_lane(&self, lane: Lane, is_in_doubt: bool, deadline: Instant) -> Outcomes {
+        let mut outcomes = Vec::with_capacity(lane.batches.len());
+        for (slot, incoming) in lane.batches {
+            let is_retry = is_in_doubt && outcomes.len() < lane.mergeable;
+            let outcome = match self.write_batch(incoming, is_retry, deadline).await {
+                // Any other code would tell the client that the batch is not written.
+                Err(failure) if is_retry => Err(Code::TimedOut.because(failure.text)),
+                outcome => outcome,
+            };
+            outcomes.push((slot, outcome));
+        }
+        outcomes
+    }
+
+    fn fill(&self, answer: &mut PartitionProduceResponse, outcome: Result<Written>) {
+        (answer.error_code, answer.error_message) = self.code_and_text(&outcome);
+        let Written { offset, log_start, append_time_ms } = outcome.unwrap_or_default();
+        answer.base_offset = offset.map_or(-1, u64::cast_signed);
+        answer.log_start_offset = log_start.map_or(-1, u64::cast_signed);
+        answer.log_append_time_ms = append_time_ms.unwrap_or(-1);
+    }
+}
+
+impl Lane {
+    /// Removes the mergeable batches, and returns the positions of their answers.
+    fn take_mergeable(&mut self) -> Vec<Slot> {
+        let count = std::mem::take(&mut self.mergeable);
+        self.batches.drain(..count).map(|(slot, _)| slot).collect()
+    }
+}
+
+fn check_request(acks: i16, level: FeatureLevel) -> Result<()> {
+    match acks {
+        _ if level < FeatureLevel::MANAGED_JOBS => {
+            Err(Code::LeaderNotAvailable.because("the Kafka API is unavailable until all nodes are upgraded"))
+        }
+        -1..=1 => Ok(()),
+        _ => Err(Code::InvalidAcks.because("`acks` must be 0, 1 or all")),
+    }
+}
+
+fn response_for(acks: i16, response: ProduceResponse) -> Result<Option<ProduceResponse>, String> {
+    if acks != 0 {
+        return Ok(Some(response));
+    }
+    let mut answers = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let has_failed = answers.any(|answer| answer.error_code != 0);
+    if has_failed { Err("records with `acks=0` were not written".to_owned()) } else { Ok(None) }
+}
