@@ -17,10 +17,10 @@ use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionRespon
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use thalweg_access::READ_RECORDS;
 use thalweg_catalog::{Catalog, Shard, Stream};
-use thalweg_client::partitions::PartitionCalls;
+use thalweg_client::partitions::{OffsetRanges, PartitionCalls};
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1::position::At;
-use thalweg_proto::v1::{FindHighestTimeRequest, FindOffsetsRequest, FindOffsetsResponse, FindTimeRequest, Position};
+use thalweg_proto::v1::{FindHighestTimeRequest, FindTimeRequest};
 use thalweg_types::{Partition, Partitions, ShardId};
 use tokio::time::Instant;
 
@@ -160,7 +160,7 @@ impl Session {
 pub(crate) struct Shards<'s> {
     session: &'s Session,
     stream: Arc<Stream>,
-    answers: BTreeMap<ShardId, Result<FindOffsetsResponse>>,
+    answers: BTreeMap<ShardId, Result<OffsetRanges>>,
 }
 
 impl<'s> Shards<'s> {
@@ -174,16 +174,11 @@ impl<'s> Shards<'s> {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => {
                 self.session.front.check_quorum(&self.stream, shard.id)?;
-                let request = FindOffsetsRequest {
-                    shard: Some(to_shard_ref(self.stream.id, shard.id)),
-                    position: Some(Position { at: Some(at) }),
-                };
-                unknown.insert(self.session.shard_calls(&self.stream).offsets(request).await.map_err(Into::into))
+                let calls = self.session.shard_calls(&self.stream);
+                unknown.insert(calls.offset_ranges(&self.stream, shard, at).await.map_err(Into::into))
             }
         };
-        let answer = answer.as_ref().map_err(Clone::clone)?;
-        let place = self.stream.partitions_of(shard).and_then(|own| own.place(partition)).ok_or(Code::Unknown)?;
-        Ok(*answer.offsets.get(place).ok_or(Code::Unknown)?..*answer.ends.get(place).ok_or(Code::Unknown)?)
+        Ok(answer.as_ref().map_err(Clone::clone)?.of(partition)?)
     }
 
     /// The offset after the newest record.
@@ -192,7 +187,7 @@ impl<'s> Shards<'s> {
             let stream = self.stream.clone();
             let open = stream.shards_of_partition(partition).next().ok_or(Code::LeaderNotAvailable)?;
             let end = self.offsets(open, partition, At::Latest(true)).await?.end;
-            if !self.answers[&open.id].as_ref().is_ok_and(|answer| answer.is_sealed) {
+            if !self.answers[&open.id].as_ref().is_ok_and(OffsetRanges::is_sealed) {
                 return Ok(end);
             }
             self.stream = self.session.after_closing(&stream, open.id, Instant::now() + SHARD_TIMEOUT).await?;

@@ -9,16 +9,14 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use thalweg_catalog::{Shard, Stream};
+use thalweg_client::CallError;
 use thalweg_client::partitions::PartitionCalls;
-use thalweg_client::{CallError, Position};
 use thalweg_node_handles::{NodeHandles, catalog_with};
 use thalweg_proto::convert::{stream_name, to_shard_ref};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::seek_partition_request::At;
-use thalweg_proto::v1::{
-    FindOffsetsRequest, PartitionRead, ReadPartitionsRequest, SeekPartitionRequest, SeekPartitionResponse,
-};
+use thalweg_proto::v1::{PartitionRead, ReadPartitionsRequest, SeekPartitionRequest, SeekPartitionResponse, position};
 use thalweg_types::{Partition, ShardId};
 
 use crate::catalog::find_stream;
@@ -94,15 +92,8 @@ pub(crate) async fn serve(
 }
 
 async fn span(calls: &PartitionCalls, topic: &Stream, shard: &Shard, partition: Partition) -> Result<Span, WireError> {
-    let request = FindOffsetsRequest {
-        shard: Some(to_shard_ref(topic.id, shard.id)),
-        position: Some(Position::TrimHorizon.into()),
-    };
-    let found = calls.offsets(request).await.map_err(to_wire)?;
-    let place = topic.partitions_of(shard).and_then(|own| own.place(partition));
-    let offsets = place.and_then(|place| Some(*found.offsets.get(place)?..*found.ends.get(place)?));
-    let missing = || WireError::new(Reason::Internal, format!("{} did not report partition {partition}", shard.id));
-    Ok(Span { shard: shard.id, offsets: offsets.ok_or_else(missing)?, is_sealed: found.is_sealed })
+    let found = calls.offset_ranges(topic, shard, position::At::TrimHorizon(true)).await.map_err(to_wire)?;
+    Ok(Span { shard: shard.id, offsets: found.of(partition).map_err(to_wire)?, is_sealed: found.is_sealed() })
 }
 
 /// The shard and the offset of the first retained record whose offset is not below `offset`.

@@ -2,10 +2,13 @@
 //!
 //! Every call goes to the leader of a shard.
 
+use std::ops::Range;
 use std::time::Duration;
 
+use thalweg_catalog::{Shard, Stream};
+use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1;
-use thalweg_types::StreamName;
+use thalweg_types::{Partition, PartitionRange, ShardId, StreamName};
 
 use crate::transport::leader_call::{ask_leader, at_leader, shard_of};
 use crate::transport::{stub, version};
@@ -17,6 +20,28 @@ pub struct PartitionCalls {
     client: Client,
     stream: StreamName,
     timeout: Duration,
+}
+
+/// The offsets that the partitions of a shard have from one position to their ends.
+#[derive(Clone, Debug)]
+pub struct OffsetRanges {
+    shard: ShardId,
+    partitions: Option<PartitionRange>,
+    found: v1::FindOffsetsResponse,
+}
+
+impl OffsetRanges {
+    /// The offsets of one partition. Fails if the shard has not reported that partition.
+    pub fn of(&self, partition: Partition) -> Result<Range<u64>, CallError> {
+        let place = self.partitions.as_ref().and_then(|own| own.place(partition));
+        let offsets = place.and_then(|place| Some(*self.found.offsets.get(place)?..*self.found.ends.get(place)?));
+        offsets.ok_or_else(|| CallError::BadAnswer(format!("{} did not report partition {partition}", self.shard)))
+    }
+
+    /// Whether the shard has ended, so that later records are in its children.
+    pub fn is_sealed(&self) -> bool {
+        self.found.is_sealed
+    }
 }
 
 #[doc(hidden)]
@@ -36,6 +61,21 @@ impl PartitionCalls {
     /// The offsets of all partitions of a shard at a position.
     pub async fn offsets(&self, request: v1::FindOffsetsRequest) -> Result<v1::FindOffsetsResponse, CallError> {
         at_leader!(self, shard_of(request.shard), partitions.find_offsets, request)
+    }
+
+    /// As [`offsets`](Self::offsets), for a caller that looks up single partitions of a shard of `topic`.
+    pub async fn offset_ranges(
+        &self,
+        topic: &Stream,
+        shard: &Shard,
+        at: v1::position::At,
+    ) -> Result<OffsetRanges, CallError> {
+        let request = v1::FindOffsetsRequest {
+            shard: Some(to_shard_ref(topic.id, shard.id)),
+            position: Some(v1::Position { at: Some(at) }),
+        };
+        let found = self.offsets(request).await?;
+        Ok(OffsetRanges { shard: shard.id, partitions: topic.partitions_of(shard), found })
     }
 
     /// The first record of a partition whose time is not below a given one.
