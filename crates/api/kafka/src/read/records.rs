@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use thalweg_types::{BatchOffsets, OriginalKey, Partition, RecordBatch, RecordRef};
+use thalweg_types::{BatchError, BatchOffsets, BatchSummary, OriginalKey, Partition, RecordBatch, RecordRef};
 
-use crate::failure::{Code, Result};
+use crate::failure::{Code, Failure, Result};
 use crate::wire::batch::{BatchWriter, KafkaRecord};
 
 /// The records of some partitions of a shard, each in a range of offsets. `batches` rise by index, with their times of arrival.
@@ -15,21 +15,23 @@ pub(super) fn convert(
     wanted: BTreeMap<Partition, Range<u64>>,
     has_append_time: bool,
 ) -> Result<BTreeMap<Partition, Bytes>> {
-    let mut outputs = Vec::from_iter(
-        wanted.into_iter().map(|(partition, offsets)| (partition, offsets, BatchWriter::new(has_append_time))),
-    );
-    let damaged = |error: thalweg_types::BatchError| Code::CorruptMessage.because(error.to_string());
+    let batches = Vec::from_iter(batches);
+    let sizes = stored_bytes(&batches)?;
+    let mut outputs = Vec::from_iter(wanted.into_iter().map(|(partition, offsets)| {
+        let mut writer = BatchWriter::new(has_append_time);
+        // One allocation, because a buffer that grows batch by batch is copied repeatedly and ends up to twice as large.
+        writer.reserve(sizes.get(&partition).copied().filter(|_| !offsets.is_empty()).unwrap_or(0));
+        (partition, offsets, writer)
+    }));
     for (batch, arrived_ms) in batches {
         let batch = RecordBatch::parse(batch).map_err(damaged)?;
         let offsets = BatchOffsets::of(batch.bytes()).map_err(damaged)?;
-        let record_bytes = batch.uncompressed_len() / batch.record_count();
         // For each run, its next offset, and its output.
         let mut runs = Vec::from_iter(offsets.runs().map(|run| {
             let output = outputs.binary_search_by_key(&run.partition, |(partition, ..)| *partition).ok();
             let output = output.filter(|place| {
                 run.records > 0 && run.first < outputs[*place].1.end && run.end() > outputs[*place].1.start
             });
-            output.inspect(|place| outputs[*place].2.reserve(record_bytes * run.records as usize));
             (run.first, output)
         }));
         for (record, place) in batch.refs().zip(offsets.places()) {
@@ -44,6 +46,23 @@ pub(super) fn convert(
         }
     }
     Ok(outputs.into_iter().map(|(partition, _, writer)| (partition, writer.finish())).collect())
+}
+
+/// About how many bytes each partition has in these batches. Most records are a little smaller in Kafka's format.
+fn stored_bytes(batches: &[(Bytes, u64)]) -> Result<BTreeMap<Partition, usize>> {
+    let mut sizes = BTreeMap::<Partition, usize>::new();
+    for (batch, _) in batches {
+        let summary = BatchSummary::of_header(batch).map_err(damaged)?;
+        let record_bytes = summary.uncompressed_len.div_ceil(summary.record_count as usize);
+        for run in BatchOffsets::of(batch).map_err(damaged)?.runs().filter(|run| run.records > 0) {
+            *sizes.entry(run.partition).or_default() += record_bytes * run.records.min(summary.record_count) as usize;
+        }
+    }
+    Ok(sizes)
+}
+
+fn damaged(error: BatchError) -> Failure {
+    Code::CorruptMessage.because(error.to_string())
 }
 
 fn as_kafka(record: RecordRef<'_>, arrived_ms: u64) -> KafkaRecord<'_> {

@@ -11,7 +11,7 @@
 
 use std::borrow::Cow;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 use thalweg_types::limits::BATCH_RECORDS_MAX;
 use thalweg_types::{Header, crc32c};
 
@@ -163,7 +163,8 @@ fn take_bytes<'r>(from: &mut &'r [u8]) -> Option<Option<&'r [u8]>> {
 /// Writes the records of one partition as batches.
 #[derive(Default)]
 pub(crate) struct BatchWriter {
-    bytes: BytesMut,
+    /// Most fields of a record are single bytes, which a `Vec` appends with less work than a `BytesMut`.
+    bytes: Vec<u8>,
     open: Option<OpenBatch>,
     /// Clients then give all records of a batch its highest time.
     has_append_time: bool,
@@ -214,7 +215,7 @@ impl BatchWriter {
         let (header_count, header_bytes) = headers.clone().fold((0, 0), add);
         let numbers = [time, place, header_count].map(number_size).iter().sum::<usize>();
         put_number(to, (1 + numbers + size(record.key) + size(record.value) + header_bytes) as i64);
-        to.put_u8(0);
+        to.push(0);
         put_number(to, time);
         put_number(to, place);
         put_bytes(to, record.key);
@@ -252,7 +253,7 @@ impl BatchWriter {
 
     pub(crate) fn finish(mut self) -> Bytes {
         self.close();
-        self.bytes.freeze()
+        self.bytes.into()
     }
 }
 
@@ -268,16 +269,16 @@ fn size(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |bytes| number_size(bytes.len() as i64) + bytes.len())
 }
 
-fn put_number(to: &mut BytesMut, number: i64) {
+fn put_number(to: &mut Vec<u8>, number: i64) {
     let mut bits = zigzag(number);
     while bits >= 0x80 {
-        to.put_u8(bits as u8 | 0x80);
+        to.push(bits as u8 | 0x80);
         bits >>= 7;
     }
-    to.put_u8(bits as u8);
+    to.push(bits as u8);
 }
 
-fn put_bytes(to: &mut BytesMut, bytes: Option<&[u8]>) {
+fn put_bytes(to: &mut Vec<u8>, bytes: Option<&[u8]>) {
     put_number(to, bytes.map_or(-1, |bytes| bytes.len() as i64));
     to.extend_from_slice(bytes.unwrap_or_default());
 }
@@ -324,7 +325,7 @@ mod tests {
     #[test]
     fn a_header_count_that_does_not_match_the_headers_is_refused() {
         let with_count = |count| {
-            let mut bytes = BytesMut::new();
+            let mut bytes = Vec::new();
             put_number(&mut bytes, count);
             put_bytes(&mut bytes, Some(b"name"));
             put_bytes(&mut bytes, None);
