@@ -21,6 +21,8 @@ import clients
 import delivery
 import jobs
 import kafka_clients
+import kafka_tools
+import read_cost
 import restart
 import tiering
 import versions
@@ -34,6 +36,8 @@ DURABILITIES = {
 }
 FREE_BYTES_MIN = 20e9
 BURST = 10
+# The default size of a turn, for the modes that write a fixed amount.
+MEGABYTES = {"kafka_clients": 1000, "kafka_tools": 200, "read_cost": 500}
 # Servers go on working for a moment after the last acknowledgement.
 SETTLE_SECONDS = 1
 # A JVM compiles its code during the first load, which is not counted.
@@ -74,7 +78,10 @@ def arguments(words: list[str] | None = None) -> argparse.Namespace:
     mode = parser.add_mutually_exclusive_group().add_argument
     mode("--clients", action="store_true", help="measure the client libraries of Thalweg and Kafka, not the servers")
     mode("--kafka-clients", action="store_true", help="measure Thalweg and Kafka, both with Kafka's client for Java")
-    add("--megabytes", type=int, default=1000, help="data of a turn of --kafka-clients (default: %(default)s)")
+    mode("--kafka-tools", action="store_true", help="measure Thalweg and Kafka as shipped, with Kafka's own tools")
+    mode("--read-cost", action="store_true", help="measure the servers' CPU for reading 12 and 480 partitions")
+    sizes = ", ".join(f"{size} for --{name.replace('_', '-')}" for name, size in MEGABYTES.items())
+    add("--megabytes", type=int, help=f"data of a turn (default: {sizes})")
     mode("--delivery", action="store_true", help="measure only Thalweg: its deliveries to SeaweedFS")
     mode("--tiering", action="store_true", help="measure only Thalweg: its tiering to SeaweedFS")
     mode("--work", action="store_true", help="measure triggers, and queues beside those of NATS, in one round")
@@ -101,12 +108,18 @@ def arguments(words: list[str] | None = None) -> argparse.Namespace:
         parser.error("--all needs --before")
     if options.before_checkout and not (options.before and options.clients):
         parser.error("--before-checkout needs --before and --clients")
-    if options.before and (options.delivery or options.tiering or options.work or options.kafka_clients):
+    default_size = next((size for name, size in MEGABYTES.items() if getattr(options, name)), None)
+    options.megabytes = default_size and (options.megabytes or default_size)
+    if options.before and (options.delivery or options.tiering or options.work or default_size):
         parser.error("this comparison measures one build; name it with THALWEG_BIN instead of --before")
     if options.kafka_clients:
         if "fsync" not in options.durability:
             parser.error("--kafka-clients syncs every record; leave out --durability")
         options.durability = ["fsync"]
+    if options.kafka_tools or options.read_cost:
+        if options.durability != durabilities:
+            parser.error("this comparison runs each system with its default durability; leave out --durability")
+        options.durability = [kafka_tools.AS_SHIPPED]
     return options
 
 
@@ -246,10 +259,24 @@ def compare_with_kafka_clients(options: argparse.Namespace) -> int:
     return 0 if ratios else 1
 
 
-def report(
-    systems: list[System], measures: list[Measure], labels: dict[str, dict[str, str]], options: argparse.Namespace
-) -> list[Turn]:
-    """Runs all rounds, and prints a table for each client in `labels`. Returns the turns."""
+def compare_as_shipped(options: argparse.Namespace) -> int:
+    """Measures Thalweg and Kafka with Kafka's tools, or their cost of reading. Returns the exit code."""
+    both: list[System] = [kafka_clients.ThalwegForKafka(), Kafka()]
+    needed: list[Installed] = [*both, clients.Python()]
+    if len(list(built(needed))) < len(needed):
+        return 2
+    systems = [system for system in both if system.name in options.only or options.kafka_tools]
+    loads = kafka_tools.LOADS if options.kafka_tools else read_cost.LOADS
+    measures: list[Measure] = [functools.partial(load.measure, megabytes=options.megabytes) for load in loads]
+    turns = run_rounds(systems, measures, options)
+    labels = {system.name: system.version() for system in systems}
+    figures = kafka_tools.table(turns) if options.kafka_tools else read_cost.table(turns, labels)
+    print(f"\n{' and '.join(labels.values())}, as shipped:\n\n{figures or 'No round has measured all loads.'}")
+    return 0 if figures else 1
+
+
+def run_rounds(systems: list[System], measures: list[Measure], options: argparse.Namespace) -> list[Turn]:
+    """Runs all rounds, and prints the machine and the date. Returns the turns, with those of the results file."""
     turns = []
     if options.results and options.results.exists():
         turns = [Turn.from_json(line) for line in options.results.read_text().splitlines()]
@@ -260,6 +287,14 @@ def report(
                 with options.results.open("a") as results:
                     print(turn.to_json(), file=results)
     print(f"{platform.system()} {platform.release()}, {datetime.date.today()}")
+    return turns
+
+
+def report(
+    systems: list[System], measures: list[Measure], labels: dict[str, dict[str, str]], options: argparse.Namespace
+) -> list[Turn]:
+    """Runs all rounds, and prints a table for each client in `labels`. Returns the turns."""
+    turns = run_rounds(systems, measures, options)
     for durability in options.durability:
         print(f"\n{DURABILITIES[durability]}:")
         for client, rows in labels.items():
@@ -272,7 +307,7 @@ def main() -> int:
     options = arguments()
     for each in (signal.SIGINT, signal.SIGTERM):
         signal.signal(each, end)
-    needed = kafka_clients.disk_bytes(options.megabytes) if options.kafka_clients else FREE_BYTES_MIN
+    needed = kafka_clients.disk_bytes(options.megabytes) if options.megabytes else FREE_BYTES_MIN
     if shutil.disk_usage(options.dir).free < needed:
         say(f"{options.dir} has less than {needed / 1e9:.0f} GB free; --dir names another folder")
         return 2
@@ -285,7 +320,8 @@ def main() -> int:
         return jobs.measure(list(built(queues)), options, say) if list(built([jobs.Program()])) else 2
     if options.restart or (options.before and not options.all and not options.clients):
         return compare_builds(options)
-    return compare_with_kafka_clients(options) if options.kafka_clients else compare_systems(options)
+    others = compare_as_shipped if options.kafka_tools or options.read_cost else compare_systems
+    return compare_with_kafka_clients(options) if options.kafka_clients else others(options)
 
 
 if __name__ == "__main__":

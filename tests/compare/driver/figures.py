@@ -30,7 +30,7 @@ class Turn:
     disk_bytes_per_byte: float | None = None
     ack_ms: tuple[float, float] | None = None
     end_to_end_ms: tuple[float, float] | None = None
-    # The language of the client library.
+    # The language of the client library, or the name of the load.
     client: str = ""
     read_mb_per_s: float = 0
     read_cpu_s_per_gb: float = 0
@@ -38,8 +38,9 @@ class Turn:
     def __str__(self) -> str:
         """For the progress."""
         name = f"{self.client} {self.system}".lstrip()
-        more = f"{self.ack_ms[1]:.1f} ms" if self.ack_ms else f"read at {self.read_mb_per_s:.0f} MB/s"
-        return f"{name}: {self.mb_per_s:.0f} MB/s, {self.cpu_s_per_gb:.1f} CPU-s/GB, {more}"
+        latency = f", {self.ack_ms[1]:.1f} ms" if self.ack_ms else ""
+        reading = f", read at {self.read_mb_per_s:.0f} MB/s" if self.read_mb_per_s else ""
+        return f"{name}: {self.mb_per_s:.0f} MB/s, {self.cpu_s_per_gb:.1f} CPU-s/GB{latency}{reading}"
 
     def to_json(self) -> str:
         """One line, as a results file has it."""

@@ -267,11 +267,12 @@ class WithLoadProgram(System):
         """Starts the program."""
         self.load = self.clients.start("load", command, asks=True)
 
-    def create(self, stream: str) -> None:
-        """Creates it as soon as all servers are there."""
+    def create(self, stream: str, partitions: int | None = None) -> None:
+        """Creates it as soon as all servers are there. Only Kafka's program accepts a number of partitions."""
+        command = f"create {stream} {self.durability} {partitions or ''}".rstrip()
 
         def created() -> bool:
-            self.refusal = self._ask(f"create {stream} {self.durability}").get("error")
+            self.refusal = self._ask(command).get("error")
             return self.refusal is None
 
         try:

@@ -33,6 +33,8 @@ class Options(unittest.TestCase):
             "--all": "needs --before",
             "--before old --work": "THALWEG_BIN",
             "--kafka-clients --durability os": "syncs every record",
+            "--kafka-tools --durability os": "default durability",
+            "--before old --read-cost": "THALWEG_BIN",
             "--clients --restart 5": "not allowed with",
             "--before old --clients --before-checkout /nowhere": "git worktree add",
         }.items():

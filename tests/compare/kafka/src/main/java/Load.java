@@ -72,11 +72,16 @@ final class Load {
             case "create" -> {
                 // With flush.messages=1, a replica syncs each batch before it counts as stored.
                 var flush = words[2].equals("fsync") ? "1" : "" + Long.MAX_VALUE;
-                var settings = Map.of("min.insync.replicas", "2", "flush.messages", flush);
+                Map<String, String> settings = words[2].equals("shipped")
+                        ? Map.of()
+                        : Map.of("min.insync.replicas", "2", "flush.messages", flush);
+                int partitions = words.length > 3 ? Integer.parseInt(words[3]) : shards;
                 try (var admin = Admin.create(Map.of("bootstrap.servers", servers))) {
-                    admin.createTopics(List.of(new NewTopic(topic, shards, (short) 3).configs(settings))).all().get();
+                    admin.createTopics(List.of(new NewTopic(topic, partitions, (short) 3).configs(settings)))
+                            .all()
+                            .get();
                 }
-                awaitLeaders(topic);
+                awaitLeaders(topic, partitions);
                 return "{}";
             }
             case "delete" -> {
@@ -104,8 +109,8 @@ final class Load {
      * Waits until the leader of each partition answers. A broker that refuses a producer's first batch and takes its second
      * one refuses the first for good, as out of order.
      */
-    private void awaitLeaders(String topic) {
-        var partitions = IntStream.range(0, shards).mapToObj(shard -> new TopicPartition(topic, shard)).toList();
+    private void awaitLeaders(String topic, int count) {
+        var partitions = IntStream.range(0, count).mapToObj(shard -> new TopicPartition(topic, shard)).toList();
         Map<String, Object> settings = Map.of("bootstrap.servers", servers);
         try (var consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
             consumer.endOffsets(partitions);
