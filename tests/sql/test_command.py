@@ -145,7 +145,7 @@ def test_the_second_program_typed_directly_is_the_same_command(cluster, orders):
 @pytest.mark.parametrize(
     ("names", "line", "notice"),
     [
-        ("id name net tax", "id,name,tax_eur,net_eur", "its `tax_eur` as the column `net`"),
+        ("id name net tax", "id,name,tax_eur,net_eur", "its field `tax_eur` is mapped to the column `net`"),
         ("name city y", "city,name,2026", "is taken as a row"),
         ("name type note", "name,type,hello", "is taken as a header"),
     ],

@@ -54,8 +54,8 @@ impl<'a> Deletion<'a> {
             && let Ok(client) = self.connect.client()
             && let Ok(preview) = self.preview(&client, self.before).await
         {
-            preview.lost.iter().for_each(|unhandled| tell(&format!("at stake: {unhandled}")));
-            self.tell_dependents("at stake", &client).await;
+            preview.lost.iter().for_each(|unhandled| tell(&format!("may be lost: {unhandled}")));
+            self.tell_dependents("may be lost", &client).await;
         }
     }
 

@@ -165,7 +165,7 @@ promise("it plays every picture across fragments, a gap and failed requests", as
 
 promise("a time of the viewer's day and the bar choose the picture, and the address leads to it", async () => {
   await page.goto("video?stream=door&at=teatime");
-  await page.getByText("is not a time").waitFor();
+  await page.getByText("is not a valid time").waitFor();
   await page.getByLabel("Time").fill(clock(inGap).slice(11));
   await button("Show").click();
   await hasSaid(new RegExp(`^There is no video at ${clock(inGap)}. The next video starts at`));

@@ -31,7 +31,8 @@ Examples:
 pub struct SqlArgs {
     #[command(subcommand)]
     pub command: Option<SqlCommand>,
-    /// One or more SQL statements, separated by `;` [default: those of stdin, or a prompt on a terminal]
+    /// One or more SQL statements, separated by `;` [default: read from standard input, or an interactive prompt on a
+    /// terminal]
     pub query: Option<String>,
     /// Read the statements from this file
     #[arg(short, long, value_name = "FILE", conflicts_with = "query")]

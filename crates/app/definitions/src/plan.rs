@@ -94,8 +94,8 @@ impl Plan {
             }
             if present.loads(*kind) {
                 let text = format!(
-                    "this cluster is a standby, and loads its {} from the other site: apply them there, or here after \
-                     `thalweg standby open`",
+                    "this cluster is a standby, and loads its {} from the other site: apply them to the source \
+                     cluster, or promote this cluster first with `thalweg standby open`",
                     kind.section()
                 );
                 mistakes.push(Mistake::at(entry.line, text));
@@ -111,8 +111,8 @@ impl Plan {
                 Ok(step) => {
                     if step.action == Action::Create && Kind::ALL.iter().any(|kind| kind.section() == name) {
                         plan.remarks.push(format!(
-                            "warning: line {} defines a {kind} `{name}`; if you meant a section, remove the \
-                             indentation",
+                            "warning: line {} defines a {kind} `{name}`; if you meant to start a section, remove \
+                             the indentation",
                             entry.line
                         ));
                     }
@@ -121,7 +121,10 @@ impl Plan {
                         plan.remarks.push(format!("{kind} `{name}` stays paused; `paused: false` resumes it"));
                     }
                     plan.remarks.extend(
-                        entry.unset.iter().map(|unset| format!("{kind} `{name}` keeps its {}", unset.mistake.text)),
+                        entry
+                            .unset
+                            .iter()
+                            .map(|unset| format!("{kind} `{name}` keeps its current value of {}", unset.mistake.text)),
                     );
                     plan.steps.push(step);
                 }
@@ -237,7 +240,7 @@ fn loss(before: &Values, after: &Values) -> Option<&'static str> {
     [
         (falls("retention"), "records that are older than the new retention"),
         (begins_to_drop, "the oldest records beyond the new size"),
-        (falls("hold"), "undelivered records that only the hold keeps"),
+        (falls("hold"), "undelivered records that are retained only because of `hold`"),
         (falls("keep"), "scheduled backups that are older than the new `keep`"),
         (falls("delete_after"), "objects of expired records and deleted streams, sooner than before"),
     ]

@@ -99,7 +99,7 @@ async fn ask(args: SqlArgs) -> anyhow::Result<ExitCode> {
         (None, file) => text_file::read(file.as_deref().unwrap_or(Path::new("-")))?,
     };
     let exit = interruptible(runner.run(&text)).await;
-    thalweg_cli::unread::warn("statements are read from it only if neither a query nor --file is given");
+    thalweg_cli::unread::warn("statements are read from standard input only if neither a query nor --file is given");
     exit
 }
 

@@ -76,7 +76,7 @@ impl Runner {
             let mut query = match self.waiting(self.session.run(statement.clone())).await {
                 Err(SqlError::TooLarge { bytes, .. }) if std::io::stdin().is_terminal() => {
                     let question = format!(
-                        "The query would read about {}; a condition on _time reads less. Type yes to continue: ",
+                        "The query would read about {}; a condition on _time would reduce that. Type yes to continue: ",
                         human::bytes(bytes)
                     );
                     // On a thread of its own, so that Ctrl-C is noticed meanwhile.

@@ -186,7 +186,7 @@ async fn describe(cluster: &Connection, stored: &Stored, format: Format) -> anyh
         ("rows", progress.rows.to_string()),
     ];
     let counts = [
-        ("rows that did not fit", progress.unfit_rows),
+        ("rows that did not fit their columns", progress.unfit_rows),
         ("rows that arrived too late", progress.missed.late_rows),
         ("rows that arrived too early", progress.missed.early_rows),
         ("rows without a time", progress.missed.untimed_rows),

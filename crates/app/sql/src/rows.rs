@@ -142,7 +142,7 @@ impl Rows {
         let header_bytes = if self.projection.has_headers { rows * record.attributes.counted_bytes() } else { 0 };
         if header_bytes > REPEATED_HEADER_BYTES_MAX {
             let number = record.sequence_number;
-            let text = format!("record {number} has {rows} rows, too many to repeat its headers in each");
+            let text = format!("record {number} has {rows} rows, too many to repeat its headers in each row");
             return Err(SqlError::Invalid(format!("{text}: exclude it with a condition on _time, _shard or _key")));
         }
         self.bytes += record.data.len() + header_bytes;

@@ -49,7 +49,7 @@ pub async fn complete(mut schedule: Schedule, engine: &Engine, client: &Client) 
     schedule.timing.check().map_err(SqlError::invalid)?;
     if client.streams().describe(&schedule.into).await?.settings.distribution == Distribution::Auto {
         let why = format!(
-            "`{}` assigns records to shards at random, so rows would lose their order: use another stream",
+            "`{}` assigns records to shards at random, so rows would lose their order: choose another output stream",
             schedule.into
         );
         return Err(SqlError::Invalid(why));

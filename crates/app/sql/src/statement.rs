@@ -55,8 +55,8 @@ impl Figures {
     pub fn notices(&self) -> Vec<String> {
         let unfit = self.unfit_reason.iter().map(|reason| {
             format!(
-                "rows with values that do not fit their columns and were read as null: {} (for example, {}); select \
-                 _error for each reason",
+                "rows with values that do not fit their columns and were read as null: {} (for example, {}); \
+                 select _error to see the reason for each row",
                 self.unfit_rows,
                 visible(reason)
             )

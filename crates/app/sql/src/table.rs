@@ -37,8 +37,8 @@ use crate::{SqlError, TableDefinition};
 
 /// A scan that ends after so many rows reads little, however large the stream is.
 const SMALL_LIMIT_ROWS: usize = 10_000;
-const SKIPPED_SHARDS: &str = "only the shards that the partition keys hash to were read: if producers set explicit \
-     hash keys or choose Kafka partitions, add --no-pushdown to find all their records";
+const SKIPPED_SHARDS: &str = "the query read only the shards that the partition keys hash to: if producers set \
+    explicit hash keys or choose Kafka partitions, add --no-pushdown to find all their records";
 
 #[derive(Clone, Debug)]
 pub(crate) struct StreamTable {

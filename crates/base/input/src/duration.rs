@@ -11,7 +11,7 @@ use crate::number::{Decimal, split_where};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DurationError {
     /// It does not consist of numbers with units.
-    #[error("`{given}` is not a duration; write for example 30s, 5min, 1h 30min or 7d")]
+    #[error("`{given}` is not a valid duration; use a value such as 30s, 5min, 1h 30min or 7d")]
     Form {
         /// What was written.
         given: String,
@@ -23,13 +23,13 @@ pub enum DurationError {
         number: String,
     },
     /// The unit is unknown.
-    #[error("`{unit}` is not a unit of time; use ns, us, ms, s, min, h, days, weeks, months or years")]
+    #[error("`{unit}` is not a valid time unit; use ns, us, ms, s, min, h, days, weeks, months or years")]
     UnknownUnit {
         /// The text in place of the unit.
         unit: String,
     },
     /// The unit is `M`, which is ambiguous.
-    #[error("`{number}M` may mean minutes or months; write {number}min or {number} months")]
+    #[error("`{number}M` is ambiguous: it could mean minutes or months; write {number}min or {number} months")]
     MinutesOrMonths {
         /// The number before it.
         number: String,

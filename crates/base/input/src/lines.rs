@@ -28,7 +28,8 @@ impl std::str::FromStr for SavedAs {
             "bytes" => Ok(SavedAs::Bytes),
             label => Encoding::for_label_no_replacement(label.as_bytes()).map(SavedAs::Encoding).ok_or_else(|| {
                 format!(
-                    "`{given}` is not an encoding; use auto, bytes, or a name such as utf-8, utf-16le or windows-1252"
+                    "`{given}` is not a supported encoding; use auto, bytes, or a name such as utf-8, utf-16le or \
+                     windows-1252"
                 )
             }),
         }

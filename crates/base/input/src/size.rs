@@ -11,7 +11,7 @@ use crate::number::{Decimal, split_where};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SizeError {
     /// It is not a number with a unit of bytes.
-    #[error("`{given}` is not a size; write for example 512, 64KiB or 1MB")]
+    #[error("`{given}` is not a valid size; use a value such as 512, 64KiB or 1MB")]
     Form {
         /// What was written.
         given: String,

@@ -69,7 +69,7 @@ impl Moment {
 pub enum TimeError {
     /// It has none of the accepted forms.
     #[error(
-        "`{given}` is not a time; write for example 12:00, yesterday 3pm, -1h for an hour ago, 2026-12-20, \
+        "`{given}` is not a valid time; use a value such as 12:00, yesterday 3pm, -1h for an hour ago, 2026-12-20, \
          2026-12-20T06:36:38+01:00, 1797744998, oldest or latest"
     )]
     Form {
@@ -86,7 +86,10 @@ pub enum TimeError {
         given: String,
     },
     /// It names a time zone instead of an offset.
-    #[error("`{given}` names a time zone; write its offset from UTC instead, as in 2026-12-20T06:36:38+01:00")]
+    #[error(
+        "`{given}` contains a time zone name, which is not supported; use an offset from UTC instead, as in \
+         2026-12-20T06:36:38+01:00"
+    )]
     Zone {
         /// What was written.
         given: String,

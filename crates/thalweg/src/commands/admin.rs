@@ -41,7 +41,8 @@ pub(crate) enum AdminCommand {
     Recover(recover::RecoverArgs),
     /// Replace all open shards after the disks of all nodes were rolled back to a snapshot
     RolledBack(rolled_back::RolledBackArgs),
-    /// Release held deliveries and triggers, for example after the whole cluster has moved to other addresses
+    /// Resume the deliveries and triggers that the cluster has suspended (held), for example after the whole cluster
+    /// has moved to other addresses
     ConfirmMove(ConfirmMoveArgs),
     /// Make this cluster the owner of its jobs and its backup and tiering locations, displacing any other owner
     #[command(alias = "takeover")]

@@ -133,7 +133,7 @@ impl SetUp {
         let plan = self.plan(client, false).await?;
         if let Some((step, loss)) = plan.steps.iter().find_map(|step| Some((step, step.loss?))) {
             return Err(Failure::usage(format!(
-                "{} would lose {loss}: confirm that with `thalweg apply`",
+                "{} would lose {loss}: to confirm this loss, apply the file with `thalweg apply`",
                 self.position(step)
             ))
             .into());

@@ -34,12 +34,12 @@ pub(crate) enum ConnectionCommand {
     /// Show a connection, without its secret
     #[command(visible_alias = "show")]
     Describe(DescribeArgs),
-    /// Change the settings that are given; a connection with a key needs its secret again, on standard input
+    /// Change the specified settings; if the connection has an access key, pass its secret again on standard input
     #[command(visible_alias = "set", alias = "update")]
     Change(PutArgs),
     /// Create a connection, or replace all its settings
     Put(PutArgs),
-    /// Delete a connection; deliveries that use it wait
+    /// Delete a connection; deliveries that use it stall until it is created again
     Delete(DeleteArgs),
     /// The same as `delete`
     Rm(DeleteArgs),
@@ -54,7 +54,7 @@ Examples:
   thalweg connection create azure --url https://shop.blob.core.windows.net --key-id shop < key.txt
   thalweg connection create logs --url https://logs.example < key.txt")]
 pub(crate) struct PutArgs {
-    /// Its name; deliveries without one use `default`
+    /// Name of the connection; deliveries that do not specify a connection use `default`
     #[arg(value_parser = names::plain)]
     name: String,
     /// The address of the storage or the service, such as http://minio:9000; omit it for Amazon S3
@@ -72,7 +72,7 @@ pub(crate) struct PutArgs {
     /// Instead of an access key: a section in the `outgoing_credentials_file` of the nodes
     #[arg(long, value_name = "NAME", conflicts_with = "key_id")]
     profile: Option<String>,
-    /// Upload without the checksum header, which Google's storage and some others refuse
+    /// Upload without the checksum header, which Google Cloud Storage and some other services reject
     #[arg(long)]
     no_checksums: bool,
     #[command(flatten)]
@@ -139,7 +139,7 @@ pub(super) async fn run(command: ConnectionCommand) -> anyhow::Result<()> {
             for delivery in deliveries.list(None).await.unwrap_or_default() {
                 if delivery.settings.is_some_and(|settings| is_used(&args.name, &settings)) {
                     tell(&format!(
-                        "warning: the delivery `{}` needs it, and waits until it is created again",
+                        "warning: the delivery `{}` needs it, and stalls until the connection is created again",
                         delivery.name
                     ));
                 }
@@ -183,15 +183,16 @@ async fn store(args: PutArgs, storing: Storing) -> anyhow::Result<()> {
     let place = args
         .applied_to(storing.base(&cluster, "connection", &args.name, deliveries.places(), |place| &place.name).await?);
     let has_key_of_nodes = !place.role.is_empty() || !place.profile.is_empty();
-    let secret = match storing {
-        _ if has_key_of_nodes => None,
-        // The cluster neither shows the present secret, nor keeps it for other settings.
-        Storing::Change => {
-            Some(secret::read().context("a change needs the secret again (`put` stores a connection without one)")?)
-        }
-        _ if args.key_id.is_some() => Some(secret::read()?),
-        _ => secret::read_if_given().await?,
-    };
+    let secret =
+        match storing {
+            _ if has_key_of_nodes => None,
+            // The cluster neither shows the present secret, nor keeps it for other settings.
+            Storing::Change => Some(secret::read().context(
+                "a change needs the secret again (to remove the secret instead, use `thalweg connection put`)",
+            )?),
+            _ if args.key_id.is_some() => Some(secret::read()?),
+            _ => secret::read_if_given().await?,
+        };
     if secret.is_some() && place.key_id.is_empty() && place.endpoint.is_empty() {
         return Err(
             Failure::usage("the secret on standard input needs --key-id for storage, or --url for a service").into()
@@ -205,7 +206,7 @@ async fn store(args: PutArgs, storing: Storing) -> anyhow::Result<()> {
     if has_key_of_nodes {
         unread::warn("a connection with a role or a profile has no secret");
     } else if secret.is_none() {
-        tell(&format!("the connection `{}` has no secret, because standard input had none", args.name));
+        tell(&format!("the connection `{}` has no secret, because none was passed on standard input", args.name));
     }
     show(&[place], args.output.format())
 }

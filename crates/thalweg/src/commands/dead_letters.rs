@@ -46,7 +46,7 @@ pub(crate) struct StreamArgs {
 /// Arguments of `thalweg dead-letters ls`.
 #[derive(Args, Debug)]
 pub(crate) struct LsArgs {
-    /// The dead-letter stream [default: those of all triggers, one after the other]
+    /// The dead-letter stream [default: the dead-letter streams of all triggers]
     stream: Option<StreamArg>,
     /// Maximum number of dead letters to list
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
@@ -68,7 +68,8 @@ pub(crate) struct PutBackArgs {
     /// Send this trigger's dead letters directly to its receiver; no other reader receives them
     #[arg(long, value_name = "NAME", value_parser = names::plain, conflicts_with_all = ["to", "trust", "skip"])]
     trigger: Option<String>,
-    /// Allow reading and writing this stream even though it lacks the group or trigger that the dead letters refer to
+    /// Allow reading from and writing to this stream even if the group or trigger that the dead letters refer to does
+    /// not exist on it
     #[arg(long, value_name = "STREAM", value_delimiter = ',')]
     trust: Vec<StreamArg>,
     /// Skip the dead letters that refer to this stream; they are no longer pending afterwards

@@ -47,12 +47,12 @@ pub(crate) enum DeliverCommand {
     /// Show a delivery's settings, state and lag
     #[command(visible_alias = "show")]
     Describe(NameArgs),
-    /// Show the names that objects would get, or what a table lacks; nothing is written
+    /// Dry run: show the object names that a delivery would use, or any problems with its table
     Preview(Box<PreviewArgs>),
     /// Change where a delivery writes to, and how
     #[command(visible_alias = "set", alias = "update")]
     Change(Box<ChangeArgs>),
-    /// Deliver what has arrived so far, without waiting for more
+    /// Deliver all buffered records now, without waiting for more
     Flush(NameArgs),
     /// Stop a delivery until it is resumed; it keeps its position
     Pause(NameArgs),
@@ -63,7 +63,8 @@ pub(crate) enum DeliverCommand {
         /// For a table: skip the records that it already contains, for example after a database restore
         #[arg(long)]
         only_missing: bool,
-        /// With --only-missing: the table was replaced by a complete copy, so skip the records that the old table had
+        /// With --only-missing: skip the records that were written to the old table. Use this after you replace the
+        /// table with a complete copy
         #[arg(long, requires = "only_missing")]
         keep_positions: bool,
         #[command(flatten)]
@@ -71,7 +72,7 @@ pub(crate) enum DeliverCommand {
     },
     /// Retry the records in the error output
     Retry(NameArgs),
-    /// Deliver what has arrived, and delete the delivery; its output is kept
+    /// Deliver the pending records, and then delete the delivery; its output is kept
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
@@ -89,10 +90,11 @@ pub(crate) struct SettingsArgs {
     /// [default: lines]
     #[arg(long)]
     format: Option<String>,
-    /// The columns of Parquet or of a new table, such as "customer string, total decimal(10,2)" [default: those of the records]
+    /// The columns of the Parquet files or of a new table, such as "customer string, total decimal(10,2)" [default:
+    /// those of the records]
     #[arg(long, value_name = "COLUMNS")]
     columns: Option<String>,
-    /// A schema with the columns of Parquet: see `thalweg schema`
+    /// A stored schema that defines the columns of the Parquet files: see `thalweg schema`
     #[arg(long, value_name = "DB/TABLE", conflicts_with = "columns")]
     schema: Option<String>,
     /// none, gzip, zstd, snappy, hadoop-snappy or zip [default: none]
@@ -108,19 +110,22 @@ pub(crate) struct SettingsArgs {
     /// [default: errors/NAME/]
     #[arg(long, value_name = "PREFIX")]
     errors: Option<String>,
-    /// For a service or a table: the connection of the bucket in --errors [default: default]
+    /// If the destination is a service or a table: the connection to use for the --errors bucket [default: default]
     #[arg(long = "errors-connection", visible_alias = "errors-place", value_name = "NAME", value_parser = names::plain)]
     errors_place: Option<String>,
     /// The time zone for object names, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
-    /// A value in JSON records for the prefix, such as customer=.customer.id for !{partitionKeyFromQuery:customer}
+    /// Extract a value from each JSON record for use in the prefix. For example, customer=.customer.id defines
+    /// !{partitionKeyFromQuery:customer}
     #[arg(long, value_name = "NAME=PATH", value_parser = partition)]
     partition_by: Vec<(String, String)>,
-    /// Decompress records first: auto (gzip, zstd and plain ones), or gzip (others go to the error output); "" for neither
+    /// Decompress records first: `auto` accepts gzip, zstd and uncompressed records; `gzip` sends all other records to
+    /// the error output; "" turns this off
     #[arg(long, value_name = "KIND")]
     decompress: Option<String>,
-    /// With cloudwatch-logs, each message in a decompressed record becomes a record; "" for none
+    /// Use `cloudwatch-logs` to turn each log message in a decompressed record into a separate record; "" turns this
+    /// off
     #[arg(long, value_name = "KIND")]
     extract: Option<String>,
     /// Split records: json (between values), lines, or base64:DELIMITER; "" for none
@@ -132,7 +137,8 @@ pub(crate) struct SettingsArgs {
     /// How many times a failed function call is retried before its records go to the error output [default: 3]
     #[arg(long, value_name = "N")]
     function_retries: Option<u32>,
-    /// How long undelivered records are kept beyond the retention period, such as 7d [default: no longer]
+    /// How long undelivered records are kept beyond the retention period, such as 7d. By default, they expire with the
+    /// retention period [default: no longer]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     hold: Option<Duration>,
     /// The file extension of objects, such as .jsonl.gz
@@ -232,7 +238,7 @@ pub(crate) struct CreateArgs {
     /// iceberg+https://CATALOG/NAMESPACE.TABLE
     #[arg(long, value_name = "URL")]
     to: String,
-    /// For a table: skip the records that the deleted delivery of this name has written to it
+    /// For a table: continue from a deleted delivery with this name, and skip the records that it wrote to the table
     #[arg(long, value_name = "NAME", value_parser = names::plain)]
     continue_from: Option<String>,
     #[command(flatten)]
@@ -244,7 +250,7 @@ pub(crate) struct CreateArgs {
 /// Arguments of `thalweg deliver preview`.
 #[derive(Args, Debug)]
 pub(crate) struct PreviewArgs {
-    /// The name of the delivery; without --stream and --to, one that exists
+    /// The name of the delivery; without --stream and --to, the delivery must already exist
     #[arg(value_parser = names::plain, default_value = "NAME")]
     name: String,
     /// The stream
@@ -429,7 +435,7 @@ async fn seek_missing(args: SeekArgs, keep_positions: bool) -> anyhow::Result<()
     if !keep_positions && let Ok(described) = job::description::<Delivery>(&cluster, &job.name).await {
         table::tell_existing_rows(&table::check_delivery(&cluster, &described.delivery.unwrap_or_default()).await?);
     }
-    let effect = "it skips only the records that the table's positions cover";
+    let effect = "it skips only the records that are already delivered according to the positions stored in the table";
     confirm::by_typing("move the delivery", &job.name, effect, yes)?;
     // The time that the user takes to confirm does not count towards --timeout.
     let cluster = if yes { cluster } else { job.connect.open()? };
@@ -442,8 +448,9 @@ async fn seek_missing(args: SeekArgs, keep_positions: bool) -> anyhow::Result<()
     };
     let moved = cluster.change(format!("moving `{}`", job.name), LOOK, seeking).await?;
     tell(
-        "the delivery skips only the records that the table's positions cover, if it has any; earlier gaps are not filled. If \
-         the table has lost rows that `retry` wrote, their records are back in the error output: run `flush`, then `retry`",
+        "the delivery skips only the records that are already delivered according to the positions stored in the \
+         table, if any; earlier gaps are not filled. If the table has lost rows that `retry` wrote, their records \
+         are back in the error output: run `thalweg deliver flush`, then `thalweg deliver retry`",
     );
     show::deliveries(&[moved], None, job.output.format())
 }
@@ -472,13 +479,14 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
     }
     if skipped > 0 {
         tell(&format!(
-            "objects skipped: {skipped}. They may belong to a deleted delivery of this name. To retry them, both your \
-             access key and the one that created the delivery must cover all streams"
+            "objects skipped: {skipped}. They may belong to a deleted delivery of this name. To retry them, both \
+             your access key and the one that created the delivery must have access to all streams"
         ));
     }
     if skipped_records > 0 {
         tell(&format!(
-            "records removed without a row: {skipped_records}. The current options, such as --where, skip them"
+            "records removed without a row: {skipped_records}. They were removed from the error output, because \
+             the delivery's current options, such as --where, skip them"
         ));
     }
     if superseded > 0 {
@@ -489,8 +497,8 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
     }
     if waiting > 0 {
         tell(&format!(
-            "warning: records postponed: {waiting}. The delivery has not reached them again yet: run `flush`, then \
-             `retry`"
+            "warning: records postponed: {waiting}. The delivery may still reprocess them from the stream: run \
+             `thalweg deliver flush`, then `thalweg deliver retry`"
         ));
     }
     let object = serde_json::json!({
@@ -539,7 +547,7 @@ async fn flush(cluster: &Connection, name: &str, timeout: Option<Duration>) -> a
         }
         last_problem.clone_from(&problem);
         if let Some(problem) = problem.filter(|_| !has_warned && began.elapsed() >= FLUSH_SILENCE) {
-            table::tell_problems(&[format!("`{name}` keeps trying: {problem}")]);
+            table::tell_problems(&[format!("`{name}` is still retrying: {problem}")]);
             has_warned = true;
         }
         tokio::time::sleep(FLUSH_INTERVAL).await;

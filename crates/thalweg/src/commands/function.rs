@@ -84,7 +84,8 @@ Examples:
 pub(crate) struct PutArgs {
     #[command(flatten)]
     function: NameArgs,
-    /// URL of the function's Runtime Interface Emulator [default: its runtimes ask the cluster for invocations]
+    /// URL of the function's Runtime Interface Emulator. If omitted, the function's runtimes poll the cluster [default:
+    /// its runtimes ask the cluster for invocations]
     #[arg(long, value_parser = names::plain)]
     url: Option<String>,
     /// Maximum number of concurrent calls to --url, up to 256 [default: 1]

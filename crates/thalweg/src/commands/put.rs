@@ -59,10 +59,10 @@ const SEPARATOR_DEFAULT: &str = ":";
 /// Arguments of `thalweg put`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The hash of a record's key selects the shard; records with the same key keep their order.
+The partition key's hash selects the shard; records with the same partition key stay in order.
 A line ends with LF or CR LF. A byte-order mark is not part of the first line, and UTF-16
 becomes UTF-8; all other bytes are kept. @PATH writes a whole file unchanged.
-An empty line is an empty record; if the key comes from the line, it is skipped.
+An empty line is an empty record, but is skipped if the partition key comes from the line.
 The command stops at the first invalid record, after writing the records before it.
 Examples:
   thalweg put orders hello world --key k     two records
@@ -98,7 +98,7 @@ pub(crate) struct PutArgs {
     /// The partition key of all records
     #[arg(long, short, value_name = "KEY", conflicts_with = "key_from")]
     key: Option<String>,
-    /// Where each record's key comes from
+    /// Where each record's partition key comes from
     #[arg(long, value_enum, default_value_t = KeyFrom::Random)]
     key_from: KeyFrom,
     /// Separator between key and data for `--key-from prefix`; `\t` is a tab
@@ -149,7 +149,7 @@ pub(crate) async fn run(args: PutArgs) -> anyhow::Result<()> {
     };
     let doing = format!("writing to `{}`", args.stream);
     connection.attend(doing, write(connection.watcher(), args, attributes, &mut signals)).await?;
-    unread::warn("the records came from arguments or files; use `--file -` to read it");
+    unread::warn("the records came from arguments or files; use `--file -` to read standard input too");
     Ok(())
 }
 

@@ -124,8 +124,8 @@ impl Job for QueueSummary {
     const KIND: ReaderKind = ReaderKind::Queue;
     const NOUN: &str = "queue";
     const LOOK: &str = LOOK;
-    const SEEK_EFFECT: &str = "workers will receive all records after the new position again, and none before it; \
-        dead letters will be discarded";
+    const SEEK_EFFECT: &str = "all records after the new position will be delivered to workers again, and records \
+        before it will be skipped; dead letters will be discarded";
     const DELETE_EFFECT: &str = "its acknowledgements and dead letters will be lost";
     const LOSS: fn(String) -> LossSubject = LossSubject::Queue;
     const PRINT_LIST: job::PrintList<Self> = show::queues;

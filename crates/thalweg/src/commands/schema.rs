@@ -29,7 +29,7 @@ pub(crate) enum SchemaCommand {
     Describe(DescribeArgs),
     /// The same as `describe`
     Show(DescribeArgs),
-    /// Replace the columns of a schema; deliveries that use it get them for their next objects
+    /// Replace the columns of a schema; deliveries that use the schema apply the new columns to their next objects
     #[command(visible_alias = "set", alias = "update")]
     Change(PutArgs),
     /// Create a schema, or replace it

@@ -102,7 +102,8 @@ impl Job for Trigger {
     const KIND: ReaderKind = ReaderKind::Trigger;
     const NOUN: &str = "trigger";
     const LOOK: &str = LOOK;
-    const SEEK_EFFECT: &str = "all records after the new position will be sent again, and none before it";
+    const SEEK_EFFECT: &str = "all records after the new position will be sent again, and records before it will be \
+        skipped";
     const DELETE_EFFECT: &str = "its position and its secret will be lost";
     const LOSS: fn(String) -> LossSubject = LossSubject::Trigger;
     const PRINT_LIST: job::PrintList<Self> = show::triggers;

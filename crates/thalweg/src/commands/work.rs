@@ -101,7 +101,8 @@ pub(crate) struct WorkArgs {
         conflicts_with_all = ["group", "member", "dead_letters", "max_age"])]
     queue: Option<String>,
     /// A stable member name, unique in the group, so that the worker gets its shards back after a restart. The default
-    /// name has a random suffix [default: the host's name and the number of the process]
+    /// name consists of the host name, the process ID and a random suffix [default: the host's name and the number of
+    /// the process]
     #[arg(long, value_name = "NAME", value_parser = names::plain)]
     member: Option<String>,
     #[arg(long, value_name = "POSITION", default_value = "trim-horizon", allow_hyphen_values = true,
@@ -115,8 +116,8 @@ pub(crate) struct WorkArgs {
     /// Start the handler once per record, and use its exit code as the result
     #[arg(long)]
     each: bool,
-    /// The line with which a long-running handler acknowledges a record, such as ACK. Recommended: without it, any line
-    /// on the handler's standard output does
+    /// The line with which a long-running handler acknowledges a record, such as ACK. Recommended: without this option,
+    /// every line on the handler's standard output acknowledges a record
     #[arg(long, value_name = "LINE", value_parser = output_lines::parse_ack, conflicts_with = "each")]
     ack: Option<String>,
     /// With --queue or --each: kill the handler and fail the record after this long; 0 for no limit [default: that of
@@ -259,8 +260,8 @@ fn surplus_line() -> Failure {
 
 fn failed_after_answer(status: ExitStatus) -> String {
     format!(
-        "the handler ended ({status}) after its last line. Unless you use --ack or --each, a log message on standard \
-         output may have acknowledged a record that was not processed"
+        "the handler ended ({status}) after its last line of output. Unless you use --ack or --each, a log message \
+         on standard output may have acknowledged a record that was not processed"
     )
 }
 

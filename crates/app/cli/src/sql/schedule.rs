@@ -66,7 +66,8 @@ pub struct CreateArgs {
     /// The length of a window; a value greater than --every gives sliding windows [default: as --every]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     pub over: Option<Duration>,
-    /// The event time column that assigns records to windows; requires --delay [default: their arrival]
+    /// The event time column that assigns records to windows; requires --delay. If omitted, the arrival time of each
+    /// record is used [default: their arrival]
     #[arg(long, value_name = "COLUMN")]
     pub by: Option<String>,
     /// How long a window waits for late records when --by is used

@@ -110,7 +110,7 @@ impl Reader<'_> {
         for (name, member) in
             self.members(node, &format!("write its settings indented below it, such as `{}: …`", settings[0].name))
         {
-            match find(name, "setting here", settings, |setting| setting.name) {
+            match find(name, "setting at this level", settings, |setting| setting.name) {
                 Ok(Setting { name, .. }) if values.get(name).is_some() => {
                     self.mistakes.push(Mistake::at(member.line, format!("`{name}` is specified twice")));
                 }

@@ -47,7 +47,9 @@ pub(super) fn parse(text: &str) -> Result<Vec<Node>, Mistake> {
     builder.nodes(0).map_err(|mistake| {
         let mut near = (1..).zip(text.lines()).take(mistake.line).skip(mistake.line.saturating_sub(2));
         let odd = near.find(|(_, line)| line.contains('\u{a0}'));
-        odd.map_or(mistake, |(line, _)| Mistake::at(line, "this line has a no-break space: use a plain one"))
+        odd.map_or(mistake, |(line, _)| {
+            Mistake::at(line, "this line has a no-break space (U+00A0): replace it with an ordinary space")
+        })
     })
 }
 
@@ -57,7 +59,7 @@ impl Builder<'_> {
         let mut nodes = Vec::new();
         while let Some(event) = self.parser.next() {
             let (event, span) = event.map_err(|error| {
-                let remedy = "indent with spaces, and put a value with `: `, `#`, `{` or `!` in quotes";
+                let remedy = "indent with spaces, and quote any value that contains `: `, `#`, `{` or `!`";
                 Mistake::at(error.marker().line(), format!("invalid YAML ({}): {remedy}", visible(error.info())))
             })?;
             let line = span.start.line();

@@ -31,9 +31,13 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         (
             changes && has("key_id") && !has("secret"),
             "key_id",
-            "a key needs `secret: {env: VARIABLE}` or `secret: {file: PATH}`",
+            "`key_id` needs `secret: {env: VARIABLE}` or `secret: {file: PATH}`",
         ),
-        (changes && after["secret"] == MASK, "secret", "changing it requires its secret: set that variable"),
+        (
+            changes && after["secret"] == MASK,
+            "secret",
+            "changing a connection requires its secret: set the environment variable that `secret` refers to",
+        ),
         (
             ["secret", "role", "profile"].into_iter().filter(|setting| has(setting)).count() > 1,
             "role",

@@ -36,7 +36,7 @@ pub(super) fn stream(given: &str) -> Result<StreamName, ApplyError> {
 
 /// Takes `STREAM/NAME` apart.
 pub(super) fn in_stream(given: &str) -> Result<(StreamName, String), ApplyError> {
-    let alone = || ApplyError::Invalid(format!("name it with its stream, as in `orders/{}`", visible(given)));
+    let alone = || ApplyError::Invalid(format!("the name must include the stream, as in `orders/{}`", visible(given)));
     let (of, own) = given.split_once('/').ok_or_else(alone)?;
     Ok((stream(of)?, name(own).map_err(ApplyError::Invalid)?))
 }

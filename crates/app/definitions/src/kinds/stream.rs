@@ -110,7 +110,7 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         (
             !after["asked_retention_hours"].is_null() && (!is_video || hours(after) != Some(RETENTION_HOURS_MIN)),
             "asked_retention_hours",
-            "`asked_retention_hours` is only for a video stream with a `retention` of 24h",
+            "`asked_retention_hours` is valid only for a video stream with a `retention` of 24h",
         ),
         (is_video && after["shards"].count() > Some(1), "shards", "a video stream must have exactly one shard"),
         (is_video && is_topic, "partitions", "a video stream cannot have partitions"),
@@ -154,8 +154,8 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         (
             !is_unlimited && kafka.forbids_deletion(),
             "retention",
-            "the topic's `cleanup.policy` lacks `delete`, so its retention is unlimited: leave `retention` out, or set \
-             `cleanup.policy: compact,delete` under `kafka_settings`",
+            "the topic's `cleanup.policy` does not include `delete`, so its retention is unlimited: omit \
+             `retention`, or set `cleanup.policy: compact,delete` under `kafka_settings`",
         ),
         (
             after["keep_local"].as_u64().is_some_and(|millis| !storage::is_duration(millis)),
@@ -165,7 +165,8 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         (
             !after["keep_local"].is_null() && after["when_full"] != "refuse",
             "when_full",
-            "a stream with `keep_local` cannot drop its oldest records, because those take no disk space",
+            "a stream with `keep_local` cannot drop its oldest records, because they are in tiered storage and use \
+             no local disk space",
         ),
         (after["max_record_size"] == 0, "max_record_size", "`max_record_size` must be above 0"),
         (after["when_full"] != "refuse" && after["max_size"].is_null(), "when_full", "`when_full` needs `max_size`"),

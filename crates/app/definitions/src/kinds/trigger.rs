@@ -74,7 +74,11 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
             "url",
             "a webhook cannot become a function, nor the reverse: use a new name",
         ),
-        (has("url") && !has("secret"), "url", "its calls are signed: add `secret: {env: VARIABLE}`"),
+        (
+            has("url") && !has("secret"),
+            "url",
+            "webhook calls are signed, so a secret is required: add `secret: {env: VARIABLE}`",
+        ),
         (
             has("function") && (has("secret") || has("headers")),
             "function",
@@ -83,7 +87,7 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         (
             !secret.is_empty() && !secret.starts_with("whsec_"),
             "secret",
-            "generate its secret with `echo whsec_$(openssl rand -base64 32)`",
+            "the secret must start with `whsec_`: generate one with `echo whsec_$(openssl rand -base64 32)`",
         ),
         (
             !has("dead_letters") && (has("retries") || has("max_age")),
@@ -93,7 +97,7 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         (
             moves_headers(before, after) && keeps_header,
             "headers",
-            "changing the host requires the headers again: set their variables",
+            "changing the host requires the headers again: set the environment variables that `headers` refers to",
         ),
     ])
 }

@@ -132,8 +132,8 @@ fn check(expression: &Expr) -> Result<()> {
         _ => matches!(step, LogicalPlan::Limit(_)) || is_total(step),
     };
     if rows.exists(|step| Ok(needs_all_rows(step) && is_correlated(step)))? {
-        let why = "this correlated subquery is not supported, because of its LIMIT, OFFSET, DISTINCT ON, window or \
-                   aggregate: use a join, or compare with (SELECT count(*) …)";
+        let why = "this correlated subquery is not supported, because it uses LIMIT, OFFSET, DISTINCT ON, a window \
+             function or an aggregate: use a join, or compare with (SELECT count(*) …)";
         return Err(SqlError::invalid(why).into());
     }
     Ok(())

@@ -116,7 +116,11 @@ impl Facts<'_> {
         let needed = lost.filter(|(object, until)| bounds.overlaps(*object.times.start(), until.minus_ms(1)));
         let Some((object, until)) = needed.max_by_key(|(_, until)| *until) else { return Ok(()) };
         let why = format!("the object `{}` {}", visible(&object.path), object.why);
-        Err(self.incomplete(&why, until, "move such objects elsewhere to query without their records"))
+        Err(self.incomplete(
+            &why,
+            until,
+            "move such objects out of the destination to run the query without their records",
+        ))
     }
 
     /// A lifecycle rule deletes old objects too, so only an empty or a changed destination is an error.
@@ -128,7 +132,11 @@ impl Facts<'_> {
             return Ok(());
         }
         let why = format!("{} delivered records are not in any object at the destination", self.missing());
-        Err(self.incomplete(&why, until, "copy the objects of an earlier destination there, or check --archive-dir"))
+        Err(self.incomplete(
+            &why,
+            until,
+            "copy the objects from the delivery's earlier destination to the current one, or check --archive-dir",
+        ))
     }
 
     fn incomplete(&self, why: &str, until: UnixMillis, remedy: &str) -> SqlError {
@@ -156,7 +164,8 @@ impl Facts<'_> {
         if needs_dropped && self.oldest_undelivered.is_some_and(|oldest| oldest < self.dropped_until) {
             lacks.push(format!("records that are about to expire (`thalweg deliver flush {name}`)"));
         }
-        let notice = |what| format!("the archive of `{name}` lacks {what}; the history may lack them too");
+        let notice =
+            |what| format!("the archive of `{name}` lacks {what}; they may also be missing from the history table");
         let mut notices: Vec<_> = lacks.into_iter().map(notice).collect();
         if needs_dropped && self.has_partial_counts() {
             notices.push(format!(
@@ -169,8 +178,8 @@ impl Facts<'_> {
             self.survey.orphan.as_ref().filter(|it| needs_dropped || written(it) < self.stream_created)
         {
             notices.push(format!(
-                "objects of a deleted delivery were skipped, such as `{}`: to include them, replace that delivery's \
-                 name with `{name}` in the object names",
+                "objects of a deleted delivery were skipped, such as `{}`: to include them, rename the objects so \
+                 that they contain `{name}` instead of the deleted delivery's name",
                 visible(orphan.location.as_ref())
             ));
         }

@@ -251,7 +251,7 @@ impl Rule {
             }
             Rule::SearchPath => match items.find(|schema| matches!(*schema, "public" | "history")) {
                 Some("public") => Ok(value.to_owned()),
-                _ => Err("public, and qualify other tables, as in history.orders".to_owned()),
+                _ => Err("public, and qualify other tables with their schema, as in history.orders".to_owned()),
             },
         }
     }

@@ -75,7 +75,8 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<()> {
         }
         if !replicas_fit && left.replicas_left > 0 {
             tell(&format!(
-                "too few other nodes to hold every replica: node {node} keeps its replicas but leads no shard"
+                "too few other nodes to hold every replica: node {node} keeps its replicas, but is no longer the \
+                 leader of any shard"
             ));
         }
         let state = match (left.leaders_left, left.replicas_left) {

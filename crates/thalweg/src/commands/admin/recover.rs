@@ -69,7 +69,7 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<()> {
 fn show(plan: &Recovery, args: &RecoverArgs) -> anyhow::Result<()> {
     let disks: Vec<(String, String)> =
         plan.disks.iter().map(|disk| (format!("node {}", disk.node), describe(disk, plan))).collect();
-    let doubts = if plan.doubts.is_empty() { "nothing known".to_owned() } else { plan.doubts.join("\n") };
+    let doubts = if plan.doubts.is_empty() { "no known losses".to_owned() } else { plan.doubts.join("\n") };
     let mut facts: Vec<(&str, String)> = disks.iter().map(|(name, text)| (&**name, text.clone())).collect();
     facts.extend([
         ("surviving nodes", nodes(&plan.survivors)),
@@ -112,7 +112,9 @@ fn describe(disk: &RecoveryDisk, plan: &Recovery) -> String {
         controller_end.map(|(term, index)| format!("the controller's log ends at entry {index} of term {term}")),
     );
     parts.extend(fence.as_ref().map(|why| format!("it {why}")));
-    parts.push(format!("{shards} shard replicas, {fenced_shards} of them in doubt"));
+    parts.push(format!(
+        "{shards} shard replicas, {fenced_shards} of them in doubt (they may lack entries, so they cannot vote)"
+    ));
     if *newer_shards > 0 {
         parts.push(format!("the newest entries of {newer_shards} shards exist only on this node, and would be lost"));
     }

@@ -21,10 +21,10 @@ const CONFIRMATION: &str = "rolled-back";
 /// Arguments of `thalweg admin rolled-back`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-After a rollback, shards would reuse the sequence numbers and Kafka offsets of the lost records, and a consumer that \
-keeps its position outside the cluster would skip the new records. The cluster cannot detect a rollback by itself. \
-Run this command when the nodes have started, before producers reconnect. It closes every open shard and gives it a \
-child with the same range. No record is deleted, and the streams keep serving.
+After a rollback, shards would reuse the sequence numbers and Kafka offsets of the lost records, and a consumer \
+that keeps its position outside the cluster would skip the new records. The cluster cannot detect a rollback by \
+itself. Run this command when the nodes have started, before producers reconnect. It closes every open shard and \
+replaces it with a child shard that has the same hash key range. No record is deleted, and the streams keep serving.
 
 The cluster completes the work even if the command is interrupted. Running it again is safe, and replaces all open \
 shards once more. It does not take over any backup or tiering location: `thalweg status` shows if that is needed.")]
@@ -50,8 +50,8 @@ pub(super) async fn run(args: RolledBackArgs) -> anyhow::Result<()> {
         None => "jump to offsets above 10^15".to_owned(),
     };
     let question = format!(
-        "This will close every open shard of the cluster and give it a child. Topics will {offsets}, which cannot be \
-         undone. Type `{CONFIRMATION}` to confirm: "
+        "This will close every open shard of the cluster and replace it with a child shard. Topics will {offsets}, \
+         which cannot be undone. Type `{CONFIRMATION}` to confirm: "
     );
     confirm::by_word("replace all open shards", &question, CONFIRMATION, args.yes)?;
     let connection = args.connect.open()?;

@@ -24,7 +24,8 @@ use crate::output::{Listing, tell};
 pub(crate) struct RestoreArgs {
     #[arg(value_name = "PLACE", help = PLACE_HELP)]
     place: Location,
-    /// The backup ID [default: the newest of all streams; with --stream, the newest that has it]
+    /// The backup ID [default: the newest backup of all streams; with --stream, the newest backup that contains that
+    /// stream]
     backup: Option<String>,
     /// Restore only this stream
     #[arg(long, value_name = "NAME")]

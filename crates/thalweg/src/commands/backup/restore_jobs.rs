@@ -78,8 +78,8 @@ impl Jobs {
         self.resources.iter().for_each(|used| tell(&format!("not restored: {} `{}`", used.noun(), used.name())));
         if !self.is_empty() {
             tell(
-                "create them again, or use --with-jobs to restore them paused and at their saved positions; if a \
-                 stream has already been restored, delete it first",
+                "create them again, or use --with-jobs to restore them paused and at their saved positions; \
+                 --with-jobs requires that you first delete any stream that has already been restored",
             );
         }
     }
@@ -113,7 +113,7 @@ impl Jobs {
         }
         listing.print(format)?;
         for Row { kind, name, to_do, .. } in &rows {
-            to_do.iter().for_each(|step| tell(&format!("left to do for {kind} `{name}`: {}", visible(step))));
+            to_do.iter().for_each(|step| tell(&format!("manual step for {kind} `{name}`: {}", visible(step))));
         }
         match rows.iter().filter(|row| row.result == MISSING).count() {
             0 => Ok(()),
@@ -152,7 +152,7 @@ pub(crate) async fn tell_what_jobs_need(client: &Client) -> anyhow::Result<()> {
             put_command(&used, used.lacks_secret()).filter(|_| used.lacks_secret() || used.masked_address().is_some())
         {
             tell(&format!(
-                "left to do for {} `{}`: set the secrets that backups do not store: {}",
+                "manual step for {} `{}`: set the secrets that backups do not store: {}",
                 used.noun(),
                 used.name(),
                 visible(&command)
@@ -162,10 +162,10 @@ pub(crate) async fn tell_what_jobs_need(client: &Client) -> anyhow::Result<()> {
     for saved in &all {
         let Some(job) = &saved.group.job else { continue };
         let mut to_do = secrets_to_set(job.kind, name(saved), &job.settings(), job.masked_address(), saved.had_secret);
-        to_do.push(format!("when the original has stopped: thalweg {} resume {}", job.kind, name(saved)));
+        to_do.push(format!("after the original job has stopped, run: thalweg {} resume {}", job.kind, name(saved)));
         to_do
             .iter()
-            .for_each(|step| tell(&format!("left to do for {} `{}`: {}", noun(saved), name(saved), visible(step))));
+            .for_each(|step| tell(&format!("manual step for {} `{}`: {}", noun(saved), name(saved), visible(step))));
     }
     Ok(())
 }
@@ -238,7 +238,7 @@ async fn job_row(
         true => {
             format!("it was already paused when the backup was made; to start it: thalweg {} resume {name}", job.kind)
         }
-        false => format!("when the original has stopped: thalweg {} resume {name}", job.kind),
+        false => format!("after the original job has stopped, run: thalweg {} resume {name}", job.kind),
     });
     row("paused", to_do)
 }

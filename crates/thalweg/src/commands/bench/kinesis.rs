@@ -137,9 +137,9 @@ pub(super) struct PutArgs {
     #[arg(long, value_name = "N", default_value_t = BATCH_RECORDS_MAX, help_heading = "Kinesis API")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(BATCH_RECORDS_MAX)))]
     batch_records: u32,
-    /// Program that sends the requests with an AWS SDK, instead of the built-in client; the SDK chooses
-    /// the format of the bodies. tests/clients/load has such programs and describes their interface;
-    /// `make bench` accepts `rust` and `java` for them
+    /// Program that sends the requests with an AWS SDK, instead of the built-in client; the SDK chooses the format of
+    /// the bodies. See tests/clients/load for example programs and their interface; `make bench` accepts `rust` and
+    /// `java` as their names
     #[arg(long, value_name = "PROGRAM", conflicts_with = "format", help_heading = "Kinesis API")]
     client: Option<PathBuf>,
 }

@@ -166,7 +166,7 @@ impl Report {
         self.set("native", json!({ "cpu_s_per_gb": rounded(without), "mb_per_s": rounded(native_mb_per_s) }));
         self.set("front_alone_cpu_s_per_gb", rounded(alone));
         self.fact("native API", format!("{without:.2} CPU-s/GB at {native_mb_per_s:.1} MB/s"));
-        self.fact("front alone", format!("{alone:.2} CPU-s/GB"));
+        self.fact("API overhead", format!("{alone:.2} CPU-s/GB"));
         alone
     }
 
@@ -199,8 +199,8 @@ impl Report {
         self.fact(
             "server disk",
             format!(
-                "{device} bytes per byte and replica reached the device, from all processes \
-                 ({accounted:.2} accounted to the servers, whole folios)"
+                "write amplification per replica: {device} at the device, from all processes ({accounted:.2} \
+                 accounted to the servers, counting whole page cache folios)"
             ),
         );
         self.fact("server memory", format!("{} in {processes} processes", human::bytes(usage.resident_bytes)));

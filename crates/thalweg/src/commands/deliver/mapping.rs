@@ -28,26 +28,26 @@ pub(super) struct MappingArgs {
     /// Unwrap change events: debezium or dms
     #[arg(long, value_name = "KIND", help_heading = MAPPING)]
     change_events: Option<String>,
-    /// With delete, a Kafka tombstone deletes the row of its key
+    /// How to handle Kafka tombstones: `delete` deletes the row with the tombstone's key
     #[arg(long, value_name = "ACTION", help_heading = MAPPING)]
     tombstones: Option<String>,
     /// Deliver only the records that match this SQL condition, such as "total > 100"
     #[arg(long = "where", value_name = "CONDITION", help_heading = MAPPING)]
     filter: Option<String>,
-    /// Fill a column from a field, a header or the key, such as city=address.city; repeatable. `change` keeps the
-    /// rules for other columns
+    /// Map a field, a header or the record's key to a column, such as city=address.city; can be repeated. `deliver
+    /// change` keeps the mappings of other columns
     #[arg(long, value_name = "COLUMN=SOURCE", help_heading = MAPPING)]
     map: Option<Vec<String>>,
-    /// The unit of numbers that become times: days, s, ms, us or ns [default: refuse ambiguous numbers]
+    /// The unit of numbers in timestamp and date columns: days, s, ms, us or ns [default: refuse ambiguous numbers]
     #[arg(long, value_name = "UNIT", help_heading = MAPPING)]
     time_unit: Option<String>,
-    /// What to do about fields that fit no column: warn, refuse or ignore [default: warn about new ones]
+    /// How to handle fields that do not map to a column: warn, refuse or ignore [default: warn about new ones]
     #[arg(long, value_name = "ACTION", help_heading = MAPPING)]
     unmapped: Option<String>,
-    /// Fields that need no column, such as debug,address.floor; `change` adds to the list
+    /// Fields to ignore if they do not map to a column, such as debug,address.floor; `deliver change` adds to the list
     #[arg(long, value_name = "FIELDS", value_delimiter = ',', help_heading = MAPPING)]
     ignore_fields: Option<Vec<String>>,
-    /// How long a row waits for the row that its foreign key refers to, before it is refused [default: 30s]
+    /// How long to wait for the parent row after a foreign key violation, before the record is refused [default: 30s]
     #[arg(long, value_name = "TIME", value_parser = wait, help_heading = POSTGRES)]
     foreign_key_wait: Option<Wait>,
 }

@@ -91,7 +91,7 @@ pub(super) fn preview(preview: &DeliveryPreview, is_mapped: bool, format: Format
     table::tell_existing_rows(preview);
     match is_mapped || preview.objects.iter().any(|object| DestinationKind::of(object).is_table()) {
         true => table::tell_problems(&preview.problems),
-        false => preview.problems.iter().for_each(|problem| tell(&format!("to the error output: {problem}"))),
+        false => preview.problems.iter().for_each(|problem| tell(&format!("would go to the error output: {problem}"))),
     }
     Ok(listing.print(format)?)
 }
@@ -111,7 +111,7 @@ pub(super) fn delivery(
     let loss = described.shards.iter().filter_map(|shard| shard.millis_to_loss).min();
     let waits = match records {
         0 => "nothing".to_owned(),
-        _ => format!("{records}{more} records, {}, the oldest for {}", human::bytes(bytes), seconds(oldest)),
+        _ => format!("{records}{more} records, {}, the oldest waiting for {}", human::bytes(bytes), seconds(oldest)),
     };
     let mut facts = vec![
         ("delivery", delivery.name.clone()),
@@ -159,19 +159,21 @@ pub(super) fn delivery(
 pub(super) fn flushed(name: &str, health: Option<&ReaderHealth>) -> String {
     let is_counted = |health: &&ReaderHealth| health.conditions.iter().all(|one| one.state() != ReaderState::Unknown);
     let Some(health) = health.filter(is_counted) else {
-        return format!("`{name}` has written what had arrived; whether it has refused records is unknown");
+        return format!("`{name}` has processed all pending records, but it is unknown whether any were refused");
     };
     let records = |count: u64| format!("{count} record{}", if count == 1 { "" } else { "s" });
     match (health.records_refused.saturating_sub(health.records_retried), health.records_expired) {
         (0, 0) if health.partial_counts => format!(
-            "`{name}` has written what had arrived. Its error output may have records from before it was moved, restored \
-             or upgraded: `thalweg deliver retry {name}` finds them"
+            "`{name}` has processed all pending records. Its error output may have records from before a seek, a \
+             restore or an upgrade: `thalweg deliver retry {name}` finds them"
         ),
         (0, 0) => format!("`{name}` has delivered everything that had arrived"),
-        (0, expired) => format!("`{name}` has delivered what was left; {} had expired before", records(expired)),
+        (0, expired) => {
+            format!("`{name}` has delivered the remaining records; {} expired before delivery", records(expired))
+        }
         (refused, _) => format!(
-            "`{name}` has delivered {} and refused {} so far, which are in its error output: `thalweg deliver describe \
-             {name}` says why",
+            "`{name}` has delivered {} and refused {} so far. The refused records are in its error output: \
+             `thalweg deliver describe {name}` shows the reason",
             records(health.records_done + health.records_retried),
             records(refused),
         ),

@@ -15,16 +15,17 @@ const ICEBERG: &str = "For Iceberg";
 /// How records become rows.
 #[derive(Args, Debug, Default, PartialEq)]
 pub(super) struct RowArgs {
-    /// For a table: drop the digits of a timestamp that its column does not keep, such as nanoseconds
+    /// For a table: truncate timestamps to the precision of their column, for example by dropping nanoseconds
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     cut_times: Option<bool>,
-    /// A record replaces the row with the same values in these columns, such as id or shop,id; "" for none
+    /// Upsert key: a record replaces the row that has the same values in these columns, such as id or shop,id; "" for
+    /// none
     #[arg(long, value_name = "COLUMNS", value_delimiter = ',', help_heading = POSTGRES)]
     key: Option<Vec<String>>,
     /// With --key: a record that meets this condition deletes its row, such as "op = 'delete'"
     #[arg(long, value_name = "CONDITION", help_heading = POSTGRES)]
     delete_where: Option<String>,
-    /// With --key: a row changes only if the value of this column does not decrease
+    /// With --key: the version column. A record is ignored if its version is lower than that of the existing row
     #[arg(long, value_name = "COLUMN", help_heading = POSTGRES)]
     newer: Option<String>,
     /// Fill only these columns [default: all]
@@ -37,13 +38,13 @@ pub(super) struct RowArgs {
     /// truncate(WIDTH, COLUMN)
     #[arg(long, value_name = "LIST", value_delimiter = ',', help_heading = ICEBERG)]
     partitions: Option<Vec<String>>,
-    /// The connection of the table's bucket [default: default]
+    /// The connection to use for the bucket that stores the table [default: default]
     #[arg(long, value_name = "NAME", value_parser = names::plain, help_heading = ICEBERG)]
     storage_connection: Option<String>,
-    /// The folder of a new table, such as s3://lake/orders [default: as the catalog chooses]
+    /// The folder of a new table, such as s3://lake/orders [default: chosen by the catalog]
     #[arg(long, value_name = "URL", help_heading = ICEBERG)]
     location: Option<String>,
-    /// Wait for a missing table, and do not create it
+    /// If the table does not exist, wait for it instead of creating it
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = ICEBERG)]
     must_exist: Option<bool>,
     /// The warehouse, for a catalog that has several
@@ -98,7 +99,9 @@ pub(super) async fn check(
         ..DeliveryPreview::default()
     });
     if is_table && settings.errors.is_empty() {
-        preview.problems.insert(0, "without --errors, one record that the table refuses stops the delivery".to_owned());
+        preview
+            .problems
+            .insert(0, "without --errors, the delivery stops at the first record that the table refuses".to_owned());
     }
     preview
 }
@@ -130,7 +133,7 @@ pub(super) fn facts(rows: &RowSettings) -> [(&'static str, String); 7] {
         ("deletes where", rows.delete_where.clone()),
         ("newer", rows.newer.clone()),
         ("fills", rows.fill.join(", ")),
-        ("new fields", if rows.evolve { "get columns" } else { "" }.to_owned()),
+        ("new fields", if rows.evolve { "are added as columns" } else { "" }.to_owned()),
         ("times", if rows.cut_times { "truncated to the precision of their columns" } else { "" }.to_owned()),
         ("partitions", rows.partitions.join(", ")),
     ]

@@ -100,8 +100,11 @@ pub(super) fn open_files(soft: u64, hard: u64) -> MachineCheck {
         1_024..65_536 => Rating::Warns,
         _ => Rating::Good,
     };
-    let found =
-        if soft < hard { format!("{}, a node may raise it to {}", limit(soft), limit(hard)) } else { limit(hard) };
+    let found = if soft < hard {
+        format!("{} (soft limit), which a node can raise to {}", limit(soft), limit(hard))
+    } else {
+        limit(hard)
+    };
     MachineCheck::new(
         "open files",
         verdict,

@@ -248,8 +248,8 @@ fn print_partitions(kafka: &KafkaGroup) -> std::io::Result<()> {
     }
     if kafka.uncommitted_partitions() > 0 {
         tell(
-            "in a partition without a commit, all records count as left. If the consumers skip them on purpose \
-             (`auto.offset.reset=latest`), move the group with `thalweg group seek --to latest`",
+            "in a partition without a committed offset, all records count as lag. If the consumers skip them on \
+             purpose (`auto.offset.reset=latest`), move the group with `thalweg group seek --to latest`",
         );
     }
     Ok(())
@@ -302,7 +302,7 @@ fn held(member: &GroupMember, members: &[GroupMember]) -> String {
     let gets_some = members.iter().any(|other| other.shards.len() > 1);
     match member.state {
         MemberState::Working if gets_some => "none yet: waiting for other members to finish their records".to_owned(),
-        MemberState::Working => "idle: no shard left".to_owned(),
+        MemberState::Working => "idle: no shard left to assign".to_owned(),
         _ => "-".to_owned(),
     }
 }

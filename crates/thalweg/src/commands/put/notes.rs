@@ -27,7 +27,7 @@ impl Failures {
         match self.count {
             _ if !self.named => {}
             1..=NAMED_MAX => tell(&format!("{place}: {error:#}")),
-            count if count == NAMED_MAX + 1 => tell("further failures are only counted"),
+            count if count == NAMED_MAX + 1 => tell("further failures are only counted, not listed"),
             _ => {}
         }
         self.first.get_or_insert((place, error));

@@ -49,15 +49,18 @@ pub(super) fn conclude(end: StopReason, last: Option<&InputPlace>, bad: Failures
             Err(cause.context(format!("stopped{after} ({sums})")))
         }
         StopReason::Unprinted => {
-            let cause = unprinted.map_or_else(|| anyhow::anyhow!("the report has ended"), Into::into);
-            Err(cause.context(format!("cannot print positions, stopped{after} ({sums})")))
+            let cause =
+                unprinted.map_or_else(|| anyhow::anyhow!("the task that prints the results has stopped"), Into::into);
+            Err(cause.context(format!("cannot print positions of written records; stopped{after} ({sums})")))
         }
         StopReason::Complete => match (first, unprinted) {
             (Some((_, cause)), _) if only_one => Err(cause),
             (Some((place, cause)), _) => {
                 Err(cause.context(format!("not every record was written ({sums}); the first failure is at {place}")))
             }
-            (None, Some(error)) => Err(anyhow::Error::from(error).context(format!("cannot print positions ({sums})"))),
+            (None, Some(error)) => {
+                Err(anyhow::Error::from(error).context(format!("cannot print positions of written records ({sums})")))
+            }
             (None, None) => Ok(()),
         },
     }

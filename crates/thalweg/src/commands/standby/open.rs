@@ -66,7 +66,7 @@ pub(super) async fn run(args: OpenArgs) -> anyhow::Result<()> {
             let until = human::instant(UnixMillis(standby.loaded_backup_ms));
             format!("records that the source accepted after {until}")
         }
-        false => "records of any age".to_owned(),
+        false => "both old and recent records".to_owned(),
     };
     tell(&format!("{lacking} may be missing; when the source returns, `thalweg standby remainder` finds them"));
     // The standby is open, whatever becomes of this.

@@ -119,7 +119,7 @@ fn rare_facts(settings: &StreamSettings) -> Vec<(&'static str, String)> {
         ("kafka settings", (!kafka.values.is_empty()).then(|| tags(&kafka.values))),
         (
             "compaction",
-            kafka.is_compacted().then(|| "does not run yet: every record is kept for the retention".to_owned()),
+            kafka.is_compacted().then(|| "does not run yet: every record is kept for the retention period".to_owned()),
         ),
         ("video", video.map(|_| "yes".to_owned())),
         ("device", video.map(|video| video.device_name.clone()).filter(|name| !name.is_empty())),

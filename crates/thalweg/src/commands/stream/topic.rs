@@ -90,8 +90,8 @@ pub(super) fn parse_setting(given: &str) -> Result<(String, String), String> {
 pub(super) fn parse_setting_name(given: &str) -> Result<String, String> {
     match trim_invisible(given) {
         name if KafkaSettings::is_native(name) => Err(format!(
-            "`{name}` has an option of its own: use --retention for retention.ms, --max-size for retention.bytes, and \
-             --max-record-size for max.message.bytes"
+            "`{name}` must be set with a dedicated option: use --retention for retention.ms, --max-size for \
+             retention.bytes, and --max-record-size for max.message.bytes"
         )),
         name => Ok(name.to_owned()),
     }

@@ -58,10 +58,13 @@ pub(super) struct SettingsArgs {
     /// Concurrent calls per shard, up to 10; records with the same partition key stay in order [default: 1]
     #[arg(long, value_name = "N")]
     lanes: Option<u32>,
-    /// Concurrent calls per node, up to 256 [default: 32, for the address of a function 1]
+    /// Concurrent calls per node, up to 256. The default is 32, or 1 if --function is a URL [default: 32, for the
+    /// address of a function 1]
     #[arg(long, value_name = "N")]
     concurrency: Option<u32>,
-    /// How long a call may take, up to 15min [default: 30s, for the address of a function 310s, else the function's timeout]
+    /// How long a call may take, up to 15min. The default is 30s for a webhook, 310s if --function is a URL, and
+    /// otherwise the function's own timeout [default: 30s, for the address of a function 310s, else the function's
+    /// timeout]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     call_timeout: Option<Duration>,
     /// The dead-letter stream, which is created if it does not exist

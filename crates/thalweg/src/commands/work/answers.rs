@@ -116,8 +116,8 @@ fn pass_on(output: Output) -> bool {
         Output::Nothing | Output::Ack => {}
         Output::DoubtfulAck => WARNING.call_once(|| {
             tell(
-                "warning: the handler wrote text to standard output, where every line acknowledges a record, even a \
-                 log message. Use --ack LINE, so that only that line does",
+                "warning: the handler wrote text to standard output, where every line acknowledges a record, even \
+                 a log message. Use --ack LINE, so that only that line counts as an acknowledgement",
             );
         }),
         // A closed output must not stop the work.

@@ -77,7 +77,8 @@ impl Names {
         let mut words = order.places.iter().enumerate().filter_map(|(nth, place)| Some((nth, &header[(*place)?])));
         let (nth, word) = words.find(|(nth, word)| !letters(word).eq(self.plain[*nth].chars()))?;
         Some(format!(
-            "the line `{}` is taken as a header, and its `{}` as the column `{}`: if that is wrong, change --columns",
+            "the line `{}` is taken as a header, and its field `{}` is mapped to the column `{}`: if that is \
+             wrong, change --columns",
             excerpt(&header.join(",")),
             excerpt(word),
             visible(&self.given[nth])
@@ -93,7 +94,7 @@ impl Names {
         let others_max = row.len().checked_sub(self.names_min())?;
         row.iter().filter(|value| !is_name(value)).nth(others_max).is_none().then(|| {
             format!(
-                "the line `{}` is taken as a row: if it is a header, list all its names in --columns",
+                "the line `{}` is taken as a row: if it is a header, list all its column names in --columns",
                 excerpt(&row.join(","))
             )
         })
@@ -103,7 +104,9 @@ impl Names {
     pub(super) fn doubt(&self, order: &Order) -> Option<String> {
         let missing = &self.given[order.places.iter().position(Option::is_none)?];
         let has_others = order.places.iter().flatten().count() < order.width;
-        has_others.then(|| format!("the header has no `{}`, so this column is null in its lines", visible(missing)))
+        has_others.then(|| {
+            format!("the header has no `{}`, so this column is null in the rows below that header", visible(missing))
+        })
     }
 
     pub(super) fn row(&self, order: &Order, mut line: Vec<String>) -> Result<Value, String> {

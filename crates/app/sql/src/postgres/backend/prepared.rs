@@ -92,7 +92,13 @@ impl Backend {
         if message.parameters.len() != known.len()
             || ![0, 1, known.len()].contains(&message.parameter_format_codes.len())
         {
-            return Err(error(PROTOCOL_VIOLATION, format!("the statement takes {} parameters", known.len())));
+            return Err(error(
+                PROTOCOL_VIOLATION,
+                format!(
+                    "wrong number of parameters or parameter formats: the statement takes {} parameters",
+                    known.len()
+                ),
+            ));
         }
         let formats = format(&message.parameter_format_codes);
         let lacks_type = (0..known.len()).any(|nth| {

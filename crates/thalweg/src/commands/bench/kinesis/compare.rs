@@ -128,5 +128,5 @@ pub(super) fn report(report: &mut Report, session: &Session, sides: &Sides, reco
     report.set("native_failed_calls", native.counts.failed);
     report.set("native_ack_p50_us", native.counts.latencies.value_at_quantile(0.5));
     report.set("native_ack_p99_us", native.counts.latencies.value_at_quantile(0.99));
-    report.fact("front per call", format!("{us_per_call:.0} µs of CPU"));
+    report.fact("overhead per call", format!("{us_per_call:.0} µs of CPU"));
 }
