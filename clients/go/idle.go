@@ -37,7 +37,7 @@ func (m *membership) explainIdleness(ctx context.Context, session *session) {
 		reasons = reasonsOfIdleness(found)
 	}
 	if session.isIdle() {
-		m.nodes.log.InfoContext(ctx, "thalweg: the worker waits for a shard", "stream", stream, "group", group,
+		m.nodes.log.InfoContext(ctx, "thalweg: the worker is waiting for a shard", "stream", stream, "group", group,
 			"member", m.join.GetMember(), "because", reasons)
 	}
 }

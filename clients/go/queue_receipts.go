@@ -119,7 +119,8 @@ func (q *queueWork) rejectOverdue() {
 	}
 	cause := overdueAfter(q.timeLimit)
 	if count := q.held.rejectTakenUntil(time.Now().Add(-q.timeLimit), rejectionOf(cause)); count > 0 {
-		q.log.WarnContext(q.living, "thalweg: records are rejected", "records", count, "cause", cause)
+		q.log.WarnContext(q.living, "thalweg: records were rejected because their time limit expired",
+			"records", count, "cause", cause)
 		q.changed.Broadcast()
 	}
 }

@@ -234,7 +234,7 @@ func (q *queueWork) create(line *line) (denial *Error, goesOn bool) {
 		case err == nil:
 			line.attempts.worked()
 			if settings.MaxReceives != nil && settings.GetMaxReceives() != actual {
-				q.log.WarnContext(q.living, "thalweg: the queue exists, and `MaxReceives` applies only to a new queue",
+				q.log.WarnContext(q.living, "thalweg: the queue already exists; `MaxReceives` applies only to a new queue",
 					"max_receives", actual)
 			}
 			return nil, true

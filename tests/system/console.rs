@@ -134,7 +134,7 @@ async fn a_key_sees_in_the_console_only_what_it_may_read_from_its_own_address() 
     let reader = key(&operator, &["*"]).await;
     browser.log_in(&reader).await;
     browser.sees("records?stream=orders", "secret-data").await;
-    browser.sees("events", "may not administer the cluster").await;
+    browser.sees("events", "is not allowed to administer the cluster").await;
     let policy = format!(
         r#"{{"Version": "2012-10-17", "Statement": [{{"Effect": "Deny", "Principal": "*", "Action": "kinesis:GetRecords",
             "Resource": "*", "Condition": {{"IpAddress": {{"aws:SourceIp": "{DESK}/32"}}}}}}]}}"#

@@ -36,7 +36,7 @@ def thalweg_cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
     name = os.environ.get("THALWEG_BIN", "thalweg")
     program = shutil.which(name)
     if program is None:
-        pytest.fail(f"there is no program `{name}`: put `thalweg` on the PATH, or set THALWEG_BIN", pytrace=False)
+        pytest.fail(f"cannot find the program `{name}`: put `thalweg` on the PATH, or set THALWEG_BIN", pytrace=False)
     # These would belong to another cluster.
     for variable in ("CREDENTIALS", "TLS_AUTHORITY", "TLS_CERTIFICATE", "TLS_KEY"):
         monkeypatch.delenv(f"THALWEG_{variable}", raising=False)
@@ -59,7 +59,7 @@ def _await_endpoint(node: subprocess.Popen[bytes], ready: Path) -> str:
     deadline = time.monotonic() + _START_SECONDS
     while not ready.exists():
         if node.poll() is not None:
-            pytest.fail(f"`thalweg dev` has ended with code {node.returncode}: see its stderr", pytrace=False)
+            pytest.fail(f"`thalweg dev` exited with code {node.returncode}: see its stderr", pytrace=False)
         if time.monotonic() >= deadline:
             pytest.fail(f"`thalweg dev` is not ready after {_START_SECONDS:g} s: see its stderr", pytrace=False)
         time.sleep(_POLL_SECONDS)

@@ -264,7 +264,7 @@ test("the log says what a worker without a shard waits for", async () => {
   running.push(two.run(() => undefined));
   await eventually(() => lines.length > 0);
   const reasons = "shard 0: read by `one`; there are more workers than shards";
-  assert.deepEqual(lines, [`the worker \`two\` waits for a shard of \`${stream}\`: ${reasons}`]);
+  assert.deepEqual(lines, [`the worker \`two\` is waiting for a shard of \`${stream}\`: ${reasons}`]);
   one.stop();
   two.stop();
   await Promise.all(running);

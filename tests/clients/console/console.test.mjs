@@ -388,7 +388,7 @@ promise("each change shows its command, asks, and is made", async () => {
   await page.goto("delivery?name=archive");
   await change("Retry errors", {}, /^thalweg deliver retry archive /, /were delivered/);
   await page.goto("group?stream=orders&name=billing");
-  await change("Move its position", { "Resume at": "latest" }, /^thalweg group seek billing --to latest --stream orders /, /was moved/);
+  await change("Move position", { "Resume at": "latest" }, /^thalweg group seek billing --to latest --stream orders /, /was moved/);
   await page.goto("stream?stream=texts");
   await change("Put a record", { "Partition key": "typed", Data: "\ntwo\nlines" }, /^thalweg put texts /, /was written/);
   assert.equal(await text(".data"), "\ntwo\nlines");

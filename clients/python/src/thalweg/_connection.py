@@ -151,7 +151,7 @@ class Connection:
                 cause = self._connect_error(str(error))
                 if self._socket is not None:
                     self._socket.close()
-        raise cause or self._connect_error("it has no address")
+        raise cause or self._connect_error("the host name has no address")
 
     def exchange(self, source: Source, limits: Limits = _NO_LIMITS) -> Iterator[bytes]:
         """Sends the messages of `source`, and returns those of the node until it ends the call without an error."""
@@ -188,7 +188,7 @@ class Connection:
         if deadline is not None and now >= deadline:
             raise self._timeout_error()
         if now - self._received_at >= 2 * silence:
-            raise self._lost_error("it is silent")
+            raise self._lost_error("the node stopped responding")
         if now - self._received_at >= silence and not self._is_pinged:
             self._is_pinged = True
             stream.ping()

@@ -407,9 +407,9 @@ class Outbox:
 
     def _timeout_error(self, *, perhaps_applied: bool) -> ThalwegError:
         cause = f": {self._cause}" if self._cause is not None else ""
-        outcome = "perhaps written" if perhaps_applied else "not written"
+        outcome = "may or may not have been written" if perhaps_applied else "was not written"
         message = (
-            f"no node has confirmed the record within {self._timeout:g} s, so it is {outcome}{cause}; check that the "
+            f"no node has confirmed the record within {self._timeout:g} s, so it {outcome}{cause}; check that the "
             "cluster is running, and verify the addresses in `endpoints` or THALWEG_ENDPOINT"
         )
         request_id = self._cause.request_id if self._cause is not None else ""

@@ -393,7 +393,8 @@ class Worker:
             self._waiting.wait_for(lambda: not self._has_handlers or time.monotonic() >= until or None)
             if self._has_handlers:
                 _log.warning(
-                    "`close` has waited %g s for handlers, so their records will be redelivered", _HANDLING_SECONDS
+                    "`close` timed out after waiting %g s for handlers, so their records will be redelivered",
+                    _HANDLING_SECONDS,
                 )
         self._leave()
 

@@ -41,7 +41,7 @@ export function toMessage(record: NewRecord): PutRecord {
     const start = JSON.stringify(partitionKey.slice(0, 20));
     throw new InvalidRequestError(
       `the partition key that begins with ${start} has ${characters} characters: at most ${KEY_CHARACTERS_MAX} are ` +
-        "allowed; use its hash",
+        "allowed; use a hash of it as the partition key",
     );
   }
   if (typeof data !== "string" && !(data instanceof Uint8Array)) {
@@ -63,8 +63,8 @@ export function toMessage(record: NewRecord): PutRecord {
   const size = bytes.length + attributeBytes(message);
   if (size + Buffer.byteLength(partitionKey) > RECORD_BYTES_MAX) {
     throw new InvalidRequestError(
-      `the record has ${size} bytes: at most 10 MiB are allowed with the partition key; store the data elsewhere and ` +
-        "send a reference",
+      `the record has ${size} bytes: at most 10 MiB are allowed, including the partition key; store the data ` +
+        "elsewhere and send a reference",
     );
   }
   return message;

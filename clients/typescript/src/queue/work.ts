@@ -291,7 +291,7 @@ export class QueueWork {
   #rejectOverdue(): void {
     const reason = overdueReason(this.timeLimitMs);
     const count = this.#held.rejectDue(performance.now(), { reason });
-    if (count > 0) this.#log(`${reason}: ${count} records of queue \`${this.#options.queue}\` are rejected`);
+    if (count > 0) this.#log(`${reason}: rejected ${count} records of queue \`${this.#options.queue}\``);
   }
 
   /** Returns whether the outcome is known for all. */

@@ -132,7 +132,7 @@ export class Membership {
       .then(reasonsOfIdleness)
       // The access key of a worker need not allow it.
       .catch(() => `\`thalweg group describe ${group} --stream ${stream}\` shows which workers own the shards`);
-    if (isIdle()) cluster.log(`the worker \`${member}\` waits for a shard of \`${stream}\`: ${reasons}`);
+    if (isIdle()) cluster.log(`the worker \`${member}\` is waiting for a shard of \`${stream}\`: ${reasons}`);
   }
 
   /** Lets acknowledgements of the same moment leave in one message for each lease. */

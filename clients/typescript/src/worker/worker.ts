@@ -279,7 +279,8 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
       ]);
       if (isLate) {
         this.#options.cluster.log(
-          `\`close\` has waited ${HANDLING_MAX_MS / 1000} s for handlers, so their records will be redelivered`,
+          `\`close\` timed out after waiting ${HANDLING_MAX_MS / 1000} s for handlers, so their records will be ` +
+            "redelivered",
         );
       }
     }

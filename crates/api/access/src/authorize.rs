@@ -124,8 +124,8 @@ impl fmt::Display for NotAuthorized {
         if action == ADMINISTER {
             return write!(
                 f,
-                "access key `{key}` may not administer the cluster: use the operator's access key, or create one \
-                 with `thalweg admin access-key create --admin`"
+                "access key `{key}` is not allowed to administer the cluster: use the operator's access key, or \
+                 create one with `thalweg admin access-key create --admin`"
             );
         }
         let on = stream.as_ref().map_or_else(String::new, |stream| format!(" on stream `{stream}`"));

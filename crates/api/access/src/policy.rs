@@ -242,9 +242,9 @@ impl Statement {
             Effect::Allow => "the Allow statement grants nothing",
             Effect::Deny => "the Deny statement applies regardless of the value",
         };
-        unmatched_names
-            .map(|name| format!("principal {name}: matches no access key of this cluster"))
-            .chain(self.conditions.not_judged().map(move |key| format!("condition key {key}: {follows}")))
+        unmatched_names.map(|name| format!("principal {name}: matches no access key of this cluster")).chain(
+            self.conditions.not_judged().map(move |key| format!("condition key {key} is not evaluated, so {follows}")),
+        )
     }
 }
 

@@ -88,7 +88,7 @@ const ACTIONS: [Row; 19] = [
     row(Action::Split, "split", "Split", "SplitShard", "The shard was split."),
     row(Action::Scale, "scale", "Scale", "UpdateShardCount", "The stream is being scaled."),
     row(Action::Put, "put", "Put a record", "PutRecords", "The record was written."),
-    row(Action::Seek, "seek", "Move its position", "SeekGroup", "The group’s position was moved."),
+    row(Action::Seek, "seek", "Move position", "SeekGroup", "The group’s position was moved."),
     row(Action::PutBack, "put-back", "Put back", "SeekGroup", "The dead letters were put back."),
     row(Action::Restore, "restore", "Restore", "RestoreDeadLetterQueueRecords", "The dead letters were restored."),
     row(

@@ -286,7 +286,10 @@ struct PendingChange<'s> {
 impl Drop for PendingChange<'_> {
     fn drop(&mut self) {
         if self.stream.is_some() {
-            self.session.audit(self.stream, Err("the request ended first; the change may still be applied"));
+            self.session.audit(
+                self.stream,
+                Err("the request ended before the outcome was known; the change may still be applied"),
+            );
         }
     }
 }

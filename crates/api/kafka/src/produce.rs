@@ -168,7 +168,7 @@ impl Session {
         let outcome = async {
             let route = route?;
             if Instant::now() >= deadline {
-                return Err(Code::TimedOut.because("earlier batches have used up the request's timeout"));
+                return Err(Code::TimedOut.because("the request timed out while earlier batches were being written"));
             }
             let append_time_ms = self.append_time_ms(&route.stream);
             let mut write = Write { session: self, route, batch, producer, is_retry, append_time_ms, deadline };
@@ -311,7 +311,8 @@ impl Write<'_> {
                 match answer {
                     // Another attempt has divided the batch differently. The retry finds out what is missing.
                     Ok(answer) if answer.record_count as usize != part.record_count() => {
-                        return Err(Code::TimedOut.because(format!("`{}` is becoming a topic", self.route.stream.name)));
+                        return Err(Code::TimedOut
+                            .because(format!("`{}` is being converted into a topic", self.route.stream.name)));
                     }
                     Ok(_) if !has_offsets => {}
                     Ok(answer) if answer.first_offset.is_some() => {

@@ -64,8 +64,8 @@ pub(crate) async fn serve(
         Some(At::Offset(_)) if newest.is_sealed => return Err(changing()),
         Some(At::Offset(offset)) => {
             let text = format!(
-                "offset {offset} is beyond the end of partition {partition} of `{}`: use an offset up to {end_offset}, \
-                 which is that of the next record",
+                "offset {offset} is beyond the end of partition {partition} of `{}`: use an offset up to \
+                 {end_offset}, the offset of the next record to be written",
                 topic.name
             );
             return Err(WireError::new(Reason::InvalidArgument, text));

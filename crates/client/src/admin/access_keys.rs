@@ -108,7 +108,8 @@ impl Cluster {
             async move { stub::cluster(version::checked(line, needs).await?).create_access_key(request).await }
         };
         let answer = self.client().call(Idempotency::NotIdempotent, call).await?;
-        let key = answer.key.ok_or_else(|| CallError::BadAnswer("the access key is missing".to_owned()))?;
+        let key =
+            answer.key.ok_or_else(|| CallError::BadAnswer("the access key is missing from the response".to_owned()))?;
         Ok(AccessKey {
             id: key.id,
             secret: Secret::new(answer.secret),

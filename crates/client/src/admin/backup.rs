@@ -397,7 +397,8 @@ impl Backups {
             async move { stub::backups(version::checked(line, needs).await?).end_restore(request).await }
         };
         let answer = self.client.call(Idempotency::IdempotentAndSlow, call).await?;
-        let summary = answer.stream.ok_or_else(|| CallError::BadAnswer("the stream is missing".to_owned()))?;
+        let summary =
+            answer.stream.ok_or_else(|| CallError::BadAnswer("the stream is missing from the response".to_owned()))?;
         Ok(summary.try_into()?)
     }
 }

@@ -281,7 +281,9 @@ impl Cluster {
         let request = wire::to_account_patch(patch);
         let call = |line| async move { stub::cluster(line).update_account(request).await };
         let answer = self.client.call(Idempotency::Idempotent, call).await?;
-        let account = answer.account.ok_or_else(|| CallError::BadAnswer("the account is missing".to_owned()))?;
+        let account = answer
+            .account
+            .ok_or_else(|| CallError::BadAnswer("the account is missing from the response".to_owned()))?;
         Ok(wire::account(&account))
     }
 

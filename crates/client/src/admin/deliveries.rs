@@ -58,7 +58,7 @@ fn needs_of(settings: &DeliverySettings) -> Needs {
 }
 
 fn known(delivery: Option<Delivery>) -> Result<Delivery, CallError> {
-    delivery.ok_or_else(|| CallError::BadAnswer("the delivery is missing".to_owned()))
+    delivery.ok_or_else(|| CallError::BadAnswer("the delivery is missing from the response".to_owned()))
 }
 
 impl Deliveries {

@@ -73,5 +73,7 @@ impl Streams {
 }
 
 fn known(consumer: Option<v1::FanOutConsumer>) -> Result<FanOutConsumer, CallError> {
-    consumer.map(wire::consumer).ok_or_else(|| CallError::BadAnswer("the consumer is missing".to_owned()))
+    consumer
+        .map(wire::consumer)
+        .ok_or_else(|| CallError::BadAnswer("the consumer is missing from the response".to_owned()))
 }

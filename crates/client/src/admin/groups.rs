@@ -228,7 +228,9 @@ impl Groups {
 }
 
 fn known(group: Option<v1::Group>) -> Result<ConsumerGroup, CallError> {
-    group.map(wire::group).ok_or_else(|| CallError::BadAnswer("the consumer group is missing".to_owned()))
+    group
+        .map(wire::group)
+        .ok_or_else(|| CallError::BadAnswer("the consumer group is missing from the response".to_owned()))
 }
 
 impl From<v1::GroupMember> for GroupMember {

@@ -51,7 +51,7 @@ fn needs_of(timing: Option<QueueTiming>) -> Needs {
 }
 
 fn known(queue: Option<QueueSummary>) -> Result<QueueSummary, CallError> {
-    queue.ok_or_else(|| CallError::BadAnswer("the queue is missing".to_owned()))
+    queue.ok_or_else(|| CallError::BadAnswer("the queue is missing from the response".to_owned()))
 }
 
 impl Queues {

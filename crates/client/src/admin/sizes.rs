@@ -61,7 +61,7 @@ impl Streams {
     pub async fn size(&self, name: &StreamName) -> Result<StreamSize, CallError> {
         let request = v1::DescribeSizesRequest { stream_name: name.to_string(), retention_hours: 0 };
         let size = call!(self, Idempotent, describe_sizes, request)?.streams.pop();
-        size.ok_or_else(|| CallError::BadAnswer("the size is missing".to_owned()))
+        size.ok_or_else(|| CallError::BadAnswer("the size is missing from the response".to_owned()))
     }
 
     /// Estimates what a change to this retention would delete. `None` if the node is of a release that cannot do so.

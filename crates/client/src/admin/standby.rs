@@ -50,7 +50,7 @@ macro_rules! call {
 }
 
 fn present<T>(described: Option<T>) -> Result<T, CallError> {
-    described.ok_or_else(|| CallError::BadAnswer("the description is missing".to_owned()))
+    described.ok_or_else(|| CallError::BadAnswer("the description is missing from the response".to_owned()))
 }
 
 /// Rounds up, because 0 asks for the default.

@@ -282,7 +282,9 @@ impl Streams {
         };
         let child = call!(self, NotIdempotent, merge_shards, request)?.child;
         Ok(child
-            .ok_or_else(|| CallError::BadAnswer("the child shard of the merge is missing".to_owned()))?
+            .ok_or_else(|| {
+                CallError::BadAnswer("the child shard of the merge is missing from the response".to_owned())
+            })?
             .try_into()?)
     }
 
@@ -344,6 +346,6 @@ impl Streams {
 }
 
 fn described(stream: Option<v1::StreamSummary>) -> Result<StreamDescription, CallError> {
-    let stream = stream.ok_or_else(|| CallError::BadAnswer("the stream is missing".to_owned()))?;
+    let stream = stream.ok_or_else(|| CallError::BadAnswer("the stream is missing from the response".to_owned()))?;
     Ok(stream.try_into()?)
 }

@@ -54,7 +54,7 @@ fn needs_of(settings: Option<&TriggerSettings>, has_credentials: bool) -> Needs 
 }
 
 fn known(trigger: Option<Trigger>) -> Result<Trigger, CallError> {
-    trigger.ok_or_else(|| CallError::BadAnswer("the trigger is missing".to_owned()))
+    trigger.ok_or_else(|| CallError::BadAnswer("the trigger is missing from the response".to_owned()))
 }
 
 impl Triggers {

@@ -42,7 +42,7 @@ pub struct PutBackPlan {
 
 /// A stream that letters name, and that is not known to have given up their records.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("dead letters refer to stream `{stream}` and reader `{}`, but {why}", visible(.group))]
+#[error("dead letters claim to come from reader `{}` of stream `{stream}`, but {why}", visible(.group))]
 #[non_exhaustive]
 pub struct UnknownOrigin {
     /// The stream.

@@ -392,8 +392,8 @@ impl Folders {
         if !objects.contains_key(&values) {
             if !values.is_empty() && !self.names.fits(&values, record.arrived) {
                 return Err(
-                    "its partition values make the object name too long: the maximum is 1024 bytes, and 255 between \
-                     two slashes"
+                    "its partition values make the object name too long: the maximum is 1024 bytes in total, and 255 \
+                     bytes per path segment"
                         .to_owned(),
                 );
             }

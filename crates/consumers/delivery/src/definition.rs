@@ -193,7 +193,7 @@ pub enum DefinitionError {
     #[error("`columns`: {0}")]
     Columns(#[from] SchemaError),
     /// Tables are compressed inside.
-    #[error("parquet compresses inside the file: use zstd, or none for Snappy")]
+    #[error("Parquet files are compressed internally: set the compression to `zstd`, or to `none` to use Snappy")]
     ParquetCompression,
     /// A value in the records is described in a way that is not known.
     #[error("{0}")]
@@ -217,7 +217,7 @@ pub enum DefinitionError {
     )]
     OfAws(String),
     /// A setting would have no effect.
-    #[error("`{setting}` has no effect {unless}; otherwise omit it")]
+    #[error("`{setting}` has no effect {unless}; alternatively, omit the setting")]
     NoEffect {
         /// Which one.
         setting: &'static str,
@@ -295,22 +295,22 @@ impl Definition {
         let is_table = self.format == Layout::Parquet;
         let has_columns = self.makes_rows();
         let is_divided = !is_service && parsed.names.records.partition_keys().next().is_some();
-        let for_objects = "on a service or a table: deliver to s3:// or file://";
+        let for_objects = "when the destination is a service or a table: deliver to s3:// or file://";
         let ignored = [
             (self.function.is_empty() && self.function_retries.is_some(), "function_retries", "without a function"),
             (
                 self.unpack.extract.is_some() && self.unpack.decompress.is_none(),
                 "extract",
-                "alone: set `decompress` to gzip",
+                "without decompression: set `decompress` to gzip",
             ),
             (is_service && is_table, "format", for_objects),
             (is_service && self.compression != Compression::None, "compression", for_objects),
-            (!has_columns && !self.schema.is_empty(), "schema", "without Parquet: set the format `parquet`"),
-            (!has_columns && !self.columns.is_empty(), "columns", "without Parquet: set the format `parquet`"),
+            (!has_columns && !self.schema.is_empty(), "schema", "without Parquet: set the format to `parquet`"),
+            (!has_columns && !self.columns.is_empty(), "columns", "without Parquet: set the format to `parquet`"),
             (
                 !is_divided && !self.partition_by.is_empty(),
                 "partition_by",
-                "unless the prefix of objects uses it: put !{partitionKeyFromQuery:NAME} there",
+                "unless the object prefix uses it: add !{partitionKeyFromQuery:NAME} to the prefix",
             ),
         ];
         match ignored.into_iter().find(|(is_ignored, ..)| *is_ignored && self.aws.is_none()) {

@@ -28,8 +28,8 @@ pub(crate) enum TargetError {
     #[error("the role or profile of the connection `{0}` works only for S3: use a connection with its own credentials")]
     OnlyForStorage(String),
     #[error(
-        "the connection `{place}` is not for {origin}, and its secret is sent only to its own URL: create one with \
-         `thalweg connection create NAME --url {origin}`"
+        "the connection `{place}` cannot be used for {origin}, because its secret is sent only to its own URL: create \
+         another connection with `thalweg connection create NAME --url {origin}`"
     )]
     OtherAddress { place: String, origin: String },
     #[error("{0}")]
@@ -60,7 +60,7 @@ pub(crate) enum CommitError {
     /// The node has lost a shard, or its leader does not answer.
     #[error(transparent)]
     Shard(#[from] MemberError),
-    #[error("the catalog of this node does not have {0} yet")]
+    #[error("this node's cluster metadata does not include {0} yet")]
     NewShard(ShardId),
     #[error(transparent)]
     Read(#[from] ReadError),

@@ -99,7 +99,7 @@ impl Reporter {
                     let (stream, group) = (stream.name.clone(), group.name.clone());
                     let change = Box::new(JobChange::Report(finding.clone()));
                     if let Err(error) = (self.change)(CatalogOperation::ChangeJob { stream, group, change }).await {
-                        tracing::warn!(delivery, %error, "cannot report the findings of a delivery; retrying");
+                        tracing::warn!(delivery, %error, "cannot save a delivery's warnings and counts; retrying");
                         match finding {
                             Finding::Unmapped { records, fields, .. } => {
                                 self.add_unmapped(&Unmapped { records, fields })

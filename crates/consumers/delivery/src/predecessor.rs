@@ -35,7 +35,7 @@ pub(crate) fn find<'s>(
             Err(format!("a delivery still uses the positions of `{delivery}`: delete that delivery first"))
         }
         None if survey.has_rows => Err(format!(
-            "the table has rows, but no positions of a delivery `{delivery}`: use {} instead",
+            "the table has rows, but no positions of a delivery named `{delivery}`: use {} instead",
             suggestion(survey, in_use).unwrap_or_else(|| "--from TIME".to_owned())
         )),
         newest => Ok(newest),
@@ -48,9 +48,9 @@ pub(crate) fn warning(survey: &Survey, own: Option<&str>, in_use: &BTreeSet<Stri
     let remedy = match (known, suggestion(survey, in_use)) {
         _ if !survey.has_rows => return None,
         (Some(known), _) if !known.is_detached => return None,
-        (Some(_), _) => {
-            "If it is a complete copy of the previous table, seek with --only-missing --keep-positions".to_owned()
-        }
+        (Some(_), _) => "If the table is a complete copy of the previous table, run `thalweg deliver seek` with \
+                         --only-missing --keep-positions"
+            .to_owned(),
         (None, Some(option)) => format!("To skip what a deleted delivery wrote, create this one with {option}"),
         (None, None) => "To avoid that, start at a later time".to_owned(),
     };

@@ -128,7 +128,7 @@ impl Retry<'_> {
                 // Another call may have delivered the records and deleted its verdicts meanwhile.
                 if errors.get(&name).await? != Some(lines) {
                     return Err(TargetError::Service(format!(
-                        "another retry has delivered `{name}`: run one at a time"
+                        "another retry has delivered `{name}`: run only one retry at a time"
                     )));
                 }
                 compute(move || contents.with_judged(records, &verdicts)).await

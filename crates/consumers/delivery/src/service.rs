@@ -175,7 +175,8 @@ fn check_order(Definition { rows, .. }: &Definition, stream: &Stream) -> Result<
     let scatters = stream.settings.distribution == Distribution::Auto || stream.name.as_str().starts_with("firehose.");
     if scatters && !rows.key.is_empty() && rows.newer.is_empty() {
         return Err(invalid(format!(
-            "`{}` distributes records at random: with `key`, set `newer` to a column that increases with each change",
+            "`{}` distributes records at random: when you use `key`, also set `newer` to a column whose value \
+             increases with each change",
             stream.name
         )));
     }

@@ -227,12 +227,13 @@ impl Table<'_> {
             ),
             SinkError::Superseded => format!("{error}: set the resume position with `{seek} --to TIME`"),
             SinkError::Uncertain(_, Doubt::ArrivedLater) => format!(
-                "{error}: records at or below its position arrived after that position was written. If the cluster was \
-                 restored or rolled back, run `{seek} --to oldest --only-missing`"
+                "{error}: records at or below the table's saved position arrived after that position was written. If \
+                 the cluster was restored or rolled back, run `{seek} --to oldest --only-missing`"
             ),
             SinkError::Uncertain(_, Doubt::OtherHistory) => format!(
-                "{error}: its position comes from another copy of the stream, or the clock was set back. Stop any other \
-                 cluster that writes to the table, then set the resume position with `{seek} --to TIME`"
+                "{error}: the table's saved position comes from another copy of the stream, or the clock was set \
+                 back. Stop any other cluster that writes to the table, then set the resume position with \
+                 `{seek} --to TIME`"
             ),
         })
     }

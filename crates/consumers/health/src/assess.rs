@@ -210,8 +210,8 @@ fn mapping_problems(seen: &Observation, _: UnixMillis) -> Option<String> {
 fn unused_rules(seen: &Observation) -> Option<String> {
     let rules = listed(seen.unused_rules.iter().map(|rule| format!("`{}`", visible(rule))))?;
     Some(format!(
-        "no record has contained the source of --map {rules}: correct it with `thalweg deliver change {}`, or append ? \
-         if it is optional",
+        "no record has contained the source of --map {rules}: correct it with `thalweg deliver change {}`, or append \
+         `?` to the rule if the source field is optional",
         seen.name
     ))
 }
@@ -221,8 +221,8 @@ fn unmapped_fields(seen: &Observation) -> Option<String> {
     let names = listed(fields.iter().map(|field| format!("`{}` ({})", field.name, counted(field.records, "record"))));
     let names = names.unwrap_or_else(|| "some fields".to_owned());
     Some(format!(
-        "no column fits {names}: add a column or fix its type, or run `thalweg deliver change {}` with --map COLUMN=FIELD or \
-         --ignore-fields FIELDS",
+        "no column can store {names}: add a column or fix its type, or run `thalweg deliver change {}` with --map \
+         COLUMN=FIELD or --ignore-fields FIELDS",
         seen.name
     ))
 }

@@ -19,7 +19,7 @@ const SILENT_AFTER_MS: u64 = 60_000;
 const CLOCKS_DIFFER_MS: u64 = 5_000;
 
 const NOT_COUNTED: &str =
-    "refused records are counted only when all nodes are upgraded, and `rollback_window` has passed";
+    "refused records are counted only after all nodes are upgraded and `rollback_window` has passed";
 
 /// Says which readers are wanted, by kind and name.
 pub(crate) type Wanted<'a> = &'a (dyn Fn(ReaderKind, &str) -> bool + Sync);

@@ -143,7 +143,9 @@ impl Health {
         let newest = request.groups.iter().map(|group| group.generation).max().unwrap_or(0);
         let catalog = catalog_with(&self.node.catalog, |catalog| catalog.revision() >= newest).await;
         let stream = catalog.stream(&name).filter(|_| catalog.revision() >= newest);
-        let stream = stream.ok_or_else(|| WireError::new(Reason::Unavailable, "the catalog of this node differs"))?;
+        let stream = stream.ok_or_else(|| {
+            WireError::new(Reason::Unavailable, "this node's cluster metadata is out of date, or lacks the stream")
+        })?;
         let find = |name: &str| stream.groups.get(name).cloned().unwrap_or_else(|| ConsumerGroup::unregistered(name));
         let groups: Vec<_> = request.groups.iter().map(|group| find(&group.group)).collect();
         Ok(self.measure_led(stream, &Vec::from_iter(&groups), request.counted_bytes as usize).await)

@@ -61,7 +61,7 @@ impl HistoryService for History {
         let subject = match request.reader_kind() {
             _ if request.node_id != 0 => Some(Subject::Node(NodeId(request.node_id))),
             ReaderKind::Kcl if !permit.covers(Shown::Application(&request.reader_name)) => {
-                let text = "the history of a KCL application needs an access key that covers its lease table";
+                let text = "the history of a KCL application needs an access key with access to its lease table";
                 return Err(WireError::new(Reason::PermissionDenied, text).into());
             }
             kind => Subject::named(&catalog, &request.stream_name, kind, &request.reader_name),

@@ -77,8 +77,8 @@ impl JobAdmin {
             let (noun, name) = (self.kind.noun(), visible(name));
             let text = match catalog.closed_standby() {
                 Some(_) => format!(
-                    "there is no {noun} `{name}` yet: this cluster is a standby, and its jobs appear when \
-                     `thalweg standby open` has opened it"
+                    "there is no {noun} `{name}` yet: this cluster is a standby, and its jobs appear after you \
+                     promote it with `thalweg standby open`"
                 ),
                 None => format!("there is no {noun} `{name}`; create it first"),
             };
@@ -163,7 +163,7 @@ impl JobAdmin {
         };
         // The address may have been set at another node a moment ago.
         let catalog = self.catalog_soon(|catalog| obstacle(catalog).is_none()).await;
-        let result = if found.job.is_paused { "stays paused" } else { "cannot work" };
+        let result = if found.job.is_paused { "stays paused" } else { "cannot run" };
         let refusal = |why| WireError::new(Reason::InvalidArgument, format!("`{}` {result}: {why}", found.name()));
         obstacle(&catalog).map(refusal).map_or(Ok(()), Err)
     }

@@ -180,7 +180,8 @@ impl<'a> Feed<'a> {
                 page = Some(self.page_at(Position::At(id.0)).await?);
             }
             let page = page.as_ref().filter(|page| page.reaches(*id));
-            *record = page.ok_or("the replica that was read does not have the records yet")?.get(*id).cloned();
+            *record =
+                page.ok_or("the replica that served the read has not received the records yet")?.get(*id).cloned();
             // Without a copy, the record would keep its whole batch in memory.
             if let Some(record) = record {
                 record.data = record.data.to_vec().into();

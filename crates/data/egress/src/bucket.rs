@@ -159,9 +159,10 @@ mod tests {
     fn a_token_goes_only_to_a_host_that_the_node_may_call() {
         let role = KeySource::WebIdentity { role: "lake".into(), token_file: "token".into(), sts_url: None };
         let outgoing = Outgoing::new(vec!["minio".parse().unwrap()], Vec::new());
-        for (region, refusal) in
-            [("eu-west-1", "may not call `sts.eu-west-1.amazonaws.com:443`"), ("@minio/", "not a valid region")]
-        {
+        for (region, refusal) in [
+            ("eu-west-1", "are not allowed to call `sts.eu-west-1.amazonaws.com:443`"),
+            ("@minio/", "not a valid region"),
+        ] {
             let access = S3Access {
                 key_source: Some(role.clone()),
                 region: Some(region.into()),

@@ -201,7 +201,7 @@ impl Reply {
     pub fn quote(&self, part: &str) -> String {
         let text = self.secrets.mask(part);
         match text[..text.floor_char_boundary(SHOWN_BYTES_MAX)].trim() {
-            "" => "no text".to_owned(),
+            "" => "(empty)".to_owned(),
             start => visible(start).to_string(),
         }
     }

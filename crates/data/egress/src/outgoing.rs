@@ -114,7 +114,7 @@ impl HostRule {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// No rule names the host.
-    #[error("the nodes may not call `{0}`: add it to their setting `outgoing_hosts`")]
+    #[error("the nodes are not allowed to call `{0}`: add it to their setting `outgoing_hosts`")]
     Unlisted(String),
     /// No rule can allow it.
     #[error("the nodes never call `{0}`: it is a port of this node, or a link-local address")]

@@ -68,7 +68,7 @@ pub(crate) fn findings(
             )
         });
         findings.push(format!(
-            "some fields have no column of their own: use `--evolve`, or run ALTER TABLE {name} ADD COLUMNS ({});",
+            "some fields have no matching column: use `--evolve`, or run ALTER TABLE {name} ADD COLUMNS ({});",
             listed(columns)
         ));
     }

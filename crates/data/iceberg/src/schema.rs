@@ -88,7 +88,8 @@ impl Schema {
                 |own: &RecordColumn| own.kind() == kind || (*own == RecordColumn::Key && kind == ColumnType::Binary);
             if let Some(own) = RecordColumn::named(&field.name).filter(|own| !fits(own)) {
                 return Err(failed(format!(
-                    "the delivery fills the column `{}` with a {}: give it that type, or rename it",
+                    "the delivery fills the column `{}` with values of type {}: change the column to that type, or \
+                     rename it",
                     field.name,
                     own.kind()
                 )));

@@ -162,7 +162,8 @@ impl Table {
         let refused = compute(move || Part::refusals(layout, records)).await;
         if refused.len() != receipt.refused {
             return Err(failed(
-                "an interrupted retry wrote some of these records with different settings: restore them and retry",
+                "an interrupted retry wrote some of these records with different settings: restore those settings and \
+                 retry",
             ));
         }
         Ok(refused)
@@ -268,5 +269,8 @@ impl Table {
 }
 
 fn keeps_changing() -> SinkError {
-    failed("another writer keeps changing the delivery's positions: check whether a restored cluster also runs it")
+    failed(
+        "another writer keeps changing the delivery's positions: check whether a restored cluster also runs this \
+         delivery",
+    )
 }

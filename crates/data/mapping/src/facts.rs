@@ -73,8 +73,8 @@ impl RowFacts {
     pub fn check_operation<'c>(&self, mut columns: impl Iterator<Item = &'c str>) -> Result<(), &'static str> {
         if self.is_logged_removal && !columns.any(|column| column.eq_ignore_ascii_case(OP)) {
             return Err(
-                "the record is a delete, but the table has no column `_op` to tell it from an insert: add that \
-                column, or set --key to delete rows in PostgreSQL",
+                "the record is a delete, but the table has no column `_op` to distinguish it from an insert: add that \
+                 column, or set --key to delete rows in PostgreSQL",
             );
         }
         Ok(())

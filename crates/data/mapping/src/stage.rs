@@ -174,7 +174,10 @@ impl Stage {
         for object in serde_json::Deserializer::from_str(&value.json).into_iter() {
             let Some(effect) = self.effect(&upsert(object.map_err(not_json)?), context, used)? else { continue };
             if !effect.unchanged.is_empty() {
-                return Err("a row with Debezium's placeholder for an unchanged value must be its own record".into());
+                return Err(
+                    "a row with Debezium's placeholder for an unchanged value must be the only row in its record"
+                        .into(),
+                );
             }
             all.json.push_str(&effect.json);
             all.delete_matches.extend(effect.delete_matches);

@@ -26,8 +26,8 @@ pub enum PlayError {
     InvalidPrivateData,
     /// Its frames do not fit MP4.
     #[error(
-        "cannot play back frames that are laced, use Matroska content encoding or are hours apart: remux the video \
-         with ffmpeg"
+        "cannot play back frames with Matroska lacing or content encoding, or with gaps of hours between them: remux \
+         the video with ffmpeg"
     )]
     Frames,
     /// It is no fragment.

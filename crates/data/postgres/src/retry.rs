@@ -18,8 +18,8 @@ use crate::rows::{Converted, Row};
 use crate::statement::{Statements, StoredRow};
 use crate::write::portions;
 
-const UNORDERED: &str =
-    "the table has a row with this key that may be newer, and neither --newer nor a `_seq` column decides";
+const UNORDERED: &str = "the table has a row with this key that may be newer, and neither --newer nor a `_seq` column \
+                         shows which version is newer";
 const PERHAPS_DELETED: &str = "a later record may have deleted the row with this key";
 const PARTLY_REPLACED: &str =
     "the row with this key is newer, but a later change event may have omitted values that only this record contains";

@@ -54,7 +54,9 @@ pub fn open(
     }
     let rows = &settings.rows;
     if rows.key.iter().chain([&rows.newer]).collect::<BTreeSet<_>>().len() <= rows.key.len() {
-        return Err(SinkError::Failed("--key and --newer name a column twice: list each column only once".to_owned()));
+        return Err(SinkError::Failed(
+            "a column appears twice in --key and --newer: list each column only once".to_owned(),
+        ));
     }
     let delete_where =
         Filter::optional(&rows.delete_where).map_err(|error| SinkError::Failed(format!("--delete-where: {error}")))?;

@@ -22,7 +22,8 @@ use crate::session::{Pool, Session};
 use crate::waits::Waits;
 use crate::write::Writer;
 
-const REFUSED_BEFORE: &str = "an interrupted retry refused the record: retry again to see the reason";
+const REFUSED_BEFORE: &str =
+    "an interrupted retry refused the record: run `thalweg deliver retry` again to see the reason";
 
 /// A transaction with a table that lacks nothing.
 pub(crate) struct Transaction<'t> {

@@ -91,7 +91,10 @@ pub enum SinkError {
     #[error("the table is missing records of {0} that were already delivered, for example after a database restore")]
     Behind(ShardId),
     /// The delivery was moved since, or the cluster is restored from before that.
-    #[error("the table's positions were written after a later seek, for example before the cluster was restored")]
+    #[error(
+        "the table's positions were written after a later seek that this cluster has no record of, for example \
+         because the cluster was restored"
+    )]
     Superseded,
     /// The table's position in a shard may be from another history of that shard.
     #[error("cannot tell which records of {0} the table already contains")]

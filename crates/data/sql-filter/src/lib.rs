@@ -26,8 +26,9 @@ pub use parse::FilterError;
 pub use spaces::with_plain_spaces;
 
 /// Why [`Filter::decide`] has no result although all fields are known. It follows the name of the setting.
-pub const INCOMPARABLE: &str = "cannot compare a value of the record, because it does not have the type of the constant, \
-    or is a number whose time unit is ambiguous: change the condition, or set --time-unit";
+pub const INCOMPARABLE: &str = "cannot compare a value of the record, because its type differs from that of the \
+                                constant, or it is a number whose time unit is ambiguous: change the condition, or \
+                                set --time-unit";
 
 /// A condition that records have to meet.
 #[derive(Clone, Debug)]

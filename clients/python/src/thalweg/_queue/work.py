@@ -356,7 +356,7 @@ class QueueWork:
         """Applies the time limit where no call of a handler does: in loops, and with manual acknowledgements."""
         reason = overdue_reason(self.time_limit)
         if overdue := self._held.reject_due(now, Rejection(reason)):
-            _log.warning("%s: %d records of queue `%s` are rejected", reason, overdue, self._options.queue)
+            _log.warning("%s: rejected %d records of queue `%s`", reason, overdue, self._options.queue)
             self._changed.notify_all()
 
     def _extend(self, receipts: list[Receipt]) -> bool:

@@ -298,8 +298,8 @@ fn what_is_not_judged_is_named() {
     assert_eq!(
         told,
         [
-            "condition key aws:SourceAccount: the Allow statement grants nothing",
-            "condition key aws:SourceVpce: the Deny statement applies regardless of the value",
+            "condition key aws:SourceAccount is not evaluated, so the Allow statement grants nothing",
+            "condition key aws:SourceVpce is not evaluated, so the Deny statement applies regardless of the value",
             "principal arn:aws:iam::000000000000:role/etl: matches no access key of this cluster",
             "principal lambda.amazonaws.com: matches no access key of this cluster",
         ]

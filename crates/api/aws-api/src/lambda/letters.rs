@@ -86,8 +86,8 @@ impl Letters<'_> {
         // An earlier version would forget the destination at the next change.
         if mapping.has_stand_in() && catalog.feature_level() < FeatureLevel::MANAGED_JOBS {
             return Err(LambdaError::invalid(
-                "Below feature level 4, dead-lettering records requires a stream ARN in \
-                 DestinationConfig.OnFailure.Destination: specify one, or finish upgrading all nodes.",
+                "Until all nodes are upgraded (feature level 4), dead-lettering records requires a stream ARN in \
+                 DestinationConfig.OnFailure.Destination: specify one, or finish the upgrade.",
             ));
         }
         match catalog.stream(&stream) {

@@ -61,7 +61,7 @@ impl Destination {
         // A change may leave out what a configuration must have, but only if there is one to keep.
         if let Some(difference) = kind.shape().departure(&changed.configuration) {
             return Err(invalid(format!(
-                "{difference}, and the destination does not have it yet: specify it in this update."
+                "{difference}, and the existing destination has no value for it: specify it in this update."
             )));
         }
         if kind == self.kind {

@@ -14,8 +14,8 @@ use crate::visit::Visit;
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// The shortest period begins with its first value, but has at least so many steps.
 const STEPS_MIN: usize = 6;
-const LACKS_MEMORY: &str = "no history is available, because other streams and readers have used up the `history` \
-                            share of the nodes' memory budget. Raise `memory_bytes` to enlarge it.";
+const LACKS_MEMORY: &str = "no history is available, because the nodes' memory budget for `history` is used up by \
+                            other streams and readers. Raise `memory_bytes` to increase the budget.";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Period {

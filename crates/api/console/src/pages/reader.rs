@@ -289,7 +289,7 @@ fn partitions(kafka: &KafkaGroup) -> Markup {
             @if kafka.partitions.len() > ROWS_SHOWN { p.caption { "The " (ROWS_SHOWN) " of " (kafka.partitions.len()) " with the most records waiting." } }
             @if kafka.unknown_partitions > 0 { p.caption { "Partitions not shown, because a leader did not report them: " (kafka.unknown_partitions) "." } }
             @if kafka.uncommitted_partitions() > 0 {
-                p.caption { "In a partition without a commit, all records count as waiting. If the consumers skip them on purpose (" code { "auto.offset.reset=latest" } "), move the group to the latest record." }
+                p.caption { "If a partition has no committed offset, all of its records are counted as waiting. If the consumers skip them on purpose (" code { "auto.offset.reset=latest" } "), move the group to the latest record." }
             }
         }
     }
@@ -307,7 +307,7 @@ fn shards(visit: &Visit, Subject { kind, stream, progress, .. }: &Subject) -> Ma
                     @match shard.state {
                         GroupShardState::Reading if shard.member.is_empty() => { "its members" }
                         GroupShardState::Reading => { (text::line(&shard.member)) }
-                        GroupShardState::WaitsForParents => { "waits for " (parts::shard_list(stream, &shard.waits_for)) }
+                        GroupShardState::WaitsForParents => { "waiting for " (parts::shard_list(stream, &shard.waits_for)) }
                         GroupShardState::Free => { span.faint { "none" } }
                         _ => { (Tone::Warn.label("unknown")) }
                     }

@@ -138,6 +138,6 @@ fn table(visit: &Visit, shown: &[ReaderHealth], only: Option<&StreamName>) -> Ma
     html! {
         @if !shown.is_empty() { (rows(shown, only.is_none())) }
         @else if hidden.is_empty() { p.faint { "There is no matching consumer group, KCL application, delivery, trigger, queue or schedule. Programs that keep their own positions do not appear here." } }
-        @if !hidden.is_empty() { p.faint { "Your access key may not list all " (hidden.join(", ")) "." } }
+        @if !hidden.is_empty() { p.faint { "Your access key is not allowed to list all " (hidden.join(", ")) "." } }
     }
 }

@@ -87,7 +87,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
             (parts::figure("Behind", units::duration(visit.now.0.saturating_sub(timing.due(progress.end).0))))
             (parts::figure("Windows done", units::number(progress.windows)))
             (parts::figure("Rows written", units::number(progress.rows)))
-            @if progress.unfit_rows > 0 { (parts::figure("Rows that did not fit", units::number(progress.unfit_rows))) }
+            @if progress.unfit_rows > 0 { (parts::figure("Input rows with schema mismatches", units::number(progress.unfit_rows))) }
         }
         (health::section(&health))
         (charts)

@@ -161,14 +161,14 @@ fn settings(stream: &StreamDescription) -> Markup {
                 (fact("When full", if limit.when_full == WhenFull::Refuse { "refuses writes" } else { "drops its oldest records" }))
             }
             (fact("Replicas", stream.replication))
-            (fact("Acknowledged", if stream.durability == Durability::Os { "when a majority has it in the page cache" } else { "when synced on a majority" }))
+            (fact("Acknowledged", if stream.durability == Durability::Os { "when in the page cache of a majority of replicas" } else { "when synced to disk on a majority of replicas" }))
             @if settings.video.is_none() { (fact("Mode", if settings.mode == StreamMode::OnDemand { "on demand" } else { "provisioned" })) }
             (fact("Write limit", if write_limits.is_empty() { "none".to_owned() } else { format!("{} per second per shard", write_limits.join(" and ")) }))
             @if settings.video.is_none() { (fact("Maximum record size", units::bytes(stream.record_bytes_max.into()))) }
             @if settings.distribution == Distribution::Auto { (fact("Distribution", "even, regardless of the partition key")) }
             @if stream.consumer_count > 0 { (fact("Fan-out consumers", stream.consumer_count)) }
             @if !settings.kafka.values.is_empty() { (fact("Kafka settings", pairs(&settings.kafka.values))) }
-            @if settings.kafka.is_compacted() { (fact("Compaction", "does not run yet: every record is kept for the retention")) }
+            @if settings.kafka.is_compacted() { (fact("Compaction", "not implemented yet: every record is kept for the retention period")) }
             (fact("Created", units::instant(stream.created)))
             @if !settings.tags.is_empty() { (fact("Tags", pairs(&settings.tags))) }
         }

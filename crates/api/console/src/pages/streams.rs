@@ -158,7 +158,7 @@ fn row(
 /// For a key that may not list streams.
 fn by_name() -> Markup {
     html! {
-        p { "Your access key may not list the streams (" code { "ListStreams" } "). Open one by its name." }
+        p { "Your access key is not allowed to list the streams (" code { "ListStreams" } "). Open one by its name." }
         form.inline action="stream" { input name="stream" required aria-label="Stream name" placeholder="Stream name"; button.primary { "Open" } }
     }
 }

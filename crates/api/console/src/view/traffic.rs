@@ -43,7 +43,7 @@ pub(crate) fn verdict(visit: &Visit, all: &StreamTraffic, shard: &ShardTraffic) 
     let content = html! {
         p {
             strong { a href=(parts::shard_link(&stream.name, shard.shard)) { "Shard " (shard.shard.0) } @if shard.heat.is_some() { " is hot" } @else { " is not hot" } }
-            @if let Some(heat) = shard.heat { ": it takes " (heat) }
+            @if let Some(heat) = shard.heat { ": its traffic is " (heat) }
             ". "
             @match cause(shard) {
                 Some((key, part)) => { "The partition key " (key_link(&stream.name, &key.partition_key)) " accounts for " (units::percent(part)) " of that shard’s traffic." }

@@ -86,13 +86,14 @@ impl Session {
     ) -> Result<()> {
         if resource_type != RESOURCE_TOPIC {
             return Err(Code::InvalidRequest.because(
-                "only the settings of topics can be changed: a node reads its own settings when it starts, see \
-                 `thalweg server --help`",
+                "only the settings of topics can be changed through this API; a node reads its settings at startup: \
+                 see `thalweg server --help`",
             ));
         }
         if changes.len() > CHANGES_MAX {
             return Err(Code::InvalidRequest.because(format!(
-                "{} changes of one topic exceed the maximum of {CHANGES_MAX}: send them in several requests",
+                "the request has {} changes for one topic, which exceeds the maximum of {CHANGES_MAX}: send them in \
+                 several requests",
                 changes.len()
             )));
         }

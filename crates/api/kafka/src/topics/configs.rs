@@ -132,7 +132,7 @@ impl TopicConfigs {
             }
             Change::Append(items) | Change::Subtract(items) => {
                 let Some(setting) = KafkaSetting::named(name).filter(|setting| setting.kind.is_list()) else {
-                    return Err("only a list can be appended to or subtracted from: set the value instead".to_owned());
+                    return Err("append and subtract apply only to a list: use set instead".to_owned());
                 };
                 let current = self.value(setting).into_owned();
                 let list = match change {

@@ -123,8 +123,8 @@ fn assigned(assignments: &[CreatableReplicaAssignment]) -> Result<(i32, i32)> {
     match factor > 0 && is_even && partitions.into_iter().eq(0..count) {
         true => Ok((count, factor as i32)),
         false => Err(Code::InvalidAssignment.because(
-            "an assignment must list each partition from 0 on once, all with the same number of replicas: specify a \
-             partition count instead",
+            "a replica assignment must list each partition exactly once, numbered from 0, and all with the same \
+             number of replicas: specify a partition count instead",
         )),
     }
 }

@@ -111,7 +111,9 @@ pub(super) async fn eventually(condition: impl AsyncFn() -> bool) {
 
 /// Whether the rights of the key have refused a call. A refusal by a grant would be a mistake of a front.
 pub(super) fn is_denied(answer: &str) -> bool {
-    ["does not allow", "may not administer", "is not authorized to perform"].iter().any(|text| answer.contains(text))
+    ["does not allow", "is not allowed to administer", "is not authorized to perform"]
+        .iter()
+        .any(|text| answer.contains(text))
 }
 
 /// The body of an answer, and its status if it is one of gRPC.

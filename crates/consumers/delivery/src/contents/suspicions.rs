@@ -29,7 +29,10 @@ impl Contents {
         let unused = self.used_rules().into_iter().filter(|(_, is_used)| !is_used);
         let rules = Vec::from_iter(unused.map(|(rule, _)| format!("`{}`", visible(&rule)))).join(", ");
         (!rules.is_empty()).then(|| {
-            format!("no sampled record contains the source of --map {rules}: correct it, or append ? if it is optional")
+            format!(
+                "no sampled record contains the source of --map {rules}: correct the rule, or append `?` to it if the \
+                 source field is optional"
+            )
         })
     }
 
@@ -63,8 +66,8 @@ impl Contents {
         let first = tables.next()?;
         let other = tables.find(|table| *table != first)?;
         Some(format!(
-            "the stream has changes of both `{first}` and `{other}`, whose rows overwrite each other if their keys are \
-             equal: select one with --where \"_source_table = '{first}'\""
+            "the stream contains change events from both `{first}` and `{other}`, whose rows overwrite each other if \
+             their keys are equal: select one with --where \"_source_table = '{first}'\""
         ))
     }
 }

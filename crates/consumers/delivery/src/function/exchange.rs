@@ -96,7 +96,7 @@ pub(super) fn verdicts(
     let verdict = |record: &&UserRecord| {
         let judged = match by_id.get(&*record_id(record)).map(Vec::as_slice) {
             Some([returned]) if iceberg_table.is_some_and(|table| asks_beyond_insert(returned, table)) => {
-                Err((Cause::InvalidReturnFormat, "`otfMetadata` may only ask for an insert into the delivery's table"))
+                Err((Cause::InvalidReturnFormat, "`otfMetadata` may only request an insert into the delivery's table"))
             }
             Some([returned]) => verdict(returned),
             Some([_, ..]) => Err((Cause::DuplicatedRecordId, "the response contains this `recordId` more than once")),

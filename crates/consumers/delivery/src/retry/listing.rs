@@ -41,7 +41,9 @@ pub(crate) async fn newest(
         let Some(lines) = errors.get(&name).await? else { continue };
         bytes += lines.len();
         let Some(failed) = compute(move || last_records(&lines)).await else {
-            listed.problems.push(format!("skipped `{name}`, because it contains lines that no delivery wrote"));
+            listed
+                .problems
+                .push(format!("skipped `{name}`, because it contains lines that were not written by a delivery"));
             continue;
         };
         let records: Vec<_> = failed.iter().cloned().map(record).collect();
@@ -49,8 +51,8 @@ pub(crate) async fn newest(
             && !source.has_produced(&records).await?
         {
             listed.problems.push(
-                "some objects may belong to a deleted delivery of this name; listing them needs an access key that \
-                 may read all streams"
+                "some objects may belong to a deleted delivery of this name; listing them needs an access key that is \
+                 allowed to read all streams"
                     .to_owned(),
             );
             continue;

@@ -40,12 +40,14 @@ impl DeliveryApi {
         };
         let keys = [kept.key_id.is_some() || kept.secret.is_some(), kept.role.is_some(), kept.profile.is_some()];
         if keys.into_iter().filter(|is_given| *is_given).count() > 1 {
-            return Err(invalid("a connection has a key, a role or a profile: give only one of them".to_owned()));
+            return Err(invalid(
+                "a connection can use credentials, a role or a profile: specify only one of them".to_owned(),
+            ));
         }
         self.outside.keys.source(&kept).map_err(|error| invalid(error.to_string()))?;
         // An older leader of the controller would store the place without the fields that it does not know.
         if !self.node.has_level(kept.feature_level()).await {
-            return Err(not_upgraded(Reason::InUse, "connections with a role, a profile or no checksums"));
+            return Err(not_upgraded(Reason::InUse, "connections with a role, a profile or disabled checksums"));
         }
         (self.change)(CatalogOperation::PutPlace { place: Box::new(kept) }).await?;
         let catalog = self.catalog.borrow().clone();

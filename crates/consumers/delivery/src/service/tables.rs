@@ -68,8 +68,8 @@ impl DeliveryApi {
             found = self.keep_history(found, history).await?;
             if !has_copy {
                 return Err(invalid(format!(
-                    "the table has lost {lost} retried objects of which no copy is left: repeat the command to \
-                     continue without them, or empty the table and seek without `only_missing`"
+                    "the table has lost the records of {lost} retried objects, and no copy is left: repeat the \
+                     command to continue without them, or empty the table and seek without `only_missing`"
                 )));
             }
         }

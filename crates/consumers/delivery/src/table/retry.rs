@@ -22,7 +22,7 @@ use crate::storage::{Existing, Object};
 
 /// Copies of one delivery.
 const COPIES_MAX: u64 = 1_000;
-const LOST: &str = "a retry has written the record, and the table has lost it since";
+const LOST: &str = "a retry wrote the record, but it is now missing from the table";
 
 /// How far the delivery and its table are when a retry begins.
 pub(crate) struct Standing {

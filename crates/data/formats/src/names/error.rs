@@ -91,7 +91,9 @@ impl PrefixError {
             PrefixError::ErrorsMissing => {
                 "add an error prefix, such as `errors/!{firehose:error-output-type}/`".to_owned()
             }
-            PrefixError::KeyOfErrors { .. } => "remove it: a failed record may not have that key".to_owned(),
+            PrefixError::KeyOfErrors { .. } => {
+                "remove it: a failed record might not have that partition key".to_owned()
+            }
             PrefixError::TooLong { .. } => "shorten it".to_owned(),
         }
     }

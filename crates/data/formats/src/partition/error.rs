@@ -8,15 +8,18 @@ pub enum SelectorError {
     /// It has a part of jq that Thalweg lacks, or is no jq at all.
     #[error(
         "`{}` is not supported in a partition key query: use a path such as `.customer.id`, `.items[0]` or `.[\"a \
-         b\"]`; after it, `// \"other\"`, `| tostring`, `| ascii_downcase`, `| ascii_upcase` and `| \
-         strftime(\"%Y\")` can follow", visible(.part)
+         b\"]`, optionally followed by `// \"other\"`, `| tostring`, `| ascii_downcase`, `| ascii_upcase` or `| \
+         strftime(\"%Y\")`", visible(.part)
     )]
     Unsupported {
         /// What is not understood, and up to 40 characters after it.
         part: String,
     },
     /// The query ends in the middle.
-    #[error("the query `{}` ends too early: a bracket or a quote is not closed, or something is missing", visible(.query))]
+    #[error(
+        "the query `{}` ends too early: check for an unclosed bracket or quote, or a missing part at the end",
+        visible(.query)
+    )]
     Incomplete {
         /// The query.
         query: String,

@@ -35,7 +35,7 @@ pub(super) enum Query {
 pub(super) type Reason = &'static str;
 
 const NO_TIME: Reason = "strftime needs a time, such as 2026-12-28T10:30:00Z or the seconds or milliseconds since 1970";
-const NO_UNIT: Reason = "the unit of the number for strftime is ambiguous or does not match; set --time-unit";
+const NO_UNIT: Reason = "the unit of the number for strftime is ambiguous or does not match its value; set --time-unit";
 
 /// What a query takes and gives.
 #[derive(Clone)]

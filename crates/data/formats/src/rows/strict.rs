@@ -45,7 +45,7 @@ impl Strict {
             ColumnType::Timestamp => value.exact_micros(self.time).err().map(time_note),
             ColumnType::String | ColumnType::Binary => None,
             _ if self.is_inferred && value.is_code() => {
-                Some("a number would not preserve how it is written; declare the column as string")
+                Some("storing it as a number would lose its formatting; declare the column as string")
             }
             ColumnType::Float | ColumnType::Double | ColumnType::Decimal { .. } => {
                 let text = value.to_text()?;
@@ -61,8 +61,8 @@ pub(super) fn time_note(misfit: TimeMisfit) -> &'static str {
     match misfit {
         TimeMisfit::Spelling => "it is not in a supported time format",
         TimeMisfit::Unit => {
-            "its unit is ambiguous or does not match; set --time-unit to seconds, milliseconds, microseconds, \
-             nanoseconds or days"
+            "its unit is ambiguous or does not match its value; set --time-unit to seconds, milliseconds, \
+             microseconds, nanoseconds or days"
         }
         TimeMisfit::Digits => "the type stores whole microseconds; --cut-times drops the remaining digits",
         TimeMisfit::Zone => "the type has no time zone",

@@ -59,7 +59,7 @@ pub enum Unfit {
     NoValue,
     /// Each row would repeat its headers.
     #[error(
-        "the record has {rows} objects, but its headers can be repeated in at most {rows_max} rows: write fewer \
+        "the record has {rows} objects, but a record's headers can be copied to at most {rows_max} rows: write fewer \
          objects per record"
     )]
     Rows {

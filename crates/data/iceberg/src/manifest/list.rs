@@ -49,7 +49,7 @@ pub(crate) struct Summary {
 
 pub(crate) fn read(content: &[u8]) -> Result<Vec<Manifest>> {
     let entry = |(index, value): (usize, apache_avro::AvroResult<Avro>)| match index {
-        MANIFESTS_MAX.. => Err(malformed(format!("there are more than {MANIFESTS_MAX}: rewrite them"))),
+        MANIFESTS_MAX.. => Err(malformed(format!("there are more than {MANIFESTS_MAX} manifests: rewrite them"))),
         _ => Manifest::of(Members::of(value.map_err(malformed)?)?),
     };
     super::read(content)?.enumerate().map(entry).collect()

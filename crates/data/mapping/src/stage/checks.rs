@@ -20,7 +20,7 @@ impl Stage {
         let is_valid = |word: &String| Change::ALL.iter().any(|change| change.name() == word);
         if self.has_deletes() && !is_mapped && !words.iter().all(is_valid) {
             return Err(OptionsError::Usage(
-                "--where: `_op` is 'snapshot', 'insert', 'update', 'upsert', 'delete' or 'truncate'",
+                "--where: `_op` must be 'snapshot', 'insert', 'update', 'upsert', 'delete' or 'truncate'",
             ));
         }
         Ok(self)
@@ -53,8 +53,8 @@ impl Stage {
         };
         let column = shown(self.key_fields().find(|column| text(row, column).is_some_and(is_made_up))?);
         Some(format!(
-            "the delete may not contain the real value of `{column}`: set --key to the source's primary key, or set \
-             REPLICA IDENTITY FULL on the source table"
+            "the delete event may contain a placeholder instead of the real value of `{column}`: set --key to the \
+             source's primary key, or set REPLICA IDENTITY FULL on the source table"
         ))
     }
 
@@ -74,8 +74,8 @@ impl Stage {
             (value != key).then(|| {
                 let (column, value, key) = (shown(column), shown(&value), shown(&key));
                 format!(
-                    "`{column}` is `{value}`, but the record's key gives `{key}`, so a tombstone would miss the row: \
-                     add a column `_key` and use --key _key"
+                    "`{column}` is `{value}`, but the record's key gives `{key}`, so a tombstone would not find the \
+                     row to delete: add a column `_key` and use --key _key"
                 )
             })
         })

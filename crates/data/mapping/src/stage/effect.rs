@@ -12,8 +12,8 @@ use super::{Stage, UsedRules};
 use crate::Operation;
 use crate::value::spelling::{self, shown};
 
-const TRUNCATED: &str = "the source table was truncated, and that cannot be ordered with the changes in other shards: \
-    truncate this table too, and take a new snapshot of the source";
+const TRUNCATED: &str = "the source table was truncated, and a truncation cannot be ordered relative to the changes \
+                         in other shards: truncate this table too, and take a new snapshot of the source";
 const UNDECIDED: &str = "needs a large value that this update does not contain: set REPLICA IDENTITY FULL on \
     the source table";
 

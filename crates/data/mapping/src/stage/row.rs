@@ -202,7 +202,9 @@ impl<'r> Row<'r> {
             }
             if !field.is_content && wanted().filter(|other| other.name == field.name).count() > 1 {
                 let name = shown(&field.name);
-                return Err(format!("the change log needs the name `{name}`: rename the field with --map NEW={name}"));
+                return Err(format!(
+                    "the change log needs the name `{name}` for its own column: rename the field with --map NEW={name}"
+                ));
             }
         }
         Ok(spelling::object(wanted().filter_map(|field| Some((&*field.name, field.json()?)))))

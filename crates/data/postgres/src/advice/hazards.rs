@@ -57,8 +57,8 @@ pub(super) fn warnings(layout: &Layout) -> Vec<String> {
     }
     for (column, _) in columns.iter().zip(is_filled).filter(|(column, is_filled)| column.is_composite && **is_filled) {
         warnings.push(format!(
-            "column {} has a composite type, so PostgreSQL may round its fields, and reads their times by its DateStyle and \
-             TimeZone",
+            "column {} has a composite type, so PostgreSQL may round its fields, and parses times in them using its \
+             DateStyle and TimeZone settings",
             quoted(&column.name)
         ));
     }
@@ -80,5 +80,5 @@ fn is_needed_for_every_row(command: &str) -> bool {
 }
 
 fn missing_policy(table: &str, command: &str) -> String {
-    format!("row-level security allows the user no {command} on {table}: create a policy for {command}")
+    format!("row-level security does not allow {command} on {table} for the user: create a policy for {command}")
 }

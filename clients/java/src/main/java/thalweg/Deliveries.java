@@ -262,8 +262,8 @@ final class Deliveries {
             while (unstored > 0 || !handling.stream().allMatch(Deliveries::cannotFinish)) {
                 Duration waited = Duration.ofNanos(System.nanoTime() - began);
                 if (limit.isPresent() && waited.compareTo(limit.get()) >= 0) {
-                    warn("the worker has waited " + Errors.seconds(limit.get()) + " for handlers, so their records "
-                            + "will be redelivered");
+                    warn("the worker timed out after waiting " + Errors.seconds(limit.get()) + " for handlers, so "
+                            + "their records will be redelivered");
                     return;
                 }
                 if (!isExplained && waited.compareTo(EXPLAIN_AFTER) >= 0) {

@@ -120,7 +120,7 @@ final class ReceiptCalls {
         RejectRequest rejection = RejectRequest.newBuilder().setReason(TimedJobs.overdueReason(limit)).build();
         int count = state.held.rejectTakenUntil(now - limit.toNanos(), rejection);
         if (count > 0) {
-            LOG.log(Level.WARNING, "{0}: {1} records of queue `{2}` are rejected", rejection.getReason(), count, queue);
+            LOG.log(Level.WARNING, "{0}: rejected {1} records of queue `{2}`", rejection.getReason(), count, queue);
         }
     }
 

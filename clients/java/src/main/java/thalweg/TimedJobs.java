@@ -82,7 +82,7 @@ final class TimedJobs {
     }
 
     private void leaveBehind(Job job, List<StreamRecord> records, String reason) {
-        LOG.log(Level.WARNING, "{0}: {1} is rejected, and its handler interrupted", reason, records.get(0));
+        LOG.log(Level.WARNING, "{0}: {1} was rejected, and its handler was interrupted", reason, records.get(0));
         records.forEach(record -> record.retry(reason));
         job.abandon();
         int count = overdue.get();
