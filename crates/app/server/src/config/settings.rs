@@ -139,151 +139,161 @@ fn at_least<T: SettingValue>(min: &T) -> String {
 const MIB: u64 = 1024 * 1024;
 
 settings! {
-    /// This node's id: a positive integer that no other data directory has ever used. `auto` uses the id that is stored
-    /// in the data directory, or generates one for a new directory.
+    /// The id of this node: a positive integer, or `auto`. Never reuse an id with a different data directory. With
+    /// `auto`, the node uses the id that is stored in its data directory, or generates one if the directory is new.
     node_id: NodeIdSetting = NodeIdSetting::Missing, bound = "required";
     /// The directory in which this node stores its data. It is created if it does not exist.
     data_dir: PathBuf = PathBuf::new(), bound = "required";
-    /// The listen address for clients. Port 0 picks a free port.
+    /// The address on which the node listens for clients (the public port). Port 0 picks a free port.
     public_address: String as "HOST:PORT" = "127.0.0.1:4567".to_owned();
-    /// The listen address for other nodes.
+    /// The address on which the node listens for other nodes (the peer port).
     peer_address: String as "HOST:PORT" = "127.0.0.1:4568".to_owned();
-    /// The listen address for health checks and metrics.
+    /// The address on which the node serves health checks and metrics (the admin port).
     admin_address: String as "HOST:PORT" = "127.0.0.1:4569".to_owned();
     /// The address at which clients reach this node, if it differs from `public_address`.
     advertise_public: Option<String> as "HOST:PORT" = None, bound = "required if `public_address` is 0.0.0.0 or [::]";
-    /// The internal domain through which nodes reach each other's public ports. Set it if `advertise_public` is a name
-    /// for external clients: nodes then connect to `node-1.DOMAIN:4567` instead of `node-1.streams.example:4567`.
+    /// The DNS domain that nodes use to connect to each other's public ports. Set it if only external clients can reach
+    /// the host names in `advertise_public`. It replaces everything after the first dot: for example, nodes connect to
+    /// `node-1.DOMAIN:4567` instead of `node-1.streams.example:4567`.
     inner_domain: String as "DOMAIN" = String::new();
     /// The address at which other nodes reach this node, if it differs from `peer_address`.
     advertise_peer: Option<String> as "HOST:PORT" = None, bound = "required if `peer_address` is 0.0.0.0 or [::]";
-    /// Peer addresses of the nodes with which to form or join a cluster. The list can include this node's own address.
-    /// A new node without seeds forms a single-node cluster.
+    /// The peer addresses of the nodes that this node contacts to form or join a cluster. The list can include this
+    /// node's own address. A new node without seeds forms a single-node cluster.
     seeds: Vec<String> as "HOST:PORT,..." = Vec::new();
-    /// The failure domain of this node. The replicas of a shard are spread across zones.
+    /// The failure domain of this node, such as its availability zone or rack. The replicas of a shard are spread
+    /// across zones.
     zone: String as "ZONE" = String::new();
-    /// Whether clients must authenticate with an access key of this cluster. Use the same value on all nodes. If at
-    /// least as many nodes have `required` as have `off`, the nodes with `off` also require access keys.
+    /// Whether clients must authenticate with an access key. `off` accepts all clients. `optional` verifies signed
+    /// requests, but also accepts unsigned ones. `required` accepts only requests that are signed with a valid access
+    /// key. Use the same value on all nodes. As a safeguard, a node that is set to `off` still requires access keys if
+    /// at least as many nodes are set to `required` as to `off`.
     auth: Auth = Auth::Off;
-    /// An AWS credentials file with an access key that is added to the cluster when the node starts. This access key
-    /// has full permissions.
+    /// An AWS credentials file that contains an access key. At startup, the node adds this access key to the cluster,
+    /// with full permissions.
     access_key_file: Option<PathBuf> as "FILE" = None;
-    /// The mode of the web console at `/console/` on the public port. `read` shows what the viewer's access key is
-    /// allowed to read. `full` also lets viewers make the changes that their access key allows.
+    /// What users can do in the web console, which is served at `/console/` on the public port. `off` disables the
+    /// console, `read` makes it read-only, and `full` also allows changes. Users are always limited to the permissions
+    /// of their access key.
     console: ConsoleMode = ConsoleMode::Read;
     /// Whether the public port accepts Kafka clients. Use the same value on all nodes.
     kafka: bool = true;
-    /// An additional listen address for Kafka clients in the nodes' own network, for when they cannot reach
-    /// `advertise_public`. They are directed to this port at the host of each node's `advertise_peer`, so use the same
-    /// port on all nodes.
+    /// An additional address on which the node listens for Kafka clients. Set it if clients in the nodes' own network
+    /// cannot reach `advertise_public`. For these clients, each broker is advertised as the host of its
+    /// `advertise_peer` with the port of this setting, so use the same port on all nodes.
     kafka_inner_address: Option<String> as "HOST:PORT" = None;
-    /// Whether a Kafka client creates a missing topic by using it. Its access key must allow `CreateStream`. Use the
-    /// same value on all nodes.
+    /// Whether a topic is created automatically when a Kafka client uses one that does not exist. The client's access
+    /// key must allow `CreateStream`. Use the same value on all nodes.
     kafka_auto_create_topics: bool = TopicDefaults::default().auto_create;
-    /// The number of partitions of a topic that a Kafka client creates automatically, or without specifying a number.
-    /// Use the same value on all nodes.
+    /// The default number of partitions for topics that Kafka clients create. It applies to automatically created
+    /// topics, and to requests that do not specify a partition count. Use the same value on all nodes.
     kafka_default_partitions: usize = TopicDefaults::default().default_partitions.0 as usize, bound = "1 to 10000";
-    /// Origins of web pages that are allowed to call this node from its own machine without an access key, such as
-    /// `https://app.example`, or `*` for all origins. Pages served from this machine are always allowed. The console is
-    /// also served under the host names of these origins.
+    /// Web origins whose pages can call the Kinesis API without an access key, such as `https://app.example`, or `*`
+    /// for all origins. This setting applies when the browser runs on the same machine as the node. Pages served from
+    /// that machine are always allowed. The console also accepts requests for the host names of these origins.
     web_origins: Vec<String> as "ORIGIN,..." = Vec::new();
-    /// Hosts that nodes are allowed to connect to for deliveries and triggers, such as `minio:9000`, `*.amazonaws.com`
-    /// or `10.0.0.0/8`. If the list is empty, no hosts are allowed.
+    /// The hosts that nodes are allowed to connect to for deliveries and triggers, such as `minio:9000`,
+    /// `*.amazonaws.com` or `10.0.0.0/8`. If the list is empty, no hosts are allowed.
     outgoing_hosts: Vec<String> as "HOST,..." = Vec::new();
-    /// An HTTP proxy for outgoing calls, such as `http://proxy:3128`, optionally with `USER:PASSWORD@` before the host.
-    /// `HTTPS_PROXY` is ignored.
+    /// An HTTP proxy for outgoing requests, such as `http://proxy:3128` or `http://USER:PASSWORD@proxy:3128`. The node
+    /// ignores the environment variable `HTTPS_PROXY`.
     outgoing_proxy: Option<String> as "URL" = None;
-    /// Hosts that bypass the proxy, in the same format as `outgoing_hosts`.
+    /// Hosts that the node connects to directly instead of through `outgoing_proxy`, in the same format as
+    /// `outgoing_hosts`.
     outgoing_no_proxy: Vec<String> as "HOST,..." = Vec::new();
-    /// A file with a web identity token, such as a Kubernetes service account token. Connections that specify a role
-    /// exchange it at STS for temporary credentials.
+    /// A file with a web identity token, such as a Kubernetes service account token. If a connection (see
+    /// `thalweg connection`) specifies a role, the node exchanges this token for temporary credentials at the AWS
+    /// Security Token Service (STS).
     outgoing_token_file: Option<PathBuf> as "FILE" = None;
-    /// The STS endpoint. The default is the AWS endpoint for the connection's region. In both cases, `outgoing_hosts`
-    /// must allow the endpoint.
+    /// The STS endpoint at which the node obtains temporary credentials. The default is the AWS endpoint for the
+    /// connection's region. `outgoing_hosts` must allow the endpoint, even if you use the default.
     outgoing_sts_url: Option<String> as "URL" = None;
-    /// An AWS credentials file for connections that specify a profile. It is read again for each request.
+    /// An AWS credentials file, which is used by connections (see `thalweg connection`) that specify a profile. The
+    /// node reads the file again for each request.
     outgoing_credentials_file: Option<PathBuf> as "FILE" = None;
     /// A folder to which nodes can deliver records. All nodes must use the same folder, for example on a shared file
     /// system.
     outgoing_dir: Option<PathBuf> as "FOLDER" = None;
-    /// For tests: store each bucket as a folder in `outgoing_dir`, as long as the cluster has no default connection.
+    /// For testing only: store each bucket as a folder in `outgoing_dir` instead of in object storage. This setting
+    /// applies only while the cluster has no default connection.
     buckets_as_folders: bool = false;
-    /// Whether deliveries and triggers continue automatically when the whole cluster starts at different addresses. If
-    /// `false`, they are held until you run `thalweg admin confirm-move`, because the cluster may be a copy.
+    /// Whether deliveries and triggers resume automatically after the whole cluster restarts at new addresses. Such a
+    /// cluster may be a copy of one that is still running. If `false`, deliveries and triggers are therefore suspended
+    /// until you run `thalweg admin confirm-move`.
     confirm_move: bool = false;
     /// A file with a bearer token. If set, all requests to the admin port except health checks require the header
     /// `Authorization: Bearer TOKEN`.
     metrics_token_file: Option<PathBuf> as "FILE" = None;
-    /// A file with sealing keys, one per line, that encrypt the secrets in the data directory. The last key is used to
-    /// encrypt, and all keys are tried to decrypt. A node whose secrets are sealed does not start without their sealing
-    /// key.
+    /// A file with the keys that encrypt (seal) the secrets in the data directory, one key per line. The node encrypts
+    /// with the last key, and can decrypt with any of them. Once its secrets are encrypted, the node does not start
+    /// without the matching key.
     sealing_key_file: Option<PathBuf> as "FILE" = None;
-    /// Which shards have their own metric series, with the labels `stream` and `shard`. `all` covers every shard that
-    /// is accessed through this node. `monitored` covers only streams with `EnableEnhancedMonitoring`, so that the
-    /// number of series does not grow with the number of shards.
+    /// Which shards get per-shard metrics, with the labels `stream` and `shard`. `all` includes every shard that is
+    /// accessed through this node. `monitored` includes only streams for which you have called
+    /// `EnableEnhancedMonitoring`, which limits the number of series in a cluster with many shards.
     shard_metrics: ShardMetrics = ShardMetrics::All;
-    /// The region for Kinesis requests that do not specify one.
+    /// The AWS region that is assumed for Kinesis requests that do not specify one.
     region: String as "REGION" = GatewayConfig::default().region;
-    /// The account id in all Kinesis ARNs.
+    /// The AWS account id that appears in all Kinesis ARNs.
     account: String as "DIGITS" = GatewayConfig::default().account, bound = "12 digits";
-    /// With `shared`, a Kinesis request can access all streams, regardless of its region. With `separate`, it can
-    /// access only the streams in the region for which it is signed.
+    /// Whether each AWS region has its own streams. With `shared`, a Kinesis request can access all streams, regardless
+    /// of its region. With `separate`, a request can access only the streams of the region that it was signed for.
     regions: Regions = GatewayConfig::default().regions;
-    /// Rate limits for Kinesis control plane operations: `kinesis` applies the same limits as AWS. Shard throughput
-    /// limits are configured per stream.
+    /// Whether Kinesis control plane operations are rate-limited. `kinesis` applies the same limits as AWS, and
+    /// `unlimited` applies none. This setting does not affect shard throughput limits, which are configured per stream.
     account_limits: AccountLimits = GatewayConfig::default().account_limits;
-    /// The URL at which Kinesis Video clients reach the nodes through a proxy, such as `https://video.example`. By
-    /// default, clients are directed to the address that they called, or to `advertise_public` if the called address
-    /// has no port.
-    video_endpoint: Option<String> as "URL" = None, bound = "without a path";
+    /// The endpoint URL that the node returns to Kinesis Video clients, such as `https://video.example`. Set it if
+    /// clients connect through a proxy. By default, the node returns the address that the client connected to, or
+    /// `advertise_public` if that address has no port.
+    video_endpoint: Option<String> as "URL" = None, bound = "a URL without a path";
     /// Certificates for TLS, and which connections need it.
     tls: Option<TlsSettings> = None;
-    /// How long a node may be out of contact before its replicas are rebuilt on other nodes.
+    /// How long a node can be unreachable before the cluster declares it dead and rebuilds its replicas on other nodes.
     #[serde(with = "duration::setting")]
     node_dead_after: Duration = Duration::from_secs(300), at_least = Duration::from_secs(1);
-    /// How long all nodes must have run a newer version before the cluster enables its new features. After that, you
-    /// can no longer roll back to the older version.
+    /// How long you can roll back after an upgrade. Once all nodes have run the newer version for this long, the
+    /// cluster enables the new features, and you can no longer return to the older version.
     #[serde(with = "duration::setting")]
     rollback_window: Duration = Duration::from_secs(3_600);
-    /// How long a shard of an on-demand stream must be hot before it is split.
+    /// How long a shard of an on-demand stream must have high traffic before it is split.
     #[serde(with = "duration::setting")]
     on_demand_split_after: Duration = Duration::from_secs(180), at_least = Duration::from_secs(1);
     /// How long two adjacent shards of an on-demand stream must have low traffic before they are merged.
     #[serde(with = "duration::setting")]
     on_demand_merge_after: Duration = Duration::from_secs(1_800), bound = "at least `on_demand_split_after`";
-    /// The maximum number of splits and merges that start per minute, across all on-demand streams. 0 disables
-    /// automatic scaling.
+    /// The maximum number of shard splits and merges that the cluster starts per minute, across all on-demand streams.
+    /// 0 disables automatic scaling.
     on_demand_reshards_per_minute: usize = 30;
     /// How often shard leaders check for expired records.
     #[serde(with = "duration::setting")]
     retention_interval: Duration = Duration::from_secs(60), at_least = Duration::from_secs(1);
-    /// Whether a node with a damaged record store moves the store aside and rebuilds its data from other nodes. If
-    /// `false`, such a node refuses to start. Do not enable this if any stream has a single replica, because data that
-    /// exists only on this node would be lost.
+    /// What the node does at startup if its record store (the on-disk database of records) is damaged. If `true`, it
+    /// moves the store aside and rebuilds its data from other nodes. If `false`, it refuses to start. Do not enable
+    /// this if any stream has a single replica, because data that exists only on this node would be lost.
     rebuild_damaged_store: bool = false;
-    /// Whether the record store bypasses the page cache, so that its writes do not slow down the write-ahead log. This
-    /// applies only if the file system supports direct I/O. Turn it off if the node reports that the record store
-    /// cannot write although the disk has free space.
+    /// Whether the record store (the on-disk database of records) uses direct I/O, if the file system supports it.
+    /// Direct I/O bypasses the page cache, so that the store's writes do not slow down the write-ahead log. Turn it off
+    /// if the node reports that the record store cannot write even though the disk has free space.
     direct_io: bool = true;
-    /// This node's memory budget, from which the limits for its caches, queues and requests are derived. The default is
-    /// the container's memory limit or, if there is none, the machine's memory.
+    /// The amount of memory that this node may use. The node derives the limits for its caches, queues and requests
+    /// from this value. The default is the container's memory limit or, if there is none, the machine's memory.
     #[serde(default, deserialize_with = "size::optional")]
     memory_bytes: Option<u64> = None, bound = "at least 256MiB";
-    /// The size of the cache of recent records, which serves followers and tailing readers. It is capped at a quarter
-    /// of `memory_bytes`.
+    /// The size of the in-memory cache of recent records. The cache serves follower replicas, and readers at the end of
+    /// a shard. It is capped at a quarter of `memory_bytes`.
     #[serde(with = "size::setting")]
     cache_bytes: u64 = 128 * MIB;
-    /// Disk space to keep free. The node rejects new records when free space falls below this value. Values smaller
-    /// than four segments are raised to four segments.
+    /// The disk space to keep free. The node rejects new records when free space falls below this value. The node
+    /// always reserves at least four times `segment_bytes`, even if you set a smaller value.
     #[serde(with = "size::setting")]
-    reserve_bytes: u64 = 256 * MIB, bound = "smaller than the disk size minus one segment";
-    /// The size of a write-ahead log segment. A segment must hold several batches of the maximum size. The value is
-    /// capped at 2 GiB.
+    reserve_bytes: u64 = 256 * MIB, bound = "less than the disk size minus `segment_bytes`";
+    /// The size of each file (segment) of the write-ahead log. The minimum ensures that a segment can hold several
+    /// record batches of the maximum size. Values above 2 GiB are treated as 2 GiB.
     #[serde(with = "size::setting")]
     segment_bytes: u64 = 64 * MIB, at_least = 48 * MIB;
-    /// The write-ahead log size above which committed records are moved to the record store immediately. The value is
-    /// clamped to between one segment and 16 GiB. The log accepts records until it reaches 3.5 times this size or 1.75
-    /// GiB, whichever is larger.
+    /// How large the write-ahead log can grow before the node immediately moves committed records from it to the record
+    /// store. Values below `segment_bytes` or above 16 GiB are adjusted to that limit. If the log keeps growing, the
+    /// node rejects new records once the log reaches 3.5 times this value or 1.75 GiB, whichever is larger.
     #[serde(with = "size::setting")]
     hot_tail_bytes: u64 = 256 * MIB;
 }

@@ -235,15 +235,15 @@ impl SettingValue for Option<TlsSettings> {
         },
         TableKey {
             key: "clients",
-            about: "Which clients the public port accepts: all clients (`optional`), only clients that use TLS \
-                    (`required`), or only clients that also present a certificate signed by `tls.authority` \
-                    (`certificate`). By default, the node applies the same requirement as the other nodes.",
+            about: "Which clients the public port accepts. `optional` accepts clients with or without TLS. `required` \
+                    accepts only TLS clients. `certificate` also requires a client certificate signed by \
+                    `tls.authority`. If it is not set, the node applies the same requirement as the other nodes.",
             placeholder: "optional|required|certificate",
         },
         TableKey {
             key: "node_name",
-            about: "The DNS name that identifies a certificate as a node certificate. The default is `thalweg-node`. \
-                    Client certificates must not contain this name.",
+            about: "The DNS name that every node certificate must contain. Nodes use it to distinguish other nodes \
+                    from clients, so client certificates must not contain this name. The default is `thalweg-node`.",
             placeholder: "NAME",
         },
     ];
