@@ -268,7 +268,7 @@ def test_only_the_token_of_the_service_monitor_opens_the_metrics(tmp_path: Path)
         assert node.get(endpoint["path"], endpoint["port"])[0] == 401
         token = files(installed)[secret["name"]][secret["key"]]
         assert node.get(endpoint["path"], endpoint["port"], token=token)[0] == 200
-        assert "other machines need no credentials" not in node.log()
+        assert "open to other machines without authentication" not in node.log()
     finally:
         cluster.close()
 

@@ -62,7 +62,7 @@ async fn backups_that_fail_are_a_problem_and_a_copy_of_the_cluster_makes_none() 
         ..Place::default()
     };
     a.deliveries().put_place(wrong, "secret").await.unwrap();
-    has_problem(&a, "the rights of its connection").await;
+    has_problem(&a, "the permissions of its connection").await;
     bucket.connect(&a).await;
     next_backup(&a).await;
     assert!(site_a.node(NodeId(1)).metrics().await.unwrap().contains("\nthalweg_backup_age_seconds"));

@@ -82,8 +82,9 @@ pub enum BackupError {
     },
     /// The cluster may be a copy of the one that owns the location.
     #[error(
-        "this cluster does not own the backup location, so its backup could replace the original's records in a restore or \
-         on a standby. Back up to another location, or resolve the ownership problem that `thalweg status` reports"
+        "this cluster does not own the backup location, so a restore or a standby could load its backup instead of the \
+         original cluster's records. Back up to another location, or resolve the ownership problem that `thalweg \
+         status` reports"
     )]
     NotOwner,
     /// The cluster refused a call, or did not answer.

@@ -55,7 +55,10 @@ pub enum OwnershipError {
     #[error("the storage at {0} acknowledged the cluster's ownership token, but does not list it as the newest one")]
     NotStored(String),
     /// The cluster has moved, and an operator has not confirmed that.
-    #[error("the cluster may be a copy; if it has moved and the original is gone, run `thalweg admin confirm-move`")]
+    #[error(
+        "this cluster may be a copy of another one; if it was moved and the original is gone, run `thalweg admin \
+         confirm-move`"
+    )]
     Held,
     /// The cluster has moved, and waits to see whether the original renews the token.
     #[error("the cluster has moved, and is verifying that the original no longer uses the location")]
@@ -65,8 +68,8 @@ pub enum OwnershipError {
     Displaced(OwnedLocation),
     /// The tiering location has no token, although the cluster has written objects.
     #[error(
-        "{0} lacks the objects of this cluster: correct the connection, or the address with `thalweg tiering change`; \
-         if they are permanently lost, run `thalweg tiering claim`"
+        "{0} lacks the objects of this cluster: correct the connection, or change the address with `thalweg tiering \
+         change`. If the objects are permanently lost, run `thalweg tiering claim`"
     )]
     Lost(String),
 }

@@ -28,7 +28,10 @@ impl Owner {
         let heard = async { terms.wait_for(|terms| has_heard_majority(&self.catalog(), terms)).await.map(drop) };
         let looks = OwnedLocation::ALL.map(async |location| {
             if let Err(error) = self.inspect_in_time(location).await {
-                warn!(%error, location = location.name(), "cannot check the owner of a location; starting the jobs");
+                warn!(
+                    %error, location = location.name(),
+                    "cannot check which cluster owns a storage location; starting the jobs anyway"
+                );
             }
         });
         let _ = tokio::join!(timeout(PATIENCE, heard), join_all(looks));

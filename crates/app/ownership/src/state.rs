@@ -9,12 +9,12 @@ use crate::is_recorded;
 
 const MOVED: &str = "this cluster has started at other addresses and may be a copy, so it runs no jobs and writes no \
     backups or tiered objects. If it has moved and the original is gone, run `thalweg admin confirm-move`";
-const SOURCE_RUNS: &str = "this standby is open, and its source is running too, so both sites can accept writes. Keep \
-    clients away from the source, copy its remaining records with `thalweg standby remainder`, and shut it down. Unless you \
-    have taken over already, run `thalweg admin take-over` here, so that the source holds its jobs. If this is a drill, no \
-    action is needed";
-const STILL_HELD: &str = "jobs are held, because another cluster had taken the place of this one. If this cluster is to \
-    run them, run `thalweg admin take-over`";
+const SOURCE_RUNS: &str = "this standby has been promoted, but its source is running too, so both sites can accept \
+    writes. Keep clients away from the source, copy its remaining records with `thalweg standby remainder`, and shut \
+    it down. If this cluster has not taken over yet, run `thalweg admin take-over` here, so that the source holds \
+    (suspends) its jobs. If this is a drill, no action is needed";
+const STILL_HELD: &str = "jobs are held, because another cluster had replaced this one. To run them on this cluster, \
+    run `thalweg admin take-over`";
 
 /// Whether the moves of the cluster allow it to write to a location. The tokens there have the last word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,15 +40,17 @@ pub fn permission(catalog: &Catalog, terms: &JobTerms, location: OwnedLocation) 
 
 pub(crate) fn displaced(location: OwnedLocation) -> String {
     let (name, effect, other_command) = match location {
-        OwnedLocation::Backups => ("backup", "makes and deletes no backups", ""),
-        OwnedLocation::Tiering => {
-            ("tiering", "tiers and deletes nothing", " (`thalweg tiering claim` takes only tiering)")
-        }
+        OwnedLocation::Backups => ("backup", "does not create or delete backups", ""),
+        OwnedLocation::Tiering => (
+            "tiering",
+            "does not tier records or delete tiered objects",
+            " (or `thalweg tiering claim`, to take over only the tiering location)",
+        ),
     };
     format!(
-        "another cluster owns the {name} location, so this cluster {effect}: it is a copy, or its disks were rolled back. \
-         If this is the cluster to keep, stop any other one, run `thalweg admin rolled-back` unless these disks have the \
-         newest records, and then run `thalweg admin take-over`{other_command}"
+        "another cluster owns the {name} location, so this cluster {effect}. Either this cluster is a copy, or its \
+         disks were rolled back. If this is the cluster to keep, first stop the other one. If this cluster's disks \
+         lack the newest records, run `thalweg admin rolled-back`. Then run `thalweg admin take-over`{other_command}"
     )
 }
 
@@ -102,9 +104,9 @@ fn findings(catalog: &Catalog, terms: &JobTerms) -> Vec<Finding> {
     {
         let reason = format!(
             "scheduled backups are suspended, because cluster {owner} was writing to the same location when the \
-             definitions were applied. The deliveries and triggers of those definitions are running, and may have the same \
-             destinations as that cluster's. In a test cluster, change or delete them and the backup schedule. Only if this \
-             cluster replaces that one, run `thalweg admin take-over`"
+             definitions were applied. The deliveries and triggers in those definitions are running, and may write to \
+             the same destinations as that cluster. If this is a test cluster, change or delete them, and also the \
+             backup schedule. Run `thalweg admin take-over` only if this cluster replaces that one"
         );
         found.push(finding(OwnershipState::Displaced, &reason, Some(OwnedLocation::Backups)));
     }

@@ -21,9 +21,9 @@ use crate::{Owner, OwnershipError, is_recorded};
 /// How long the storage may take for one step. A caller usually waits for ten seconds.
 const STEP_TIMEOUT: Duration = Duration::from_secs(4);
 /// The tokens cannot tell a rollback from a test copy that ran while this cluster was down.
-const OLDER_DISKS: &str = "warning: the storage was newer than the disks of this cluster. If they are from a snapshot, run \
-    `thalweg admin rolled-back` before clients return, unless you have done so: otherwise new records get the sequence \
-    numbers and offsets of lost ones";
+const OLDER_DISKS: &str = "warning: the storage was newer than the disks of this cluster. If the disks were restored \
+    from a snapshot, and you have not run `thalweg admin rolled-back` yet, run it before clients reconnect. Otherwise, \
+    new records will reuse the sequence numbers and offsets of lost records";
 
 pub(crate) async fn in_time<T, E: Into<OwnershipError>>(
     patience: Duration,
@@ -131,8 +131,8 @@ impl Owner {
         match in_time(STEP_TIMEOUT, async { mark.put(&(self.stores)(&standby.from)?).await }).await {
             Ok(()) => Ok(Some(format!("the source, cluster {source}, will hold its jobs if it returns"))),
             Err(error) => Err(format!(
-                "cannot leave the takeover mark at {}, so the source will run its jobs if it returns (the connection needs \
-                 the right to write there): {error}",
+                "cannot write the takeover marker to {}, so the source will run its jobs if it returns (the connection \
+                 needs write permission there): {error}",
                 standby.from.url
             )),
         }

@@ -389,7 +389,10 @@ async fn unfence_groups_after_loss(log: &NodeLog, confirmed: impl Future<Output 
     let next = confirmed.await.next_group();
     match on_log(log, move |log| log.fence_unknown_below(next)).await {
         Ok(()) => tracing::info!(from = %next, "groups with this id or higher are not fenced"),
-        Err(error) => tracing::warn!(error, "new groups stay fenced on this node until the next start"),
+        Err(error) => tracing::warn!(
+            error,
+            "replicas of new Raft groups on this node will start fenced (unable to vote) until the node is restarted"
+        ),
     }
 }
 

@@ -195,8 +195,14 @@ impl Sources {
         )?;
         let help = "Bytes of record batches loaded for reads of partitions, including other partitions' records";
         counter(to, "partition_loaded", help, bytes, shards.partition_loaded_bytes.get())?;
-        gauge(to, "tail_readers", "Open calls that tail a shard", None, shards.tail_readers())?;
-        gauge(to, "subscriptions", "Open calls that tail a shard for a named consumer", None, shards.subscriptions())?;
+        gauge(to, "tail_readers", "Open streaming reads that tail a shard", None, shards.tail_readers())?;
+        gauge(
+            to,
+            "subscriptions",
+            "Open streaming reads that tail a shard for a named consumer",
+            None,
+            shards.subscriptions(),
+        )?;
         let help = "Time from the arrival of a record batch to its acknowledgement";
         latencies(to, "append", help, &shards.append_latency)?;
         latencies(to, "commit", "Time from proposing a record batch to its commit", &shards.commit_latency)?;

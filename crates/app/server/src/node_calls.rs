@@ -48,8 +48,8 @@ const TRIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node that stops waits for the answers to calls that have arrived.
 const ANSWERS_TIMEOUT: Duration = Duration::from_secs(5);
 /// What a client is told that got through to one of these connections.
-const FULL: &str =
-    "this node has too many connections open and serves only other nodes; try again, or use another node";
+const FULL: &str = "this node has too many connections open, and currently accepts requests only from \
+    other nodes; try again, or use another node";
 
 /// Serves calls of nodes until `stop` is true, and returns when those that arrived before are answered.
 pub(crate) async fn serve(

@@ -168,9 +168,11 @@ impl Follower<'_> {
             return Ok(());
         }
         if backup.set_back_ms.is_some_and(|set_back_ms| (1..set_back_ms).contains(&standby.begun.0)) {
-            let text = "the source was rolled back, or a copy of it has made a backup there, so the standby has records that \
-                 the source does not have. `thalweg standby open` keeps them, and `standby remainder` then finds what the source \
-                 has accepted since `thalweg admin rolled-back` ran there. `standby stop` and `standby follow` discard them";
+            let text = "the standby has records that the source does not have, because the source was rolled back, or \
+                a copy of it has written a backup to the same location. To keep these records, promote the standby \
+                with `thalweg standby open`; `standby remainder` then finds the records that the source has accepted \
+                since `thalweg admin rolled-back` ran there. To discard them, run `standby stop` and then `standby \
+                follow`";
             return Err(Failure::new(TroubleCause::OtherCluster, text));
         }
         if backup.created_ms < standby.begun.0 {
@@ -199,8 +201,10 @@ impl Follower<'_> {
                 return Err(Failure::new(TroubleCause::OtherCluster, text));
             }
         };
-        let text =
-            format!("a second cluster writes backups under the id of the source, and they are not loaded: {evidence}");
+        let text = format!(
+            "a second cluster writes backups with the source's cluster id, so the standby skips those backups: \
+             {evidence}"
+        );
         let failure = Failure::new(TroubleCause::OtherCluster, text);
         self.second_writer = Some((Instant::now(), failure.clone()));
         Err(failure)

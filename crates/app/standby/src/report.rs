@@ -46,7 +46,8 @@ fn problems(catalog: &Catalog, terms: &JobTerms, now: UnixMillis) -> Vec<String>
         format!("{what}, because {cause}: {remedy}; `thalweg {command}` shows the error")
     };
     if let Some(standby) = catalog.closed_standby() {
-        let reloads = "the standby is reloading the shards of a lost or draining node, and cannot be opened until it has finished";
+        let reloads = "the standby is reloading the shards of a lost or draining node, and cannot be promoted until it \
+            has finished";
         let trouble =
             standby.trouble.as_ref().map(|trouble| told("the standby makes no progress", trouble, "standby status"));
         let stale = behind(&standby.stale, "the standby lacks", "standby status");
@@ -55,8 +56,8 @@ fn problems(catalog: &Catalog, terms: &JobTerms, now: UnixMillis) -> Vec<String>
     let (Some(schedule), Some(until)) = (catalog.backup_schedule(), catalog.backed_up_until()) else {
         return Vec::new();
     };
-    let slow = "the scheduled backups are overdue, because one takes longer than their interval: wait if it is the first, or \
-        give the storage a faster connection";
+    let slow = "the scheduled backups are overdue, because a backup takes longer than the backup interval: if this is \
+        the first backup, wait for it; otherwise, increase the bandwidth to the storage";
     if terms.is_move_unconfirmed {
         return vec![format!("no scheduled backups are made while {JOBS_HELD}")];
     }
@@ -81,8 +82,8 @@ fn behind(stale: &StaleStreams, who_lacks: &str, command: &str) -> Option<String
     let streams = if stale.count == 1 { "1 stream".to_owned() } else { format!("{} streams", stale.count) };
     (!stale.is_empty()).then(|| {
         format!(
-            "{who_lacks} the newest records of {streams}, while the others are protected: `thalweg {command}` shows the lag \
-             and the cause of each"
+            "{who_lacks} the newest records of {streams}; the other streams are protected. `thalweg {command}` shows \
+             the lag and the cause for each affected stream"
         )
     })
 }
@@ -92,12 +93,13 @@ fn explained(cause: TroubleCause) -> (&'static str, &'static str) {
     match cause {
         TroubleCause::Storage => (
             "the storage rejects requests or does not respond",
-            "check the bucket, the rights of its connection, and `outgoing_hosts`",
+            "check the bucket, the permissions of its connection, and `outgoing_hosts`",
         ),
         TroubleCause::Damaged => (
             "an object of a backup is damaged or missing",
-            "run `thalweg backup verify`, after which the next backup writes records again, and delete a backup that cannot be \
-             read. If it is a tiered object, copy it back or run `thalweg tiering abandon` on the cluster that wrote it",
+            "run `thalweg backup verify`, so that the next backup rewrites the affected records, and delete any backup \
+             that cannot be read. If the object is a tiered object, restore it from a copy, or run `thalweg tiering \
+             abandon` on the cluster that wrote it",
         ),
         TroubleCause::Cluster => (
             "nodes or shards reject requests or do not respond",
@@ -109,11 +111,11 @@ fn explained(cause: TroubleCause) -> (&'static str, &'static str) {
         ),
         TroubleCause::OtherCluster => (
             "a second cluster writes the backups, or the source was rolled back",
-            "stop any copy of the source; if the source itself was recovered, replaced or rolled back, run `thalweg standby stop` \
-             and follow again",
+            "stop any copy of the source; if the source itself was recovered, replaced or rolled back, run `thalweg \
+             standby stop` and then `thalweg standby follow` again",
         ),
         TroubleCause::Incomplete => (
-            "it lacks records of the backups and cannot load them",
+            "it cannot load some of the records in the backups",
             "make the backups readable, or accept the loss with `thalweg standby open --force`",
         ),
     }
@@ -131,7 +133,7 @@ fn location(address: &StorageAddress) -> Option<BackupLocation> {
 pub(crate) fn schedule(catalog: &Catalog, terms: &JobTerms, now: UnixMillis) -> Option<BackupScheduleDescription> {
     let schedule = catalog.backup_schedule()?;
     let suspended = match catalog.closed_standby() {
-        Some(_) => "this cluster is a standby, and makes backups once it is open".to_owned(),
+        Some(_) => "this cluster is a standby, and makes no backups until it is promoted".to_owned(),
         None => suspension(catalog, terms).unwrap_or_default(),
     };
     Some(BackupScheduleDescription {
@@ -207,6 +209,9 @@ mod tests {
         assert!(told(&set, true, 0).contains("confirm-move"));
         let trouble = Some(BackupTrouble::new(TroubleCause::Storage, "streams/secret-plans: 403"));
         let failing = told(&change(ScheduleChange::Note { to, made: None, trouble }), false, 0);
-        assert!(failing.contains("the rights of its connection") && !failing.contains("secret-plans"), "{failing}");
+        assert!(
+            failing.contains("the permissions of its connection") && !failing.contains("secret-plans"),
+            "{failing}"
+        );
     }
 }

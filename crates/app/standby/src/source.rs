@@ -86,8 +86,8 @@ fn choose(mut writers: Vec<Writer>) -> Result<Option<Writer>, Failure> {
     };
     let (all, how) = (Vec::from_iter(writers.iter().map(describe)), if writers[0].is_writing { "all" } else { "none" });
     let text = format!(
-        "the location has backups of several clusters, {how} of which are still writing: {}. Name one with --source-cluster; \
-         `thalweg status` shows the id of a cluster",
+        "the location has backups of several clusters, {how} of which are still writing: {}. Choose one with \
+         --source-cluster; run `thalweg status` on a cluster to see its id",
         all.join(", ")
     );
     Err(Failure::new(TroubleCause::OtherCluster, text))

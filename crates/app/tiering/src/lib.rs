@@ -41,7 +41,7 @@ pub use report::{Counts, Report};
 use storage::Storages;
 
 const NO_STORAGE: &str = "streams with tiering keep all records on the local disks, because the cluster has no storage \
-    for it: run `thalweg tiering create`, or change them to `--keep-local all`";
+    for tiered records: run `thalweg tiering create`, or change the streams to `--keep-local all`";
 
 /// What tiering uses of its node.
 pub struct Parts {

@@ -10,7 +10,7 @@ pub(crate) async fn run(tiering: &Tiering) {
     let report = |outcome: Option<Result<(), OwnershipError>>| {
         // Verifying ends by itself, within the time for which records may wait anyway.
         let error = outcome.and_then(Result::err).filter(|error| !matches!(error, OwnershipError::Verifying));
-        let problem = error.map(|error| format!("no records are tiered and no objects deleted: {error}"));
+        let problem = error.map(|error| format!("tiering and the deletion of tiered objects are suspended: {error}"));
         tiering.report.set_problem(Topic::Claim, problem);
     };
     tiering.owner().keep(OwnedLocation::Tiering, report).await;

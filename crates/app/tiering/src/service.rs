@@ -131,7 +131,7 @@ impl Tiering {
         {
             let text = format!(
                 "the cluster is still copying tiered objects from {previous}; wait until `thalweg tiering describe` no \
-                 longer shows that location, or change back to it"
+                 longer shows that location, or switch back to that location"
             );
             return Err(WireError::new(Reason::InUse, text));
         }

@@ -27,18 +27,21 @@ pub(crate) enum TierError {
     Catalog(#[from] WireError),
     #[error("a batch on this node's disk is damaged: {0}")]
     Batch(String),
-    #[error("the storage has acknowledged the object {0}, but does not return or list it as it was written")]
+    #[error(
+        "the storage has acknowledged the object {0}, but then did not list it, or did not return the same content"
+    )]
     NotStored(String),
     #[error(
-        "the object {object} {problem}; restore access to the previous location or, if that is gone for good, give up the \
-         object's records with `thalweg tiering abandon '{object}'`. Copying it has failed: {cause}"
+        "the object {object} {problem}; restore access to the previous location or, if that location is permanently \
+         lost, abandon the object's records with `thalweg tiering abandon '{object}'`. Copying the object failed: \
+         {cause}"
     )]
     NotCopied { object: String, problem: String, cause: Box<TierError> },
     #[error(transparent)]
     NotOwner(#[from] OwnershipError),
     #[error(
-        "a copy of this cluster has tried to use the storage within the last week, and may be the original; if it is not, \
-         stop it and run `thalweg admin take-over` or `thalweg tiering claim`"
+        "a copy of this cluster has tried to use the storage within the last week. That cluster may be the original; \
+         if it is not, stop it, and run `thalweg admin take-over` or `thalweg tiering claim` on this cluster"
     )]
     Contested,
     #[error("the cluster is still taking over the tiering location")]

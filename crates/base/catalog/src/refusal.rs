@@ -285,8 +285,8 @@ pub enum Refusal {
     )]
     NoTiering,
     #[error(
-        "the tiering location is still in use, because streams are or have been tiered; to move it, use `thalweg \
-         tiering change`"
+        "the tiering location is still in use, because some streams are tiered, or were tiered in the past; to move \
+         the location, use `thalweg tiering change`"
     )]
     TieringInUse,
     #[error("a duration of {given_secs} seconds is out of range; choose 1 second to 365 days")]
@@ -375,7 +375,7 @@ pub enum Refusal {
     // Reshards.
     #[error("{reshard} has already finished or was never started")]
     ReshardUnknown { reshard: ReshardId },
-    #[error("{reshard} may have sealed its parents and can no longer be aborted")]
+    #[error("{reshard} can no longer be aborted, because its parent shards may already be closed for writes")]
     ReshardSealing { reshard: ReshardId },
     #[error("{reshard} has not started to seal its parents")]
     ReshardNotSealing { reshard: ReshardId },

@@ -90,6 +90,6 @@ impl ReaderHealth {
 
 impl v1::PreviewDeliveryResponse {
     /// The warning about `existing_rows` if the table could not be checked.
-    pub const ROWS_UNKNOWN: &str = "could not check whether the table has rows. Unless it has positions of this delivery, \
-        records that it already contains are written again";
+    pub const ROWS_UNKNOWN: &str = "could not check whether the table has rows. Records that are already in the table \
+        will be written again, unless the table stores the positions of this delivery";
 }

@@ -42,7 +42,7 @@ pub(crate) async fn run(forwarder: Arc<Forwarder>) {
 fn logs_in_doubt(me: NodeId, doubts: &BTreeMap<GroupId, BTreeSet<NodeId>>) -> Incident {
     let nodes: BTreeSet<NodeId> = doubts.values().flatten().copied().collect();
     let nodes = nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
-    let what = format!("{} groups continue from the most complete log, which is on node {me}", doubts.len());
+    let what = format!("{} Raft groups continue from the most complete log, which is on node {me}", doubts.len());
     let why = format!("these nodes cannot prove that their logs are complete: {nodes}");
     Incident::new(IncidentKind::LogsInDoubt, me, &what, &why)
 }

@@ -158,7 +158,10 @@ impl NodeLog {
             if let Some(failure) = self.shared.failure() {
                 return Err(failure);
             }
-            tracing::warn!(%error, "cannot move all entries to the record store; the next start has to replay more");
+            tracing::warn!(
+                %error,
+                "cannot move all entries to the record store; the next start will replay more of the write-ahead log"
+            );
             mover::refuse_repairs(&self.shared, &StorageError::Closed);
         }
         reclaim::stop(&self.shared);

@@ -84,7 +84,7 @@ impl Base {
 impl PatchObject {
     pub(super) fn applied_to(self, mut base: Value) -> Result<StreamContent, String> {
         if let Some(change) = self.change {
-            apply(&mut base, change).ok_or("the patch does not fit its base")?;
+            apply(&mut base, change).ok_or("the patch cannot be applied to its base object")?;
         }
         let content: StreamContent = serde_json::from_str(&base.to_string()).map_err(|error| error.to_string())?;
         Ok(StreamContent { base: Some(self.base), ..content })

@@ -77,6 +77,8 @@ fn before_or_after(place: &Place, odd: path::Error) -> Result<Place, StoreError>
         {
             Ok(Place { token: None, after: Some(path), page_max: 1, is_near: false })
         }
-        odd => Err(StoreError::Object(format!("the storage cannot continue a listing after an object: {odd}"))),
+        odd => Err(StoreError::Object(format!(
+            "cannot continue listing the storage after an object with an invalid name: {odd}"
+        ))),
     }
 }

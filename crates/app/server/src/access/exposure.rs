@@ -18,7 +18,7 @@ pub(crate) struct Listening {
 pub(crate) fn warn(config: &Config, listening: Listening) {
     let open = open_to_others(config, listening);
     if !open.is_empty() {
-        tracing::warn!("other machines need no credentials: {}", open.join("; "));
+        tracing::warn!("ports are open to other machines without authentication: {}", open.join("; "));
     }
 }
 
@@ -50,14 +50,14 @@ fn open_to_others(config: &Config, Listening { public, peer, admin }: Listening)
         (
             public,
             config.auth == Auth::Required,
-            "lets them read, write and delete all streams (set `auth` to `required`)",
+            "lets anyone read, write and delete all streams (set `auth` to `required`)",
         ),
         (
             peer,
             has_authority,
-            "gives them control of the cluster (set `tls.authority`, or let only the other nodes reach it)",
+            "gives anyone control of the cluster (set `tls.authority`, or let only the other nodes reach it)",
         ),
-        (admin, config.metrics_token_file.is_some(), "shows them the metrics (set `metrics_token_file`)"),
+        (admin, config.metrics_token_file.is_some(), "lets anyone read the metrics (set `metrics_token_file`)"),
     ];
     let open = ports.into_iter().filter(|(address, is_closed, _)| is_reachable(*address) && !is_closed);
     open.map(|(address, _, effect)| format!("{address} {effect}")).collect()

@@ -95,7 +95,8 @@ fn write(path: &Path, id: &str, secret: &Secret, sealing: Option<&SealingKeys>) 
     let (note, secret) = match sealing {
         None => ("", secret.reveal().to_owned()),
         Some(keys) => (
-            "# The secret is sealed. `thalweg` opens it if THALWEG_SEALING_KEY_FILE names the node's `sealing_key_file`.\n",
+            "# The secret is sealed (encrypted). To decrypt it, `thalweg` needs THALWEG_SEALING_KEY_FILE set to the \
+             node's `sealing_key_file`.\n",
             keys.seal(OPERATOR_FILE, secret.reveal().as_bytes()),
         ),
     };

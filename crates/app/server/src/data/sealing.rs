@@ -41,7 +41,7 @@ pub enum SealingError {
     KeyFile(#[from] KeyFileError),
     /// The data needs a key, and none is given.
     #[error(
-        "the secrets in {} are sealed: set `sealing_key_file` to the file that contains their sealing key",
+        "the secrets in {} are sealed (encrypted): set `sealing_key_file` to the file that contains their sealing key",
         dir.display()
     )]
     Missing {

@@ -140,8 +140,9 @@ fn not_reached(address: &str) -> String {
 /// Entries of a shard that the cluster has lost, and this node had.
 fn withdrawn(file: &Path) -> String {
     format!(
-        "this node had to withdraw committed entries, because the newly elected leader did not have them; their \
-         records are saved in `{}`: write any missing records again, and then delete the file",
+        "this node had to withdraw committed entries from its log, because the newly elected leader did not have them. \
+         Their records are saved in `{}`: write the records that are missing from the stream again, and then delete \
+         the file",
         file.display()
     )
 }

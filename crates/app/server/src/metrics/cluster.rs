@@ -50,12 +50,12 @@ impl Sources {
         let help = "Shard replicas on this node that lag behind their leaders";
         gauge(to, "replicas_behind", help, None, behind as i64)?;
         let behind = observed.keys().filter_map(|group| self.groups.get(*group)?.entries_behind()).max();
-        let help = "Committed entries that the replica furthest behind has not applied yet";
+        let help = "Committed entries not yet applied by the replica that is furthest behind";
         gauge(to, "replica_entries_behind", help, None, behind.unwrap_or(0) as i64)?;
         gauge(
             to,
             "groups_awake",
-            "Raft groups on this node whose timers are running",
+            "Raft groups on this node that are awake, that is, not hibernating",
             None,
             self.groups.awake_count() as i64,
         )

@@ -33,7 +33,9 @@ impl Collector for DeliveryMetrics {
             ("records", "Records that this node has delivered", |delivered| delivered.records),
             ("bytes", "Bytes of records that this node has delivered, before compression", |delivered| delivered.bytes),
             ("refused_records", "Records written to the error output", |delivered| delivered.refused),
-            ("unmapped_records", "Delivered records with fields that fit no column", |delivered| delivered.unmapped),
+            ("unmapped_records", "Delivered records with fields that could not be mapped to a column", |delivered| {
+                delivered.unmapped
+            }),
             ("failures", "Failed attempts after which the delivery backed off", |delivered| delivered.failures),
         ];
         for (name, help, count) in counts {

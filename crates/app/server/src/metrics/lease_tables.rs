@@ -50,8 +50,8 @@ impl Collector for LeaseTableMetrics {
         gauges(&mut to, "size", help, Some(&Unit::Bytes), each(|table| table.bytes))?;
         let largest = usage.iter().map(|table| table.bytes).max().unwrap_or(0);
         let used = (largest as f64 / TABLE_BYTES_MAX as f64).max(tables.bytes() as f64 / TOTAL_BYTES_MAX as f64);
-        let help = "Fraction of the size limit used by the largest table or by all tables, whichever is higher; new \
-                    items are rejected from 0.83";
+        let help = "Fraction of the per-table or total size limit in use, whichever is higher; new items are rejected \
+            at 0.83 and above";
         gauge(&mut to, "used_ratio", help, None, used)
     }
 }

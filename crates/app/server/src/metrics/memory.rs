@@ -18,16 +18,29 @@ impl Collector for MemoryMetrics {
         };
         let limit = i64::try_from(self.0.limit_bytes()).unwrap_or(i64::MAX);
         gauge(&mut to, "limit", "Memory budget of this node", bytes, limit)?;
-        let help = "Estimated memory used by queues and lease tables, which is deducted from the shares";
+        let help = "Estimated memory used by queues and lease tables; it reduces the memory budget that is available \
+            for other purposes";
         gauge(&mut to, "replicated", help, bytes, self.0.replicated_bytes() as i64)?;
         gauges(
             &mut to,
             "share_limit",
-            "Current size of a share of the memory budget",
+            "Current limit of each share of the memory budget; a share is the part set aside for one purpose",
             bytes,
             each(Share::limit_bytes),
         )?;
-        gauges(&mut to, "share_used", "Memory reserved from a share", bytes, each(Share::used_bytes))?;
-        gauges(&mut to, "share_waiting", "Reservations waiting for memory from a share", None, each(Share::waiting))
+        gauges(
+            &mut to,
+            "share_used",
+            "Memory in use in each share of the memory budget",
+            bytes,
+            each(Share::used_bytes),
+        )?;
+        gauges(
+            &mut to,
+            "share_waiting",
+            "Allocations waiting for free memory in each share of the memory budget",
+            None,
+            each(Share::waiting),
+        )
     }
 }

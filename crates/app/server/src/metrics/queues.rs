@@ -18,7 +18,7 @@ type Metric<T> = (&'static str, &'static str, fn(&T) -> u64);
 
 const SERVED: [Metric<Served>; 5] = [
     ("received_records", "Records that this node has delivered to workers", |served| served.received),
-    ("acknowledged_records", "Records that workers have acknowledged at this node", |served| served.acknowledged),
+    ("acknowledged_records", "Records that workers have acknowledged through this node", |served| served.acknowledged),
     ("rejected_records", "Records that workers failed to process", |served| served.rejected),
     ("restored_dead_letters", "Dead letters that were made visible again", |served| served.restored),
     ("empty_receives", "Receive calls that returned no records", |served| served.empty_receives),

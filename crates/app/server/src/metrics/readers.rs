@@ -42,7 +42,7 @@ impl Collector for ReaderMetrics {
         let counts = readers.iter().flat_map(|reader| {
             reader.counts().map(|(outcome, records)| (labels(reader, Some(("outcome", outcome))), records as i64))
         });
-        let help = "The reader's records by outcome, in the shards that have not expired";
+        let help = "Records that the reader has processed, by outcome; excludes expired shards";
         gauges(&mut to, "records", help, None, counts)?;
         let unmapped = readers.iter().flat_map(|reader| {
             reader.unmapped_fields.iter().map(|field| {
@@ -51,7 +51,7 @@ impl Collector for ReaderMetrics {
                 (labels(reader, Some(("field", &name))), field.records as i64)
             })
         });
-        let help = "A delivery's records in which a field fitted no column";
+        let help = "Records of a delivery in which the given field could not be mapped to a column";
         gauges(&mut to, "unmapped_field_records", help, None, unmapped)?;
         TIMES.into_iter().try_for_each(|(name, help, millis)| {
             let values = readers.iter().map(|reader| (labels(reader, None), (millis(reader) / 1_000) as i64));

@@ -29,13 +29,13 @@ impl Collector for StandbyMetrics {
         let mut seconds = |name, help, value: Option<i64>| {
             value.map_or(Ok(()), |value| gauge(&mut to, name, help, Some(&Unit::Seconds), value))
         };
-        let help = "Time since the last scheduled backup began, or the lag of its most outdated stream. Reported by \
-                    every node of a cluster with a backup schedule";
+        let help = "Time since the last scheduled backup began, or since the oldest copy of a stream that it could not \
+            update. Reported by every node of a cluster with a backup schedule";
         seconds("backup_age", help, catalog.backed_up_until().map(since))?;
         let every = catalog.backup_schedule().map(|schedule| schedule.settings.every_secs.into());
         seconds("backup_interval", "Interval between scheduled backups", every)?;
-        let help = "Age of the latest point up to which the standby has all streams; newer records would be lost if \
-                    the source failed. Reported by every node of a standby until it is promoted";
+        let help = "How far the standby is behind its source; records written in this time would be lost if the source \
+            failed. Reported by every node of a standby until it is promoted";
         seconds("standby_behind", help, catalog.closed_standby().map(|standby| since(standby.loaded_until())))
     }
 }

@@ -36,7 +36,7 @@ impl Collector for VideoMetrics {
         counters(
             to,
             "upload_errors",
-            "Uploads that failed, by ErrorId; 5001 also counts those refused for lack of memory",
+            "Failed uploads, by ErrorId; 5001 includes uploads that were rejected for lack of memory",
             errors,
         )
     }

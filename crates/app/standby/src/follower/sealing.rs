@@ -83,12 +83,16 @@ impl Follower<'_> {
         let (stream, without_commits) = (&followed.name, kept.lacks_groups.join(", "));
         if !without_commits.is_empty() && !self.task.is_forced {
             let text = format!(
-                "the standby lacks the commits of the Kafka groups {without_commits} in stream {stream}, and cannot load \
-                 them: {why}"
+                "the standby lacks the committed offsets of the Kafka groups {without_commits} in stream {stream}, and \
+                 cannot load them: {why}"
             );
             return Err(Failure::new(TroubleCause::Incomplete, text));
         }
-        tracing::warn!(%stream, why, without_commits, "queues resume at their oldest unacknowledged record, and Kafka commits may lack their metadata");
+        tracing::warn!(
+            %stream, why, without_commits,
+            "cannot load the saved reader positions: queues will resume at their oldest unacknowledged record, and \
+             committed Kafka offsets may lack their metadata"
+        );
         Ok(kept)
     }
 

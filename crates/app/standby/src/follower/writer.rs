@@ -27,7 +27,7 @@ pub(super) fn origin(known: Option<SourceWriter>, backup: &Backup, lacking: Opti
         (None, _, _) => Origin::Source,
         (Some(known), Some(writer), _) if writer == known.current => Origin::Source,
         (Some(known), Some(writer), _) if Some(writer) == known.former => {
-            Origin::SecondWriter(format!("backup {id} is from a cluster that another one had replaced"))
+            Origin::SecondWriter(format!("backup {id} is from a cluster that has been replaced by another one"))
         }
         (Some(_), None, _) if backup.schedule_secs.is_some() => {
             Origin::SecondWriter(format!("backup {id} is from a cluster that runs an earlier version than the source"))

@@ -86,7 +86,10 @@ impl Tiering {
             return Err(WireError::new(Reason::LimitExceeded, text));
         }
         if lost.first_index < request.first_index_min {
-            let text = format!("the loss has grown to {lost}; nothing was abandoned, run the command again");
+            let text = format!(
+                "the loss has grown to {lost}, so nothing was abandoned; run the command again to \
+                confirm the larger loss"
+            );
             return Err(WireError::new(Reason::InUse, text));
         }
         if !request.dry_run {

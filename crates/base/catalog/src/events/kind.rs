@@ -234,7 +234,7 @@ impl EventKind {
                 format!("replacing {}{gap}", counted(*shards))
             }
             EventKind::RollbackCompleted => {
-                "all shards of the snapshot are closed, and their children are open".to_owned()
+                "all shards from the disk snapshot have been closed and replaced by new child shards".to_owned()
             }
             EventKind::FeatureLevelRaised { to } => {
                 format!("the cluster now uses feature level {to}; older versions can no longer join")

@@ -109,7 +109,7 @@ fn reshards_that_are_under_way_or_over() {
     let overtaken = RefusalKind::Overtaken;
     refused(c, early.clone(), overtaken, "reshard 1 has not started to seal its parents");
     c.apply(&Command::SealParents { reshard }).unwrap();
-    let sealed = "reshard 1 may have sealed its parents and can no longer be aborted";
+    let sealed = "reshard 1 can no longer be aborted, because its parent shards may already be closed for writes";
     refused(c, Command::AbortReshard { reshard }, overtaken, sealed);
     let ending = "reshard 1 requires an ending sequence number for shardId-000000000000 that is lower than the \
                   sequence numbers of its children";

@@ -83,7 +83,7 @@ impl Proposer {
     /// it is 0, so that nothing counts as expired.
     fn agreed_time(&self) -> UnixMillis {
         self.steady_clock.now().unwrap_or_else(|why| {
-            tracing::warn!(%why, "the clock cannot be trusted, so no records are treated as expired");
+            tracing::warn!(%why, "the clock cannot be trusted, so record expiry is suspended");
             UnixMillis(0)
         })
     }

@@ -149,8 +149,9 @@ async fn ask_all(node: &Node, cluster_id: &str) -> Answers {
         let other = NodeId(answer.node_id);
         answers.heard.insert(other);
         if answer.is_stranger {
-            answers.stranger =
-                Some(format!("this node's data refers to a run of node {other} that was never part of this cluster"));
+            answers.stranger = Some(format!(
+                "this node's data refers to a process of node {other} that was never part of this cluster"
+            ));
         }
         let run = Run { starts: answer.known_starts, nonce: answer.known_token };
         if run.starts > 0 {
@@ -426,7 +427,7 @@ pub(crate) async fn settle_missing_runs(forwarder: Arc<Forwarder>, mut missing: 
             account_for(node, &[known]).unwrap_or_else(|error| {
                 warn!(
                     %error,
-                    "cannot persist that a run has been accounted for"
+                    "cannot save this node's restart history"
                 )
             });
         } else {

@@ -57,8 +57,8 @@ pub(super) async fn recover(
     if let Some(leader) = plan.members.iter().find(|disk| disk.survey.leads_controller) {
         let (leader, address) = (leader.node(), &leader.address);
         return Err(refused(&format!(
-            "node {leader} at {address} leads the controller with a majority, so there is nothing to recover, but node {} \
-             does not follow it: see `thalweg admin nodes`",
+            "node {leader} at {address} leads the controller with a majority, so there is nothing to recover. However, \
+             node {} is not following that leader: see `thalweg admin nodes`",
             node.id()
         )));
     }

@@ -52,8 +52,8 @@ pub(crate) fn warn_of_doubt(group: GroupId, peers: &Peers, in_doubt: BTreeSet<No
         let nodes = in_doubt.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
         tracing::warn!(
             %group, %nodes,
-            "these nodes cannot prove that their logs are complete; all voters have responded, and this replica can \
-             become leader, because its log is at least as complete as theirs"
+            "these nodes cannot prove that their logs are complete. This replica can still become leader, because all \
+             voters have responded and its log is at least as complete as theirs"
         );
         peers.note_doubt(group, in_doubt);
     }

@@ -100,7 +100,8 @@ impl Repairs {
                 index = damaged.index,
                 reason = damaged.reason,
                 "an entry is damaged on this node, and this replica waits until another node sends a copy: start the \
-                 nodes that hold the group's other replicas; if none of them has the entry, restore one from a backup"
+                 nodes that hold the group's other replicas; if none of them has the entry, restore one of those nodes \
+                 from a backup"
             );
         }
     }

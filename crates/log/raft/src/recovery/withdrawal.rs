@@ -37,7 +37,7 @@ pub(crate) async fn keep_committed(log: &GroupLog, applier: &Applier, from: u64)
         ),
         Err(error) => tracing::error!(
             %group, first = from, last, %error,
-            "this replica has to withdraw entries that were committed, and cannot copy them"
+            "this replica has to withdraw entries that were committed, and cannot save their records to a file"
         ),
     }
 }

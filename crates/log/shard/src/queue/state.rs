@@ -18,7 +18,8 @@ const REASONS_MAX: usize = 256;
 const CLOCKS_DIFFER_MS: u64 = 60 * 60 * 1_000;
 /// Where the count of unanswered deliveries stops. The stored format depends on it.
 pub(super) const UNANSWERED_MAX: u8 = 3;
-const UNANSWERED_REASON: &str = "no answer within the visibility: the worker has died or hung while it had the record";
+const UNANSWERED_REASON: &str = "no answer within the visibility timeout: the worker crashed or hung while processing \
+    the record";
 
 /// A record that was handed out and is not acknowledged. Times are milliseconds since the epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

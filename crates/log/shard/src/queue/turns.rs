@@ -52,7 +52,7 @@ pub(crate) struct QueueKeeper {
 /// Why a call about a queue has failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum QueueError {
-    #[error("the queue was moved to another position or deleted, or this node's catalog is out of date")]
+    #[error("the queue's position was changed by a seek, the queue was deleted, or this node's catalog is out of date")]
     Gone,
     #[error("the queue already has the maximum of {WAITING_MAX} pending calls in this shard: try again shortly")]
     Busy,

@@ -124,7 +124,8 @@ pub(super) fn to_commits(commits: &Commits) -> Vec<OffsetCommit> {
 
 pub(super) fn parse_start_offsets(starts: &[StartOffset]) -> Result<StartOffsets, WireError> {
     let parsed = starts.iter().map(|start| Some((partition_of(start.partition)?, start.offset)));
-    let invalid = || WireError::new(Reason::InvalidArgument, "a start offset names a partition that no topic has");
+    let invalid =
+        || WireError::new(Reason::InvalidArgument, "a start offset has a partition number that is out of range");
     parsed.collect::<Option<_>>().ok_or_else(invalid)
 }
 

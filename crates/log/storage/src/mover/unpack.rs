@@ -292,7 +292,7 @@ fn copy_part(
                     group = %group.id,
                     index = next,
                     %error,
-                    "cannot copy a kept segment to the record store yet"
+                    "cannot copy a retained write-ahead log segment to the record store yet"
                 );
                 if let StoreError::Corrupt { index, .. } = error {
                     group.unreadable.send_replace(Some(index));
@@ -325,7 +325,10 @@ fn copy_referred<'a>(
                 entries.push(entry);
             }
             Err(error) => {
-                tracing::warn!(group = %group.id, index, %error, "entry of a kept segment cannot be copied");
+                tracing::warn!(
+                    group = %group.id, index, %error,
+                    "cannot copy an entry from a retained write-ahead log segment to the record store"
+                );
                 if matches!(error, ReadError::Corrupt { .. } | ReadError::Missing) {
                     // A peer's copy will replace it.
                     group.unreadable.send_replace(Some(*index));

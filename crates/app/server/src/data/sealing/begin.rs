@@ -42,8 +42,8 @@ pub(crate) async fn begin_when_understood(
     let begun = tokio::task::spawn_blocking(move || data_key(&config, &RealDisk, Some(&drawn))).await;
     match begun {
         Ok(Ok(key)) => key.into_iter().for_each(|key| sealing.begin(key)),
-        Ok(Err(error)) => tracing::error!(%error, "cannot seal the secrets on this disk"),
-        Err(error) => tracing::error!(%error, "cannot seal the secrets on this disk"),
+        Ok(Err(error)) => tracing::error!(%error, "cannot seal (encrypt) the secrets on this disk"),
+        Err(error) => tracing::error!(%error, "cannot seal (encrypt) the secrets on this disk"),
     }
 }
 

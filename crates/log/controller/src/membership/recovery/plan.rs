@@ -113,7 +113,9 @@ pub(crate) fn apart(one: &Disk, other: &Disk) -> Option<String> {
         return Some(format!("{} and {} both claim to be node {node}", one.address, other.address));
     }
     if knows_another(&one.survey, &other.survey) || knows_another(&other.survey, &one.survey) {
-        return Some(format!("nodes {with} and {node} disagree about each other's history: one is a copy"));
+        return Some(format!(
+            "nodes {with} and {node} disagree about each other's history: one is a copy of a node's data directory"
+        ));
     }
     let index = one.survey.committed.min(other.survey.committed);
     let terms = [one, other].map(|disk| term_at(&disk.survey, index));
