@@ -11,8 +11,8 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The name of all objects (NAME below), at most 40 characters. Default: the release name followed by -thalweg. You
-# cannot change it later, because the volume claims are named after it.
+# The base name of all Kubernetes objects, at most 40 characters. The comments below call it NAME. You cannot change it
+# later, because the volume claims are named after it. Default: the release name followed by -thalweg.
 fullnameOverride: ""
 # Labels to add to all objects, including pods.
 labels: {}
@@ -48,7 +48,8 @@ sealing:
   enabled: true
 
 metricsToken:
-  # A Secret whose `token` entry Prometheus must send to read the metrics. The ServiceMonitor sends it automatically.
+  # A Secret with a bearer token in its `token` entry. Prometheus must send this token to read the metrics. The
+  # ServiceMonitor sends it automatically.
   # Default: NAME-metrics-token, which is generated for a new installation and kept across upgrades.
   secretName: ""
   # If false, any pod that can reach the nodes can read the metrics.
@@ -60,8 +61,8 @@ persistence:
   # Default: the cluster's default storage class.
   storageClass: ""
 
-# A node sizes its caches and queues from its memory limit. Allow at least 256Mi, plus 2Mi per replica on the node.
-# With less memory, the node may be killed under load.
+# A node sizes its caches and queues from its memory limit. Allow at least 256Mi, plus 2Mi per shard replica on the
+# node. With less memory, the node may be killed under load.
 resources:
   requests:
     cpu: 250m
@@ -79,10 +80,11 @@ upgradeCheck:
   enabled: true
 
 service:
-  # The only address that Kinesis API clients need. gRPC clients must also be able to reach the individual pods.
+  # The type of the Service for clients. Kinesis API clients need only this Service. gRPC clients must also be able to
+  # reach the individual pods.
   type: ClusterIP
   annotations: {}
-  # For the type LoadBalancer: its implementation, and the client address ranges it accepts, such as ["10.0.0.0/8"].
+  # For the type LoadBalancer: the load balancer class, and the allowed client address ranges, such as ["10.0.0.0/8"].
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
   # The node port for the types NodePort and LoadBalancer. Default: Kubernetes chooses one.
@@ -101,8 +103,8 @@ external:
   # Set a domain to expose the nodes to gRPC and Kafka clients outside Kubernetes. Each pod gets its own Service, and
   # clients connect to it as POD.DOMAIN. Your DNS (for example external-dns) must resolve these names to the Services.
   domain: ""
-  # With a domain, Kafka clients inside Kubernetes connect to this port, which returns the pods' internal names.
-  # 0 closes the port. An image that lacks the setting `kafka_inner_address` needs that.
+  # If `domain` is set, Kafka clients inside Kubernetes connect to this port, which advertises the pods' internal names.
+  # Set it to 0 to disable the port. You must do so if your image is too old to have the setting `kafka_inner_address`.
   innerKafkaPort: 9092
   type: LoadBalancer
   annotations: {}
@@ -117,7 +119,7 @@ tls:
   # Default: NAME-tls, which is generated at installation and renewed by upgrades. Nodes reload changed files.
   secretName: ""
   # A cert-manager issuer that issues and renews the certificate, for example {name: streams, kind: ClusterIssuer}. It
-  # must be a private CA, because nodes trust every certificate from it that contains the name thalweg-node.
+  # must be a private CA, because nodes trust any certificate that this CA issues for the name thalweg-node.
   issuerRef: {}
   # Additional host names and IP addresses to include in a certificate that the chart or the issuer generates.
   hosts: []
@@ -135,7 +137,7 @@ apply:
   secretName: ""
   # Delete everything that is not in the definitions, including streams and their records. Requires `allowLoss`.
   prune: false
-  # Allow steps that delete records or positions, such as a shorter retention.
+  # Allow changes that delete records or reader positions, such as shortening a stream's retention.
   allowLoss: false
 
 backup:
@@ -155,11 +157,13 @@ backupSchedule:
   every: 30s
   # How long backups are kept. Reducing this time requires `apply.allowLoss`.
   keep: 24h
-  # The connection in `apply.definitions` with the storage's address and credentials. Empty: the one named `default`.
+  # The name of the connection that provides the storage's address and credentials. Define it in `apply.definitions`.
+  # Empty: the connection named `default`.
   connection: ""
 
 standby:
-  # The `backupSchedule.to` of the source cluster. This cluster loads its backups until `thalweg standby promote`.
+  # To make this cluster a standby, set this to the `backupSchedule.to` of the source cluster. The standby keeps loading
+  # the source's backups until you run `thalweg standby promote`.
   follow: ""
   connection: ""
   # The ID of the source cluster, if several clusters write backups to that location.
@@ -219,7 +223,8 @@ priorityClassName: ""
 runAsUser: 65532
 
 # The service account for nodes and backup jobs, for example to access cloud storage. Default: the namespace's default.
-# Deliveries use its role if config.outgoing_token_file points to its token: see docs/operating/kubernetes.md.
+# To let deliveries use the service account's cloud role, set config.outgoing_token_file to the path of its token.
+# See docs/operating/kubernetes.md.
 serviceAccount:
   name: ""
   # Create the service account. Its name defaults to NAME.

@@ -38,7 +38,7 @@ spec:
 {{- $hosts = append $hosts (printf "%s-%d.%s-nodes.%s.svc" $name $number $name $.Release.Namespace) }}
 {{- end }}
 {{- if and (gt $has 1) (dig "status" "readyReplicas" 0 $existing) (dig "enabled" true (.Values.upgradeCheck | default dict)) }}
-{{- $hint := "if this upgrade has to start all the same, for example to bring a node back, set upgradeCheck.enabled=false" }}
+{{- $hint := "to upgrade anyway, for example to repair a failed node, set upgradeCheck.enabled=false" }}
 {{- $args := concat (list "stream" "check" "--wait" "1m" "--hint" $hint) (slice $hosts 0 (sub $has 1 | int)) }}
 {{- $text := include "thalweg.jobBeforeUpgrade" (dict "root" . "pod" $pod "name" "replicas" "weight" "1" "args" $args) }}
 {{- include "thalweg.merged" (dict "root" . "key" "jobs" "text" $text) }}

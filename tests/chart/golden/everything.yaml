@@ -6,7 +6,7 @@
 Clients in this Kubernetes cluster connect to https://streams-thalweg.default.svc:4567
 and must trust ca.crt from the secret streams-tls.
 Kafka clients in this Kubernetes cluster must use another port: bootstrap.servers=streams-thalweg-0.streams-thalweg-nodes.default.svc:9092,streams-thalweg-1.streams-thalweg-nodes.default.svc:9092,streams-thalweg-2.streams-thalweg-nodes.default.svc:9092
-Kafka clients outside use bootstrap.servers=streams-thalweg-0.streams.example:4567, and the other pods' names like it.
+Kafka clients outside Kubernetes use bootstrap.servers=streams-thalweg-0.streams.example:4567 (you can add the other pods in the same format).
 The secret streams-key contains an admin access key. Create a separate access key for each application:
 `kubectl -n default exec streams-thalweg-0 -- thalweg admin access-key create --allow read,write --streams orders`
 

@@ -75,7 +75,7 @@ def jobs(values: dict[str, Any], installed: list[dict[str, Any]]) -> dict[str, l
 
 def test_an_upgrade_waits_for_all_replicas_first() -> None:
     """Kubernetes restarts a pod although others are away. The last one may be, because an upgrade begins there."""
-    hint = "if this upgrade has to start all the same, for example to bring a node back, set upgradeCheck.enabled=false"
+    hint = "to upgrade anyway, for example to repair a failed node, set upgradeCheck.enabled=false"
     command = ["stream", "check", "--wait", "1m", "--hint", hint]
     hosts = [f"{NAME}-{number}.{NAME}-nodes.default.svc" for number in range(2)]
     assert jobs({}, with_status(manifests(), 2)) == {"replicas": [*command, *hosts]}
