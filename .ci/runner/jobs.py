@@ -35,6 +35,8 @@ class Job:
     folder: str = "."
     environment: dict[str, str] = field(default_factory=dict)
     alone: bool = False
+    # A background job runs at a low priority beside all others, even beside a job that runs alone.
+    background: bool = False
     repeat: Repeat = Repeat.WHOLE
     suite: str = ""
 

@@ -19,6 +19,10 @@ from jobs import Interruption, Job, Outcome
 AT_ONCE = 2
 # A job that takes longer hangs.
 JOB_SECONDS_MAX = 3600
+# A background job gets only the CPU time that the others leave, so it may take longer.
+BACKGROUND_SECONDS_MAX = 4 * JOB_SECONDS_MAX
+# About a tenth of a busy processor. With less, a simulation seed could exceed its own limit of real time.
+BACKGROUND_NICENESS = 10
 # After SIGINT, a job has this long to stop its servers and to remove its network namespaces.
 CLEANUP_SECONDS = 30
 POLL_SECONDS = 0.05
@@ -42,13 +46,13 @@ def run(
     running: list[Running] = []
     try:
         for job in jobs:
-            while running and job.alone:
+            while job.alone and foreground(running):
                 yield wait_for_one(running, deadline)
             if time.time() > deadline:
                 yield Outcome(job, 1, "", interruption=Interruption.DEADLINE)
                 continue
             running.append(start(job, logs))
-            while running and (job.alone or len(running) >= at_once):
+            while len(foreground(running)) >= (1 if job.alone else at_once):
                 yield wait_for_one(running, deadline)
         while running:
             yield wait_for_one(running, deadline)
@@ -57,6 +61,10 @@ def run(
         with contextlib.ExitStack() as stack:
             for one in running:
                 stack.callback(stop, one)
+
+
+def foreground(running: list[Running]) -> list[Running]:
+    return [one for one in running if not one.job.background]
 
 
 def start(job: Job, logs: Path) -> Running:
@@ -71,7 +79,17 @@ def start(job: Job, logs: Path) -> Running:
             stderr=output,
             start_new_session=True,
         )
+    if job.background:
+        lower_priority(process.pid)
     return Running(job, process, log, time.monotonic())
+
+
+def lower_priority(session: int) -> None:
+    """Does nothing if the runner's own priority is lower already and it may not raise it."""
+    with contextlib.suppress(OSError):
+        os.setpriority(os.PRIO_PGRP, session, BACKGROUND_NICENESS)
+        # A kernel with autogroups first divides the CPU among sessions, whatever the niceness of their processes.
+        Path(f"/proc/{session}/autogroup").write_text(str(BACKGROUND_NICENESS))
 
 
 def wait_for_one(running: list[Running], deadline: float) -> Outcome:
@@ -90,7 +108,7 @@ def poll(one: Running, deadline: float) -> Outcome | None:
     interruption = None
     if pid:
         one.process.returncode = os.waitstatus_to_exitcode(status)
-    elif seconds > JOB_SECONDS_MAX:
+    elif seconds > (BACKGROUND_SECONDS_MAX if one.job.background else JOB_SECONDS_MAX):
         interruption = Interruption.HANG
     elif time.time() > deadline:
         interruption = Interruption.DEADLINE

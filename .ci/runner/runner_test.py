@@ -202,6 +202,14 @@ class WithFiles(unittest.TestCase):
         micromamba.unlink()
         self.assertEqual(conda.terraform(tools, machine), found)
 
+    def test_a_background_job_has_a_low_priority_and_delays_no_other_job(self):
+        mark = self.folder / "mark"
+        waits = shell("waits", f"until test -e {mark}; do sleep 0.01; done; nice", background=True)
+        jobs = [waits, shell("alone", "true", alone=True), shell("last", f"touch {mark}")]
+        with mock.patch.object(pool, "BACKGROUND_SECONDS_MAX", 60):
+            outputs = {outcome.job.name: outcome.output for outcome in pool.run(jobs, self.folder, at_once=1)}
+        self.assertEqual(outputs, {"waits": f"{pool.BACKGROUND_NICENESS}\n", "alone": "", "last": ""})
+
     def test_a_job_that_hangs_is_killed(self):
         with mock.patch.multiple(pool, JOB_SECONDS_MAX=0, CLEANUP_SECONDS=0):
             [outcome] = pool.run([shell("hangs", "sleep 60")], self.folder)

@@ -3,7 +3,7 @@
 Holds: a test is in `make test` unless a suite names it here, so that a new test cannot be forgotten.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from jobs import Job, Repeat
 
@@ -336,6 +336,14 @@ SUITES = (
         commands=(make("simulate-known"),),
         start_within_minutes=50,
     ),
+    # A new seed may find a fault that has nothing to do with a change, so these stay out of the gate. Simulated time
+    # does not depend on the load, so the seeds use the CPU while the following suites wait for their clusters.
+    Suite(
+        "new-seeds",
+        "the simulation with seeds that are derived from the commit",
+        subject=(),
+        commands=(replace(make("simulate-new"), alone=False, background=True),),
+    ),
     # It runs alone, because the control plane and four kubelets leave little CPU time to other tests.
     Suite(
         "kubernetes",
@@ -348,13 +356,6 @@ SUITES = (
                 alone=True,
             ),
         ),
-    ),
-    # A new seed may find a fault that has nothing to do with a change, so these stay out of the gate.
-    Suite(
-        "new-seeds",
-        "the simulation with seeds that are derived from the commit",
-        subject=(),
-        commands=(make("simulate-new"),),
     ),
     # A new machine builds every release for this.
     Suite(
