@@ -49,6 +49,8 @@ TIMED = {
         "firehose::the_",
         # A camera and a live player must keep up with the clock.
         "console::video_plays_",
+        # The manual promises this time.
+        "localstack::a_reset_takes_less_than_a_second",
     ),
     "failover": EVERY_TEST,
     # Dozens of scenarios share one cluster, and each write has 60 s.
