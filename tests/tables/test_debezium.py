@@ -133,11 +133,16 @@ def test_the_twin_equals_the_source(twins, feed):
     assert twin.checksum("orders") == twin.checksum("public.orders"), str(twin.differences())
 
 
-def test_the_change_log_has_each_change_once_and_typed_columns(twins):
+def test_the_change_log_has_each_event_once_and_typed_columns(twins):
     cluster = twins["json"].cluster
     eventually(lambda: cluster.attempt("deliver", "flush", "log").returncode == 0)
     assert not list(cluster.delivered.glob("log-errors/*"))
     log = duckdb.read_parquet(f"{cluster.delivered}/log/**/*.parquet", union_by_name=True)
+    events = [record for record in cluster.records(twins["json"].topic) if not record.get("tombstone")]
+    positions = sorted((event["shard"], event["sequence_number"]) for event in events)
+    assert sorted(log.select("_shard, _seq").fetchall()) == positions
+    # Connect's producer is not idempotent, so the topic itself repeats a batch whose response was lost with its node.
+    log = log.query("events", "SELECT DISTINCT ON (id, version, _op, _source_time) * FROM events")
     operations = Counter(operation for (operation,) in log.select("_op").fetchall())
     changes = 2 * ROUNDS
     assert [operations[name] for name in ("snapshot", "insert", "delete")] == [ROWS, changes * (ROWS + 2), changes * 3]
