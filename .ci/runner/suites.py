@@ -303,23 +303,6 @@ SUITES = (
         tests={"compare": EVERY_TEST},
     ),
     Suite(
-        "sql",
-        "the program thalweg-sql, also beside DuckDB and with the clients of Postgres",
-        subject=(
-            "Cargo.lock",
-            "crates/app/cli",
-            "crates/app/sql",
-            "crates/app/sql-cli",
-            "crates/client",
-            "crates/data",
-            "docs/reference/sql-dialect.md",
-            "tests/sql",
-        ),
-        tools=("jdbc", "postgresql", "psql"),
-        commands=(make("check-sql"), Job("sql", ("make", "--no-print-directory", "test-sql"), repeat=Repeat.PYTEST)),
-        start_within_minutes=40,
-    ),
-    Suite(
         "simulation",
         "whole clusters under faults: each seed that once failed, and ten fixed ones",
         subject=(
@@ -365,5 +348,23 @@ SUITES = (
         "a rolling upgrade from each release, and back",
         subject=(),
         commands=(Job("upgrades", ("tests/system/upgrades",)),),
+    ),
+    # Its build is the longest, so it comes last: a failure of the log or a node should not wait for it.
+    Suite(
+        "sql",
+        "the program thalweg-sql, also beside DuckDB and with the clients of Postgres",
+        subject=(
+            "Cargo.lock",
+            "crates/app/cli",
+            "crates/app/sql",
+            "crates/app/sql-cli",
+            "crates/client",
+            "crates/data",
+            "docs/reference/sql-dialect.md",
+            "tests/sql",
+        ),
+        tools=("jdbc", "postgresql", "psql"),
+        commands=(make("check-sql"), Job("sql", ("make", "--no-print-directory", "test-sql"), repeat=Repeat.PYTEST)),
+        start_within_minutes=40,
     ),
 )
