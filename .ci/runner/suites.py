@@ -3,7 +3,7 @@
 Holds: a test is in `make test` unless a suite names it here, so that a new test cannot be forgotten.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from jobs import Job, Repeat
 
@@ -49,6 +49,8 @@ TIMED = {
         "firehose::the_",
         # A camera and a live player must keep up with the clock.
         "console::video_plays_",
+        # The manual promises this time.
+        "localstack::a_reset_takes_less_than_a_second",
     ),
     "failover": EVERY_TEST,
     # Dozens of scenarios share one cluster, and each write has 60 s.
@@ -301,23 +303,6 @@ SUITES = (
         tests={"compare": EVERY_TEST},
     ),
     Suite(
-        "sql",
-        "the program thalweg-sql, also beside DuckDB and with the clients of Postgres",
-        subject=(
-            "Cargo.lock",
-            "crates/app/cli",
-            "crates/app/sql",
-            "crates/app/sql-cli",
-            "crates/client",
-            "crates/data",
-            "docs/reference/sql-dialect.md",
-            "tests/sql",
-        ),
-        tools=("jdbc", "postgresql", "psql"),
-        commands=(make("check-sql"), Job("sql", ("make", "--no-print-directory", "test-sql"), repeat=Repeat.PYTEST)),
-        start_within_minutes=40,
-    ),
-    Suite(
         "simulation",
         "whole clusters under faults: each seed that once failed, and ten fixed ones",
         subject=(
@@ -336,6 +321,14 @@ SUITES = (
         commands=(make("simulate-known"),),
         start_within_minutes=50,
     ),
+    # A new seed may find a fault that has nothing to do with a change, so these stay out of the gate. Simulated time
+    # does not depend on the load, so the seeds use the CPU while the following suites wait for their clusters.
+    Suite(
+        "new-seeds",
+        "the simulation with seeds that are derived from the commit",
+        subject=(),
+        commands=(replace(make("simulate-new"), alone=False, background=True),),
+    ),
     # It runs alone, because the control plane and four kubelets leave little CPU time to other tests.
     Suite(
         "kubernetes",
@@ -349,18 +342,29 @@ SUITES = (
             ),
         ),
     ),
-    # A new seed may find a fault that has nothing to do with a change, so these stay out of the gate.
-    Suite(
-        "new-seeds",
-        "the simulation with seeds that are derived from the commit",
-        subject=(),
-        commands=(make("simulate-new"),),
-    ),
     # A new machine builds every release for this.
     Suite(
         "upgrades",
         "a rolling upgrade from each release, and back",
         subject=(),
         commands=(Job("upgrades", ("tests/system/upgrades",)),),
+    ),
+    # Its build is the longest, so it comes last: a failure of the log or a node should not wait for it.
+    Suite(
+        "sql",
+        "the program thalweg-sql, also beside DuckDB and with the clients of Postgres",
+        subject=(
+            "Cargo.lock",
+            "crates/app/cli",
+            "crates/app/sql",
+            "crates/app/sql-cli",
+            "crates/client",
+            "crates/data",
+            "docs/reference/sql-dialect.md",
+            "tests/sql",
+        ),
+        tools=("jdbc", "postgresql", "psql"),
+        commands=(make("check-sql"), Job("sql", ("make", "--no-print-directory", "test-sql"), repeat=Repeat.PYTEST)),
+        start_within_minutes=40,
     ),
 )
