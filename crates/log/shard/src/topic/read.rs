@@ -185,17 +185,18 @@ impl Read<'_> {
     async fn page(&self, from: u64, next: u64, is_seeking: bool) -> Result<(DataPage, Offer), ReadError> {
         let replica = self.view.replica;
         let is_cold = next < replica.extent().local_first();
-        // A search may lead to a table that only skips unused offsets, and the index does not list empty runs.
-        let has_all_batches = is_cold || is_seeking;
-        let page = if has_all_batches {
-            data_from(replica, next, if is_cold { PAGE_BYTES } else { PROBE_PAGE_BYTES }).await?
+        let page = if is_cold {
+            data_from(replica, next, PAGE_BYTES).await?
+        } else if is_seeking {
+            // A search may lead to a table that only skips unused offsets, and the index does not list empty runs.
+            self.view.scan(next, PROBE_PAGE_BYTES).await?
         } else {
             let (wanted, wanted_bytes) = self.wanted_from(from);
             self.view.select(&wanted, next, wanted_bytes.min(self.bytes_left)).await?
         };
         let loaded_bytes = page.entries.iter().map(|entry| uncompressed_len(&entry.batch) as u64).sum();
         replica.node().metrics.partition_loaded_bytes.add(loaded_bytes);
-        Ok((page, Offer { from, has_all_batches }))
+        Ok((page, Offer { from, has_all_batches: is_cold || is_seeking }))
     }
 
     /// The partitions that take part in a pass from `from`, sorted and with their indexes, and the bytes that they still take.

@@ -15,7 +15,7 @@ use super::waiters::Waiters;
 pub(crate) struct TopicReaders {
     pub(crate) index: Mutex<PartitionIndex>,
     pub(super) waiters: Waiters,
-    /// The scans that are running, by the log index at which they begin.
+    /// The scans that are running, by the log index near which they begin.
     scans: Mutex<BTreeMap<u64, Weak<AsyncMutex<()>>>>,
 }
 
@@ -28,8 +28,8 @@ impl TopicReaders {
         }
     }
 
-    /// Waits until no other reader scans the local log from this index on. Consumers that start together need the same
-    /// scans, so the caller should check whether the previous holder of the lock has cached the result.
+    /// Waits until no other reader has locked a scan of the local log at this index. Consumers that start together need the
+    /// same scans, so the caller should check whether the previous holder of the lock has cached the result.
     pub(super) async fn lock_scan(&self, from: u64) -> OwnedMutexGuard<()> {
         self.scan_lock(from).lock_owned().await
     }

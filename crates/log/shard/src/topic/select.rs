@@ -11,6 +11,9 @@ use crate::read::{DataPage, ReadError, data_at, data_from};
 
 /// How much of the log is read at once.
 pub(super) const PAGE_BYTES: usize = 1024 * 1024;
+/// Scans that begin in the same block of this many log indexes wait for each other. The consumers of different partitions
+/// stand at neighbouring indexes, so one scan usually serves them all.
+const SCAN_BLOCK_INDEXES: u64 = 256;
 
 impl TopicView<'_> {
     /// The next batches from `from` on, which must be below the end of the view. `wanted` is sorted, and has each partition
@@ -24,10 +27,11 @@ impl TopicView<'_> {
         let listed = match self.list(wanted, from) {
             Some(listed) => listed,
             None => {
-                let _only_scan = self.replica.state().topic_readers().lock_scan(from).await;
+                let block = from - from % SCAN_BLOCK_INDEXES;
+                let _only_scan = self.replica.state().topic_readers().lock_scan(block).await;
                 match self.list(wanted, from) {
                     Some(listed) => listed,
-                    None => return self.scan(from).await,
+                    None => return self.scan(from, PAGE_BYTES).await,
                 }
             }
         };
@@ -43,8 +47,8 @@ impl TopicView<'_> {
     }
 
     /// Reads a page with the batches of all partitions, and adds them to the index.
-    async fn scan(&self, from: u64) -> Result<DataPage, ReadError> {
-        let mut page = data_from(self.replica, from, PAGE_BYTES).await?;
+    pub(super) async fn scan(&self, from: u64, max_bytes: usize) -> Result<DataPage, ReadError> {
+        let mut page = data_from(self.replica, from, max_bytes).await?;
         // After a trim or a cut, the page may have skipped batches.
         if page.entries.is_empty() || from < self.replica.extent().local_first() {
             return Ok(page);

@@ -10,10 +10,10 @@ use thalweg_proto::v1::{
     CommitOffsetsRequest, FindOffsetsRequest, FindTimeRequest, GroupRef, ListCommitsRequest, OffsetCommit,
     PartitionRead, Position, ReadPartitionsRequest, ShardRef,
 };
-use thalweg_shard::Replica;
+use thalweg_shard::{LoadedBatch, LoadedPage, Replica};
 use thalweg_types::{
-    Attributes, BatchBuilder, BatchOffsets, HashRange, Partition, PartitionLayout, Partitions, RecordBatch, RecordRef,
-    crc32c,
+    Attributes, BatchBuilder, BatchOffsets, HashRange, Partition, PartitionLayout, Partitions, Record, RecordBatch,
+    RecordRef, Run, ShardId, StreamId, crc32c,
 };
 use tonic::transport::Channel;
 
@@ -193,6 +193,38 @@ async fn consumers_of_single_partitions_together_load_the_log_about_once_also_af
         // Each consumer also scans from the end of its search to its first batch, and a restart costs one scan of the log.
         let loaded = cluster.node(1).host.metrics().partition_loaded_bytes.get();
         assert!(loaded < 6 * written, "{loaded} bytes were loaded from a log of {written}");
+    }
+}
+
+/// A batch that a restore loads at `index`. One of its runs has a record.
+fn restored(index: u64, runs: &[Run]) -> LoadedBatch {
+    let mut batch = BatchBuilder::with_capacity(0);
+    batch.push(&Record::new("k".repeat(256), 0_i64.to_le_bytes().to_vec())).unwrap();
+    LoadedBatch { index, arrived: START, batch: batch.finish().unwrap().with_offsets(runs, &[]).unwrap() }
+}
+
+/// Only an empty run shows that the offsets are unused, and the index does not list empty runs.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_skips_unused_offsets_at_the_end_of_a_closed_shard() {
+    const FIRST: u64 = 1_000;
+    // They fill several pages of a search.
+    const OTHERS: u64 = 600;
+    let run = |partition, records, first| Run { partition, records, first, latest_ms: 0 };
+    let mut batches = vec![restored(FIRST, &[run(0, 1, INHERITED)])];
+    batches.extend((0..OTHERS).map(|nth| restored(FIRST + 1 + nth, &[run(1, 1, INHERITED + nth)])));
+    batches.push(restored(FIRST + 1 + OTHERS, &[run(0, 0, INHERITED + 3), run(1, 1, INHERITED + OTHERS)]));
+
+    let cluster = Cluster::start(1).await;
+    let loading = ReplicaSpec { loading: true, bootstrap: false, writable: false, closed: true, ..topic(&[1], 0) };
+    cluster.apply(std::slice::from_ref(&loading));
+    let page = LoadedPage { first_index: FIRST, batches, closed: Some(START), ..LoadedPage::default() };
+    cluster.node(1).host.load(StreamId(1), ShardId(1), page).await.unwrap();
+    cluster.apply(&[ReplicaSpec { loading: false, children: vec![ShardId(7)], ..loading }]);
+    cluster.leader(1).await;
+    let mut client = client(&cluster, 1).await;
+    // The first consumer fills the index, and the second one uses it.
+    for _ in 0..2 {
+        assert_eq!(read(&mut client, &[(0, INHERITED)]).await, [Some(vec![(INHERITED, 0)])]);
     }
 }
 
