@@ -2,7 +2,7 @@
 //!
 //! Holds: a read that is cancelled loses no bytes. Nothing is read beyond a request of another kind, because that request
 //! may change the login. A frame is read ahead only if its memory is free at once, so a connection never waits for memory
-//! while it holds some.
+//! while it holds some. Reading ahead never takes the second half of the share, which is left to requests that need it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -124,11 +124,18 @@ impl Frames {
                 if length > READ_AHEAD_BYTES_MAX.saturating_sub(held) {
                     return;
                 }
-                let Some(memory) = self.share.try_reserve(length) else { return };
+                let Some(memory) = self.reserve_ahead(length) else { return };
                 self.partial = Some(PartialFrame::new(length, Some(memory)));
             }
             self.read_partial(io).await;
         }
+    }
+
+    /// Frames that are read ahead keep their memory while a slow shard delays the current round. Without this limit, many
+    /// such connections would exhaust the share, and the AWS APIs would refuse requests for unrelated streams.
+    fn reserve_ahead(&self, length: usize) -> Option<Reservation> {
+        let has_room = self.share.used_bytes() + length <= self.share.limit_bytes() / 2;
+        if has_room { self.share.try_reserve(length) } else { None }
     }
 
     /// The length of the first frame that is not complete, or `None` if the client has disconnected.
@@ -211,11 +218,26 @@ mod tests {
     async fn reading_ahead_needs_free_memory_and_a_login() {
         let sent = Vec::from_iter((0..5).flat_map(|number| request(PRODUCE, number)));
         let mut io = &sent[..];
-        let share = Share::new(4);
+        let share = Share::new(8);
         let mut frames = Frames::new(share.clone());
         assert_eq!(next_round(&mut frames, &mut io, false).await, [0]);
         assert_eq!(next_round(&mut frames, &mut io, true).await, [1, 2]);
         assert_eq!(next_round(&mut frames, &mut io, true).await, [3, 4]);
         assert_eq!(share.used_bytes(), 0);
+    }
+
+    #[tokio::test]
+    async fn connections_that_read_ahead_leave_half_of_the_share_to_other_requests() {
+        let sent = Vec::from_iter((0..4).flat_map(|number| request(PRODUCE, number)));
+        let share = Share::new(24);
+        let mut rounds = Vec::new();
+        for _ in 0..3 {
+            let mut io = &sent[..];
+            let mut frames = Frames::new(share.clone());
+            let first = frames.next(&mut io, true).await.unwrap().unwrap();
+            rounds.push(frames.round(first, &mut io));
+        }
+        assert_eq!(Vec::from_iter(rounds.iter().map(Vec::len)), [4, 2, 1]);
+        assert_eq!(share.free_bytes(), 12);
     }
 }
