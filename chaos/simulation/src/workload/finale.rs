@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use thalweg_checker::Hash;
 use thalweg_client::{Client, ListShards, Record, ShardDescription};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::recorder::Sent;
 use super::{delivery, now_ns, open_shards, producers, queue, readers, stream, tiering, trigger, workers};
@@ -15,8 +15,9 @@ use crate::world::World;
 pub const SERVES_WITHIN: Duration = Duration::from_secs(30);
 /// Number of readers that read everything.
 const READERS: u32 = 2;
-/// Maximum time of one reader.
-const READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time after which a reader's calls must no longer fail. A reader that only has much to read may take longer, up to the
+/// limit of the whole run.
+const READABLE_WITHIN: Duration = Duration::from_secs(60);
 /// Maximum time in which a reader that follows the stream must reach its end, after others have read everything.
 const FOLLOWED_WITHIN: Duration = Duration::from_secs(20);
 /// Time in which a record that its client has given up may still be written, because it is on its way or
@@ -44,8 +45,8 @@ pub async fn read(world: &Arc<World>, client: &Client) {
     take_drains_back(world, client).await;
     sleep(LATE).await;
     for round in 1..=READERS {
-        let Ok(shards) = timeout(READ_TIMEOUT, read_all(world, client)).await else {
-            return world.violated("liveness", format!("not every shard could be read within {READ_TIMEOUT:?}"));
+        let Some(shards) = read_all(world, client).await else {
+            return world.violated("liveness", format!("reads still fail after {READABLE_WITHIN:?}"));
         };
         if round == READERS {
             world.recorder.lineage(&shards, now_ns());
@@ -114,14 +115,16 @@ async fn take_drains_back(world: &World, client: &Client) {
     }
 }
 
-async fn read_all(world: &Arc<World>, client: &Client) -> Vec<ShardDescription> {
+/// Reads every shard to its end. Returns nothing if a call fails after [`READABLE_WITHIN`].
+async fn read_all(world: &Arc<World>, client: &Client) -> Option<Vec<ShardDescription>> {
+    let deadline = Instant::now() + READABLE_WITHIN;
     let mut reader = world.recorder.reader();
     let shards = loop {
         match client.streams().list_shards(&stream(), ListShards::default()).await {
             Ok(shards) => break shards,
             Err(error) => world.trace(format_args!("app: shards are not listed: {error}")),
         }
-        sleep(Duration::from_millis(500)).await;
+        pause_before_retry(deadline).await?;
     };
     for shard in &shards {
         while let Err(error) = readers::read_shard(world, client, reader, shard.id, true, !shard.is_open()).await {
@@ -129,8 +132,13 @@ async fn read_all(world: &Arc<World>, client: &Client) -> Vec<ShardDescription> 
             // What was read so far stays in the history. The next attempt counts as another reader, which also
             // reads the children: the earlier one has not reached the end of their parent.
             reader = world.recorder.reader();
-            sleep(Duration::from_millis(500)).await;
+            pause_before_retry(deadline).await?;
         }
     }
-    shards
+    Some(shards)
+}
+
+/// Waits before the next attempt. Returns nothing if that attempt would begin after `deadline`.
+async fn pause_before_retry(deadline: Instant) -> Option<()> {
+    timeout_at(deadline, sleep(Duration::from_millis(500))).await.ok()
 }
