@@ -69,7 +69,6 @@ pub struct Replica {
     queue_keeper: QueueKeeper,
     compressed_part: CompressedPart,
     pub(crate) cold_memo: ColdMemo,
-    pub(crate) probes: Probes,
     pub(crate) trimmed_offsets: TrimmedOffsetsCache,
     node: Arc<NodeLimits>,
 }
@@ -107,7 +106,6 @@ impl Replica {
             queue_keeper: QueueKeeper::default(),
             compressed_part: CompressedPart::default(),
             cold_memo: ColdMemo::default(),
-            probes: Probes::default(),
             trimmed_offsets: TrimmedOffsetsCache::default(),
             node,
         })
@@ -309,6 +307,10 @@ impl Replica {
 
     pub(crate) fn state(&self) -> &SharedState {
         &self.state
+    }
+
+    pub(crate) fn probes(&self) -> &Probes {
+        &self.state.topic_readers().probes
     }
 
     /// The named tails of this shard, while this replica leads.

@@ -66,7 +66,7 @@ impl SharedState {
         self.state_changes.subscribe()
     }
 
-    /// What the readers of partitions share. Committed entries never change, so it stays valid when the state is replaced.
+    /// What the readers of partitions share.
     pub(crate) fn topic_readers(&self) -> &TopicReaders {
         &self.topic_readers
     }
@@ -111,6 +111,7 @@ impl SharedState {
         *self.ledger() = ledger.unwrap_or_else(|| Ledger::unread(state.extent().local_first() - 1, last));
         *self.state.lock() = state;
         *self.tables.lock() = tables;
+        self.topic_readers.clear_caches();
         self.state_changes.send_modify(|count| *count += 1);
     }
 }

@@ -126,7 +126,7 @@ async fn settle_hidden(replica: &Replica, spec: &ReplicaSpec, now: UnixMillis) -
             last => last?,
         };
         replica.change_tiered(TierChange::Recall { last }).await?;
-        replica.probes.clear();
+        replica.probes().clear();
     }
     let hidden = replica.extent().last_hidden().filter(|hidden| hidden.arrived < readable_since);
     if let Some(last) = hidden.filter(|_| spec.running_grace(now).is_none()) {

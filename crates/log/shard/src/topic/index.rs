@@ -114,6 +114,11 @@ impl PartitionIndex {
         Some(listed)
     }
 
+    /// Drops all spans. The index can grow again afterwards.
+    pub(super) fn clear(&mut self) {
+        self.spans.clear();
+    }
+
     /// Advances the clock for eviction, and drops the spans before `first_index`, where the local log begins.
     pub(crate) fn sweep(&mut self, number: u64, first_index: u64) {
         self.sweep = number;

@@ -8,12 +8,14 @@ use thalweg_types::BatchOffsets;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 use super::index::PartitionIndex;
+use super::seek::Probes;
 use super::waiters::Waiters;
 
 /// It allocates nothing in a shard without partitions.
 #[derive(Debug, Default)]
 pub(crate) struct TopicReaders {
     pub(crate) index: Mutex<PartitionIndex>,
+    pub(crate) probes: Probes,
     pub(super) waiters: Waiters,
     /// The scans that are running, by the log index near which they begin.
     scans: Mutex<BTreeMap<u64, Weak<AsyncMutex<()>>>>,
@@ -26,6 +28,13 @@ impl TopicReaders {
             self.index.lock().add(from, index, offsets);
             self.waiters.wake(offsets);
         }
+    }
+
+    /// Forgets what is known about the entries of the log. A snapshot may stand for other entries than those that this
+    /// replica has applied, if its leader was elected without them after the loss of a disk.
+    pub(crate) fn clear_caches(&self) {
+        self.index.lock().clear();
+        self.probes.clear();
     }
 
     /// Waits until no other reader has locked a scan of the local log at this index. Consumers that start together need the

@@ -64,7 +64,7 @@ impl TopicView<'_> {
         if self.extent.trim.is_none() || self.replica.trimmed_offsets.lock().horizon == horizon {
             return;
         }
-        if !self.extent.cold().is_empty() && self.replica.probes.get(&horizon).is_none() {
+        if !self.extent.cold().is_empty() && self.replica.probes().get(&horizon).is_none() {
             return;
         }
         let Ok(offsets) = self.offsets_at(0).await else { return };

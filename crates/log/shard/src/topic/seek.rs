@@ -16,7 +16,7 @@ use crate::state::Extent;
 
 pub(super) const PROBE_PAGE_BYTES: usize = 64 * 1024;
 
-/// The last probes of a replica. The offsets at an index never change.
+/// The last probes of a replica. The offsets at an index change only if a snapshot replaces the state.
 pub(crate) type Probes = Memo<u64, Arc<Probe>, 64>;
 
 /// Where all partitions stand before an index. The latest times may include that of the next batch of each.
@@ -104,8 +104,8 @@ impl TopicView<'_> {
     }
 
     fn known_probe(&self, index: u64) -> Option<Arc<Probe>> {
-        let known = self.replica.probes.get(&index)?;
-        self.replica.probes.set(index, known.clone());
+        let known = self.replica.probes().get(&index)?;
+        self.replica.probes().set(index, known.clone());
         Some(known)
     }
 
@@ -134,7 +134,7 @@ impl TopicView<'_> {
                 if missing == 0 {
                     let probe =
                         Arc::new(Probe { ends: found.into_iter().flatten().collect(), until: entry.facts.index });
-                    self.replica.probes.set(index, probe.clone());
+                    self.replica.probes().set(index, probe.clone());
                     return Ok(probe);
                 }
             }
@@ -181,13 +181,19 @@ fn roundest_between(low: u64, high: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use thalweg_memory::Share;
+    use thalweg_raft::StateMachine;
+    use thalweg_types::{BatchBuilder, Record, Run};
+
+    use super::*;
+    use crate::replica::machine::{ShardMachine, SharedState};
 
     proptest! {
         #[test]
         fn a_search_takes_at_most_two_probes_for_each_bit_of_its_range(low in 0u64..1 << 40, width in 2u64..1 << 30, at: u64) {
             let (mut range, wanted, mut probes) = (low..low + width, low + at % width, 0);
             while range.start + 1 < range.end {
-                let middle = super::roundest_between(range.start, range.end);
+                let middle = roundest_between(range.start, range.end);
                 prop_assert!(range.start < middle && middle < range.end);
                 range = if middle <= wanted { middle..range.end } else { range.start..middle };
                 probes += 1;
@@ -195,5 +201,31 @@ mod tests {
             prop_assert_eq!(range.start, wanted);
             prop_assert!(probes <= 2 * (width.ilog2() + 1));
         }
+    }
+
+    #[test]
+    fn the_index_and_the_probes_are_cleared_when_the_state_is_replaced() {
+        let memory = Share::new(usize::MAX);
+        let state = SharedState::new();
+        let readers = state.topic_readers();
+        let mut builder = BatchBuilder::with_capacity(0);
+        builder.push(&Record::new("k", "")).unwrap();
+        let runs = [Run { partition: 0, records: 1, first: 0, latest_ms: 0 }];
+        let batch = builder.finish().unwrap().with_offsets(&runs, &[]).unwrap();
+        let append = |index: u64| readers.on_append(index, index, BatchOffsets::of(&batch).unwrap());
+        let is_indexed = |index: u64| readers.index.lock().list(index..index + 1, |_, _| true).is_some();
+        readers.index.lock().enable(memory.clone());
+        append(1);
+        readers.probes.set(1, Arc::new(Probe { ends: Vec::new(), until: 1 }));
+        assert!(is_indexed(1));
+
+        let mut machine = ShardMachine(state.clone());
+        let saved = machine.checkpoint();
+        machine.restore(&saved).unwrap();
+        assert!(!is_indexed(1));
+        assert!(readers.probes.get(&1).is_none());
+        assert_eq!(memory.used_bytes(), 0);
+        append(2);
+        assert!(is_indexed(2), "the index keeps its share");
     }
 }
