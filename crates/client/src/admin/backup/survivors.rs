@@ -54,13 +54,22 @@ impl Backups {
     pub async fn survivors(&self, stream: &StreamName, id: StreamId) -> Result<Survivors, RoutingError> {
         let client = self.client.clone();
         let image = client.routing(stream).known_of(Some(id), client.request_timeout()).await?;
-        let deadline = Instant::now() + CONNECT_TIMEOUT.min(client.request_timeout());
+        let deadline = Instant::now() + CONNECT_TIMEOUT;
         let connects = image.addresses().map(async |address| {
             let connected = client.pool().connection_by(address, deadline).await;
             connected.is_ok().then(|| address.to_owned())
         });
         let addresses = join_all(connects).await.into_iter().flatten().collect();
         Ok(Survivors { client, stream: id, addresses })
+    }
+
+    /// Returns each node separately, whether or not it is reachable, so that the caller need not wait for the slowest.
+    pub async fn each_node(&self, stream: &StreamName, id: StreamId) -> Result<Vec<Survivors>, RoutingError> {
+        let client = &self.client;
+        let image = client.routing(stream).known_of(Some(id), client.request_timeout()).await?;
+        let alone =
+            |address: &str| Survivors { client: client.clone(), stream: id, addresses: vec![address.to_owned()] };
+        Ok(image.addresses().map(alone).collect())
     }
 }
 
