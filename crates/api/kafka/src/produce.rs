@@ -365,7 +365,9 @@ impl Write<'_> {
         let Some((shard, index)) = shard.filter(|(shard, _)| has_partition(shard)) else {
             return Ok(self.written(None, 0));
         };
-        match self.offset_at(shard, index, numbered).await {
+        let found = tokio::time::timeout_at(self.deadline, self.offset_at(shard, index, numbered)).await;
+        let late = |_| Code::TimedOut.because("the batch is written, but its offset was not found in time");
+        match found.map_err(late)? {
             Ok(offset) => Ok(self.written(offset, 0)),
             // The other transient codes would tell the client that the batch is not written.
             Err(failure) if failure.code.is_transient() => Err(Code::TimedOut.because(failure.text)),
