@@ -11,7 +11,8 @@ use thalweg_client::{
 };
 use thalweg_types::Partitions;
 use thalweg_types::limits::{
-    PARTITIONS_MAX, RECORD_BYTES_DEFAULT_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN, TOPIC_RETENTION_HOURS_MAX,
+    PARTITIONS_MAX, RECORD_BYTES_DEFAULT_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN, RETENTION_HOURS_UNLIMITED,
+    TOPIC_RETENTION_HOURS_MAX,
 };
 
 use super::forms::{self, TAGS, edit};
@@ -91,13 +92,7 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         after["shards"] = before["shards"].clone();
     }
     after["shard_metrics"] = json!(settings(after).monitoring);
-    // A deferred retention ends with the policy that deferred it, and the file's `retention` applies instead.
-    if !kafka(after).forbids_deletion()
-        && after["kafka_settings"][DEFERRED_RETENTION] == before["kafka_settings"][DEFERRED_RETENTION]
-        && let Some(values) = after.get_mut("kafka_settings").and_then(Value::as_object_mut)
-    {
-        values.remove(DEFERRED_RETENTION);
-    }
+    settle_deferred_retention(before, after);
     let is_topic = !after["partitions"].is_null();
     let is_unlimited = after["retention"] == UNLIMITED_MS;
     let has_retention_up_to = |max: u32| hours(after).is_some_and(|hours| (RETENTION_HOURS_MIN..=max).contains(&hours));
@@ -181,6 +176,23 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         true => Ok(()),
         false => settings(after).check().map_err(|refusal| ("kafka_settings", refusal.to_string())),
     }
+}
+
+fn settle_deferred_retention(before: &Values, after: &mut Values) {
+    let mut kafka = kafka(after);
+    let Some(given) = kafka.values.get(DEFERRED_RETENTION) else { return };
+    let is_valid = given.parse::<i64>().is_ok_and(|ms| ms >= -1);
+    let is_new = after["kafka_settings"][DEFERRED_RETENTION] != before["kafka_settings"][DEFERRED_RETENTION];
+    if kafka.forbids_deletion() && is_new && is_valid {
+        // The Kafka API also rounds the value, and does not store an unlimited one.
+        if let Some(hours) = kafka.take_deferred_retention().filter(|hours| *hours != RETENTION_HOURS_UNLIMITED) {
+            kafka.defer_retention(hours);
+        }
+    } else if !kafka.forbids_deletion() && !is_new {
+        // A deferred retention ends with the policy that deferred it, and the file's `retention` applies instead.
+        kafka.values.remove(DEFERRED_RETENTION);
+    }
+    after["kafka_settings"] = json!(kafka.values);
 }
 
 fn implied(_: &str, values: &Values) -> Needed {

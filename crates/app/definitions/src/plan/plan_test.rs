@@ -164,3 +164,16 @@ fn a_deferred_retention_stays_until_the_file_changes_the_cleanup_policy() {
     let step = plan(&deferring, &deleting, false).unwrap().steps.remove(0);
     assert!(step.loss.is_some() && step.after["kafka_settings"]["retention.ms"].is_null());
 }
+
+#[test]
+fn a_deferred_retention_is_rounded_as_in_the_kafka_api() {
+    let deferring =
+        |ms: &str| stream(&format!("partitions: 1, kafka_settings: {{cleanup.policy: compact, retention.ms: '{ms}'}}"));
+    for (given, stored) in [("1", Some("86400000")), ("86400001", Some("90000000")), ("-1", None)] {
+        let file = deferring(given);
+        let step = plan("", &file, false).unwrap().steps.remove(0);
+        assert_eq!(step.after["kafka_settings"]["retention.ms"].as_str(), stored);
+        assert_eq!(actions(&file, &file, false), [(Kind::Stream, Action::Keep)]);
+    }
+    assert!(refusal("", &deferring("-2"), false).contains("retention.ms=-2"));
+}
