@@ -92,6 +92,20 @@ def test_requests_that_arrive_together_share_a_log_entry_and_each_can_be_repeate
     assert values == [str(sequence).encode() for sequence in range(8)]
 
 
+def test_a_restore_keeps_the_offsets_of_batches_that_share_a_log_entry(cluster, tmp_path):
+    topic, restored, both = Topic(cluster, 4).create(1), Topic(cluster, 4), (0, 1)
+    with connect(cluster) as connection:
+        eventually(lambda: pipeline(connection, topic, [0], partitions=both) == [[(0, 0), (0, 0)]])
+        pipeline(connection, topic, range(1, 6), partitions=both)
+        assert log_entries(topic) == 3, "the last entry has five batches of each partition"
+        cluster.run("backup", "create", str(tmp_path), topic.name)
+        cluster.run("backup", "restore", str(tmp_path), "--stream", topic.name, "--as", restored.name)
+    with connect(cluster) as connection:
+        eventually(lambda: pipeline(connection, restored, [6], partitions=both) == [[(0, 6), (0, 6)]])
+    expected = [(partition, offset, b"key", str(offset).encode()) for partition in both for offset in range(7)]
+    assert sorted(record[:4] for record in restored.read()) == expected
+
+
 def test_late_requests_are_not_merged_if_another_connection_has_repeated_one(cluster):
     topic = Topic(cluster, 4).create(1)
     with connect(cluster) as slow, connect(cluster) as second:
