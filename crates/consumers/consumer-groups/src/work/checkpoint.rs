@@ -68,7 +68,9 @@ impl Checkpointer<'_> {
             reason = delivering => reason,
         };
         self.stop(Stop::Revoked { until: Instant::now() + REVOKE_TIMEOUT });
-        match saving.await {
+        // The session claims the shard again as soon as the lease has ended, and the read may fail again at once.
+        let (end, ()) = tokio::join!(saving, tokio::time::sleep(RETRY_PAUSE));
+        match end {
             LeaseEnd::Released(_) => LeaseEnd::Released(reason),
             end => end,
         }

@@ -89,6 +89,17 @@ async fn a_read_error_lets_the_client_finish_its_records_and_saves_them() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lease_that_cannot_read_pauses_before_its_shard_is_claimed_again() {
+    let lease = Fixture::new(&[]);
+    lease.acknowledge(3);
+    let began = Instant::now();
+    let save_at_once = |due: Due| std::future::ready(Ok(due.done));
+    let end = lease.checkpointer().run(None, async { "cannot read".to_owned() }, save_at_once).await;
+    assert_eq!(end, LeaseEnd::Released("cannot read".to_owned()));
+    assert_eq!(began.elapsed(), RETRY_PAUSE);
+}
+
+#[tokio::test(start_paused = true)]
 async fn acknowledgements_survive_a_disconnect_during_an_election() {
     assert_eq!(replicated_after(Stop::Disconnected, &[Some(Reason::NotLeader); 5]).await, Some(number(2)));
 }
