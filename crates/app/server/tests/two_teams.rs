@@ -148,3 +148,31 @@ async fn a_limited_key_retries_its_own_error_objects_and_not_those_of_a_deleted_
     assert_eq!(all.retry("archive", "").await.unwrap().skipped_objects, 1, "the destination is still the team's");
     world.cluster.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_front_writes_to_a_shard_of_its_own_node_without_a_connection_but_through_the_access_check() {
+    let world = World::start().await;
+    let team = world.team("a", &["*"]).await;
+    tokio::join!(world.create_stream("a-x"), world.create_stream("b-x"));
+    let put = |name: &str| json!({"StreamName": name, "PartitionKey": "k", "Data": "eA=="});
+    team.done("PutRecord", &put("a-x")).await;
+    let refusal = rest_of(team.aws("PutRecord", &put("b-x")).await).await;
+    assert!(is_denied(&refusal), "{refusal}");
+
+    // This closes the connections of the test, so that only those of the node's own client remain.
+    let World { cluster, operator, .. } = world;
+    drop((team, operator));
+    let http = reqwest::Client::builder().no_proxy().tls_built_in_root_certs(false).build().unwrap();
+    let url = format!("http://{}/metrics", cluster.ready().admin[0]);
+    let sum = async |prefix: &str| -> u64 {
+        let metrics = http.get(&url).send().await.unwrap().text().await.unwrap();
+        let series = metrics.lines().filter(|line| line.starts_with(prefix));
+        series.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+    };
+    // The routing watch has a connection of its own. An append over a socket would have left a second one open.
+    eventually(async || sum("thalweg_connections ").await == 1).await;
+    // The access check counts the calls that it receives, and this node refuses those without a key.
+    assert!(sum(r#"thalweg_grpc_requests_total{method="RecordService/Append"#).await > 0);
+    assert_eq!(sum("thalweg_appends_total ").await, 1);
+    cluster.shutdown().await;
+}
