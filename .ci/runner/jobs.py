@@ -35,7 +35,8 @@ class Job:
     folder: str = "."
     environment: dict[str, str] = field(default_factory=dict)
     alone: bool = False
-    # A background job runs at a low priority beside all others, even beside a job that runs alone.
+    # A background job runs at a low priority beside the foreground jobs, even beside one that runs alone.
+    # Only one background job runs at a time.
     background: bool = False
     repeat: Repeat = Repeat.WHOLE
     suite: str = ""

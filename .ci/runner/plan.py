@@ -67,10 +67,12 @@ def names_without_a_test(listed: Mapping[str, Sequence[str]], suites: Sequence[S
 
 
 def longest_first(jobs: Iterable[Job], seconds: Mapping[str, float]) -> list[Job]:
-    """So that the end does not wait for a long job. Jobs that run alone come first and keep their order."""
+    """So that the end does not wait for a long job. Jobs that run alone or in the background keep their order."""
 
     def expected(job: Job) -> float:
-        return float("inf") if job.alone else seconds.get(job.title, USUAL_SECONDS.get(job.name, 0))
+        if job.alone or job.background:
+            return float("inf")
+        return seconds.get(job.title, USUAL_SECONDS.get(job.name, 0))
 
     return sorted(jobs, key=expected, reverse=True)
 

@@ -9,7 +9,8 @@ import os
 import signal
 import subprocess
 import time
-from collections.abc import Generator, Iterable
+from collections import deque
+from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -41,21 +42,40 @@ def run(
 ) -> Generator[Outcome, None, None]:
     """Yields the jobs as they end. It takes the next one from `jobs` only when another may start.
 
+    Background jobs run one at a time, in their order. Those that wait delay no foreground job.
+
     At `deadline`, a Unix time, it stops the running jobs, and yields the remaining ones without starting them.
     """
     running: list[Running] = []
+    queued: deque[Job] = deque()
+
+    def launch(job: Job) -> Iterator[Outcome]:
+        if time.time() > deadline:
+            yield Outcome(job, 1, "", interruption=Interruption.DEADLINE)
+        else:
+            running.append(start(job, logs))
+
+    def launch_queued() -> Iterator[Outcome]:
+        while queued and not any(one.job.background for one in running):
+            yield from launch(queued.popleft())
+
+    def finish_one() -> Iterator[Outcome]:
+        yield wait_for_one(running, deadline)
+        yield from launch_queued()
+
     try:
         for job in jobs:
-            while job.alone and foreground(running):
-                yield wait_for_one(running, deadline)
-            if time.time() > deadline:
-                yield Outcome(job, 1, "", interruption=Interruption.DEADLINE)
+            if job.background:
+                queued.append(job)
+                yield from launch_queued()
                 continue
-            running.append(start(job, logs))
+            while job.alone and foreground(running):
+                yield from finish_one()
+            yield from launch(job)
             while len(foreground(running)) >= (1 if job.alone else at_once):
-                yield wait_for_one(running, deadline)
+                yield from finish_one()
         while running:
-            yield wait_for_one(running, deadline)
+            yield from finish_one()
     finally:
         # The stack stops every job, even if a second signal arrives meanwhile.
         with contextlib.ExitStack() as stack:

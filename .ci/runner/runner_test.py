@@ -105,6 +105,14 @@ class Plans(unittest.TestCase):
         ordered = plan.longest_first(jobs, {"short": 1, "build": 2, "long": 3})
         self.assertEqual([job.name for job in ordered], ["build", "long", "short"])
 
+    def test_the_kafka_ranges_of_seeds_run_first_however_long_the_others_take(self):
+        jobs = plan.divide([], {}, [main.BY_NAME["new-seeds"]])
+        ordered = plan.longest_first(jobs, {"new-seeds/7000000": 2000, "new-seeds/4500000": 300})
+        self.assertEqual(ordered, jobs)
+        self.assertEqual([job.command[-1] for job in ordered[:2]], ["simulate-new-4500000", "simulate-new-12000000"])
+        self.assertEqual(len({job.title for job in jobs}), len(jobs))
+        self.assertTrue(all(job.background and not job.alone for job in jobs))
+
 
 class WithFiles(unittest.TestCase):
     def setUp(self):
@@ -209,6 +217,45 @@ class WithFiles(unittest.TestCase):
         with mock.patch.object(pool, "BACKGROUND_SECONDS_MAX", 60):
             outputs = {outcome.job.name: outcome.output for outcome in pool.run(jobs, self.folder, at_once=1)}
         self.assertEqual(outputs, {"waits": f"{pool.BACKGROUND_NICENESS}\n", "alone": "", "last": ""})
+
+    def test_background_jobs_run_one_at_a_time_while_foreground_jobs_continue(self):
+        def wait_for(mark):
+            return f"until test -e {self.folder}/{mark}; do sleep 0.01; done"
+
+        jobs = [
+            shell("first", f"{wait_for('began')}; touch {self.folder}/first", background=True),
+            shell("second", f"ls {self.folder}/first && touch {self.folder}/second", background=True),
+            shell("foreground", f"touch {self.folder}/began; {wait_for('second')}", alone=True),
+        ]
+        running_at_most = 0
+        wait_for_one = pool.wait_for_one
+
+        def counting(running, deadline):
+            nonlocal running_at_most
+            running_at_most = max(running_at_most, sum(one.job.background for one in running))
+            return wait_for_one(running, deadline)
+
+        with mock.patch.multiple(pool, wait_for_one=counting, JOB_SECONDS_MAX=60, BACKGROUND_SECONDS_MAX=60):
+            passed = {outcome.job.name: outcome.passed for outcome in pool.run(jobs, self.folder)}
+        self.assertEqual(passed, {"first": True, "second": True, "foreground": True})
+        self.assertEqual(running_at_most, 1)
+
+    def test_a_failed_background_job_stops_no_other_and_is_the_only_one_resumed(self):
+        runs = self.folder / "runs"
+        jobs = [
+            shell(name, f"echo {name} >> {runs}; {result}", suite="new-seeds", background=True, repeat=Repeat.NEVER)
+            for name, result in [("a", "true"), ("b", "false"), ("c", "true")]
+        ]
+        for resume, ran in [(False, "abc"), (True, "abcb")]:
+            passed, _, _ = self.run_suites(jobs, is_test_all=True, resume=resume)
+            self.assertEqual((passed, runs.read_text().split()), (False, list(ran)))
+
+    def test_the_deadline_reports_queued_background_jobs_without_starting_them(self):
+        jobs = [shell(name, "sleep 60", background=True) for name in "abc"]
+        with mock.patch.object(pool, "CLEANUP_SECONDS", 0):
+            outcomes = list(pool.run(jobs, self.folder, deadline=time.time() + 0.3))
+        self.assertEqual([outcome.interruption for outcome in outcomes], [Interruption.DEADLINE] * 3)
+        self.assertFalse((self.folder / "b.log").exists())
 
     def test_a_job_that_hangs_is_killed(self):
         with mock.patch.multiple(pool, JOB_SECONDS_MAX=0, CLEANUP_SECONDS=0):

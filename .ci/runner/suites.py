@@ -3,7 +3,9 @@
 Holds: a test is in `make test` unless a suite names it here, so that a new test cannot be forgotten.
 """
 
+import re
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 
 from jobs import Job, Repeat
 
@@ -98,6 +100,18 @@ def library(language: str, tools: tuple[str, ...], *also: str) -> Suite:
 def make(target: str) -> Job:
     """A target that compiles or simulates. It takes every core, and fails the same way each time."""
     return Job(target, ("make", "--no-print-directory", target), alone=True, repeat=Repeat.NEVER)
+
+
+def new_seed_jobs() -> tuple[Job, ...]:
+    """One job per range that the Makefile declares, so that each range passes, fails and is resumed separately."""
+    makefile = (Path(__file__).parents[2] / "Makefile").read_text()
+    declared = re.search(r"^NEW_SEED_RANGES := (\d[\d ]*)$", makefile, re.MULTILINE)
+    if declared is None:
+        raise ValueError("the Makefile must list the ranges of seeds on one line: `NEW_SEED_RANGES := NUMBER...`")
+    return tuple(
+        replace(make(f"simulate-new-{start}"), name=start, alone=False, background=True)
+        for start in declared[1].split()
+    )
 
 
 def tables(name: str, about: str, tools: tuple[str, ...], *own_crates: str) -> Suite:
@@ -327,7 +341,7 @@ SUITES = (
         "new-seeds",
         "the simulation with seeds that are derived from the commit",
         subject=(),
-        commands=(replace(make("simulate-new"), alone=False, background=True),),
+        commands=new_seed_jobs(),
     ),
     # It runs alone, because the control plane and four kubelets leave little CPU time to other tests.
     Suite(
