@@ -85,7 +85,7 @@ fn a_letter_reaches_a_stream_without_its_group_or_trigger_only_with_an_option() 
     };
 
     forge("billing", Some("forged"));
-    put_back(&[], 2, "`orders` and reader `billing`, but the stream has no such group");
+    put_back(&[], 2, "reader `billing` of stream `orders`, but the stream has no such group");
     put_back(&["--to", "mine"], 0, "write 1 record to `mine`");
 
     // Without data, a letter makes the command read the stream that it names.

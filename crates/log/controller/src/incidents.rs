@@ -70,7 +70,7 @@ mod tests {
             (GroupId(7), BTreeSet::from([NodeId(2)])),
         ]);
         let doubt = logs_in_doubt(NodeId(3), &doubts);
-        assert!(doubt.what.starts_with("2 groups") && doubt.why.ends_with("complete: 1, 2"), "{doubt:?}");
+        assert!(doubt.what.starts_with("2 Raft groups") && doubt.why.ends_with("complete: 1, 2"), "{doubt:?}");
         let withdrawn = entries_withdrawn(NodeId(3), &["/data/withdrawn/7".to_owned()]);
         assert!(withdrawn.what.contains("/data/withdrawn/7"), "{withdrawn:?}");
     }
