@@ -17,10 +17,10 @@ use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionRespon
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use thalweg_access::READ_RECORDS;
 use thalweg_catalog::{Catalog, Shard, Stream};
-use thalweg_client::partitions::PartitionCalls;
+use thalweg_client::partitions::{OffsetRanges, PartitionCalls};
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1::position::At;
-use thalweg_proto::v1::{FindHighestTimeRequest, FindOffsetsRequest, FindOffsetsResponse, FindTimeRequest, Position};
+use thalweg_proto::v1::{FindHighestTimeRequest, FindTimeRequest};
 use thalweg_types::{Partition, Partitions, ShardId};
 use tokio::time::Instant;
 
@@ -62,12 +62,17 @@ impl Topic {
         partition(&self.stream, self.partitions.0, given)
     }
 
-    /// The first offset of a partition, given the highest `removed_until` that its shards have reported. It is too low if
-    /// a shard that was not queried has removed records, so a client never skips a record because of it.
+    /// See [`log_start`].
     pub(crate) fn log_start(&self, partition: Partition, removed_until: u64) -> u64 {
-        let oldest = self.stream.shards_of_partition(partition).last();
-        oldest.map_or(0, |shard| shard.inherited_offset(self.partitions, partition)).max(removed_until)
+        log_start(&self.stream, partition, removed_until)
     }
+}
+
+/// The first offset of a partition, given the highest `removed_until` that its shards have reported. It is too low if
+/// a shard that was not queried has removed records, so a client never skips a record because of it.
+pub(crate) fn log_start(stream: &Stream, partition: Partition, removed_until: u64) -> u64 {
+    let oldest = stream.shards_of_partition(partition).last().zip(stream.settings.partitions);
+    oldest.map_or(0, |(shard, partitions)| shard.inherited_offset(partitions, partition)).max(removed_until)
 }
 
 /// One of `count` partitions of a stream.
@@ -155,7 +160,7 @@ impl Session {
 pub(crate) struct Shards<'s> {
     session: &'s Session,
     stream: Arc<Stream>,
-    answers: BTreeMap<ShardId, Result<FindOffsetsResponse>>,
+    answers: BTreeMap<ShardId, Result<OffsetRanges>>,
 }
 
 impl<'s> Shards<'s> {
@@ -168,17 +173,12 @@ impl<'s> Shards<'s> {
         let answer = match self.answers.entry(shard.id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => {
-                self.session.check_quorum(&self.stream, shard.id)?;
-                let request = FindOffsetsRequest {
-                    shard: Some(to_shard_ref(self.stream.id, shard.id)),
-                    position: Some(Position { at: Some(at) }),
-                };
-                unknown.insert(self.session.shard_calls(&self.stream).offsets(request).await.map_err(Into::into))
+                self.session.front.check_quorum(&self.stream, shard.id)?;
+                let calls = self.session.shard_calls(&self.stream);
+                unknown.insert(calls.offset_ranges(&self.stream, shard, at).await.map_err(Into::into))
             }
         };
-        let answer = answer.as_ref().map_err(Clone::clone)?;
-        let place = self.stream.partitions_of(shard).and_then(|own| own.place(partition)).ok_or(Code::Unknown)?;
-        Ok(*answer.offsets.get(place).ok_or(Code::Unknown)?..*answer.ends.get(place).ok_or(Code::Unknown)?)
+        Ok(answer.as_ref().map_err(Clone::clone)?.of(partition)?)
     }
 
     /// The offset after the newest record.
@@ -187,7 +187,7 @@ impl<'s> Shards<'s> {
             let stream = self.stream.clone();
             let open = stream.shards_of_partition(partition).next().ok_or(Code::LeaderNotAvailable)?;
             let end = self.offsets(open, partition, At::Latest(true)).await?.end;
-            if !self.answers[&open.id].as_ref().is_ok_and(|answer| answer.is_sealed) {
+            if !self.answers[&open.id].as_ref().is_ok_and(OffsetRanges::is_sealed) {
                 return Ok(end);
             }
             self.stream = self.session.after_closing(&stream, open.id, Instant::now() + SHARD_TIMEOUT).await?;
@@ -210,7 +210,7 @@ impl<'s> Shards<'s> {
     /// The offset and the time of the first record whose time is not below this one.
     async fn first_since(&self, partition: Partition, time_ms: i64) -> Result<(i64, i64)> {
         for shard in oldest_first(&self.stream, partition) {
-            self.session.check_quorum(&self.stream, shard.id)?;
+            self.session.front.check_quorum(&self.stream, shard.id)?;
             let request = FindTimeRequest {
                 shard: Some(to_shard_ref(self.stream.id, shard.id)),
                 partition: partition.into(),
@@ -228,7 +228,7 @@ impl<'s> Shards<'s> {
     async fn highest_time(&self, partition: Partition) -> Result<(i64, i64)> {
         let mut highest = None;
         for shard in oldest_first(&self.stream, partition) {
-            self.session.check_quorum(&self.stream, shard.id)?;
+            self.session.front.check_quorum(&self.stream, shard.id)?;
             let request = FindHighestTimeRequest {
                 shard: Some(to_shard_ref(self.stream.id, shard.id)),
                 partition: partition.into(),

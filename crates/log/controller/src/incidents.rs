@@ -42,7 +42,7 @@ pub(crate) async fn run(forwarder: Arc<Forwarder>) {
 fn logs_in_doubt(me: NodeId, doubts: &BTreeMap<GroupId, BTreeSet<NodeId>>) -> Incident {
     let nodes: BTreeSet<NodeId> = doubts.values().flatten().copied().collect();
     let nodes = nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
-    let what = format!("{} groups continue from the most complete log, which is on node {me}", doubts.len());
+    let what = format!("{} Raft groups continue from the most complete log, which is on node {me}", doubts.len());
     let why = format!("these nodes cannot prove that their logs are complete: {nodes}");
     Incident::new(IncidentKind::LogsInDoubt, me, &what, &why)
 }
@@ -70,7 +70,7 @@ mod tests {
             (GroupId(7), BTreeSet::from([NodeId(2)])),
         ]);
         let doubt = logs_in_doubt(NodeId(3), &doubts);
-        assert!(doubt.what.starts_with("2 groups") && doubt.why.ends_with("complete: 1, 2"), "{doubt:?}");
+        assert!(doubt.what.starts_with("2 Raft groups") && doubt.why.ends_with("complete: 1, 2"), "{doubt:?}");
         let withdrawn = entries_withdrawn(NodeId(3), &["/data/withdrawn/7".to_owned()]);
         assert!(withdrawn.what.contains("/data/withdrawn/7"), "{withdrawn:?}");
     }

@@ -11,7 +11,8 @@ use thalweg_client::{
 };
 use thalweg_types::Partitions;
 use thalweg_types::limits::{
-    PARTITIONS_MAX, RECORD_BYTES_DEFAULT_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN, TOPIC_RETENTION_HOURS_MAX,
+    PARTITIONS_MAX, RECORD_BYTES_DEFAULT_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN, RETENTION_HOURS_UNLIMITED,
+    TOPIC_RETENTION_HOURS_MAX,
 };
 
 use super::forms::{self, TAGS, edit};
@@ -21,6 +22,8 @@ use crate::values::{Typed, Values, removed};
 use crate::{Action, ApplyError, Cluster, Step};
 
 const HOUR_MS: u64 = 3_600_000;
+/// The Kafka setting that a topic stores only while its cleanup policy lacks `delete`.
+const DEFERRED_RETENTION: &str = "retention.ms";
 /// How long a step waits for the shards of a stream, and how often it looks.
 const ACTIVE_TIMEOUT: Duration = Duration::from_secs(600);
 const ACTIVE_INTERVAL: Duration = Duration::from_millis(100);
@@ -89,6 +92,7 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         after["shards"] = before["shards"].clone();
     }
     after["shard_metrics"] = json!(settings(after).monitoring);
+    settle_deferred_retention(before, after);
     let is_topic = !after["partitions"].is_null();
     let is_unlimited = after["retention"] == UNLIMITED_MS;
     let has_retention_up_to = |max: u32| hours(after).is_some_and(|hours| (RETENTION_HOURS_MIN..=max).contains(&hours));
@@ -101,7 +105,7 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         (
             !after["asked_retention_hours"].is_null() && (!is_video || hours(after) != Some(RETENTION_HOURS_MIN)),
             "asked_retention_hours",
-            "`asked_retention_hours` is only for a video stream with a `retention` of 24h",
+            "`asked_retention_hours` is valid only for a video stream with a `retention` of 24h",
         ),
         (is_video && after["shards"].count() > Some(1), "shards", "a video stream must have exactly one shard"),
         (is_video && is_topic, "partitions", "a video stream cannot have partitions"),
@@ -112,7 +116,7 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         ),
         (!is_topic && !kafka.is_empty(), "kafka_settings", "`kafka_settings` needs `partitions`"),
         (
-            kafka.values.keys().any(|name| KafkaSettings::is_native(name)),
+            kafka.values.keys().any(|name| !kafka.may_store(name)),
             "kafka_settings",
             "write retention.ms as `retention`, retention.bytes as `max_size`, and max.message.bytes as `max_record_size`",
         ),
@@ -145,8 +149,8 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         (
             !is_unlimited && kafka.forbids_deletion(),
             "retention",
-            "the topic's `cleanup.policy` lacks `delete`, so its retention is unlimited: leave `retention` out, or set \
-             `cleanup.policy: compact,delete` under `kafka_settings`",
+            "the topic's `cleanup.policy` does not include `delete`, so its retention is unlimited: omit \
+             `retention`, or set `cleanup.policy: compact,delete` under `kafka_settings`",
         ),
         (
             after["keep_local"].as_u64().is_some_and(|millis| !storage::is_duration(millis)),
@@ -156,7 +160,8 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         (
             !after["keep_local"].is_null() && after["when_full"] != "refuse",
             "when_full",
-            "a stream with `keep_local` cannot drop its oldest records, because those take no disk space",
+            "a stream with `keep_local` cannot drop its oldest records, because they are in tiered storage and use \
+             no local disk space",
         ),
         (after["max_record_size"] == 0, "max_record_size", "`max_record_size` must be above 0"),
         (after["when_full"] != "refuse" && after["max_size"].is_null(), "when_full", "`when_full` needs `max_size`"),
@@ -171,6 +176,23 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         true => Ok(()),
         false => settings(after).check().map_err(|refusal| ("kafka_settings", refusal.to_string())),
     }
+}
+
+fn settle_deferred_retention(before: &Values, after: &mut Values) {
+    let mut kafka = kafka(after);
+    let Some(given) = kafka.values.get(DEFERRED_RETENTION) else { return };
+    let is_valid = given.parse::<i64>().is_ok_and(|ms| ms >= -1);
+    let is_new = after["kafka_settings"][DEFERRED_RETENTION] != before["kafka_settings"][DEFERRED_RETENTION];
+    if kafka.forbids_deletion() && is_new && is_valid {
+        // The Kafka API also rounds the value, and does not store an unlimited one.
+        if let Some(hours) = kafka.take_deferred_retention().filter(|hours| *hours != RETENTION_HOURS_UNLIMITED) {
+            kafka.defer_retention(hours);
+        }
+    } else if !kafka.forbids_deletion() && !is_new {
+        // A deferred retention ends with the policy that deferred it, and the file's `retention` applies instead.
+        kafka.values.remove(DEFERRED_RETENTION);
+    }
+    after["kafka_settings"] = json!(kafka.values);
 }
 
 fn implied(_: &str, values: &Values) -> Needed {

@@ -3,16 +3,15 @@
 use std::sync::Arc;
 
 use thalweg_proto::DESCRIPTORS;
-use thalweg_shard::{RecordApi, cursor_service, load_service, record_service, traffic_service};
+use thalweg_shard::{cursor_service, load_service, record_service, traffic_service};
 
-use super::{Front, FrontParts};
+use super::{Front, FrontParts, earlier_backups};
 use crate::metrics::memory::MemoryMetrics;
 use crate::ports::grpc::ImageDirectory;
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let (host, controller) = (parts.core.host(), parts.core.controller());
     let directory = Arc::new(ImageDirectory { image: controller.image() });
-    parts.calling.client.set_home(parts.calling.address.clone(), RecordApi::new(host.clone(), directory.clone()));
     // It reports "serving" from the start.
     let (_, health) = tonic_health::server::health_reporter();
     let reflection = tonic_reflection::server::Builder::configure()
@@ -27,7 +26,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         .service(traffic_service(host.clone()))
         .service(controller.stream_service_with(parts.sizes.before_deletion()))
         .service(controller.cluster_service())
-        .service(controller.backup_service())
+        .service(controller.backup_service(earlier_backups::check(&parts.calling.client)))
         .service(health)
         .service(reflection)
         .metrics(Some("memory"), MemoryMetrics(host.memory().clone()))

@@ -18,6 +18,7 @@ use crate::size::ledger::Ledger;
 use crate::state::ReplicatedState;
 use crate::tables::decoding;
 use crate::tables::state::TablesState;
+use crate::topic::readers::TopicReaders;
 
 /// The memory of an unacknowledged record of a queue: in two trees, and in a checkpoint.
 const OPEN_RECORD_BYTES: usize = 160;
@@ -36,6 +37,7 @@ pub(crate) struct SharedState {
     /// The feature level of the cluster, which decides what a checkpoint may contain.
     feature_level: Arc<AtomicU32>,
     state_changes: watch::Sender<u64>,
+    topic_readers: TopicReaders,
 }
 
 impl SharedState {
@@ -50,6 +52,7 @@ impl SharedState {
             ledger: Mutex::default(),
             feature_level,
             state_changes: watch::Sender::new(0),
+            topic_readers: TopicReaders::default(),
         })
     }
 
@@ -61,6 +64,11 @@ impl SharedState {
     /// Changes when the shard was sealed, trimmed or placed, or the state was replaced.
     pub(crate) fn state_changes(&self) -> watch::Receiver<u64> {
         self.state_changes.subscribe()
+    }
+
+    /// What the readers of partitions share.
+    pub(crate) fn topic_readers(&self) -> &TopicReaders {
+        &self.topic_readers
     }
 
     /// The sizes of the retained batches.
@@ -103,6 +111,7 @@ impl SharedState {
         *self.ledger() = ledger.unwrap_or_else(|| Ledger::unread(state.extent().local_first() - 1, last));
         *self.state.lock() = state;
         *self.tables.lock() = tables;
+        self.topic_readers.clear_caches();
         self.state_changes.send_modify(|count| *count += 1);
     }
 }
@@ -128,7 +137,7 @@ impl StateMachine for ShardMachine {
             let answers = self.0.apply_to_tables(index, at, &payload.body);
             return answers.map_err(|reason| UnknownCommand { index, reason });
         }
-        let is_append = matches!(command, ShardCommand::Append { .. });
+        let is_append = command.appended().is_some();
         let is_extended = is_append && is_extended(&payload.body);
         let offsets = match is_extended {
             true => {
@@ -137,18 +146,22 @@ impl StateMachine for ShardMachine {
             false => BatchOffsets::default(),
         };
         let mut state = self.0.state.lock();
+        let after_previous_batch = state.last().map_or(1, |last| last.index + 1);
         let outcome = state.apply_counted(index, &command, offsets);
         if is_extended {
             state.note_extended(index, BatchFormat::of(&payload.body));
         }
-        if let Some(batch) = state.last().filter(|last| is_append && last.index == index) {
+        let accepted = state.last().filter(|last| is_append && last.index == index);
+        if let Some(batch) = accepted {
             self.0.ledger().append(batch, payload.body.len() as u64);
         } else if let Some(trimmed) = state.extent().before_local() {
             self.0.ledger().trim(trimmed);
         }
         drop(state);
-        if !matches!(command, ShardCommand::Append { .. } | ShardCommand::Cursors { .. } | ShardCommand::Queues { .. })
-        {
+        if accepted.is_some() {
+            self.0.topic_readers.on_append(after_previous_batch, index, offsets);
+        }
+        if !is_append && !matches!(command, ShardCommand::Cursors { .. } | ShardCommand::Queues { .. }) {
             self.0.state_changes.send_modify(|count| *count += 1);
         }
         Ok(outcome.encode())
@@ -185,7 +198,7 @@ impl StateMachine for ShardMachine {
 
     /// A record is an object like those of `thalweg tail -o json`, as far as the log tells.
     fn describe(&self, index: u64, payload: &Payload) -> String {
-        let Ok(ShardCommand::Append { arrived, .. }) = ShardCommand::decode(&payload.head) else {
+        let Some((arrived, _)) = ShardCommand::decode(&payload.head).ok().and_then(|command| command.appended()) else {
             return format!("{}\n", json!({ "index": index }));
         };
         let batch = RecordBatch::parse(payload.body.clone());

@@ -8,11 +8,11 @@ use thalweg_proto::convert;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::partition_service_server::{PartitionService, PartitionServiceServer};
 use thalweg_proto::v1::{
-    CommitOffsetsRequest, CommitOffsetsResponse, DeleteRecordsRequest, DeleteRecordsResponse, DescribeProducerRequest,
-    DescribeProducerResponse, FindHighestTimeRequest, FindOffsetsRequest, FindOffsetsResponse, FindTimeRequest,
-    FindTimeResponse, ListCommitsRequest, ListCommitsResponse, ListStartOffsetsRequest, ListStartOffsetsResponse,
-    OffsetCommit, PartitionProgress, PartitionRead, ProducerBatch, ProducerTag, ReadPartitionsRequest,
-    ReadPartitionsResponse, StartOffset,
+    AppendMergedRequest, AppendMergedResponse, CommitOffsetsRequest, CommitOffsetsResponse, DeleteRecordsRequest,
+    DeleteRecordsResponse, DescribeProducerRequest, DescribeProducerResponse, FindHighestTimeRequest,
+    FindOffsetsRequest, FindOffsetsResponse, FindTimeRequest, FindTimeResponse, ListCommitsRequest,
+    ListCommitsResponse, ListStartOffsetsRequest, ListStartOffsetsResponse, OffsetCommit, PartitionProgress,
+    PartitionRead, ProducerBatch, ProducerTag, ReadPartitionsRequest, ReadPartitionsResponse, StartOffset,
 };
 use thalweg_types::Partition;
 use thalweg_types::compression::uncompressed_len;
@@ -20,7 +20,7 @@ use thalweg_types::limits::{COMMIT_TEXT_BYTES_MAX, PARTITIONS_MAX};
 use tonic::{Request, Response, Status};
 
 use super::cursor::consumer_group_key;
-use super::{Directory, LeaderCheck, position};
+use super::{Directory, LeaderCheck, merged, position};
 use crate::command::EntryFacts;
 use crate::cursor::Commit;
 use crate::cursor::commits::Commits;
@@ -54,13 +54,9 @@ impl PartitionApi {
 async fn wait_for_records(replica: &Replica, wanted: &[PartitionRead], wait: Duration) {
     let spec = replica.spec();
     let Some(shard) = spec.topic.as_ref().filter(|_| !wait.is_zero()) else { return };
-    let has_news = |_: &u64| {
-        replica.state().with(|state| {
-            let end = |read: &PartitionRead| state.partitions().get(shard, read.partition as Partition).offset;
-            state.sealed().is_some() || wanted.iter().any(|read| read.max_bytes > 0 && read.offset < end(read))
-        })
-    };
-    let _ = tokio::time::timeout(wait, replica.applied_changes().wait_for(has_news)).await;
+    let reads = wanted.iter().filter(|read| read.max_bytes > 0);
+    let offsets = Vec::from_iter(reads.map(|read| (read.partition as Partition, read.offset)));
+    let _ = tokio::time::timeout(wait, replica.wait_for_records(shard, &offsets)).await;
 }
 
 async fn read(replica: &Replica, request: ReadPartitionsRequest) -> Result<ReadPartitionsResponse, ReadError> {
@@ -128,7 +124,8 @@ pub(super) fn to_commits(commits: &Commits) -> Vec<OffsetCommit> {
 
 pub(super) fn parse_start_offsets(starts: &[StartOffset]) -> Result<StartOffsets, WireError> {
     let parsed = starts.iter().map(|start| Some((partition_of(start.partition)?, start.offset)));
-    let invalid = || WireError::new(Reason::InvalidArgument, "a start offset names a partition that no topic has");
+    let invalid =
+        || WireError::new(Reason::InvalidArgument, "a start offset has a partition number that is out of range");
     parsed.collect::<Option<_>>().ok_or_else(invalid)
 }
 
@@ -253,6 +250,13 @@ impl PartitionService for PartitionApi {
         let (replica, reader) = (self.0.replica(shard.as_ref())?, consumer_group_key(group)?);
         let listed = |_| ListCommitsResponse { commits: to_commits(&replica.commits(&reader)) };
         self.answer(&replica, replica.read_barrier().await.map(listed))
+    }
+
+    async fn append_merged(
+        &self,
+        request: Request<AppendMergedRequest>,
+    ) -> Result<Response<AppendMergedResponse>, Status> {
+        Ok(Response::new(merged::append(&self.0, request.into_inner()).await?))
     }
 
     async fn describe_producer(

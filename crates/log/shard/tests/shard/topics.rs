@@ -1,6 +1,7 @@
 //! Shards of topics: offsets are counted, and any offset and any time is found, however rare its partition is.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use thalweg_catalog::{ReplicaSpec, ShardOffsets, TopicShard};
 use thalweg_proto::v1::partition_service_client::PartitionServiceClient;
@@ -9,10 +10,10 @@ use thalweg_proto::v1::{
     CommitOffsetsRequest, FindOffsetsRequest, FindTimeRequest, GroupRef, ListCommitsRequest, OffsetCommit,
     PartitionRead, Position, ReadPartitionsRequest, ShardRef,
 };
-use thalweg_shard::Replica;
+use thalweg_shard::{LoadedBatch, LoadedPage, Replica};
 use thalweg_types::{
-    Attributes, BatchBuilder, BatchOffsets, HashRange, Partition, PartitionLayout, Partitions, RecordBatch, RecordRef,
-    crc32c,
+    Attributes, BatchBuilder, BatchOffsets, HashRange, Partition, PartitionLayout, Partitions, Record, RecordBatch,
+    RecordRef, Run, ShardId, StreamId, crc32c,
 };
 use tonic::transport::Channel;
 
@@ -134,6 +135,113 @@ async fn any_offset_and_any_time_is_found_and_the_next_leader_counts_on() {
             let expected = model.from(partition, INHERITED, 0).into_iter().find(|(_, time)| *time >= time_ms);
             assert_eq!(found.offset.map(|offset| (offset, found.time_ms)), expected, "{partition} at {time_ms}");
         }
+    }
+}
+
+/// Writes batches of about 1 KiB to the partitions in turn, and returns the bytes of all.
+async fn write_in_turn(shard: &Arc<Replica>, partitions: Partitions, batches: u32) -> u64 {
+    let mut bytes = 0;
+    let mut submitted = Vec::new();
+    let partition_key = "k".repeat(256);
+    for nth in 0..batches {
+        let key = partitions.range((nth % partitions.0) as Partition).start();
+        let (attributes, data) = (Attributes::NONE, &i64::from(nth).to_le_bytes());
+        let record = RecordRef {
+            partition_key: &partition_key,
+            explicit_hash_key: Some(key),
+            attributes: attributes.view(),
+            data,
+        };
+        let mut batch = BatchBuilder::with_capacity(0);
+        (0..4).for_each(|_| batch.push_ref(record, key).unwrap());
+        let batch = batch.finish().unwrap();
+        bytes += batch.uncompressed_len() as u64;
+        submitted.push(shard.submit(batch.bytes().clone(), None, PATIENCE).await.unwrap());
+    }
+    for batch in submitted {
+        batch.outcome(PATIENCE).await.unwrap();
+    }
+    bytes
+}
+
+/// Without the index, the consumers would load the log once each.
+#[tokio::test(flavor = "multi_thread")]
+async fn consumers_of_single_partitions_together_load_the_log_about_once_also_after_a_restart() {
+    const CONSUMERS: u32 = 32;
+    const BATCHES: u32 = 100 * CONSUMERS;
+    let mut cluster = Cluster::start(1).await;
+    let wide = TopicShard::new(Partitions(CONSUMERS).into(), HashRange::FULL, ShardOffsets::default());
+    let wide = [ReplicaSpec { topic: Some(wide), ..spec(1, &[1]) }];
+    cluster.apply(&wide);
+    let written = write_in_turn(&cluster.leader(1).await, Partitions(CONSUMERS), BATCHES).await;
+    for is_restarted in [false, true] {
+        if is_restarted {
+            cluster.restart(1).await;
+            cluster.apply(&wide);
+        }
+        cluster.leader(1).await;
+        let client = client(&cluster, 1).await;
+        let consumers = (0..CONSUMERS).map(|partition| {
+            let mut client = client.clone();
+            async move { read(&mut client, &[(partition, 0)]).await }
+        });
+        for (partition, found) in (0..CONSUMERS).zip(futures::future::join_all(consumers).await) {
+            let batches = (partition..BATCHES).step_by(CONSUMERS as usize);
+            let records = (0_u64..).zip(batches.flat_map(|nth| [i64::from(nth); 4]));
+            assert_eq!(found, [Some(Vec::from_iter(records))], "partition {partition}");
+        }
+        // Each consumer also scans from the end of its search to its first batch, and a restart costs one scan of the log.
+        let loaded = cluster.node(1).host.metrics().partition_loaded_bytes.get();
+        assert!(loaded < 6 * written, "{loaded} bytes were loaded from a log of {written}");
+    }
+}
+
+/// A batch that a restore loads at `index`. One of its runs has a record.
+fn restored(index: u64, runs: &[Run]) -> LoadedBatch {
+    let mut batch = BatchBuilder::with_capacity(0);
+    batch.push(&Record::new("k".repeat(256), 0_i64.to_le_bytes().to_vec())).unwrap();
+    LoadedBatch { index, arrived: START, batch: batch.finish().unwrap().with_offsets(runs, &[]).unwrap() }
+}
+
+/// Only an empty run shows that the offsets are unused, and the index does not list empty runs.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_skips_unused_offsets_at_the_end_of_a_closed_shard() {
+    const FIRST: u64 = 1_000;
+    // They fill several pages of a search.
+    const OTHERS: u64 = 600;
+    let run = |partition, records, first| Run { partition, records, first, latest_ms: 0 };
+    let mut batches = vec![restored(FIRST, &[run(0, 1, INHERITED)])];
+    batches.extend((0..OTHERS).map(|nth| restored(FIRST + 1 + nth, &[run(1, 1, INHERITED + nth)])));
+    batches.push(restored(FIRST + 1 + OTHERS, &[run(0, 0, INHERITED + 3), run(1, 1, INHERITED + OTHERS)]));
+
+    let cluster = Cluster::start(1).await;
+    let loading = ReplicaSpec { loading: true, bootstrap: false, writable: false, closed: true, ..topic(&[1], 0) };
+    cluster.apply(std::slice::from_ref(&loading));
+    let page = LoadedPage { first_index: FIRST, batches, closed: Some(START), ..LoadedPage::default() };
+    cluster.node(1).host.load(StreamId(1), ShardId(1), page).await.unwrap();
+    cluster.apply(&[ReplicaSpec { loading: false, children: vec![ShardId(7)], ..loading }]);
+    cluster.leader(1).await;
+    let mut client = client(&cluster, 1).await;
+    // The first consumer fills the index, and the second one uses it.
+    for _ in 0..2 {
+        assert_eq!(read(&mut client, &[(0, INHERITED)]).await, [Some(vec![(INHERITED, 0)])]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_read_returns_only_its_own_records_of_a_batch() {
+    let cluster = Cluster::start(1).await;
+    cluster.apply(&[topic(&[1], 0)]);
+    let (shard, mut client) = (cluster.leader(1).await, client(&cluster, 1).await);
+    let partitions = vec![PartitionRead { partition: 5, offset: INHERITED, index: 0, max_bytes: 8_000 }];
+    let request = ReadPartitionsRequest { shard: SHARD, partitions, max_bytes: 8_000, wait_ms: 30_000 };
+    let mut model = Model::default();
+    let reading = tokio::time::timeout(Duration::from_secs(25), client.read_partitions(request));
+    let (answer, ()) = tokio::join!(reading, model.write(&shard, 0..100));
+    let answer = answer.expect("an append ends the wait").unwrap().into_inner();
+    assert!(!answer.batches.is_empty());
+    for batch in &answer.batches {
+        assert!(BatchOffsets::of(batch).unwrap().runs().all(|run| run.partition == 5 || run.records == 0));
     }
 }
 

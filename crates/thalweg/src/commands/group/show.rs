@@ -27,6 +27,11 @@ pub(super) fn start(start: GroupStart) -> String {
     }
 }
 
+/// The start of a group for people. Kafka's clients choose their own start, unless an operator has moved their group.
+fn start_cell(group: &ConsumerGroup) -> String {
+    if group.is_kafka && group.first_start.is_none() { "-".to_owned() } else { start(group.start) }
+}
+
 fn object(group: &ConsumerGroup) -> Value {
     json!({
         "group": group.name,
@@ -59,7 +64,7 @@ pub(super) fn groups(
     let mut listing = ReaderListing::new(&header, health);
     for (stream, group) in groups {
         let mut cells =
-            vec![group.name.clone(), stream.to_string(), start(group.start), human::instant(group.created_at)];
+            vec![group.name.clone(), stream.to_string(), start_cell(group), human::instant(group.created_at)];
         cells.extend(has_kafka.then(|| if group.is_kafka { "kafka" } else { "thalweg" }.to_owned()));
         let mut object = object(group);
         object["stream"] = stream.as_str().into();
@@ -173,7 +178,7 @@ pub(super) fn group(
     }
     let mut facts = vec![
         ("group", visible(&group.name).to_string()),
-        ("start", start(group.start)),
+        ("start", start_cell(group)),
         ("behind", if lag.records == 0 { "no".to_owned() } else { duration(lag.millis_behind) }),
         ("records left", counted(lag.records, lag.has_more)),
         ("bytes left", human::bytes(lag.bytes)),
@@ -243,8 +248,8 @@ fn print_partitions(kafka: &KafkaGroup) -> std::io::Result<()> {
     }
     if kafka.uncommitted_partitions() > 0 {
         tell(
-            "in a partition without a commit, all records count as left. If the consumers skip them on purpose \
-             (`auto.offset.reset=latest`), move the group with `thalweg group seek --to latest`",
+            "in a partition without a committed offset, all records count as lag. If the consumers skip them on \
+             purpose (`auto.offset.reset=latest`), move the group with `thalweg group seek --to latest`",
         );
     }
     Ok(())
@@ -297,7 +302,7 @@ fn held(member: &GroupMember, members: &[GroupMember]) -> String {
     let gets_some = members.iter().any(|other| other.shards.len() > 1);
     match member.state {
         MemberState::Working if gets_some => "none yet: waiting for other members to finish their records".to_owned(),
-        MemberState::Working => "idle: no shard left".to_owned(),
+        MemberState::Working => "idle: no shard left to assign".to_owned(),
         _ => "-".to_owned(),
     }
 }
