@@ -54,8 +54,8 @@ else
 	$(CARGO) test $(LOCKED) $(KEEP_GOING) $(if $(filter -p --package,$(ARGS)),,$(WITHOUT_SQL)) $(ARGS)
 endif
 
-test-all: ## run `make test` and every suite; a missing tool or a retry is a failure (RESUME=1 AT_ONCE=3)
-	@$(TESTS) all $(if $(filter-out 0,$(RESUME)),--resume)
+test-all: ## run `make test` and every suite; a missing tool or a retry is a failure (RESUME=1 AT_ONCE=3 SUITES="kafka sql")
+	@$(TESTS) all $(if $(filter-out 0,$(RESUME)),--resume) $(if $(SUITES),--suites $(SUITES))
 
 test-sql: ## test the command `thalweg sql`, also beside DuckDB and with the clients of Postgres (ARGS="-k schedule")
 	$(CARGO) build $(LOCKED) -p thalweg

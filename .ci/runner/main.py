@@ -151,8 +151,17 @@ class Run:
         if job.suite and all(other.suite != job.suite for other in self.pending):
             self.memory.note_pass(job.suite, plan.Pass(self.hashes[job.suite], time.time()))
 
+    def unfinished(self) -> set[str]:
+        """The suites with a job that `make test-all` has not passed yet."""
+        progress = self.memory.progress()
+        return {job.suite for job in self.pending if job.title not in progress}
+
     def due(self) -> dict[str, str]:
         return plan.due(SUITES, self.hashes, self.memory.passes())
+
+
+def named(names: Iterable[str]) -> list[Suite]:
+    return [BY_NAME[name] for name in dict.fromkeys(names)]
 
 
 def current_commit() -> str:
@@ -171,8 +180,8 @@ def install(tools: Sequence[str]) -> None:
 
 def all_jobs() -> list[Job]:
     built = cargo.build()
-    named = {*TIMED, *(program for suite in SUITES for program in suite.tests)}
-    listed = {program.name: cargo.tests_of(program) for program in built if program.name in named}
+    divided = {*TIMED, *(program for suite in SUITES for program in suite.tests)}
+    listed = {program.name: cargo.tests_of(program) for program in built if program.name in divided}
     if unknown := plan.names_without_a_test(listed, SUITES):
         sys.exit(f".ci/runner/suites.py names tests that do not exist: {', '.join(unknown)}")
     return plan.divide(built, listed, SUITES)
@@ -216,6 +225,7 @@ def arguments() -> argparse.Namespace:
     commands.add_parser("test", help="the log and every API of the node (the default)")
     everything = commands.add_parser("all", help="that and every suite; a missing tool or a retry is a failure")
     everything.add_argument("--resume", action="store_true", help="skip the jobs that passed in the previous run")
+    everything.add_argument("--suites", nargs="+", choices=BY_NAME, default=BY_NAME, help="only these, in this order")
     commands.add_parser("list", help="list the suites, and say which are due")
     commands.add_parser("suites", help="the named suites").add_argument("names", nargs="+", choices=BY_NAME)
     due = commands.add_parser("due", help="the suites that are due")
@@ -246,9 +256,11 @@ def main(asked: argparse.Namespace) -> bool:
             os.environ.update(conda.seaweedfs(cache / "conda", os.environ))
             os.environ.update(conda.terraform(cache / "conda", os.environ))
             conda.install(cache / "conda", "kubernetes", os.environ["PATH"])
-            return run.test(with_make_test=True, suites=SUITES)
+            passed = run.test(with_make_test=True, suites=named(asked.suites))
+            print_suites("Left for `make test-all RESUME=1`:", (one for one in SUITES if one.name in run.unfinished()))
+            return passed
         case "suites":
-            return run.test(with_make_test=False, suites=[BY_NAME[name] for name in dict.fromkeys(asked.names)])
+            return run.test(with_make_test=False, suites=named(asked.names))
         case "due":
             due = run.due()
             print(*(f"{name} is due: {reason}" for name, reason in due.items()), sep="\n")
