@@ -99,7 +99,8 @@ def test_a_restore_keeps_the_offsets_of_batches_that_share_a_log_entry(cluster, 
         pipeline(connection, topic, range(1, 6), partitions=both)
         assert log_entries(topic) == 3, "the last entry has five batches of each partition"
         cluster.run("backup", "create", str(tmp_path), topic.name)
-        cluster.run("backup", "restore", str(tmp_path), "--stream", topic.name, "--as", restored.name)
+        options = ("--stream", topic.name, "--as", restored.name, "--offset-gap", "0")
+        cluster.run("backup", "restore", str(tmp_path), *options)
     with connect(cluster) as connection:
         eventually(lambda: pipeline(connection, restored, [6], partitions=both) == [[(0, 6), (0, 6)]])
     expected = [(partition, offset, b"key", str(offset).encode()) for partition in both for offset in range(7)]
