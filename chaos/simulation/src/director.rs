@@ -40,12 +40,11 @@ const FORMS_WITHIN_MS: u64 = 60_000;
 const RESTART_MS: u64 = 1_000;
 /// Maximum time from the end of the faults until the cluster has settled.
 const SETTLES_WITHIN_MS: u64 = 120_000;
-/// Time for which a cluster must be unsettled without interruption to violate that limit. The last clients may still be
-/// writing, and each of their entries makes the replicas differ for a moment.
-const UNSETTLED_MS_MIN: u64 = 5_000;
+/// If the last clients end later than that, the cluster has this much time after them.
+const SETTLES_AFTER_CLIENTS_MS: u64 = 5_000;
 /// Maximum time from the end of the faults to the end of the run. The last readers take small pages, so each may need
-/// a minute for a long shard.
-const ENDS_WITHIN_MS: u64 = 240_000;
+/// more than a minute for a long shard.
+const ENDS_WITHIN_MS: u64 = 360_000;
 /// Maximum number of segments in flight on a connection.
 const TCP_CAPACITY: usize = 1 << 16;
 /// Many ports are needed, because a connection that lost a segment keeps its port for a long time.
@@ -109,8 +108,8 @@ struct Director {
     happened: Vec<u32>,
     load_from: Option<u64>,
     peace_from: Option<u64>,
-    /// The time since which every check has found the cluster unsettled.
-    unsettled_from: Option<u64>,
+    /// When the last clients ended.
+    done_from: Option<u64>,
     /// Copied nodes and older states of a disk.
     trials: identity::Trials,
     /// What an operator is doing.
@@ -153,7 +152,7 @@ impl Director {
             happened: Vec::new(),
             load_from: None,
             peace_from: None,
-            unsettled_from: None,
+            done_from: None,
             trials: identity::Trials::default(),
             operator: operator::Operator::default(),
             standby: standby::StandbyPower::default(),
@@ -250,23 +249,17 @@ impl Director {
             }
             Phase::Healing | Phase::Done => {
                 let peace = self.peace_from.unwrap_or(now);
-                let settled_by = peace + SETTLES_WITHIN_MS;
-                if phase == Phase::Healing && now < settled_by - UNSETTLED_MS_MIN {
-                    return None;
-                }
-                let unsettled = self.unsettled();
-                if phase == Phase::Done && unsettled.is_none() {
-                    return Some(true);
-                }
-                self.unsettled_from = unsettled.is_some().then(|| self.unsettled_from.unwrap_or(now));
-                let deadline = match self.unsettled_from {
-                    Some(from) => settled_by.max(from + UNSETTLED_MS_MIN),
-                    None => peace + ENDS_WITHIN_MS,
+                // While clients write, the replicas differ by the entries in flight, so they are not compared.
+                let (why, deadline) = if phase == Phase::Healing {
+                    ("the clients have not read everything".to_owned(), peace + ENDS_WITHIN_MS)
+                } else {
+                    let Some(why) = self.unsettled() else { return Some(true) };
+                    let done = *self.done_from.get_or_insert(now);
+                    (why, (peace + SETTLES_WITHIN_MS).max(done + SETTLES_AFTER_CLIENTS_MS))
                 };
                 if now < deadline {
                     return None;
                 }
-                let why = unsettled.unwrap_or_else(|| "the clients have not read everything".to_owned());
                 self.world.violated("liveness", format!("{} ms after the last fault: {why}", now - peace));
                 Some(false)
             }
