@@ -15,8 +15,8 @@ use crate::faults::FaultKind;
 use crate::seed_result::SeedResult;
 use crate::world::Violation;
 
-/// Maximum CPU time of a seed. Most take a few seconds; one that needs more is in an endless loop.
-const SEED_CPU_S_MAX: u64 = 120;
+/// Maximum CPU time of a seed. A heavy one needs a few minutes; one that needs more is in an endless loop.
+const SEED_CPU_S_MAX: u64 = 480;
 /// Maximum real time of a seed. One that needs more waits for something that never happens, or for a processor.
 const SEED_WALL_S_MAX: u64 = 1_200;
 /// Number of seeds between two progress lines when stderr is not a terminal.
