@@ -78,9 +78,9 @@ impl Broker {
 
 /// The nodes and the leaders, as this node knows them at one moment.
 pub trait ClusterView: Send + Sync {
-    /// This node and the others that are up, by rising id.
+    /// The nodes to which clients are directed, including this one, by rising id. All of them are up.
     fn nodes(&self) -> Vec<NodeAddresses>;
-    /// Whether it is one of these.
+    /// Whether a node counts towards the quorum of a shard, even if clients are not directed to that node.
     fn is_up(&self, node: NodeId) -> bool;
     /// The leader of a shard's group.
     fn leader(&self, group: GroupId) -> Option<NodeId>;

@@ -35,11 +35,15 @@ pub(super) fn kafka(
     topics: TopicDefaults,
 ) -> Arc<Kafka> {
     let (image, own) = (core.image(), (core.id(), calling.address.clone()));
+    let groups = core.groups().clone();
+    let is_reachable: IsReachable = Arc::new(move |node| groups.is_reached_by(node));
     Kafka::new(KafkaParts {
         node,
         access,
         memory: core.host().memory().clone(),
-        cluster: Arc::new(move || Arc::new(View { image: image.borrow().clone(), own: own.clone() })),
+        cluster: Arc::new(move || {
+            Arc::new(View { image: image.borrow().clone(), own: own.clone(), is_reachable: is_reachable.clone() })
+        }),
         topics,
     })
 }
@@ -93,14 +97,25 @@ impl KafkaCoordinator for Coordinator {
     }
 }
 
+/// Whether Raft's pings between this node and another one succeed in both directions.
+type IsReachable = Arc<dyn Fn(NodeId) -> bool + Send + Sync>;
+
+/// Just after the controller's leader has changed, `image.connected` lacks the nodes that have not connected to the new
+/// leader yet. Raft's pings fill that gap. They time out sooner than a connection to the controller, so they do not delay
+/// the detection of a failed node.
 struct View {
     image: Arc<ClusterImage>,
     own: (NodeId, String),
+    is_reachable: IsReachable,
 }
 
 impl ClusterView for View {
     fn nodes(&self) -> Vec<NodeAddresses> {
-        let others = self.image.connected.iter().filter(|node| **node != self.own.0);
+        // A node that is not connected to the controller may have a stale catalog, so clients are not directed to it.
+        // The exception is the controller's leader itself, which clients need as their group coordinator.
+        let mut listed = self.image.connected.clone();
+        listed.extend(self.controller().filter(|node| self.is_up(*node)));
+        let others = listed.iter().filter(|node| **node != self.own.0);
         let others = others.filter_map(|node| Some((*node, self.image.public_address(*node)?.to_owned())));
         let mut nodes = Vec::from_iter(others.chain([self.own.clone()]));
         nodes.sort_unstable();
@@ -114,7 +129,7 @@ impl ClusterView for View {
     }
 
     fn is_up(&self, node: NodeId) -> bool {
-        node == self.own.0 || self.image.connected.contains(&node)
+        node == self.own.0 || self.image.connected.contains(&node) || (self.is_reachable)(node)
     }
 
     fn leader(&self, group: GroupId) -> Option<NodeId> {
@@ -123,5 +138,20 @@ impl ClusterView for View {
 
     fn controller(&self) -> Option<NodeId> {
         self.image.controller_leader
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reachable_node_is_up_before_it_has_connected_to_a_new_controller_leader() {
+        let view = View {
+            image: Arc::new(ClusterImage { connected: [NodeId(2)].into(), ..ClusterImage::default() }),
+            own: (NodeId(1), "node-1:4567".to_owned()),
+            is_reachable: Arc::new(|node: NodeId| node == NodeId(3)),
+        };
+        assert_eq!([1, 2, 3, 4].map(|id| view.is_up(NodeId(id))), [true, true, true, false]);
     }
 }
