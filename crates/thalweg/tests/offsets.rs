@@ -54,6 +54,8 @@ fn tail_shows_offsets_and_reads_a_partition_across_splits_and_merges() {
     let object: Value = serde_json::from_str(&line(&dev, "tail orders -p 1 --offset 3 -n 1")).unwrap();
     assert_eq!((object["partition"].as_u64(), object["offset"].as_u64()), (Some(1), Some(3)));
     assert!(line(&dev, "tail orders -p 1 --offset 3 -n 1 -o text").ends_with("  1@3  k  d\n"));
+    assert!(line(&dev, "tail orders -p 1 --offset 3 -n 1 -o table").ends_with("  1@3  k  d\n"));
+    assert!(line(&dev, "stream ls -o text").contains("SHARDS"));
 
     line(&dev, "stream create plain");
     for (wrong, remedy) in [

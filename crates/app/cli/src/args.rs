@@ -57,6 +57,7 @@ pub struct OutputArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
     /// Aligned columns
+    #[value(alias = "text")]
     Table,
     /// One JSON object per line
     Json,

@@ -113,6 +113,7 @@ pub struct ListenArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Form {
     /// Aligned columns
+    #[value(alias = "text")]
     Table,
     /// One JSON object per line
     Json,

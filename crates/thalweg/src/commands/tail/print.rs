@@ -16,6 +16,7 @@ use crate::output::{is_control, json_line};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Form {
     /// Time, shard, PARTITION@OFFSET in a topic, partition key, headers and data
+    #[value(alias = "table")]
     Text,
     /// One JSON object per line; data that is not UTF-8 is printed as `data_base64`
     Json,
