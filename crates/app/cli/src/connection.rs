@@ -5,6 +5,7 @@
 
 use std::env;
 use std::fmt::Display;
+use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -153,12 +154,15 @@ impl Connection {
     }
 
     /// Waits for an answer. If that takes longer than half a second, shows on stderr what the command is
-    /// doing and, if no node can be reached, why.
+    /// doing and, if no node can be reached, why. If stderr is not a terminal, reports only such trouble, so that captured
+    /// output does not depend on how fast the cluster responds.
     pub async fn wait<T>(&self, doing: impl Display, answer: impl Future<Output = T>) -> T {
-        self.watch(|| doing.to_string(), answer).await
+        let is_terminal = std::io::stderr().is_terminal();
+        let text = || trouble(&self.client, &doing).or_else(|| is_terminal.then(|| doing.to_string()));
+        progress::with_progress(text, answer).await
     }
 
-    /// As [`Connection::wait`], with a text that shows the progress.
+    /// As [`Connection::wait`], with a text that shows the progress, even if stderr is not a terminal.
     pub async fn watch<T>(&self, doing: impl Fn() -> String, answer: impl Future<Output = T>) -> T {
         progress::with_progress(|| Some(trouble(&self.client, doing()).unwrap_or_else(&doing)), answer).await
     }
