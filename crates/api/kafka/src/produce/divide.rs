@@ -125,7 +125,8 @@ impl From<BatchError> for Failure {
     fn from(error: BatchError) -> Failure {
         match error {
             BatchError::RecordTooLarge { bytes, limit } => Code::TooLarge.because(format!(
-                "record size {bytes} exceeds the stream's maximum of {limit} bytes: see `thalweg stream change --help`"
+                "record size {bytes} exceeds the stream's maximum of {limit} bytes: raise `max.message.bytes` (up \
+                 to 10 MiB) with `kafka-configs --alter` or `thalweg stream change --max-record-size`"
             )),
             BatchError::Full { .. } => {
                 Code::TooLarge.because("the uncompressed batch exceeds the maximum of 10 MiB: lower `batch.size`")
@@ -133,5 +134,16 @@ impl From<BatchError> for Failure {
             BatchError::Attributes(AttributeError::TooLarge) => Code::TooLarge.because(error.to_string()),
             error => Code::InvalidRecord.because(error.to_string()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_for_a_large_record_names_the_kafka_setting() {
+        let failure = Failure::from(BatchError::RecordTooLarge { bytes: 4_096, limit: 2_048 });
+        assert!(failure.text.contains("raise `max.message.bytes`"));
     }
 }
