@@ -40,3 +40,12 @@ fn a_delivery_that_sends_all_to_its_error_output_is_nowhere_called_well() {
     dev.ok(&["deliver", "seek", "lake", "--to", "latest", "--yes"]);
     assert!(flush().contains("may have records from before"), "a move resets the counts");
 }
+
+#[test]
+fn status_mentions_neither_access_keys_without_authentication_nor_progress_without_a_terminal() {
+    let dev = Dev::start(1, &[]);
+    let status = dev.run(&["status", "-o", "table", "--timeout", "120s"]);
+    let table = text(&status.stdout);
+    assert!(table.contains("readers") && !table.contains("access key"), "{status:?}");
+    assert!(!text(&status.stderr).contains("querying the nodes\n"), "{status:?}");
+}

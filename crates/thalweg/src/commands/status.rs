@@ -10,7 +10,7 @@ use thalweg_cli::health;
 use thalweg_client::ownership::OwnershipDescription;
 use thalweg_client::readers::{ReaderHealth, ReaderState};
 use thalweg_client::standby::{BackupScheduleDescription, StandbyDescription, StandbyState};
-use thalweg_client::{CallError, ClusterDescription, NodeDescription, NodeState};
+use thalweg_client::{CallError, ClusterDescription, NodeDescription, NodeState, Reason};
 use thalweg_types::visible;
 
 use super::admin::take_over;
@@ -55,10 +55,16 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     readers.sort_by_key(|reader| (is_well(reader), is_only_warned(reader), std::cmp::Reverse(reader.state)));
     // Only administrators may ask. The problems of all three are among those of the cluster.
     let (sites, owner) = (connection.client().standby(), connection.client().ownership());
+    let mut is_restricted = false;
+    let standby = async {
+        let described = sites.describe().await;
+        is_restricted = matches!(&described, Err(error) if error.reason() == Some(Reason::PermissionDenied));
+        described
+    };
     let (schedule, standby, ownership) =
-        tokio::join!(optional(sites.schedule()), optional(sites.describe()), optional(owner.describe()));
+        tokio::join!(optional(sites.schedule()), optional(standby), optional(owner.describe()));
     let standby = standby.filter(|standby| standby.state() != StandbyState::Open);
-    let status = Status { cluster, problems, readers, schedule, standby, ownership };
+    let status = Status { cluster, problems, readers, is_restricted, schedule, standby, ownership };
     status.print(args.all, args.output.format())?;
     match status.problems.len() + status.troubled().len() {
         0 => Ok(()),
@@ -85,6 +91,8 @@ struct Status {
     problems: Vec<String>,
     /// The worst first.
     readers: Vec<ReaderHealth>,
+    /// Whether the caller is not an administrator, and so may not see all readers.
+    is_restricted: bool,
     schedule: Option<BackupScheduleDescription>,
     standby: Option<StandbyDescription>,
     ownership: Option<OwnershipDescription>,
@@ -116,7 +124,8 @@ impl Status {
             "readers": listed.iter().map(reader).collect::<Value>(),
         });
         let readers = match self.readers.len() {
-            0 => "none visible to this access key".to_owned(),
+            0 if self.is_restricted => "none visible to this access key".to_owned(),
+            0 => "none".to_owned(),
             all => format!("{active} of {all} active"),
         };
         let mut facts = vec![
