@@ -64,7 +64,8 @@ fn a_group_of_kafka_is_marked_everywhere_and_is_neither_exported_nor_pruned() {
     assert!(dev.ok(&["group", "ls", "-o", "table"]).contains(" kafka "));
     let described = object(&["group", "describe", "orders", "billing"]);
     assert_eq!([&described["records_behind"], &described["members"]], [&json!(3), &json!([])]);
-    assert!(dev.ok(&["group", "describe", "orders", "billing", "-o", "table"]).contains("PARTITIONS"));
+    let table = dev.ok(&["group", "describe", "orders", "billing", "-o", "table"]);
+    assert!(table.contains("members") && table.contains("COMMITTED OFFSET") && !table.contains("HOST"), "{table}");
     let status = dev.run(&["status", "--all", "-o", "table", "--timeout", "120s"]);
     assert!(text(&status.stdout).contains("kafka-group"), "{status:?}");
 

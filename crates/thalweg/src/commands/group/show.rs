@@ -185,12 +185,20 @@ pub(super) fn group(
         ("first loss in", lag.millis_to_loss.map_or_else(|| "-".to_owned(), duration)),
     ];
     facts.extend(group.is_kafka.then(|| ("protocol", "kafka".to_owned())));
+    let lacks_clients = group.is_kafka && kafka.clients.is_empty();
+    if lacks_clients {
+        // Shards have this state if the coordinator did not respond.
+        let is_unknown = shards.iter().any(|shard| matches!(shard.state, GroupShardState::Unspecified));
+        facts.push(("members", if is_unknown { "unknown" } else { "none" }.to_owned()));
+    }
     facts.extend(group.filter.as_ref().map(|filter| ("where", thalweg_types::visible(filter).to_string())));
     facts.extend(health::facts(health, false));
     print_facts(format, &facts, &whole)?;
     print_text("\n")?;
-    if group.is_kafka { kafka_clients(&kafka.clients) } else { workers(members) }.print(format)?;
-    print_text("\n")?;
+    if !lacks_clients {
+        if group.is_kafka { kafka_clients(&kafka.clients) } else { workers(members) }.print(format)?;
+        print_text("\n")?;
+    }
     let mut listing =
         Listing::new(&["SHARD", "STATE", "MEMBER", "BEHIND", "RECORDS LEFT", "BYTES LEFT", "FIRST LOSS IN"]);
     for shard in shards {
