@@ -26,6 +26,7 @@ use thalweg_types::limits::COMMIT_TEXT_BYTES_MAX;
 use thalweg_types::{Partition, ShardId};
 
 use super::admin::streams_of;
+use super::commit_search::{CommitSearch, ShardStart, position_of};
 use super::group::Identity;
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Failure, Result};
@@ -170,11 +171,6 @@ impl Session {
     }
 }
 
-/// `None` for a negative offset.
-fn position_of(commit: &OffsetCommit) -> Option<u64> {
-    (commit.offset.cast_signed() >= 0).then_some(commit.offset)
-}
-
 fn checked(topic: &Result<Topic>, asked: &OffsetCommitRequestTopic) -> Vec<Result<OffsetCommit>> {
     let commits = asked.partitions.iter().map(|commit| {
         let partition = topic.as_ref().map_err(Clone::clone)?.partition(commit.partition_index)?.into();
@@ -233,27 +229,17 @@ impl<'s> Commits<'s> {
 
     /// Where the group goes on in a partition; `None` if its members decide that.
     async fn position(&mut self, partition: Partition, starts: &mut Shards<'_>) -> Result<Option<OffsetCommit>> {
-        let (stream, mut oldest, mut found) = (self.topic.stream.clone(), None, None);
-        // A restored commit may be ahead of the restored records, and beyond a small gap. It must not skip new records.
-        let mut offset_max = u64::MAX;
-        for shard in Vec::from_iter(stream.shards_of_partition(partition)) {
-            let start = shard.inherited_offset(self.topic.partitions, partition);
-            match self.in_shard(shard.id, partition).await? {
-                // A closed shard is told its start while the group is in an older one. It comes first only if its child is lost.
-                Some(commit) if !shard.is_open() && commit.offset == start && commit.metadata.is_empty() => {
-                    found = Some(commit)
-                }
-                Some(commit) if position_of(&commit).is_none() => return Ok(Some(commit)),
-                Some(commit) => return Ok(Some(OffsetCommit { offset: commit.offset.min(offset_max), ..commit })),
-                None => {}
+        let stream = self.topic.stream.clone();
+        let shards = Vec::from_iter(stream.shards_of_partition(partition));
+        let mut search = CommitSearch::default();
+        for shard in &shards {
+            let stored = self.in_shard(shard.id, partition).await?;
+            if let Some(commit) = search.visit(ShardStart::of(shard, self.topic.partitions, partition), stored) {
+                return Ok(Some(commit));
             }
-            if shard.offsets.gap.is_some() {
-                offset_max = start.max(shard.offset_floor(self.topic.partitions, partition));
-            }
-            oldest = Some(shard);
         }
-        if found.is_some() {
-            return Ok(found);
+        if let Some(marker) = search.oldest_marker() {
+            return Ok(Some(marker));
         }
         let group = &self.group;
         let start = |shard| match (group.starts_after(shard), group.since) {
@@ -264,7 +250,7 @@ impl<'s> Commits<'s> {
         // The first shard of a partition that was added has parents, too, but they never had a commit of it.
         let has_lost_parent =
             |shard: &Shard| shard.parents.iter().any(|id| self.topic.stream.shards.get(*id).is_none());
-        let offset = match oldest {
+        let offset = match shards.last() {
             _ if group.first_start.is_some() => Some(starts.first(partition, start).await?),
             // Its commit may have expired with a parent of this shard.
             Some(shard) if has_lost_parent(shard) && group.created_at < shard.opened_at => {
