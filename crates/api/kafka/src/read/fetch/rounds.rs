@@ -15,6 +15,7 @@ use thalweg_memory::Reservation;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
+use super::WAIT_MAX;
 use super::bookmarks::{BOOKMARKS_MAX, Bookmarks, Cursor, Key};
 use super::call::{Call, Collected, FetchMemory, Question, SLOW_AFTER, Served, Source};
 use crate::failure::Result;
@@ -23,8 +24,6 @@ use crate::failure::Result;
 const READS_MAX: usize = 8;
 /// How long an answer that is ready waits for the other reads.
 const GATHER: Duration = Duration::from_millis(50);
-/// A call waits at least this long for records, because it also serves the following fetches.
-const WAIT_MIN: Duration = Duration::from_millis(500);
 
 /// What a connection keeps between its fetches.
 #[derive(Default)]
@@ -208,7 +207,8 @@ impl Rounds<'_> {
                 continue;
             }
             if cursors.iter().all(|cursor| cursor.from.is_at_end) {
-                self.start(Question { cursors, max_bytes: 0, wait: self.limits.wait.max(WAIT_MIN) });
+                // The call also serves the following fetches, so the longest wait makes an idle consumer cheapest.
+                self.start(Question { cursors, max_bytes: 0, wait: WAIT_MAX });
                 continue;
             }
             if !cursors.iter().all(|cursor| cursor.from.is_slow) {

@@ -154,7 +154,7 @@ async fn an_idle_consumer_holds_no_memory_and_gets_a_new_record_at_once() {
     let mut consumer = Consumer::of(&[FAST]);
     consumer.end.store(0, Ordering::Relaxed);
     consumer.fetch_for(10 * WAIT).await;
-    assert!(consumer.calls.load(Ordering::Relaxed) <= 12 && consumer.share.used_bytes() == 0);
+    assert!(consumer.calls.load(Ordering::Relaxed) <= 4 && consumer.share.used_bytes() == 0);
     consumer.end.store(1, Ordering::Relaxed);
     assert!(consumer.fetch(WAIT).await < 10 * FAST);
     consumer.end.store(2, Ordering::Relaxed);
