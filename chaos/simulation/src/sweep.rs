@@ -172,7 +172,11 @@ pub(crate) fn one(arguments: &[String]) -> Result<SeedResult, Violation> {
     said.lines().rev().find_map(|line| serde_json::from_str(line).ok()).ok_or_else(|| {
         let complaint = String::from_utf8_lossy(&output.stderr);
         let last: Vec<&str> = complaint.lines().rev().take(5).collect();
-        harness(format!("ended with {} and no outcome; its last lines: {last:?}", output.status))
+        harness(format!(
+            "ended with {} and no outcome (a seed is killed after {SEED_CPU_S_MAX} s of CPU time, or {SEED_WALL_S_MAX} s \
+             of real time); its last lines: {last:?}",
+            output.status
+        ))
     })
 }
 
