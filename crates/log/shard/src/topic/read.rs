@@ -1,5 +1,5 @@
-//! Reads many partitions of a shard by offset. One pass over the log serves all whose next records it meets. In the local
-//! log, a pass loads only the batches of those partitions.
+//! Reads many partitions of a shard by offset. One pass over the log serves every partition whose next records it contains.
+//! In the local log, a pass loads only the batches of those partitions.
 //!
 //! Holds: a partition gets its runs in order and leaves none out, and learns it if its next record has expired or was
 //! deleted. The offsets of an abandoned object are skipped like those of a compacted topic.
