@@ -67,6 +67,8 @@ def test_records_settings_and_offsets_arrive(cluster, kafka, tmp_path):
     for created in admin.create_topics([NewTopic(name, 3, config=SETTINGS[name]) for name in SETTINGS]).values():
         created.result()
     written = {name: Topic(kafka, 3, name).write(numbered(range(420))) for name in SETTINGS}
+    large = ("large", "x" * 1_500_000)
+    written["forever"] += Topic(kafka, 3, "forever").write([large], {"message.max.bytes": 2_000_000})
     ends = Topic(kafka, 3, "plain").ends()
     with Topic(kafka).consumer("orders:billing") as consumer:
         consumer.subscribe(["plain"])
