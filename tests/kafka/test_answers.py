@@ -74,7 +74,7 @@ def test_a_fetch_reports_the_start_of_the_log(topic):
         eventually(lambda: fetch(connection, topic, [0], offset=3) == [Fetched(0, 5, 3, True)])
 
 
-def test_an_old_epoch_is_fenced_at_every_node(topic):
+def test_an_old_epoch_is_fenced_at_once_and_on_a_new_connection_to_another_node(topic):
     with connect(topic.cluster) as old, connect(topic.cluster) as new, connect(topic.cluster, 1) as elsewhere:
         eventually(lambda: produce(old, topic, 0) == 0)
         eventually(lambda: produce(new, topic, 0, epoch=1) == 0)
