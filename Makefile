@@ -14,13 +14,13 @@ KEEP_GOING := $(if $(CI),--no-fail-fast)
 # The dev profile starts soonest. For figures use PROFILE=release, as `make bench` does.
 PROFILE ?= dev
 BIN := $(CARGO_TARGET_DIR)/$(if $(filter dev,$(PROFILE)),debug,$(PROFILE))
+# The suites test the debug program, unless THALWEG_BIN names another, such as a release build.
+TESTED := $(or $(THALWEG_BIN),$(CARGO_TARGET_DIR)/debug/thalweg)
 ARGS ?=
 OUT ?= dist
 # DataFusion doubles the time of a build, so it is only in the second program, and that is built apart from the node: in
 # one command with it, the node would get other features of its dependencies.
 SQL_PACKAGES := -p thalweg-sql -p thalweg-sql-cli
-# Link-time optimisation is for consensus. Over DataFusion it would be the longest step of a release.
-SQL_RELEASE := --config profile.release.lto=false
 WITHOUT_SQL := --workspace --exclude thalweg-sql --exclude thalweg-sql-cli
 BUILD := $(CARGO) build $(LOCKED) $(if $(filter dev,$(PROFILE)),,--profile $(PROFILE))
 
@@ -41,7 +41,7 @@ help: ## say what there is
 dev: ## build and start a three-node cluster in one process (ARGS="--nodes 1"; SQL=1 with `thalweg sql`)
 	@[ -d $(BIN) ] || echo 'The first build takes about ten minutes on two cores: RocksDB, then some 300 crates.'
 	$(BUILD) -p thalweg $(if $(filter dev,$(PROFILE)),--no-default-features)
-	$(if $(filter-out 0,$(SQL)),$(BUILD) $(SQL_RELEASE) $(SQL_PACKAGES))
+	$(if $(filter-out 0,$(SQL)),$(BUILD) $(SQL_PACKAGES))
 	@echo 'In a second terminal: export PATH="$(BIN):$$PATH"'
 	@exec $(BIN)/thalweg dev $(ARGS)
 
@@ -64,28 +64,28 @@ test-sql: ## test the command `thalweg sql`, also beside DuckDB and with the cli
 
 test-postgres: ## test deliveries into a real PostgreSQL, also with faults (ARGS=test_postgres_keys.py)
 	$(CARGO) build $(LOCKED) -p thalweg
-	tests/tables/run $(CARGO_TARGET_DIR)/debug/thalweg -k 'not iceberg and not test_debezium.py' $(ARGS)
+	tests/tables/run $(TESTED) -k 'not iceberg and not test_debezium.py' $(ARGS)
 
 test-iceberg: ## test deliveries into Iceberg tables of a real catalog, also with faults
 	$(CARGO) build $(LOCKED) -p thalweg
-	tests/tables/run $(CARGO_TARGET_DIR)/debug/thalweg -k iceberg $(ARGS)
+	tests/tables/run $(TESTED) -k iceberg $(ARGS)
 
 test-debezium: ## mirror a PostgreSQL table through real Debezium while nodes are killed
 	$(CARGO) build $(LOCKED) -p thalweg
-	tests/tables/run $(CARGO_TARGET_DIR)/debug/thalweg test_debezium.py $(ARGS)
+	tests/tables/run $(TESTED) test_debezium.py $(ARGS)
 
 test-video: ## test video streams with AWS's clients, ffmpeg and GStreamer, also with faults (ARGS=test_java.py)
 	$(CARGO) build $(LOCKED) -p thalweg
-	tests/video/run $(CARGO_TARGET_DIR)/debug/thalweg $(ARGS)
+	tests/video/run $(TESTED) $(ARGS)
 
 test-kafka: ## test the Kafka front with seven clients and Kafka's tools, also with faults (ARGS="-k sarama")
 	$(CARGO) build $(LOCKED) -p thalweg
 	$(CARGO) build $(LOCKED) -p thalweg-checker
-	tests/kafka/run $(CARGO_TARGET_DIR)/debug/thalweg $(ARGS)
+	THALWEG_CHECK=$(CARGO_TARGET_DIR)/debug/thalweg-check tests/kafka/run $(TESTED) $(ARGS)
 
 test-kafka-applications: ## run Spring, Kafka Streams, Connect, MirrorMaker 2 and Flink with their defaults (ARGS="-k spring")
 	$(CARGO) build $(LOCKED) -p thalweg
-	tests/kafka/run $(CARGO_TARGET_DIR)/debug/thalweg applications $(ARGS)
+	tests/kafka/run $(TESTED) applications $(ARGS)
 
 # What `make verify` and `make test` do for the other crates, and that the feature `sql` of `thalweg` compiles.
 check-sql:
@@ -216,7 +216,7 @@ crash: ## cut the power under a node's log, damage its files, break its disk (CU
 
 dist: ## build for release and pack it into OUT=dist: archive, .deb, image, licences, checksums
 	$(CARGO) build $(LOCKED) --release -p thalweg
-	$(CARGO) build $(LOCKED) --release $(SQL_RELEASE) -p thalweg-sql-cli
+	$(CARGO) build $(LOCKED) --release -p thalweg-sql-cli
 	packaging/dist $(CARGO_TARGET_DIR)/release/thalweg $(OUT)
 
 crates: ## pack the binary and the Rust client as a registry of crates gets them
@@ -224,8 +224,8 @@ crates: ## pack the binary and the Rust client as a registry of crates gets them
 
 kubernetes: ## try the Helm chart on a real Kubernetes on this machine, as root (ARGS="upgrade scale-down")
 	$(BUILD) -p thalweg
-	tests/kubernetes/run $(BIN)/thalweg $(ARGS)
+	tests/kubernetes/run $(or $(THALWEG_BIN),$(BIN)/thalweg) $(ARGS)
 
 install: ## build for release and put `thalweg` and `thalweg-sql` into cargo's bin folder
 	$(CARGO) install --locked --path crates/thalweg
-	$(CARGO) install --locked $(SQL_RELEASE) --path crates/app/sql-cli
+	$(CARGO) install --locked --path crates/app/sql-cli

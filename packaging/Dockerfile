@@ -6,7 +6,7 @@ WORKDIR /src
 COPY . .
 # One build each, so that the node's dependencies do not get the features that DataFusion asks for.
 RUN cargo build --release --locked -p thalweg \
-  && cargo build --release --locked --config profile.release.lto=false -p thalweg-sql-cli \
+  && cargo build --release --locked -p thalweg-sql-cli \
   && strip --strip-debug -o /thalweg target/release/thalweg && strip --strip-debug -o /thalweg-sql target/release/thalweg-sql
 
 FROM debian:bookworm-slim
