@@ -136,9 +136,11 @@ async fn progress(program: &mut Running) -> anyhow::Result<[usize; 2]> {
     Ok(serde_json::from_str(&program.ask().await?)?)
 }
 
-/// A node other than `spared` that leads a shard.
+/// A node other than `spared` that leads a shard. After two kills, `spared` may lead all until the leaders are rebalanced.
 async fn a_leader_beside(cluster: &TestCluster, stream: &StreamName, spared: NodeId) -> NodeId {
-    let shards = cluster.client().streams().list_shards(stream, ListShards::default()).await.unwrap();
-    let leader = shards.iter().filter_map(|shard| shard.leader).find(|leader| *leader != spared);
-    leader.expect("leaders are spread over the nodes")
+    let leader = eventually("leaders are spread over the nodes", PROGRESS_TIMEOUT, async || {
+        let shards = cluster.client().streams().list_shards(stream, ListShards::default()).await.unwrap();
+        shards.iter().filter_map(|shard| shard.leader).find(|leader| *leader != spared)
+    });
+    leader.await.unwrap()
 }
