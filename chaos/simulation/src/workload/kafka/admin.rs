@@ -90,6 +90,8 @@ pub(super) async fn add_partitions(mut actor: Actor, count: i32, users: [Actor; 
         match actor.call("add partitions", async |it: &mut Connection| it.add_partitions(TOPIC, count).await).await {
             // The topic has at least so many already, or is receiving them.
             Ok(()) | Err(Failure::INVALID_PARTITIONS) => break,
+            // The small catalog of the simulation is full, and nothing frees space after the load.
+            Err(Failure::POLICY_VIOLATION) if !actor.is_loading() => return,
             Err(_) => actor.pause().await,
         }
     }

@@ -44,6 +44,7 @@ pub(super) enum Failure {
 impl Failure {
     pub(super) const OUT_OF_RANGE: Failure = Failure::Code(1);
     pub(super) const INVALID_PARTITIONS: Failure = Failure::Code(37);
+    pub(super) const POLICY_VIOLATION: Failure = Failure::Code(44);
     pub(super) const OUT_OF_ORDER: Failure = Failure::Code(45);
 }
 
