@@ -30,9 +30,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
 data:
   thalweg.toml: |
     auth = "required"
@@ -45,9 +45,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: IfHealthyBudget
@@ -63,9 +63,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -90,9 +90,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
   annotations:
     helm.sh/resource-policy: keep
 type: Opaque
@@ -108,9 +108,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
   annotations:
     helm.sh/resource-policy: keep
 type: Opaque
@@ -124,9 +124,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
   annotations:
     helm.sh/resource-policy: keep
 type: Opaque
@@ -140,9 +140,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
   annotations:
     helm.sh/resource-policy: keep
 type: kubernetes.io/tls
@@ -157,9 +157,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
   annotations:
     thalweg/made-from: (made at the installation)
 type: kubernetes.io/tls
@@ -176,9 +176,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
 spec:
   type: ClusterIP
   ipFamilyPolicy: PreferDualStack
@@ -196,9 +196,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
 spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
@@ -218,9 +218,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
 spec:
   serviceName: streams-thalweg-nodes
   replicas: 3
@@ -269,7 +269,7 @@ spec:
               app.kubernetes.io/instance: streams
       containers:
         - name: thalweg
-          image: thalweg:0.1.0
+          image: thalweg:0.2.0
           imagePullPolicy: IfNotPresent
           command: [thalweg]
           args: [server, --config, /etc/thalweg/thalweg.toml]

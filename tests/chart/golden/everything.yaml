@@ -33,9 +33,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
 spec:
   matchConstraints:
@@ -62,9 +62,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
 spec:
   policyName: streams-thalweg.default
@@ -77,9 +77,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
     release: prometheus
 spec:
@@ -590,9 +590,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
 # The bytes as they are, because `--set-file` may bring any encoding.
 binaryData:
@@ -606,9 +606,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
     helm.sh/hook: post-install,post-upgrade
@@ -700,9 +700,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
 spec:
   schedule: "0 3 * * *"
@@ -783,9 +783,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -878,9 +878,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
 data:
   thalweg.toml: |
@@ -907,9 +907,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
     grafana: "yes"
     grafana_dashboard: "1"
@@ -1559,9 +1559,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
 spec:
   maxUnavailable: 1
@@ -1579,9 +1579,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
     example.org/size: 10m
@@ -1608,9 +1608,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
 spec:
   podSelector:
@@ -1649,9 +1649,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
     helm.sh/hook: post-install,post-upgrade
@@ -1740,9 +1740,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
     example.org/role: backups
@@ -1756,9 +1756,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
     release: prometheus
 spec:
@@ -1791,9 +1791,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
     example.org/internal: "true"
@@ -1817,9 +1817,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
 spec:
   clusterIP: None
@@ -1842,9 +1842,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
     external-dns.alpha.kubernetes.io/hostname: streams-thalweg-0.streams.example
@@ -1870,9 +1870,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
     external-dns.alpha.kubernetes.io/hostname: streams-thalweg-1.streams.example
@@ -1898,9 +1898,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
     external-dns.alpha.kubernetes.io/hostname: streams-thalweg-2.streams.example
@@ -1926,9 +1926,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
     external-dns.alpha.kubernetes.io/hostname: streams-thalweg-3.streams.example
@@ -1954,9 +1954,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
     external-dns.alpha.kubernetes.io/hostname: streams-thalweg-4.streams.example
@@ -1981,9 +1981,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
 spec:
   replicas: 2
@@ -2061,7 +2061,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
     owner: data
   name: streams-thalweg
 spec:

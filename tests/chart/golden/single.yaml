@@ -25,9 +25,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
 data:
   thalweg.toml: |
     auth = "off"
@@ -40,9 +40,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
 spec:
   type: ClusterIP
   ipFamilyPolicy: PreferDualStack
@@ -60,9 +60,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
 spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
@@ -82,9 +82,9 @@ metadata:
   labels:
     app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.1.0
+    helm.sh/chart: thalweg-0.2.0
 spec:
   serviceName: streams-thalweg-nodes
   replicas: 1
@@ -133,7 +133,7 @@ spec:
               app.kubernetes.io/instance: streams
       containers:
         - name: thalweg
-          image: thalweg:0.1.0
+          image: thalweg:0.2.0
           imagePullPolicy: IfNotPresent
           command: [thalweg]
           args: [server, --config, /etc/thalweg/thalweg.toml]
