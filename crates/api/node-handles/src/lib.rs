@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use thalweg_catalog::{AccountPatch, Applied, Catalog, CatalogOperation, FeatureLevel, JobTerms};
 use thalweg_client::Client;
 use thalweg_proto::errors::WireError;
-use thalweg_types::Clock;
+use thalweg_types::{Clock, UnixMillis};
 use tokio::sync::watch;
 
 /// How long a change that another node has confirmed may take to arrive in this node's catalog.
@@ -38,6 +38,8 @@ pub struct NodeHandles {
     pub change: ChangeCatalog,
     /// The clock of this node.
     pub clock: Arc<dyn Clock>,
+    /// A time that has certainly been reached, even if `clock` has jumped ahead or was wrong from the start.
+    pub time_lower_bound: Arc<dyn Fn() -> UnixMillis + Send + Sync>,
     /// Why the node ends its calls, once it does, such as "is stopping". Clients continue at another node.
     pub calls_end: watch::Receiver<Option<&'static str>>,
     /// Distinguishes the calls of this node from those of others.

@@ -19,7 +19,6 @@ mod chunk;
 mod put_stream;
 mod reader;
 mod request;
-mod retry_window;
 mod seek;
 mod service;
 mod size;

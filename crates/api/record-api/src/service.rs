@@ -23,7 +23,6 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::catalog::{find_stream, must_be_upgraded};
 use crate::request::{Placed, Put, complete, failed};
-use crate::retry_window::RetryWindow;
 use crate::turns::Turns;
 use crate::writer::Writer;
 use crate::{put_stream, reader, seek, size};
@@ -39,15 +38,13 @@ pub(crate) struct Shared {
     pub(crate) node: NodeHandles,
     producers: Producers,
     memory: Share,
-    retry_window: RetryWindow,
 }
 
 type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// The public service for plain records. It writes as many records at a time as fit into `memory`, and further requests wait.
 pub fn plain_record_service(node: NodeHandles, memory: Share) -> PlainRecordServiceServer<PlainRecordApi> {
-    let retry_window = RetryWindow::new(node.clock.now(), Instant::now());
-    let shared = Shared { producers: Producers::new(node.client.clone()), node, memory, retry_window };
+    let shared = Shared { producers: Producers::new(node.client.clone()), node, memory };
     PlainRecordServiceServer::new(PlainRecordApi(Arc::new(shared)))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
@@ -93,8 +90,7 @@ impl Shared {
             let began = Instant::now();
             let room = self.reserve(bytes, put.timeout).await?;
             put.timeout = put.timeout.saturating_sub(began.elapsed());
-            let retries_since = self.retry_window.start(self.node.clock.now(), Instant::now());
-            let writer = Writer::new(&self.node, stream, put, tag, turns, retries_since);
+            let writer = Writer::new(&self.node, stream, put, tag, turns);
             return Ok(Box::pin(async move {
                 let results = writer.run().await;
                 drop(room);

@@ -31,11 +31,14 @@ use crate::turns::{Turn, Turns};
 /// The pause before a leader is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
+/// How long ago an earlier attempt of a request may have been sent.
+const RETRIES_WITHIN_MS: u64 = 15 * 60 * 1_000;
+
 /// The shard that decides about a record first. For a retry, it is the oldest one to which an earlier attempt may have
 /// gone: each shard that does not have the record leads to its child.
-fn first_shard(stream: &Stream, key: HashKey, is_retry: bool, retries_since: UnixMillis) -> Option<&Shard> {
+fn first_shard(stream: &Stream, key: HashKey, is_retry: bool, now: UnixMillis) -> Option<&Shard> {
     match is_retry {
-        true => stream.first_shard_since(key, retries_since),
+        true => stream.first_shard_since(key, UnixMillis(now.0.saturating_sub(RETRIES_WITHIN_MS))),
         false => stream.shard_for(key),
     }
 }
@@ -75,19 +78,14 @@ enum PartEnd {
 
 impl Writer {
     /// Takes the next turns for a request of a producer.
-    pub(crate) fn new(
-        node: &NodeHandles,
-        stream: Arc<Stream>,
-        put: Put,
-        tag: ProducerTag,
-        turns: &Turns,
-        retries_since: UnixMillis,
-    ) -> Writer {
+    pub(crate) fn new(node: &NodeHandles, stream: Arc<Stream>, put: Put, tag: ProducerTag, turns: &Turns) -> Writer {
+        // A clock that is ahead would hide a closed shard that has the records, and its child would store them again.
+        let now = (node.time_lower_bound)();
         let mut results = put.results;
         let mut by_shard = BTreeMap::<ShardId, Part>::new();
         let request = turns.next_request();
         for record in put.records {
-            match first_shard(&stream, record.hash_key, tag.is_retry, retries_since) {
+            match first_shard(&stream, record.hash_key, tag.is_retry, now) {
                 Some(shard) => {
                     let turn = || vec![Arc::new(turns.take(request, shard.range))];
                     by_shard.entry(shard.id).or_insert_with(|| Part::of(shard, turn())).records.push(record);

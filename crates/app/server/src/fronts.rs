@@ -157,6 +157,7 @@ pub(crate) fn build(
 ) -> PublicServices {
     let calls_end = calls_end::watch(core);
     let sizes = Sizes::new(core, calling.client.clone());
+    let steady_clock = core.host().steady_clock();
     let node = NodeHandles {
         client: calling.client.clone(),
         catalog: core.controller().catalog(),
@@ -164,6 +165,7 @@ pub(crate) fn build(
         leads_controller: leadership::watch(core),
         change: sizes.changer(),
         clock: core.clock(),
+        time_lower_bound: Arc::new(move || steady_clock.lower_bound()),
         calls_end,
         seed: calling.seed,
     };

@@ -66,6 +66,15 @@ impl SteadyClock {
         if now.0 <= latest { Ok(now) } else { Err(TimeUncertain::JumpedAhead) }
     }
 
+    /// A time that has certainly been reached: the wall clock without its jumps ahead. Until the nodes agree on the time,
+    /// it is the start of the epoch.
+    pub fn lower_bound(&self) -> UnixMillis {
+        let now = self.clock.now();
+        let Some(anchor) = self.anchor(self.clock.agreement(), now) else { return UnixMillis(0) };
+        let passed = anchor.monotonic.elapsed(&self.clock);
+        now.min(UnixMillis(anchor.wall.0.saturating_add(passed.as_millis() as u64)))
+    }
+
     /// The start of the comparison. A start at the node's own time is valid only while the node is alone;
     /// one at an agreed time stays.
     fn anchor(&self, agreement: Agreement, now: UnixMillis) -> Option<Anchor> {
@@ -157,6 +166,20 @@ mod tests {
         assert_eq!(steady.now(), Ok(NOW));
         clock.0.advance_ms(2 * HOUR_MS);
         assert_eq!(steady.now(), Err(TimeUncertain::JumpedAhead), "it is compared with the agreed time");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_lower_bound_ignores_a_wrong_start_and_jumps_ahead() {
+        let (clock, steady) = clock_with_peers(UnixMillis(NOW.0 + 48 * HOUR_MS), Agreement::Pending);
+        assert_eq!(steady.lower_bound(), UnixMillis(0));
+        clock.0.set(NOW);
+        *clock.1.lock() = Agreement::Reached;
+        assert_eq!(steady.lower_bound(), NOW);
+        tokio::time::advance(Duration::from_secs(1)).await;
+        clock.0.advance_ms(HOUR_MS / 2);
+        assert_eq!(steady.lower_bound(), UnixMillis(NOW.0 + 1_000));
+        clock.0.set(NOW.minus_ms(HOUR_MS));
+        assert_eq!(steady.lower_bound(), NOW.minus_ms(HOUR_MS));
     }
 
     #[tokio::test(start_paused = true)]
