@@ -14,8 +14,6 @@ KEEP_GOING := $(if $(CI),--no-fail-fast)
 # The dev profile starts soonest. For figures use PROFILE=release, as `make bench` does.
 PROFILE ?= dev
 BIN := $(CARGO_TARGET_DIR)/$(if $(filter dev,$(PROFILE)),debug,$(PROFILE))
-# The suites test the debug program, unless THALWEG_BIN names another, such as a release build.
-TESTED := $(or $(THALWEG_BIN),$(CARGO_TARGET_DIR)/debug/thalweg)
 ARGS ?=
 OUT ?= dist
 # DataFusion doubles the time of a build, so it is only in the second program, and that is built apart from the node: in
@@ -23,6 +21,9 @@ OUT ?= dist
 SQL_PACKAGES := -p thalweg-sql -p thalweg-sql-cli
 WITHOUT_SQL := --workspace --exclude thalweg-sql --exclude thalweg-sql-cli
 BUILD := $(CARGO) build $(LOCKED) $(if $(filter dev,$(PROFILE)),,--profile $(PROFILE))
+# The suites build and test the program of PROFILE, unless THALWEG_BIN names one that is built already.
+TESTED := $(or $(THALWEG_BIN),$(BIN)/thalweg)
+BUILD_TESTED := $(if $(THALWEG_BIN),@true,$(BUILD) -p thalweg)
 
 .DEFAULT_GOAL := help
 .PHONY: help dev test test-all test-sql check-sql unsteady soak simulate simulate-known simulate-new simulate-seed chaos \
@@ -63,28 +64,28 @@ test-sql: ## test the command `thalweg sql`, also beside DuckDB and with the cli
 	tests/sql/run $(CARGO_TARGET_DIR)/debug/thalweg $(ARGS)
 
 test-postgres: ## test deliveries into a real PostgreSQL, also with faults (ARGS=test_postgres_keys.py)
-	$(CARGO) build $(LOCKED) -p thalweg
+	$(BUILD_TESTED)
 	tests/tables/run $(TESTED) -k 'not iceberg and not test_debezium.py' $(ARGS)
 
 test-iceberg: ## test deliveries into Iceberg tables of a real catalog, also with faults
-	$(CARGO) build $(LOCKED) -p thalweg
+	$(BUILD_TESTED)
 	tests/tables/run $(TESTED) -k iceberg $(ARGS)
 
 test-debezium: ## mirror a PostgreSQL table through real Debezium while nodes are killed
-	$(CARGO) build $(LOCKED) -p thalweg
+	$(BUILD_TESTED)
 	tests/tables/run $(TESTED) test_debezium.py $(ARGS)
 
 test-video: ## test video streams with AWS's clients, ffmpeg and GStreamer, also with faults (ARGS=test_java.py)
-	$(CARGO) build $(LOCKED) -p thalweg
+	$(BUILD_TESTED)
 	tests/video/run $(TESTED) $(ARGS)
 
 test-kafka: ## test the Kafka front with seven clients and Kafka's tools, also with faults (ARGS="-k sarama")
-	$(CARGO) build $(LOCKED) -p thalweg
+	$(BUILD_TESTED)
 	$(CARGO) build $(LOCKED) -p thalweg-checker
 	THALWEG_CHECK=$(CARGO_TARGET_DIR)/debug/thalweg-check tests/kafka/run $(TESTED) $(ARGS)
 
 test-kafka-applications: ## run Spring, Kafka Streams, Connect, MirrorMaker 2 and Flink with their defaults (ARGS="-k spring")
-	$(CARGO) build $(LOCKED) -p thalweg
+	$(BUILD_TESTED)
 	tests/kafka/run $(TESTED) applications $(ARGS)
 
 # What `make verify` and `make test` do for the other crates, and that the feature `sql` of `thalweg` compiles.
@@ -125,9 +126,9 @@ HOURS ?=
 SEEDS ?=
 # Built in one command with the simulator, the program gets the same features of tokio, and so reuses every crate.
 drill: ## use every feature at once through restores, copies and failovers, judged by a ledger (SEEDS=30 PROFILE=simulation)
-	$(BUILD) -p thalweg $(if $(filter simulation,$(PROFILE)),-p thalweg-simulation --no-default-features)
+	$(BUILD_TESTED) $(if $(filter simulation,$(PROFILE)),-p thalweg-simulation --no-default-features)
 	$(CARGO) build $(LOCKED) -p thalweg-chaos
-	@THALWEG_BIN="$(or $(THALWEG_BIN),$(BIN)/thalweg)" \
+	@THALWEG_BIN="$(TESTED)" \
 		$(CARGO_TARGET_DIR)/debug/thalweg-chaos drill $(if $(SEEDS),--seeds 1-$(SEEDS)) $(ARGS)
 
 simulate: ## simulate whole clusters under faults, seed by seed (HOURS=10 or SEEDS=200, MINUTES=5)
@@ -223,8 +224,8 @@ crates: ## pack the binary and the Rust client as a registry of crates gets them
 	packaging/crates package
 
 kubernetes: ## try the Helm chart on a real Kubernetes on this machine, as root (ARGS="upgrade scale-down")
-	$(BUILD) -p thalweg
-	tests/kubernetes/run $(or $(THALWEG_BIN),$(BIN)/thalweg) $(ARGS)
+	$(BUILD_TESTED)
+	tests/kubernetes/run $(TESTED) $(ARGS)
 
 install: ## build for release and put `thalweg` and `thalweg-sql` into cargo's bin folder
 	$(CARGO) install --locked --path crates/thalweg
