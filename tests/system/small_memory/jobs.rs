@@ -122,9 +122,10 @@ async fn destinations_that_hang_fail_no_write_and_delay_no_healthy_job() {
         let record = Record::new(number.to_string(), [MARK, &number.to_be_bytes(), &filling].concat());
         client.append(&stream, vec![record]).await.unwrap();
         written.push(Instant::now());
+        // A slow machine cannot keep the pace, and its backlog would count as a delay that the hanging jobs caused.
+        let have_all = async || (arrivals.lock().unwrap().len() == 2 * written.len()).then_some(());
+        eventually("both healthy jobs have all records", PATIENCE, have_all).await.unwrap();
     }
-    let have_all = async || (arrivals.lock().unwrap().len() == 2 * written.len()).then_some(());
-    eventually("both healthy jobs have all records", PATIENCE, have_all).await.unwrap();
     let mut lateness = BTreeMap::<String, Duration>::new();
     let arrivals = std::mem::take(&mut *arrivals.lock().unwrap());
     for ((job, number), arrived) in arrivals {
