@@ -32,7 +32,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "raft", floor: 2, uses: &["types", "storage"] },
     Row { name: "sql-filter", floor: 2, uses: &["types", "formats"] },
     Row { name: "mapping", floor: 2, uses: &["types", "formats", "sql-filter"] },
-    Row { name: "sink", floor: 2, uses: &["types", "formats", "mapping"] },
+    Row { name: "sink", floor: 2, uses: &["types", "proto", "formats", "mapping"] },
     Row { name: "postgres", floor: 2, uses: &["types", "formats", "sql-filter", "mapping", "egress", "tls", "sink"] },
     Row { name: "iceberg", floor: 2, uses: &["types", "formats", "egress", "sink"] },
     Row { name: "access", floor: 2, uses: &["types", "catalog", "proto", "aws-protocol"] },

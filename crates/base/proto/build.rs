@@ -50,7 +50,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("descriptors.bin"), descriptors.encode_to_vec())?;
     tonic_prost_build::configure()
         .type_attribute(".thalweg.v1.RowSettings", SERDE)
-        .field_attribute(".thalweg.v1.RowSettings.storage_place", r#"#[serde(rename = "storage_connection")]"#)
+        .field_attribute(".thalweg.v1.RowSettings.storage_place", r#"#[serde(alias = "storage_connection")]"#)
         .type_attribute(".thalweg.v1.MappingSettings", SERDE)
         .field_attribute(".thalweg.v1.MappingSettings.filter", r#"#[serde(rename = "where")]"#)
         .bytes(".")

@@ -10,9 +10,11 @@ mod home_port;
 mod merged;
 mod page;
 mod reader;
+mod rows;
 
 pub use cluster_source::ClusterSource;
 pub use home_port::HomePort;
 pub use merged::append_merged;
 pub use page::{Fetch, Page, PageSource, Until};
 pub use reader::{OnLag, ReadPlan, ShardReader, Step};
+pub use rows::rows_json;

@@ -12,8 +12,7 @@ use serde::{Deserialize, Serialize};
 use thalweg_catalog::{DestinationKind, FeatureLevel};
 use thalweg_egress::StorageApi;
 use thalweg_formats::{Compression, FolderRules, PrefixError, SchemaError, SelectorError, Unpack};
-use thalweg_proto::v1::MappingSettings;
-use thalweg_sink::RowOptions;
+use thalweg_proto::v1::{MappingSettings, RowSettings};
 use thalweg_types::visible;
 
 use crate::epoch::TableHistory;
@@ -58,7 +57,7 @@ pub struct Definition {
     pub table: TableOptions,
     /// How records become the rows of PostgreSQL or Iceberg.
     #[serde(skip_serializing_if = "is_default")]
-    pub rows: RowOptions,
+    pub rows: RowSettings,
     /// How records are decoded, filtered and mapped to columns.
     #[serde(skip_serializing_if = "is_default", with = "mapping::stored")]
     pub mapping: MappingSettings,
@@ -126,7 +125,7 @@ impl Default for Definition {
             columns: String::new(),
             schema: String::new(),
             table: TableOptions::default(),
-            rows: RowOptions::default(),
+            rows: RowSettings::default(),
             mapping: MappingSettings::default(),
             writer: String::new(),
             history: TableHistory::default(),

@@ -17,8 +17,8 @@ mod survey;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use thalweg_formats::{Column, Matching, ParquetCompression, TimeUnit};
+use thalweg_proto::v1::RowSettings;
 use thalweg_types::ShardId;
 
 pub use batch::{Advance, Batch, Pending, Record, Refusal, Report, Retried, Retry, WriterState};
@@ -101,29 +101,11 @@ pub enum SinkError {
     Uncertain(ShardId, Doubt),
 }
 
-/// How records become rows. `RowSettings` of the API describes the members.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-#[expect(missing_docs, reason = "the API describes them")]
-pub struct RowOptions {
-    pub key: Vec<String>,
-    pub delete_where: String,
-    pub newer: String,
-    pub fill: Vec<String>,
-    pub evolve: bool,
-    pub partitions: Vec<String>,
-    pub storage_place: String,
-    pub location: String,
-    pub must_exist: bool,
-    pub warehouse: String,
-    pub cut_times: bool,
-}
-
 /// The settings of a delivery that concern its table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
     /// Keys, partitions and the like.
-    pub rows: RowOptions,
+    pub rows: RowSettings,
     /// Which member of a record fills a column.
     pub matching: Matching,
     /// The columns of a new table; none if the records tell them.

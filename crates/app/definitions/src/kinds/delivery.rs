@@ -9,6 +9,7 @@ use thalweg_client::backup::{JobKind, JobResource};
 use thalweg_client::deliveries::{
     Delivery, DeliveryPreview, DeliverySettings, DestinationKind, MappingSettings, RequestSettings, TableSettings,
 };
+use thalweg_client::internal::rows_json;
 use thalweg_client::{Client, Reason, wire};
 use thalweg_formats::{Split, TimeUnit};
 use thalweg_types::secrets::masked_address;
@@ -204,7 +205,7 @@ fn entry(aws: Option<String>, delivery: Delivery) -> Result<(String, Values), Ap
         "paused": delivery.paused,
         "aws": aws,
     });
-    fill(&mut values, &json!(settings.rows.unwrap_or_default()));
+    fill(&mut values, &rows_json(&settings.rows.unwrap_or_default()));
     fill(&mut values, &json!(MappingSettings { foreign_key_wait_ms: None, ..settings.mapping.unwrap_or_default() }));
     Ok((delivery.name, values))
 }
@@ -308,7 +309,7 @@ mod tests {
 
     #[test]
     fn each_row_and_mapping_option_is_a_setting_of_the_same_type() {
-        let options = [json!(RowSettings::default()), json!(MappingSettings::default())];
+        let options = [rows_json(&RowSettings::default()), json!(MappingSettings::default())];
         for (name, default) in options.iter().flat_map(members) {
             let expected =
                 match SETTINGS.iter().find(|setting| setting.name == name.trim_end_matches("_ms")).expect(name).form {

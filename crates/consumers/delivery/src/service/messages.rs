@@ -9,7 +9,6 @@ use thalweg_jobs::FoundJob;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{Delivery, DeliverySettings, MappingSettings, RequestSettings, RowSettings, TableSettings};
 use thalweg_proto::wire;
-use thalweg_sink::RowOptions;
 use thalweg_types::secrets::masked_address;
 
 use super::{invalid, schemas};
@@ -39,7 +38,7 @@ pub(super) fn from_message(settings: DeliverySettings) -> Result<Definition, Wir
         schema: if settings.columns.is_empty() { schemas::name(&settings.schema) } else { String::new() },
         columns: settings.columns,
         table: from_table(settings.table.unwrap_or_default()),
-        rows: from_rows(settings.rows.unwrap_or_default()),
+        rows: settings.rows.unwrap_or_default(),
         mapping: normalized(settings.mapping.unwrap_or_default()),
         writer: default.writer,
         history: default.history,
@@ -84,7 +83,7 @@ fn to_settings(definition: Definition) -> DeliverySettings {
         columns: if definition.schema.is_empty() { definition.columns } else { String::new() },
         schema: definition.schema,
         table: (definition.table != TableOptions::default()).then(|| to_table(definition.table)),
-        rows: (definition.rows != RowOptions::default()).then(|| to_rows(definition.rows)),
+        rows: (definition.rows != RowSettings::default()).then_some(definition.rows),
         mapping: Some(definition.mapping).filter(|mapping| *mapping != MappingSettings::default()),
         request: (definition.request != RequestOptions::default()).then(|| to_request(definition.request)),
         accepts: definition.accepts.name().to_owned(),
@@ -153,21 +152,6 @@ fn from_request(RequestSettings { source_arn, attributes, gzip }: RequestSetting
 fn to_request(RequestOptions { source_arn, attributes, gzip }: RequestOptions) -> RequestSettings {
     RequestSettings { source_arn, attributes: attributes.into_iter().collect(), gzip }
 }
-
-/// Defines both conversions from one list of fields. A field that is missing from the list does not compile.
-macro_rules! row_conversions {
-    ($($field:ident)*) => {
-        fn from_rows(RowSettings { $($field),* }: RowSettings) -> RowOptions {
-            RowOptions { $($field),* }
-        }
-
-        fn to_rows(RowOptions { $($field),* }: RowOptions) -> RowSettings {
-            RowSettings { $($field),* }
-        }
-    };
-}
-
-row_conversions!(key delete_where newer fill evolve partitions storage_place location must_exist cut_times warehouse);
 
 /// Gives each choice the one spelling that `export` prints and `apply` compares.
 fn normalized(mut mapping: MappingSettings) -> MappingSettings {

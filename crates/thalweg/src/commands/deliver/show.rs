@@ -5,6 +5,7 @@ use thalweg_cli::health::{self, ReaderListing};
 use thalweg_client::deliveries::{
     Delivery, DeliveryDescription, DeliveryPreview, DeliverySettings, DestinationKind, GroupShard,
 };
+use thalweg_client::internal::rows_json;
 use thalweg_client::readers::{ReaderHealth, ReaderState};
 use thalweg_types::UnixMillis;
 
@@ -45,7 +46,7 @@ fn object(delivery: &Delivery) -> Value {
         "split": settings.split,
         "function": settings.function,
         "function_retries": settings.function_retries,
-        "rows": settings.rows,
+        "rows": settings.rows.as_ref().map(rows_json),
         "mapping": settings.mapping,
         "version": delivery.version,
         "paused": delivery.paused,
