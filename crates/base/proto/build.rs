@@ -11,6 +11,7 @@ const FILES: &[&str] = &[
     "thalweg/v1/record.proto",
     "thalweg/v1/cluster.proto",
     "thalweg/v1/backup.proto",
+    "thalweg/v1/session.proto",
     "thalweg/v1/standby.proto",
     "thalweg/v1/ownership.proto",
     "thalweg/v1/error.proto",
