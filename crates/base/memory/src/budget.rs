@@ -1,5 +1,6 @@
 //! The shares of one node, and what shrinks them: replicated state and video.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -17,6 +18,7 @@ struct Inner {
     division: Division,
     shares: [Share; Purpose::ALL.len()],
     replicated_bytes: Mutex<u64>,
+    pools: Mutex<BTreeMap<&'static str, Share>>,
 }
 
 impl Inner {
@@ -65,7 +67,7 @@ impl Budget {
                     purpose.takes_from_others().then_some(observer),
                 )
             });
-            Inner { division, shares, replicated_bytes: Mutex::new(0) }
+            Inner { division, shares, replicated_bytes: Mutex::new(0), pools: Mutex::default() }
         }))
     }
 
@@ -77,6 +79,18 @@ impl Budget {
     /// The share for a purpose.
     pub fn share(&self, purpose: Purpose) -> &Share {
         &self.0.shares[purpose as usize]
+    }
+
+    /// A pool of fixed size, such as slots for connections, which metrics and `status` report under this name. The first
+    /// call for a name sets the limit.
+    pub fn pool(&self, name: &'static str, limit: usize) -> Share {
+        self.0.pools.lock().entry(name).or_insert_with(|| Share::new(limit)).clone()
+    }
+
+    /// All shares and pools, with their names.
+    pub fn pools(&self) -> Vec<(&'static str, Share)> {
+        let shares = Purpose::ALL.into_iter().map(|purpose| (purpose.name(), self.share(purpose).clone()));
+        shares.chain(self.0.pools.lock().clone()).collect()
     }
 
     /// The parts of the storage.

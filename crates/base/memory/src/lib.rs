@@ -18,4 +18,4 @@ mod share;
 pub use budget::{Budget, Replicated};
 pub use division::{MEMORY_BYTES_MIN, Purpose, StorageBytes};
 pub use loan::{Borrower, Lender, Loan, Recalled};
-pub use share::{Reservation, Share};
+pub use share::{HeldBack, Reservation, Share, TenantUse};

@@ -1,27 +1,33 @@
-//! A number of bytes from which tasks reserve, in the order of their arrival. Unlike that of a semaphore, its limit can
-//! fall at any time. While no task waits, reserving and freeing take no lock but that of an observer.
+//! A number of bytes, or of slots, from which tasks reserve. Unlike that of a semaphore, its limit can fall at any time,
+//! and it is divided fairly among tenants: [`ledger`] has the rules. The node's own reservations have no tenant, and are
+//! admitted in the order of their arrival.
 //!
-//! Holds: a reservation is admitted only if it fits, or if it is the only one. So no size waits for ever.
+//! Holds: no size waits for ever while holders free their bytes, and no tenant can take the whole share.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::SeqCst;
+mod ledger;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
 
-/// A part of the memory. Cheap to clone.
+use ledger::{Claim, Held, Ledger, Tenant};
+
+/// For how many tenants a share remembers that they were held back.
+const REMEMBERED_TENANTS_MAX: usize = 32;
+
+/// A part of the memory, or a tenant's view of it. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Share(Arc<Inner>);
+pub struct Share {
+    inner: Arc<Inner>,
+    tenant: Tenant,
+}
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Inner {
-    limit: AtomicUsize,
-    used: AtomicUsize,
-    /// The length of the queue.
-    waiting: AtomicUsize,
-    queue: Mutex<Queue>,
+    state: Mutex<State>,
     wanted: Notify,
     observer: Option<Weak<dyn UseObserver>>,
 }
@@ -32,9 +38,32 @@ pub(crate) trait UseObserver: Send + Sync {
 }
 
 #[derive(Debug, Default)]
-struct Queue {
-    last_ticket: u64,
-    waiters: BTreeMap<u64, (usize, oneshot::Sender<()>)>,
+struct State {
+    ledger: Ledger,
+    waiters: BTreeMap<u64, oneshot::Sender<Held>>,
+    held_back: BTreeMap<Arc<str>, HeldBack>,
+}
+
+/// How often the reservations of a tenant had to wait or were refused.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HeldBack {
+    /// All such reservations.
+    pub count: u64,
+    /// When that last happened while the tenant held its fair share or more.
+    pub over_share_at: Option<Instant>,
+}
+
+/// How one tenant uses a share.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TenantUse {
+    /// The name that was passed to [`Share::for_tenant`].
+    pub tenant: Arc<str>,
+    /// What it has reserved.
+    pub used_bytes: usize,
+    /// How many of its reservations wait.
+    pub waiting: usize,
+    /// How many have waited or were refused.
+    pub held_back: HeldBack,
 }
 
 /// Bytes of a share. They are free when this is dropped.
@@ -42,25 +71,49 @@ struct Queue {
 #[must_use]
 pub struct Reservation {
     share: Share,
-    bytes: usize,
+    held: Held,
+    /// Its place in the queue, from the first time that it has waited.
+    ticket: Option<u64>,
 }
 
 /// A place in the queue. If it is dropped, it leaves the queue, or frees what it has been granted meanwhile.
 struct Waiter<'a> {
     share: &'a Share,
     ticket: u64,
-    bytes: usize,
+    granted: oneshot::Receiver<Held>,
 }
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        let mut queue = self.share.0.queue.lock();
-        if queue.waiters.remove(&self.ticket).is_none() {
-            self.share.0.used.fetch_sub(self.bytes, SeqCst);
+        let share = self.share;
+        share.change(|state| {
+            state.waiters.remove(&self.ticket);
+            state.ledger.dequeue(&share.tenant, self.ticket);
+            state.ledger.subtract(&share.tenant, self.granted.try_recv().unwrap_or_default());
+        });
+    }
+}
+
+impl State {
+    fn grant(&mut self) {
+        while let Some((ticket, granted)) = self.ledger.admit_waiting() {
+            let _ = self.waiters.remove(&ticket).expect("every queued claim has a waiter").send(granted);
         }
-        self.share.grant(&mut queue);
-        drop(queue);
-        self.share.report_use();
+    }
+
+    fn note_held_back(&mut self, tenant: &Tenant) {
+        let Some(name) = tenant else { return };
+        if self.held_back.len() >= REMEMBERED_TENANTS_MAX && !self.held_back.contains_key(name) {
+            let stalest = self.held_back.iter().min_by_key(|(_, noted)| (noted.over_share_at, noted.count));
+            if let Some(stalest) = stalest.map(|(name, _)| name.clone()) {
+                self.held_back.remove(&stalest);
+            }
+        }
+        let noted = self.held_back.entry(name.clone()).or_default();
+        noted.count += 1;
+        if self.ledger.has_fair_share(tenant) {
+            noted.over_share_at = Some(Instant::now());
+        }
     }
 }
 
@@ -71,56 +124,83 @@ impl Share {
     }
 
     pub(crate) fn with_observer(limit_bytes: usize, observer: Option<Weak<dyn UseObserver>>) -> Share {
-        Share(Arc::new(Inner { limit: limit_bytes.into(), observer, ..Inner::default() }))
+        let mut state = State::default();
+        state.ledger.limit = limit_bytes;
+        Share { inner: Arc::new(Inner { state: Mutex::new(state), wanted: Notify::new(), observer }), tenant: None }
+    }
+
+    /// A view of the same share whose reservations are accounted to a tenant: an access key or a role, or the IP
+    /// address of a client that has neither.
+    pub fn for_tenant(&self, tenant: &str) -> Share {
+        Share { inner: self.inner.clone(), tenant: Some(tenant.into()) }
     }
 
     /// Its present size.
     pub fn limit_bytes(&self) -> usize {
-        self.0.limit.load(SeqCst)
+        self.inner.state.lock().ledger.limit
     }
 
-    /// What is reserved.
+    /// What all tenants have reserved.
     pub fn used_bytes(&self) -> usize {
-        self.0.used.load(SeqCst)
+        self.inner.state.lock().ledger.used()
     }
 
-    /// What can be reserved without waiting.
+    /// What the tenant of this view has reserved.
+    pub fn tenant_bytes(&self) -> usize {
+        self.inner.state.lock().ledger.held_by(&self.tenant).bytes()
+    }
+
+    /// What the tenant of this view can reserve at once without waiting.
     pub fn free_bytes(&self) -> usize {
-        if self.waiting() > 0 { 0 } else { self.limit_bytes().saturating_sub(self.used_bytes()) }
+        self.inner.state.lock().ledger.free_for(&self.tenant)
     }
 
-    /// How many reservations wait.
+    /// How many reservations of all tenants wait.
     pub fn waiting(&self) -> usize {
-        self.0.waiting.load(SeqCst)
+        self.inner.state.lock().waiters.len()
+    }
+
+    /// Whether the tenant of this view holds its fair share or more while a tenant that holds less waits. Its slow
+    /// holders should then be ended.
+    pub fn is_crowding_out(&self) -> bool {
+        self.inner.state.lock().ledger.is_crowding_out(&self.tenant)
+    }
+
+    /// The tenants that hold bytes, wait, or were held back, by name.
+    pub fn tenants(&self) -> Vec<TenantUse> {
+        let state = self.inner.state.lock();
+        let names: BTreeSet<_> = state.ledger.tenants().chain(state.held_back.keys()).collect();
+        let use_of = |name: &Arc<str>| TenantUse {
+            tenant: name.clone(),
+            used_bytes: state.ledger.held_by(&Some(name.clone())).bytes(),
+            waiting: state.ledger.waiting_of(&Some(name.clone())),
+            held_back: state.held_back.get(name).copied().unwrap_or_default(),
+        };
+        names.into_iter().map(use_of).collect()
+    }
+
+    /// A reservation of no bytes, which can [grow](Reservation::grow).
+    pub fn empty(&self) -> Reservation {
+        Reservation { share: self.clone(), held: Held::default(), ticket: None }
     }
 
     /// Reserves bytes if they are free now.
     pub fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
-        if bytes > 0 {
-            if self.waiting() > 0 || !self.admit(bytes) {
-                return None;
-            }
-            self.report_use();
-        }
-        Some(Reservation { share: self.clone(), bytes })
+        let mut reservation = self.empty();
+        reservation.try_grow(bytes).then_some(reservation)
     }
 
     /// Reserves bytes as soon as they are free.
     pub async fn reserve(&self, bytes: usize) -> Reservation {
-        if let Some(reservation) = self.try_reserve(bytes) {
-            return reservation;
-        }
-        let (grant, granted) = oneshot::channel();
-        let mut waiter = self.enqueue(bytes, grant);
-        self.0.wanted.notify_waiters();
-        granted.await.expect("only a grant or the waiter itself removes it from the queue");
-        Reservation { share: self.clone(), bytes: std::mem::take(&mut waiter.bytes) }
+        let mut reservation = self.empty();
+        reservation.grow(bytes).await;
+        reservation
     }
 
-    /// Ends as soon as a reservation waits.
+    /// Ends as soon as a reservation of any tenant waits.
     pub async fn wanted(&self) {
         loop {
-            let notified = self.0.wanted.notified();
+            let notified = self.inner.wanted.notified();
             if self.waiting() > 0 {
                 return;
             }
@@ -129,73 +209,101 @@ impl Share {
     }
 
     pub(crate) fn set_limit(&self, bytes: usize) {
-        if self.0.limit.swap(bytes, SeqCst) < bytes {
-            self.grant(&mut self.0.queue.lock());
+        let mut state = self.inner.state.lock();
+        if std::mem::replace(&mut state.ledger.limit, bytes) < bytes {
+            state.grant();
         }
     }
 
-    fn report_use(&self) {
-        if let Some(observer) = self.0.observer.as_ref().and_then(Weak::upgrade) {
+    /// Changes the state, admits the waiters that fit afterwards, and notifies the observer.
+    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.inner.state.lock();
+        let outcome = change(&mut state);
+        state.grant();
+        drop(state);
+        if let Some(observer) = self.inner.observer.as_ref().and_then(Weak::upgrade) {
             observer.on_use_changed();
         }
-    }
-
-    fn admit(&self, bytes: usize) -> bool {
-        let limit = self.limit_bytes();
-        let added = |used: usize| used.checked_add(bytes).filter(|sum| *sum <= limit || used == 0);
-        self.0.used.fetch_update(SeqCst, SeqCst, added).is_ok()
-    }
-
-    fn enqueue(&self, bytes: usize, grant: oneshot::Sender<()>) -> Waiter<'_> {
-        let mut queue = self.0.queue.lock();
-        queue.last_ticket += 1;
-        let ticket = queue.last_ticket;
-        queue.waiters.insert(ticket, (bytes, grant));
-        // In this order, bytes that are freed meanwhile are either seen here, or their owner sees the waiter.
-        self.0.waiting.store(queue.waiters.len(), SeqCst);
-        self.grant(&mut queue);
-        Waiter { share: self, ticket, bytes }
-    }
-
-    fn grant(&self, queue: &mut Queue) {
-        while let Some(first) = queue.waiters.first_entry().filter(|first| self.admit(first.get().0)) {
-            let _ = first.remove().1.send(());
-        }
-        self.0.waiting.store(queue.waiters.len(), SeqCst);
+        outcome
     }
 }
 
 impl Reservation {
     /// Its size.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.held.bytes()
     }
 
-    /// Adds another reservation of the same share.
+    /// The view from which it was reserved.
+    pub fn share(&self) -> &Share {
+        &self.share
+    }
+
+    /// Adds another reservation of the same share, which is accounted to the tenant of this one from now on.
     pub fn merge(&mut self, mut other: Reservation) {
-        debug_assert!(Arc::ptr_eq(&self.share.0, &other.share.0));
-        self.bytes += std::mem::take(&mut other.bytes);
+        debug_assert!(Arc::ptr_eq(&self.share.inner, &other.share.inner));
+        let moved = std::mem::take(&mut other.held);
+        if self.share.tenant != other.share.tenant {
+            self.share.change(|state| {
+                state.ledger.subtract(&other.share.tenant, moved);
+                state.ledger.add(&self.share.tenant, moved);
+            });
+        }
+        self.held.add(moved);
     }
 
-    /// Grows to at least so many bytes, if they are free now. It never waits, because two tasks could wait for each other.
-    pub(crate) fn try_grow(&mut self, bytes: usize) -> bool {
-        bytes <= self.bytes || self.share.try_reserve(bytes - self.bytes).map(|more| self.merge(more)).is_some()
+    /// Grows to at least so many bytes, if they are free now.
+    pub fn try_grow(&mut self, bytes: usize) -> bool {
+        if bytes <= self.bytes() {
+            return true;
+        }
+        let claim = self.claim(bytes);
+        let granted = self.share.change(|state| {
+            let granted = state.ledger.admit(&self.share.tenant, claim);
+            if granted.is_none() {
+                state.note_held_back(&self.share.tenant);
+            }
+            granted
+        });
+        granted.map(|granted| self.held.add(granted)).is_some()
+    }
+
+    /// Grows to at least so many bytes as soon as they are free. This is the only safe way to wait while holding bytes
+    /// of the same share: one growing reservation at a time may exceed the limit, so they cannot wait for each other.
+    /// The caller has to bound the final size. If the future is dropped, the size stays as it was.
+    pub async fn grow(&mut self, bytes: usize) {
+        if self.try_grow(bytes) {
+            return;
+        }
+        let claim = self.claim(bytes);
+        let (grant, granted) = oneshot::channel();
+        let ticket = self.share.change(|state| {
+            let ticket = *self.ticket.get_or_insert_with(|| state.ledger.next_ticket());
+            state.ledger.enqueue(&self.share.tenant, ticket, claim);
+            state.waiters.insert(ticket, grant);
+            ticket
+        });
+        let mut waiter = Waiter { share: &self.share, ticket, granted };
+        self.share.inner.wanted.notify_waiters();
+        let granted = (&mut waiter.granted).await.expect("only a grant or the waiter itself removes it from the queue");
+        self.held.add(granted);
     }
 
     /// Corrects an estimate to what is in memory, even if that exceeds the share.
     pub fn resize(&mut self, bytes: usize) {
-        let before = std::mem::replace(&mut self.bytes, bytes);
+        let before = self.bytes();
         if bytes > before {
-            self.share.0.used.fetch_add(bytes - before, SeqCst);
+            let more = Held::in_main(bytes - before);
+            self.held.add(more);
+            self.share.change(|state| state.ledger.add(&self.share.tenant, more));
         } else if bytes < before {
-            self.share.0.used.fetch_sub(before - bytes, SeqCst);
-            if self.share.waiting() > 0 {
-                self.share.grant(&mut self.share.0.queue.lock());
-            }
+            let freed = self.held.split_off(before - bytes);
+            self.share.change(|state| state.ledger.subtract(&self.share.tenant, freed));
         }
-        if bytes != before {
-            self.share.report_use();
-        }
+    }
+
+    fn claim(&self, bytes: usize) -> Claim {
+        Claim { held: self.held, more: bytes - self.bytes() }
     }
 }
 
@@ -206,45 +314,4 @@ impl Drop for Reservation {
 }
 
 #[cfg(test)]
-mod tests {
-    use futures::FutureExt;
-    use proptest::prelude::*;
-
-    use super::*;
-
-    #[test]
-    fn a_large_reservation_is_not_overtaken_and_gets_the_share_alone() {
-        let share = Share::new(1_000);
-        let is_wanted = || share.wanted().now_or_never().is_some();
-        let small = share.try_reserve(1);
-        assert!(!is_wanted());
-        let mut large = Box::pin(share.reserve(5_000));
-        assert!(large.as_mut().now_or_never().is_none() && is_wanted() && share.try_reserve(1).is_none());
-        drop(small);
-        let _large = large.now_or_never().unwrap();
-        assert!(!is_wanted() && share.try_reserve(1).is_none());
-    }
-
-    proptest! {
-        #[test]
-        fn the_limit_holds_and_no_byte_is_lost_whenever_tasks_end(
-            steps in prop::collection::vec((0..3, 1_usize..=100), 0..80),
-        ) {
-            let share = Share::new(100);
-            let mut tasks = Vec::new();
-            for (step, number) in steps {
-                let place = number % tasks.len().max(1);
-                match step {
-                    0 => tasks.push(Box::pin(futures::future::maybe_done(share.reserve(number)))),
-                    1 if !tasks.is_empty() => drop(tasks.remove(place)),
-                    _ => tasks.iter_mut().for_each(|task| _ = task.now_or_never()),
-                }
-                prop_assert!(share.used_bytes() <= 100);
-                let first = share.0.queue.lock().waiters.first_key_value().map(|(_, (bytes, _))| *bytes);
-                prop_assert!(first.is_none_or(|bytes| share.used_bytes() + bytes > 100));
-            }
-            drop(tasks);
-            prop_assert_eq!((share.used_bytes(), share.waiting()), (0, 0));
-        }
-    }
-}
+mod share_test;
