@@ -2,15 +2,25 @@
 
 use crate::{ClusterDescription, NodeDescription, NodeState};
 
+impl NodeDescription {
+    /// Whether the node was drained completely and has stopped since, as after a scale-down. The cluster does not need it.
+    pub fn is_retired(&self) -> bool {
+        self.state == NodeState::Draining && !self.connected && self.replica_count == 0 && !self.controller_voter
+    }
+}
+
 impl ClusterDescription {
     /// All that is wrong, each with its remedy.
     pub fn problems(&self) -> Vec<String> {
-        let nodes = || self.nodes.iter().filter(|node| node.state != NodeState::Removed);
+        let nodes = || self.nodes.iter().filter(|node| node.state != NodeState::Removed && !node.is_retired());
         let voters = || nodes().filter(|node| node.controller_voter);
         // A leader needs some seconds to notice that it has lost its majority.
         let lacks_majority = 2 * voters().filter(|node| !node.connected).count() >= voters().count().max(1);
-        let of_nodes = nodes().flat_map(|node| absence(node).into_iter().chain(reported_by(node)));
-        if self.controller_leader.is_none() || lacks_majority {
+        let is_leaderless = self.controller_leader.is_none() || lacks_majority;
+        // Only the controller's leader lets one node replace another.
+        let successors: &[NodeDescription] = if is_leaderless { &[] } else { &self.nodes };
+        let of_nodes = nodes().flat_map(|node| absence(node, successors).into_iter().chain(reported_by(node)));
+        if is_leaderless {
             let first = "the controller has no leader, so nothing can be created or changed, and this node's view of \
                          the other nodes may be out of date";
             let all = std::iter::once(first.to_owned()).chain(self.no_leader.iter().cloned());
@@ -34,7 +44,19 @@ fn reported_by(node: &NodeDescription) -> impl Iterator<Item = String> {
     node.problems.iter().map(|problem| format!("node {}: {problem}", node.id))
 }
 
-fn absence(NodeDescription { id, state, connected, .. }: &NodeDescription) -> Option<String> {
+fn absence(node: &NodeDescription, successors: &[NodeDescription]) -> Option<String> {
+    let NodeDescription { id, state, connected, .. } = node;
+    let successor =
+        successors.iter().find(|other| !connected && other.connected && other.peer_address == node.peer_address);
+    if let Some(successor) = successor {
+        return (node.replica_count > 0 || node.controller_voter).then(|| {
+            format!(
+                "node {id} has been replaced by node {} at the same address. The cluster rebuilds its replicas and \
+                 then removes it; do not stop any other node in the meantime",
+                successor.id
+            )
+        });
+    }
     match (state, connected) {
         (NodeState::Dead, _) => Some(format!(
             "node {id} has been out of contact for too long, so the cluster rebuilds its replicas on other nodes. \

@@ -104,7 +104,7 @@ impl Status {
     }
 
     fn nodes(&self) -> impl Iterator<Item = &NodeDescription> {
-        self.cluster.nodes.iter().filter(|node| node.state != NodeState::Removed)
+        self.cluster.nodes.iter().filter(|node| node.state != NodeState::Removed && !node.is_retired())
     }
 
     fn print(&self, all: bool, format: Format) -> std::io::Result<()> {

@@ -65,6 +65,7 @@ async fn disk(visit: &Visit, cluster: &ClusterDescription) -> Result<Markup, Pag
 fn row(visit: &Visit, cluster: &ClusterDescription, node: &NodeDescription) -> Markup {
     let state = match (node.state, node.connected) {
         _ if cluster.controller_leader.is_none() => Tone::Warn.label("unknown"),
+        _ if node.is_retired() => Tone::Plain.label("drained and stopped"),
         (NodeState::Dead, _) => Tone::Bad.label("dead"),
         (_, false) => Tone::Bad.label("out of contact"),
         (NodeState::Draining, _) => Tone::Warn.label("draining"),

@@ -64,6 +64,8 @@ impl Sources {
     fn encode_peers(&self, to: &mut DescriptorEncoder<'_>) -> Encoded {
         let catalog = self.image.borrow().catalog.clone();
         let others = catalog.nodes().filter(|node| node.id != self.node && node.state != NodeState::Removed);
+        let up = self.groups.peers_up().borrow().clone();
+        let others = others.filter(|node| up.contains(&node.id) || !catalog.is_drained(node));
         gauge(to, "peers_expected", "Other nodes in the cluster", None, others.count() as i64)?;
         gauge(
             to,

@@ -56,4 +56,11 @@ impl Catalog {
     pub fn replicas_on(&self, id: NodeId) -> u32 {
         self.summary.load(id).hosted
     }
+
+    /// Whether an operator has drained a node, and it has neither replicas nor a vote left. Such a node may stay stopped.
+    pub fn is_drained(&self, node: &Node) -> bool {
+        matches!(node.state, NodeState::Draining | NodeState::Dead { draining: true, .. })
+            && self.replicas_on(node.id) == 0
+            && !self.controller_voters().contains(&node.id)
+    }
 }

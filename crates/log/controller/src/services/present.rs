@@ -87,13 +87,15 @@ pub(crate) fn filter(wanted: v1::ShardFilter, time: UnixMillis) -> ShardFilter {
 
 /// A node, without its counts of replicas and leaders.
 pub(crate) fn node(image: &ClusterImage, node: &Node) -> v1::Node {
+    // A drained node is marked dead so that nothing waits for it, but it has not failed.
+    let state = if image.catalog.is_drained(node) { NodeState::Draining } else { node.state };
     v1::Node {
         node_id: node.id.0,
         public_address: node.public_address.clone(),
         peer_address: node.peer_address.clone(),
         admin_address: node.admin_address.clone(),
         zone: node.zone.clone(),
-        state: node_state(node.state).into(),
+        state: node_state(state).into(),
         connected: image.connected.contains(&node.id),
         replica_count: 0,
         leader_count: 0,
