@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 pub use cluster::{ApplyError, Cluster, CompleteSchedule, StepError};
 pub use file::{Definitions, Mistake, Sources};
 pub use kinds::Kind;
-pub use plan::{Action, Change, Plan, Step};
+pub use plan::{Action, Change, Drift, Plan, Step};
 use values::Values;
 
 /// The definitions that a cluster has, with masks in place of secrets.

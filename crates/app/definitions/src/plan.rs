@@ -2,6 +2,7 @@
 //!
 //! Holds: a definition is made after those that it names, and deleted before them. Nothing is deleted in order to change it.
 
+mod drift;
 #[cfg(test)]
 mod plan_test;
 
@@ -12,6 +13,7 @@ use crate::file::{Entry, inline};
 use crate::setting::{Form, Rule};
 use crate::values::{Values, fill, normal};
 use crate::{Definitions, Kind, Mistake, Present};
+pub use drift::Drift;
 
 /// What has to be done.
 #[derive(Default)]

@@ -1,18 +1,23 @@
 //! `thalweg apply`: makes a cluster match a file. [`show`] prints the plan, and [`engine`] has scheduled queries checked.
 
+pub(super) mod consent;
 mod engine;
 mod show;
+mod watch;
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use thalweg_cli::{confirm, text_file};
+use thalweg_cli::text_file;
 use thalweg_client::Client;
 use thalweg_definitions::{
-    Action, ApplyError, Cluster, Definitions, Kind, Mistake, Plan, Present, Sources, Step, StepError,
+    Action, ApplyError, Cluster, Definitions, Drift, Kind, Mistake, Plan, Present, Sources, Step, StepError,
 };
+use thalweg_input::duration;
 use thalweg_types::{Clock, SystemClock, visible};
 
+use self::consent::Consent;
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::exit::{Exit, Failure};
 use crate::output::tell;
@@ -40,12 +45,14 @@ pub(crate) struct Args {
     /// Show the plan without applying it
     #[arg(long)]
     dry_run: bool,
+    /// With --dry-run: compare again at this interval, and print the differences whenever they change
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, requires = "dry_run")]
+    watch: Option<Duration>,
     /// Delete everything that the file does not define, including streams and their records
     #[arg(long)]
     prune: bool,
-    /// Do not ask for confirmation before deleting records or positions
-    #[arg(short, long)]
-    yes: bool,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -82,15 +89,27 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
             Failure::usage(format!("{} defines nothing, so --prune would delete everything", set_up.name)).into()
         );
     }
+    if let Some(interval) = args.watch {
+        return watch::run(&args, &set_up, interval).await;
+    }
     let cluster = args.connect.open()?;
-    let plan = cluster.wait("reading the definitions", set_up.plan(&cluster.client(), args.prune)).await?;
-    show::plan(&plan, args.output.format())?;
+    let present = cluster.wait("reading the definitions", read_cluster(&cluster.client())).await?;
+    let (plan, drift) = match args.consent.no_loss {
+        true => set_up.plan_without_loss(&present, args.prune)?,
+        false => (set_up.plan(&present, args.prune)?, Vec::new()),
+    };
+    show::plan(&plan, &drift, args.output.format())?;
+    if plan.steps.iter().any(|step| step.loss.is_some()) {
+        let (_, losses) = set_up.plan_without_loss(&present, args.prune)?;
+        let id = plan_id(&cluster.client(), &losses).await?;
+        tell(&format!("plan ID: {id}"));
+        if !args.dry_run {
+            let question = "The data marked as lost in the plan cannot be recovered. Type `yes` to confirm: ";
+            args.consent.require(&id, "apply a plan that deletes data", question)?;
+        }
+    }
     if args.dry_run {
         return Ok(());
-    }
-    if plan.steps.iter().any(|step| step.loss.is_some()) {
-        let question = "The data marked as lost in the plan cannot be recovered. Type `yes` to confirm: ";
-        confirm::by_word("apply a plan that deletes data", question, "yes", args.yes)?;
     }
     let all = plan.steps.iter().filter(|step| is_change(step)).count();
     let done = Cell::new(0);
@@ -108,6 +127,19 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
         tell(&format!("warning: {}", visible(&schedule.suspended)));
     }
     outcome
+}
+
+/// The ID covers only the losses, so it stays valid after `--no-loss` has made the other changes. It does not extend
+/// to a later stream of the same name.
+async fn plan_id(client: &Client, losses: &[Drift]) -> anyhow::Result<String> {
+    let mut text: String = losses.iter().map(show::drift_lines).collect();
+    for stream in client.streams().list().await? {
+        let name = stream.name.to_string();
+        if losses.iter().any(|loss| loss.kind == Kind::Stream && loss.name == name) {
+            text += &format!("{name} {}\n", stream.id.0);
+        }
+    }
+    consent::plan_id(client, &text).await
 }
 
 fn is_change(step: &Step) -> bool {
@@ -130,7 +162,7 @@ impl SetUp {
 
     /// Creates and changes what the file has, without output. Refuses a plan that needs a confirmation.
     pub(crate) async fn apply(&self, client: &Client) -> anyhow::Result<()> {
-        let plan = self.plan(client, false).await?;
+        let plan = self.plan(&read_cluster(client).await?, false)?;
         if let Some((step, loss)) = plan.steps.iter().find_map(|step| Some((step, step.loss?))) {
             return Err(Failure::usage(format!(
                 "{} would lose {loss}: to confirm this loss, apply the file with `thalweg apply`",
@@ -141,9 +173,12 @@ impl SetUp {
         self.carry_out(&plan, client.clone(), |_| ()).await
     }
 
-    async fn plan(&self, client: &Client, prunes: bool) -> anyhow::Result<Plan> {
-        let present = read_cluster(client).await?;
-        Ok(Plan::new(&self.definitions, &present, prunes).map_err(|mistakes| refusal(&self.name, &mistakes))?)
+    fn plan(&self, present: &Present, prunes: bool) -> Result<Plan, Failure> {
+        Plan::new(&self.definitions, present, prunes).map_err(|mistakes| refusal(&self.name, &mistakes))
+    }
+
+    fn plan_without_loss(&self, present: &Present, prunes: bool) -> Result<(Plan, Vec<Drift>), Failure> {
+        Plan::without_loss(&self.definitions, present, prunes).map_err(|mistakes| refusal(&self.name, &mistakes))
     }
 
     async fn carry_out(&self, plan: &Plan, client: Client, on_done: impl FnMut(&Step)) -> anyhow::Result<()> {

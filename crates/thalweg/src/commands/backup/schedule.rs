@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use thalweg_cli::confirm;
 use thalweg_cli::connection::Connection;
 use thalweg_client::UnixMillis;
 use thalweg_client::standby::{BackupLocation, BackupScheduleDescription, ScheduleSettings};
 use thalweg_input::duration;
 
 use crate::cli::{ConnectArgs, Format, OutputArgs, UnaskedArgs};
+use crate::commands::apply::consent::{self, Consent};
 use crate::commands::standby::{LOCATION_HELP, failure_facts, failure_object, location_facts};
 use crate::exit::{Exit, Failure};
 use crate::output::{print_facts, tell};
@@ -49,9 +49,8 @@ struct Settings {
     /// The connection that holds the storage's address and credentials; see `thalweg connection` [default: default]
     #[arg(long, value_name = "NAME", value_parser = names::plain)]
     connection: Option<String>,
-    /// Do not ask for confirmation if a shorter --keep deletes backups
-    #[arg(short, long)]
-    yes: bool,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -118,10 +117,10 @@ pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
             }
             put(&connection, location, settings).await
         }
-        ScheduleCommand::Put(PutArgs { location, settings }) => {
+        ScheduleCommand::Put(PutArgs { location, mut settings }) => {
             let connection = settings.connect.open()?;
             if let Some(known) = existing(&connection).await? {
-                confirm_keep(&known, &settings)?;
+                confirm_keep(&connection, &known, &mut settings).await?;
             }
             put(&connection, location, settings).await
         }
@@ -158,34 +157,45 @@ async fn change(ChangeArgs { location, mut settings }: ChangeArgs) -> anyhow::Re
     };
     settings.every.get_or_insert(Duration::from_secs(known.every_secs.into()));
     settings.keep.get_or_insert(Duration::from_secs(known.keep_secs.into()));
-    confirm_keep(&known, &settings)?;
+    confirm_keep(&connection, &known, &mut settings).await?;
     let to = known.location.unwrap_or_default();
     settings.connection.get_or_insert(to.connection);
     put(&connection, location.unwrap_or(to.url), settings).await
 }
 
 /// The cluster deletes what is beyond a shorter `keep` with its next backup.
-fn confirm_keep(known: &BackupScheduleDescription, settings: &Settings) -> anyhow::Result<()> {
+async fn confirm_keep(
+    connection: &Connection,
+    known: &BackupScheduleDescription,
+    settings: &mut Settings,
+) -> anyhow::Result<()> {
     let keep_secs = settings.keep.map_or(ScheduleSettings::KEEP_SECS_DEFAULT.into(), |keep| keep.as_secs());
     if keep_secs >= known.keep_secs.into() {
         return Ok(());
     }
     let keep = human::seconds(keep_secs);
+    let before = human::seconds(u64::from(known.keep_secs));
+    if settings.consent.no_loss {
+        tell(&format!("drift: `keep` stays {before}, because {keep} would delete backups"));
+        settings.keep = Some(Duration::from_secs(known.keep_secs.into()));
+        return Ok(());
+    }
+    let id = consent::plan_id(&connection.client(), &format!("backups: {} -> {keep_secs}", known.keep_secs)).await?;
     let question = format!("Scheduled backups older than {keep} will be deleted. Type `yes` to confirm: ");
-    confirm::by_word(
-        &format!("delete the scheduled backups that are older than {keep}"),
-        &question,
-        "yes",
-        settings.yes,
-    )
+    settings.consent.require(&id, &format!("delete the scheduled backups that are older than {keep}"), &question)
 }
 
 async fn put(connection: &Connection, url: String, settings: Settings) -> anyhow::Result<()> {
     let to = BackupLocation { url, connection: settings.connection.unwrap_or_default() };
     let standby = connection.client().standby();
-    let set = connection
-        .change("setting the schedule", LOOK, standby.set_schedule(to, settings.every, settings.keep))
-        .await?;
+    let setting = async {
+        match settings.consent.no_loss {
+            // Another cluster may have begun to use the location to which a rollback returns.
+            true => standby.set_schedule_unless_in_use(to, settings.every, settings.keep).await,
+            false => standby.set_schedule(to, settings.every, settings.keep).await,
+        }
+    };
+    let set = connection.change("setting the schedule", LOOK, setting).await?;
     Ok(print(&set, settings.output.format())?)
 }
 
