@@ -42,12 +42,13 @@ pub(crate) async fn serve(
     mut stop: watch::Receiver<bool>,
 ) {
     let admin = Admin { token, checks, unfound, registry: Arc::new(registry) };
+    let revision = deployment_revision();
     let router = Router::new()
         .route("/metrics", get(scrape))
         .fallback(index)
         .layer(middleware::from_fn_with_state(admin.clone(), guard))
         .route("/livez", get(|| async { "ok\n" }))
-        .route("/readyz", get(readyz))
+        .route("/readyz", get(move |admin: State<Admin>| async move { (revision, readyz(admin).await) }))
         .with_state(admin)
         .layer(middleware::from_fn_with_state(other_port, turn_away));
     let stopping = async move {
@@ -56,6 +57,17 @@ pub(crate) async fn serve(
     if let Err(error) = axum::serve(port, router).with_graceful_shutdown(stopping).await {
         tracing::error!(%error, "the admin port stopped serving");
     }
+}
+
+/// The header by which a deployment tool recognises that this node has restarted with its new settings. The variable
+/// is not a setting, because earlier versions refuse settings that they do not know.
+fn deployment_revision() -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    if let Some(revision) = std::env::var("DEPLOYMENT_REVISION").ok().and_then(|text| HeaderValue::try_from(text).ok())
+    {
+        headers.insert("deployment-revision", revision);
+    }
+    headers
 }
 
 async fn turn_away(State(port): State<OtherPort>, request: Request, next: Next) -> Response {

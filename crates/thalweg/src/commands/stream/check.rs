@@ -1,5 +1,7 @@
 //! `thalweg stream check`: whether another node may stop now, because all nodes run and no shard lacks a replica.
 
+mod rollout;
+
 use clap::Args;
 use thalweg_client::{NodeDescription, NodeState, StreamDescription};
 use thalweg_input::duration;
@@ -31,11 +33,16 @@ pub(crate) struct CheckArgs {
     #[arg(long, value_name = "TEXT", hide = true)]
     hint: Option<String>,
     #[command(flatten)]
+    rollout: rollout::RolloutArgs,
+    #[command(flatten)]
     connect: ConnectArgs,
 }
 
 /// Runs the command.
 pub(super) async fn run(args: CheckArgs) -> anyhow::Result<()> {
+    if let Some(revision) = &args.rollout.revision {
+        return rollout::wait(&args, revision).await;
+    }
     let connection = args.connect.open()?;
     let deadline = Instant::now() + args.wait;
     let waiting = async {
