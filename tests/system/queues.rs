@@ -290,6 +290,25 @@ async fn a_job_that_kills_its_worker_is_the_only_dead_letter_and_has_a_reason() 
     assert!(receive(&queue.dead_letters(), 1).await[0].reason.starts_with("no answer"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_fails_whole_batches_makes_a_dead_letter_only_of_the_bad_job() {
+    let (_cluster, client, jobs) = cluster(1, 1).await;
+    write(&client, &jobs, 0..12).await;
+    let queue = create(&client, &jobs, HOUR, 2).await;
+    let work = async || {
+        let batch = queue.receive(100, WAIT).await.ok()?.records;
+        assert!(batch.iter().all(|job| !job.alone), "no worker has to wait for its other jobs");
+        if batch.iter().any(|job| number(&job.records[0].data) == 7) {
+            queue.reject(receipts(&batch), Rejection::Failed { reason: "7".to_owned() }).await.unwrap();
+        } else if !batch.is_empty() {
+            ack(&queue, &batch).await;
+        }
+        matches!(counts(&client).await, [0, 0, _]).then_some(())
+    };
+    eventually("all jobs are done or dead", PATIENCE, work).await.unwrap();
+    assert_eq!(counts(&client).await, [0, 0, 1]);
+}
+
 async fn set_timing(client: &Client, timing: QueueTiming) {
     let request = UpdateQueueRequest { queue: "crm".to_owned(), timing: Some(timing), ..Default::default() };
     client.queues().update(request).await.unwrap();

@@ -99,11 +99,19 @@ pub(crate) fn is_exhausted(record: &OpenRecord, spec: &QueueSpec) -> bool {
     !record.is_dead && spec.max_receives > 0 && record.receives >= spec.max_receives
 }
 
-/// Whether the next delivery of a record is the only one of its receive. A worker that dies leaves all its records
-/// unanswered, so each has to fail by itself before it becomes a dead letter.
+/// Whether the next delivery of a record is the only one of its receive. A batch may fail because of any of its records, so
+/// each has to fail by itself before it becomes a dead letter.
+pub(crate) fn is_received_singly(record: &OpenRecord, spec: &QueueSpec) -> bool {
+    goes_alone(record, spec) || is_last_retry(record, spec)
+}
+
+/// Whether the worker also has to finish its other jobs first, because the record may have crashed a worker.
 pub(crate) fn goes_alone(record: &OpenRecord, spec: &QueueSpec) -> bool {
-    let is_last = spec.max_receives.checked_sub(1) == Some(record.receives);
-    !record.is_dead && record.unanswered >= if is_last { 1 } else { UNANSWERED_BEFORE_ALONE }
+    !record.is_dead && record.unanswered >= if is_last_retry(record, spec) { 1 } else { UNANSWERED_BEFORE_ALONE }
+}
+
+fn is_last_retry(record: &OpenRecord, spec: &QueueSpec) -> bool {
+    !record.is_dead && record.receives > 0 && spec.max_receives.checked_sub(1) == Some(record.receives)
 }
 
 /// The records whose last receive has passed without an acknowledgement, and that are not set aside yet.

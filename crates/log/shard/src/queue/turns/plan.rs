@@ -275,8 +275,8 @@ impl<'r> Plan<'r> {
             if window.read_bytes >= TURN_BYTES_MAX {
                 break;
             }
-            let is_alone = rules::goes_alone(&state, spec);
-            if is_alone && !taken.deliveries.is_empty() {
+            let is_single = rules::is_received_singly(&state, spec);
+            if is_single && !taken.deliveries.is_empty() {
                 continue;
             }
             let batch = window.batch_from(self.replica, place.index()).await?;
@@ -286,8 +286,8 @@ impl<'r> Plan<'r> {
             if !self.deliver(taken, (place, batch, record), (state, reason)) {
                 break;
             }
-            if is_alone {
-                taken.deliveries[0].is_alone = true;
+            if is_single {
+                taken.deliveries[0].is_alone = rules::goes_alone(&state, spec);
                 taken.take.limit = 1;
                 break;
             }
