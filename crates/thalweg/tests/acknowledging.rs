@@ -63,6 +63,26 @@ fn a_job_and_its_children_end_when_the_command_dies() {
 }
 
 #[test]
+fn children_in_their_own_process_group_end_with_the_command_whatever_the_kind_of_handler() {
+    let dev = with_one_job();
+    let script = r#"read -r r; timeout 90 sh -c "kill -KILL $PPID; sleep 60; echo survived >&2"; true"#;
+    for (reader, option) in [(["--queue", "each"], "--each"), (READERS[0], "--ack=ACK"), (READERS[1], "--ack=ACK")] {
+        let output = work(&dev, reader, &[option], script);
+        assert!(output.status.code().is_none() && !text(&output.stderr).contains("survived"), "{output:?}");
+    }
+}
+
+#[test]
+fn the_children_of_a_handler_that_is_killed_end_with_it() {
+    let dev = with_one_job();
+    for (queue, option, end) in [("overdue", "--time-limit=2s", "wait"), ("killed", "--each", "kill -KILL $$")] {
+        let script = format!("read -r r; (sleep 60; echo survived >&2) & kill $PPID; {end}");
+        let output = work(&dev, ["--queue", queue], &[option], &script);
+        assert!(!text(&output.stderr).contains("survived"), "{output:?}");
+    }
+}
+
+#[test]
 fn a_finished_job_may_leave_a_background_process() {
     let script = "(sleep 1; echo survived) & kill $PPID";
     let output = work(&with_one_job(), ["--queue", "crm"], &["--each"], script);

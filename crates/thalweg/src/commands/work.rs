@@ -13,6 +13,7 @@
 mod answers;
 mod backlog;
 mod group_jobs;
+mod guarded;
 mod input;
 mod job_process;
 mod line_handler;
@@ -32,12 +33,13 @@ use thalweg_cli::member::made_up_member;
 use thalweg_client::{GroupBatch, Reason, WorkError, Worker};
 use thalweg_input::duration;
 use thalweg_lanes::Rules;
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 use tokio::signal::unix::SignalKind;
 use tokio::time::Instant;
 
 use self::answers::Answers;
 use self::backlog::{Backlog, Letters};
+use self::guarded::Guarded;
 use self::input::Input;
 use self::pace::Pace;
 use super::dead_letters;
@@ -173,7 +175,7 @@ impl WorkArgs {
 
 /// The program that handles records.
 struct Handler {
-    process: Child,
+    process: Guarded,
     /// `None` when it has ended.
     input: Option<Input>,
     answers: Answers,
@@ -334,10 +336,10 @@ impl Handler {
         let words = &args.handler;
         let (input, stdin) = Input::new()?;
         let mut command = Command::new(&words[0]);
-        command.args(&words[1..]).stdin(stdin).stdout(Stdio::piped()).kill_on_drop(true);
-        let started = command.spawn();
+        command.args(&words[1..]).stdin(stdin).stdout(Stdio::piped());
+        let started = Guarded::spawn(&mut command);
         let mut process = started.map_err(|error| cannot_start(words, error))?;
-        let answers = Answers::of(&mut process, args.ack.as_deref());
+        let answers = Answers::of(&mut process.child, args.ack.as_deref());
         Ok(Handler { process, input: Some(input), answers })
     }
 
@@ -372,7 +374,7 @@ impl Handler {
                     take(batch, worker, backlog, pace.next(Instant::now()).min(in_flight - unanswered))?;
                 }
                 () = backlog.due(), if wants_more => {}
-                answer = self.answers.next(&mut self.process) => match answer? {
+                answer = self.answers.next(&mut self.process.child) => match answer? {
                     true if input.has_unread(unanswered) => return Err(surplus_line().into()),
                     true => {
                         backlog.acknowledge(worker)?;
@@ -400,7 +402,7 @@ impl Handler {
         self.take_back(backlog);
         let status = loop {
             tokio::select! {
-                status = self.process.wait() => break status?,
+                status = self.process.child.wait() => break status?,
                 () = is_read(&mut self.input) => self.input = None,
                 () = signals.next() => return Ok(End::Interrupted),
             }
@@ -428,7 +430,7 @@ impl Handler {
         while backlog.unanswered() > 0 {
             tokio::select! {
                 () = is_read(&mut self.input) => self.input = None,
-                answer = self.answers.next(&mut self.process) => match answer {
+                answer = self.answers.next(&mut self.process.child) => match answer {
                     Ok(true) if backlog.acknowledge(worker).is_ok() => {}
                     _ => return false,
                 },
@@ -442,7 +444,7 @@ impl Handler {
     async fn end(&mut self, signals: &mut Signals) {
         self.input = None;
         tokio::select! {
-            ended = tokio::time::timeout(END_TIMEOUT, self.answers.until_exit(&mut self.process)) => match ended {
+            ended = tokio::time::timeout(END_TIMEOUT, self.answers.until_exit(&mut self.process.child)) => match ended {
                 Ok(Ok(status)) if status.code().is_some_and(|code| code != 0) => tell(&failed_after_answer(status)),
                 _ => {}
             },

@@ -15,9 +15,10 @@ use std::time::Duration;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 use tokio::io::AsyncWriteExt;
-use tokio::process::{Child, ChildStdin, Command};
+use tokio::process::{ChildStdin, Command};
 
 use super::answers::Answers;
+use super::guarded::Guarded;
 use super::input::{PIPE_BYTES, watched};
 use super::{END_TIMEOUT, cannot_start};
 use crate::exit::Failure;
@@ -41,7 +42,7 @@ pub(super) enum Reply {
 
 /// One run of the program.
 pub(super) struct LineHandler {
-    process: Child,
+    process: Guarded,
     /// `None` when it is closed.
     input: Option<ChildStdin>,
     answers: Answers,
@@ -52,17 +53,17 @@ pub(super) struct LineHandler {
 impl LineHandler {
     pub(super) fn start(words: &[String], ack: Option<&str>) -> Result<LineHandler, Failure> {
         let mut command = Command::new(&words[0]);
-        command.args(&words[1..]).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
-        let mut process = command.spawn().map_err(|error| cannot_start(words, error))?;
-        let input = process.stdin.take().expect("it is piped");
-        let answers = Answers::of(&mut process, ack);
+        command.args(&words[1..]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut process = Guarded::spawn(&mut command).map_err(|error| cannot_start(words, error))?;
+        let input = process.child.stdin.take().expect("it is piped");
+        let answers = Answers::of(&mut process.child, ack);
         rustix::pipe::fcntl_setpipe_size(&input, PIPE_BYTES).map_err(|error| cannot_start(words, error))?;
         Ok(LineHandler { process, input: Some(input), answers, answered: 0 })
     }
 
     pub(super) async fn ask(&mut self, line: &[u8]) -> io::Result<Reply> {
         let LineHandler { process, input: Some(input), answers, .. } = self else {
-            return Ok(Reply::Ended { status: self.process.wait().await?, has_read: false });
+            return Ok(Reply::Ended { status: self.process.child.wait().await?, has_read: false });
         };
         let (head, rest) = line.split_at(line.len().min(PIPE_BYTES));
         if answers.take_written().await? {
@@ -82,7 +83,7 @@ impl LineHandler {
             return Ok(Reply::Surplus);
         }
         // A handler may write while it reads, and may end without reading all.
-        let is_answered = tokio::join!(input.write_all(rest), answers.next(process)).1?;
+        let is_answered = tokio::join!(input.write_all(rest), answers.next(&mut process.child)).1?;
         let has_read = is_given && (!rest.is_empty() || rustix::io::ioctl_fionread(input)? < head.len() as u64);
         if is_answered {
             return Ok(if answers.allows_logs() && !has_read { Reply::Surplus } else { Reply::Answer });
@@ -97,7 +98,7 @@ impl LineHandler {
     /// Ends its input, and waits until it has ended.
     pub(super) async fn end(&mut self) -> Option<ExitStatus> {
         self.input = None;
-        tokio::time::timeout(END_TIMEOUT, self.answers.until_exit(&mut self.process)).await.ok()?.ok()
+        tokio::time::timeout(END_TIMEOUT, self.answers.until_exit(&mut self.process.child)).await.ok()?.ok()
     }
 }
 

@@ -1,0 +1,98 @@
+//! A handler's process, which does not outlive this command.
+//!
+//! A small shell, the guard, waits for the end of a pipe from this command. The pipe ends when the handler is cancelled, or
+//! when the command dies of any cause. The kernel's parent-death signal would not reach the handler's children, and a
+//! signal to a process group would miss children that have their own group, such as those of `timeout`.
+//!
+//! Holds: a handler that is still running ends with its descendants, and with the process groups that any of them leads. A
+//! handler that has exited by itself may leave background processes running.
+
+use std::io::{self, Write};
+use std::os::unix::process::CommandExt;
+use std::process::Stdio;
+use std::sync::Once;
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::process::{Child, Command};
+
+use crate::output::tell;
+
+/// A process is stopped before its children are listed, so that it cannot start more.
+const GUARD_SCRIPT: &str = r#"trap '' HUP INT TERM
+end() {
+    kill -s STOP "$1"
+    for list in /proc/"$1"/task/*/children; do
+        children=
+        read -r children < "$list"
+        for child in $children; do end "$child"; done
+    done
+    kill -s KILL -- "-$1" "$1"
+}
+read -r handler || exit
+read -r nothing
+end "$handler""#;
+
+/// A handler's process. Dropping it kills the handler.
+pub(super) struct Guarded {
+    pub(super) child: Child,
+    guard: Option<Guard>,
+}
+
+impl Guarded {
+    pub(super) fn spawn(command: &mut Command) -> io::Result<Guarded> {
+        let mut guard = Guard::start();
+        let child = command.kill_on_drop(true).spawn()?;
+        if let Some((input, id)) = guard.as_mut().and_then(|guard| guard.0.stdin.as_mut()).zip(child.id()) {
+            // It fails only if a supervisor has just signalled all processes of this command.
+            let _ = input.write_all(format!("{id}\n").as_bytes());
+        }
+        Ok(Guarded { child, guard })
+    }
+
+    /// Kills the handler and what it has started. The handler must be running or have just ended, since ids are reused.
+    pub(super) fn kill_all(&mut self) {
+        if let Some(mut guard) = self.guard.take() {
+            // This closes the guard's input. It blocks for a few signals, so that no retry can start before them.
+            let _ = guard.0.wait();
+        }
+    }
+}
+
+impl Drop for Guarded {
+    fn drop(&mut self) {
+        // A process that has ended by itself has no id.
+        if let Some(id) = self.child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            self.kill_all();
+            // There may be no guard.
+            let _ = kill_process_group(id, Signal::KILL);
+        }
+    }
+}
+
+/// Dropping it leaves the handler's processes alone.
+struct Guard(std::process::Child);
+
+impl Guard {
+    fn start() -> Option<Guard> {
+        static WARNING: Once = Once::new();
+        let mut shell = std::process::Command::new("/bin/sh");
+        // In its own group, it survives a signal to the group of this command or of the handler.
+        shell.args(["-c", GUARD_SCRIPT]).env_clear().process_group(0);
+        let started = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        if let Err(error) = &started {
+            WARNING.call_once(|| {
+                tell(&format!(
+                    "warning: cannot start /bin/sh ({error}), so jobs keep running if this command is killed"
+                ));
+            });
+        }
+        started.ok().map(Guard)
+    }
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
