@@ -60,7 +60,6 @@ async fn failures_dead_letters_and_expired_records_are_shown_and_counted() {
     assert!(mended.last_success_ms > 0 && mended.last_error.contains("503"), "{mended:?}");
 
     status.store(422, Ordering::SeqCst);
-    // Each may be a batch of its own, and a trigger gives up only three in a row.
     put(&client, &orders, 2).await;
     becomes(&client, "mail", ReaderState::DeadLetters, |health| health.records_dead == 2).await;
     client.dead_letters(&dead).put_back(Some(&again)).await.unwrap();

@@ -1,11 +1,12 @@
 //! Triggers whose receivers crash, hang, break down and want keys: only a record that is at fault becomes a dead letter.
 
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use serde_json::Value;
+use serde_json::{Value, json};
 use thalweg_client::triggers::{TriggerSettings, UpdateTriggerRequest};
 use thalweg_client::{Client, GroupStart, Record, StreamName};
 use thalweg_test_cluster::{TestCluster, eventually};
@@ -16,6 +17,8 @@ use crate::triggers::{PATIENCE, SECRET, all_done, cluster, letters, serve};
 struct Receiver {
     is_broken: bool,
     is_hanging: bool,
+    /// The number of records in each call.
+    sizes: Vec<usize>,
     taken: Vec<String>,
     headers: HeaderMap,
     largest_body: usize,
@@ -26,6 +29,23 @@ async fn hook(State(receiver): State<Arc<Mutex<Receiver>>>, headers: HeaderMap, 
     let call: Value = serde_json::from_str(&body).unwrap();
     let records =
         Vec::from_iter(call["records"].as_array().unwrap().iter().map(|record| record["data"].as_str().unwrap()));
+    receiver.lock().unwrap().sizes.push(records.len());
+    if records.contains(&"invalid") {
+        // After a failure that is this slow, a trigger sends no probes.
+        tokio::time::sleep(Duration::from_millis(150)).await;
+        return (StatusCode::UNPROCESSABLE_ENTITY, String::new());
+    }
+    if let Some(index) = records.iter().position(|data| *data == "misspelled") {
+        let failures = json!([{"ItemIdentifier": call["records"][index]["id"]}]);
+        return (StatusCode::OK, format!(r#"{{"Ok":false,"BatchItemFailures":{failures}}}"#));
+    }
+    if records.contains(&"spoils") {
+        let all = call["records"].as_array().unwrap().iter().map(|record| json!({"itemIdentifier": record["id"]}));
+        return (StatusCode::OK, json!({"batchItemFailures": Vec::from_iter(all)}).to_string());
+    }
+    if records.contains(&"slow") {
+        tokio::time::sleep(Duration::from_millis(45 * records.len() as u64)).await;
+    }
     if records.contains(&"crash") {
         std::panic::resume_unwind(Box::new("cut off"));
     }
@@ -91,8 +111,32 @@ impl Scene {
     }
 }
 
-fn halving() -> TriggerSettings {
-    TriggerSettings { halve: true, ..Default::default() }
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receiver_that_is_too_slow_for_a_full_batch_gets_smaller_ones_and_causes_no_dead_letters() {
+    let scene = Scene::start(TriggerSettings { timeout_ms: Some(3_000), ..Default::default() }).await;
+    scene.put("a", &["slow"; 150]).await;
+    assert_eq!(scene.dead_records().await.len(), 0);
+    let sizes = scene.receiver().sizes.clone();
+    assert!(sizes[0] == 100 && sizes[1..].iter().all(|size| *size <= 25), "{sizes:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_bad_record_of_a_batch_is_a_dead_letter_however_the_receiver_reports_it() {
+    let scene = Scene::start(TriggerSettings::default()).await;
+    let bad = ["misspelled", "poison", "spoils"];
+    for (index, data) in bad.into_iter().enumerate() {
+        scene.put("a", &["1", "2", data, "3"]).await;
+        assert_eq!(scene.dead_records().await, bad[..=index]);
+    }
+    assert_eq!(scene.receiver().taken.concat(), "123123123");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_records_in_a_row_are_no_outage() {
+    let scene = Scene::start(TriggerSettings { batch_size: Some(1), ..Default::default() }).await;
+    scene.put("a", &[&["invalid"; 5][..], &["good"]].concat()).await;
+    assert_eq!(scene.dead_records().await, ["invalid"; 5]);
+    assert_eq!(scene.receiver().sizes, [1; 6]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -105,10 +149,10 @@ async fn a_record_at_which_the_receiver_drops_the_connection_is_singled_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_costs_three_dead_letters_which_go_back_to_this_trigger_alone() {
-    let scene = Scene::start(halving()).await;
+    let scene = Scene::start(TriggerSettings::default()).await;
     scene.receiver().is_broken = true;
     scene.put("a", &["1", "poison", "3", "4", "5", "6"]).await;
-    scene.reports("3 batches in a row").await;
+    scene.reports("3 records in a row").await;
     scene.receiver().is_broken = false;
     assert_eq!(scene.dead_records().await, ["1", "poison", "3"]);
 
@@ -120,7 +164,7 @@ async fn an_outage_costs_three_dead_letters_which_go_back_to_this_trigger_alone(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_bad_records_in_a_row_do_not_hold_the_good_one_behind_them() {
-    let scene = Scene::start(halving()).await;
+    let scene = Scene::start(TriggerSettings::default()).await;
     scene.put("a", &[&["poison"; 7][..], &["good"]].concat()).await;
     assert_eq!(scene.dead_records().await, ["poison"; 7]);
 }
@@ -142,7 +186,7 @@ async fn a_change_waits_only_in_the_shard_whose_call_hangs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_webhook_gets_its_header_and_two_signatures_and_nothing_shows_them() {
-    let scene = Scene::start(halving()).await;
+    let scene = Scene::start(TriggerSettings::default()).await;
     let triggers = scene.client.triggers();
     let change = UpdateTriggerRequest {
         name: "mail".to_owned(),

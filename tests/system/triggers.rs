@@ -153,7 +153,6 @@ async fn each_record_is_taken_or_dead_while_nodes_die_and_the_receiver_fails() {
         lanes: Some(3),
         dead_letters: dead.to_string(),
         retries: Some(1),
-        halve: true,
         ..TriggerSettings::default()
     };
     client.triggers().create("mail", &orders, settings, SECRET, GroupStart::TrimHorizon).await.unwrap();
@@ -228,7 +227,6 @@ async fn a_function_that_is_down_loses_nothing_and_only_its_failing_records_are_
         filters: vec![r#"{"data":{"number":[{"numeric":["<",6]}]}}"#.to_owned()],
         dead_letters: dead.to_string(),
         retries: Some(0),
-        halve: true,
         ..TriggerSettings::default()
     };
     let records = (0..8).map(|number| Record::new("k", json!({"number": number}).to_string()));

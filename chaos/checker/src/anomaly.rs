@@ -50,7 +50,7 @@ pub enum AnomalyKind {
     Retention,
     /// A queue repeats the receive count of a record, or its counts differ from what it has.
     Miscounted,
-    /// A good record became a dead letter although its receiver was known to fail for all.
+    /// A record became a dead letter although it was never called alone, or its receiver was known to fail for all.
     Blamed,
 }
 

@@ -6,7 +6,7 @@ use crate::anomaly::{AnomalyKind, Figures, Findings, Report};
 use crate::contents::{Contents, RecordPlace};
 use crate::history::{Hash, History};
 
-/// How many batches a node may give up before it recognises an outage.
+/// How many records a node may give up before it recognises an outage.
 const GIVEN_UP_MAX: usize = 3;
 
 /// A record in a call or in a dead letter.
@@ -54,7 +54,18 @@ pub fn check_calls(history: &History, calls: &[Call], letters: &[CalledRecord]) 
     contents.find_lost(|place| done.contains(place), detail, &mut findings);
     let dead = letters.iter().map(|letter| letter.place).filter(|place| !contents.has_expired(*place));
     find_blamed(calls, dead.collect(), &mut findings);
+    find_bystanders(calls, letters, &mut findings);
     findings.report(Figures { records_read: done.len() as u64, ..Figures::default() })
+}
+
+/// Finds dead letters that were never the only record of a call.
+fn find_bystanders(calls: &[Call], letters: &[CalledRecord], findings: &mut Findings) {
+    let alone: BTreeSet<RecordPlace> =
+        calls.iter().filter(|call| call.records.len() == 1).map(|call| call.records[0].place).collect();
+    for CalledRecord { place, .. } in letters.iter().filter(|letter| !alone.contains(&letter.place)) {
+        findings
+            .add(AnomalyKind::Blamed, place.0, Some(place.1), || "the dead letter was never called alone".to_owned());
+    }
 }
 
 /// Finds dead letters that were made after an outage had to be recognised. The last call of a record has given it up.
@@ -100,7 +111,7 @@ mod tests {
     #[test]
     fn repeats_other_keys_and_dead_letters_are_no_anomaly() {
         assert_eq!(kinds(&[(&[2], 1), (&[1, 3], 1), (&[3], 1), (&[1, 2], 0)], &[], 0), []);
-        assert_eq!(kinds(&[(&[1, 2, 3], 2)], &[record(3)], 0), []);
+        assert_eq!(kinds(&[(&[1, 2, 3], 2), (&[3], 0)], &[record(3)], 0), []);
     }
 
     #[test]
@@ -109,8 +120,9 @@ mod tests {
         assert_eq!(kinds(&[(&[1, 2, 3], 2)], &[], 0), [AnomalyKind::Lost]);
         assert_eq!(kinds(&[(&[3], 0), (&[1, 2, 3], 3)], &[], 0), [AnomalyKind::Reordered]);
         assert_eq!(kinds(&[(&[1, 2, 3, 4], 4)], &[], 0), [AnomalyKind::Phantom]);
+        assert_eq!(kinds(&[(&[1, 2, 3], 2)], &[record(3)], 0), [AnomalyKind::Blamed]);
         let changed = CalledRecord { hash: Hash(9), ..record(3) };
-        assert_eq!(kinds(&[(&[1, 2, 3], 2)], &[changed], 0), [AnomalyKind::Changed]);
+        assert_eq!(kinds(&[(&[1, 2, 3], 2), (&[3], 0)], &[changed], 0), [AnomalyKind::Changed]);
     }
 
     #[test]

@@ -153,11 +153,14 @@ impl Receiver {
             (Some(4), _) if records.len() > 2 * self.plan.batch_size as usize => {
                 ("too large", 0, Answer::TooLarge("too large".to_owned()), usual_ms)
             }
-            (Some(2), _) => ("hung", 0, Answer::Failed("no answer".to_owned()), random.random_range(0..HANG_MS_MAX)),
+            (Some(2), _) => ("hung", 0, Answer::TimedOut("no answer".to_owned()), random.random_range(0..HANG_MS_MAX)),
             (Some(3), _) => ("failed in part", some, Answer::FailedAt(some, "named".to_owned()), usual_ms),
             (None, None) => ("taken", all, Answer::Done, usual_ms),
             (None, Some(at)) if records[at].hash.0 >> 63 == 0 => {
                 ("failed in part", at, Answer::FailedAt(at, "poison".to_owned()), usual_ms)
+            }
+            (None, Some(at)) if records[at].hash.0 >> 62 == 2 => {
+                ("failed", 0, Answer::Invalid("poison".to_owned()), usual_ms)
             }
             _ => ("failed", 0, Answer::Failed("refused".to_owned()), usual_ms),
         };

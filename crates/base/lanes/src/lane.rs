@@ -1,14 +1,15 @@
 //! One lane: records that are finished one after the other, with their batches, failures and pauses.
 //!
 //! Holds: the open tasks cover the first records of the lane, without a gap. After a failure, the records that were
-//! out keep their batches, and these go out one at a time, so that the next failure belongs to one batch.
+//! out keep their batches, and these go out one at a time, so that the next failure belongs to one batch. That batch
+//! is halved until the failure belongs to one record.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Answer, Cause, GivenUp, Rules, Work};
+use crate::{Answer, Blame, Cause, GivenUp, Rules, Work};
 
 /// Most probes after one attempt of the first batch.
 const PROBES_MAX: u32 = 16;
@@ -173,9 +174,9 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
         self.entries.get(self.entries.partition_point(|entry| entry.number < self.probes.next))
     }
 
-    /// Goes on where the last probes ended, after a batch of `count` records has failed.
-    fn begin_probes(&mut self, count: usize) {
-        let first = self.entries[0].number + u64::from(count == 1);
+    /// Continues where the last probes ended, after the first record has failed alone.
+    fn begin_probes(&mut self) {
+        let first = self.entries[0].number + 1;
         self.probes.left = self.handler_pause.failures.saturating_pow(2).min(PROBES_MAX);
         if self.probes.next < first || self.next_probe().is_none() {
             self.probes.next = first;
@@ -195,13 +196,20 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
         self.probes = Probes { next, ..Probes::default() };
         match answer {
             Answer::Done => self.handler_pause = Pause::default(),
-            Answer::Later { pause, .. } => self.handler_pause.begin(*pause, rules, now),
-            Answer::Doubtful { probes: true, .. } => {
+            Answer::Later { pause, .. } | Answer::ProxyTimedOut { pause, .. } => {
+                self.handler_pause.begin(*pause, rules, now)
+            }
+            Answer::Doubtful { probes: true, .. } | Answer::Invalid(_) => {
                 self.probes = Probes { next: next + 1, left: left - 1, is_out: false }
             }
             _ => self.probes.next += 1,
         }
         self.end_probes_at_last_record();
+    }
+
+    /// The number of records in the oldest open task.
+    pub(crate) fn open_batch_records(&self) -> Option<usize> {
+        self.open.front().copied()
     }
 
     /// The bytes of the oldest open task, if it has several records.
@@ -234,7 +242,7 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
             self.finish_probe(&answer, rules, now);
         }
         let Some(&count) = self.open.front() else { return Vec::new() };
-        let (was_alone, were_letters) = (self.open.len() == 1, self.gives_up());
+        let (was_only_task, were_letters) = (self.open.len() == 1, self.gives_up());
         if answer == Answer::Done {
             *(if were_letters { &mut self.letters_pause } else { &mut self.handler_pause }) = Pause::default();
             self.open.pop_front();
@@ -242,52 +250,77 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
             return self.entries.drain(..count).collect();
         }
         self.repeat_open_tasks();
+        if were_letters {
+            self.letters_pause.begin(Duration::ZERO, rules, now);
+            return Vec::new();
+        }
+        if let Answer::FailedAt(index, reason) = &answer {
+            let done = self.finish_first(*index, count);
+            self.note_reason(1, reason);
+            self.fail_named(was_only_task && count == 1, rules, now);
+            return done;
+        }
+        self.note_reason(count, answer.reason());
         match answer {
-            Answer::Done => {}
-            _ if were_letters => self.letters_pause.begin(Duration::ZERO, rules, now),
-            Answer::Later { reason, pause } => {
-                self.note_reason(count, reason);
-                self.handler_pause.begin(pause, rules, now);
-            }
-            Answer::Doubtful { reason, probes } => {
-                self.note_reason(count, reason);
-                self.handler_pause.begin(Duration::ZERO, rules, now);
-                if probes {
-                    self.begin_probes(count);
-                }
+            Answer::Later { pause, .. } | Answer::ProxyTimedOut { pause, .. } => {
+                self.handler_pause.begin(pause, rules, now)
             }
             // A connection also breaks when the handler restarts, or closes it as idle.
-            Answer::Dropped(reason) if !self.entries[0].was_dropped => {
-                self.note_reason(count, reason);
+            Answer::Dropped(_) if !self.entries[0].was_dropped => {
                 self.entries.range_mut(..count).for_each(|entry| entry.was_dropped = true);
                 self.handler_pause.begin(Duration::ZERO, rules, now);
             }
             // With other batches out, the handler may have failed at one of those.
-            Answer::Failed(reason) if !was_alone => self.note_reason(count, reason),
-            Answer::Failed(reason) if rules.halves && count > 1 => self.halve(count, reason),
-            Answer::TooLarge(reason) | Answer::Dropped(reason) if count > 1 => self.halve(count, reason),
-            Answer::Failed(reason) | Answer::TooLarge(reason) | Answer::Dropped(reason) => {
-                self.fail(count, reason, rules, now)
+            _ if !was_only_task => {}
+            Answer::Failed(_) | Answer::TimedOut(_) | Answer::Invalid(_) if rules.blame == Blame::Batch => {
+                self.fail(count, rules, now)
             }
-            Answer::FailedAt(index, reason) => {
-                let index = index.min(count - 1);
-                self.waiting_bytes -= self.bytes_of(0..index);
-                let done = self.entries.drain(..index).collect();
-                if index > 0 {
-                    self.handler_pause = Pause::default();
-                }
-                self.fail(1, reason, rules, now);
-                return done;
-            }
-            Answer::Refused(reason) => {
-                self.note_reason(count, reason);
-                for entry in self.entries.range_mut(..count) {
-                    (entry.attempts, entry.given_up) = (entry.attempts.saturating_add(1), Some(Cause::Refused));
-                }
-                self.handler_pause = Pause::default();
-            }
+            _ if count > 1 => self.entries[count / 2 - 1].ends_batch = true,
+            answer => self.fail_alone(&answer, rules, now),
         }
         Vec::new()
+    }
+
+    /// Removes the records before `index` in a batch of `count` records, of which at least one has failed.
+    fn finish_first(&mut self, index: usize, count: usize) -> Vec<Entry<S, R>> {
+        let index = index.min(count - 1);
+        self.waiting_bytes -= self.bytes_of(0..index);
+        if index > 0 {
+            self.handler_pause = Pause::default();
+        }
+        self.entries.drain(..index).collect()
+    }
+
+    /// Handles the failure of the first record, which the handler has named. A handler whose bulk write fails or whose time
+    /// runs out names good records too, so such a failure uses up a retry, but never the last attempt.
+    fn fail_named(&mut self, was_alone: bool, rules: &Rules, now: Duration) {
+        let first = &mut self.entries[0];
+        if rules.blame == Blame::Alone && !was_alone {
+            first.ends_batch = true;
+            if rules.retries.is_some_and(|retries| first.attempts >= retries) {
+                return;
+            }
+        }
+        self.fail(1, rules, now);
+    }
+
+    /// Handles the failure of the first record, which was the only one that the handler had.
+    fn fail_alone(&mut self, answer: &Answer, rules: &Rules, now: Duration) {
+        match answer {
+            Answer::Doubtful { probes, .. } => {
+                self.handler_pause.begin(Duration::ZERO, rules, now);
+                if *probes {
+                    self.begin_probes();
+                }
+            }
+            Answer::Refused(_) => {
+                let first = &mut self.entries[0];
+                first.attempts = first.attempts.saturating_add(1);
+                first.given_up = Some(Cause::Refused);
+                self.handler_pause = Pause::default();
+            }
+            _ => self.fail(1, rules, now),
+        }
     }
 
     fn repeat_open_tasks(&mut self) {
@@ -298,19 +331,13 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
         }
     }
 
-    fn halve(&mut self, count: usize, reason: String) {
-        self.note_reason(count, reason);
-        self.entries[count / 2 - 1].ends_batch = true;
-    }
-
-    fn note_reason(&mut self, count: usize, reason: String) {
+    fn note_reason(&mut self, count: usize, reason: &str) {
         let reason: Arc<str> = reason.into();
         self.entries.range_mut(..count).for_each(|entry| entry.reason = Some(reason.clone()));
     }
 
     /// Counts a failure against the first records.
-    fn fail(&mut self, count: usize, reason: String, rules: &Rules, now: Duration) {
-        self.note_reason(count, reason);
+    fn fail(&mut self, count: usize, rules: &Rules, now: Duration) {
         for entry in self.entries.range_mut(..count) {
             entry.attempts = entry.attempts.saturating_add(1);
             if rules.retries.is_some_and(|retries| entry.attempts > retries) {

@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 use std::time::Duration;
 
+use crate::batch_limit::BatchLimit;
 use crate::lane::{Entry, Lane};
 use crate::positions::Positions;
-use crate::{Answer, Finished, Incoming, Rules, Task};
+use crate::{Answer, Blame, Finished, Incoming, Rules, Task};
 
 /// How long batches stay smaller after one was too large. The limit of the handler may be raised meanwhile.
 const LOWERED_FOR: Duration = Duration::from_secs(600);
@@ -19,6 +20,8 @@ pub struct Lanes<K, S, P, R> {
     rules: Rules,
     /// While [`Rules::batch_bytes`] is lowered: its own value, and when that holds again.
     lowered: Option<(usize, Duration)>,
+    /// Sets [`Rules::batch_records`].
+    batch_limit: BatchLimit,
     lanes: HashMap<K, Lane<S, R>>,
     /// The lanes that can start a task, by its time and the number of its first record.
     schedule: BTreeMap<(Duration, u64), K>,
@@ -32,7 +35,8 @@ impl<K: Clone + Eq + Hash, S: Clone + Ord, P: Clone, R: Clone> Lanes<K, S, P, R>
     /// Without records.
     pub fn new(rules: Rules) -> Self {
         let (lanes, schedule, positions) = (HashMap::new(), BTreeMap::new(), Positions::new());
-        Lanes { rules, lowered: None, lanes, schedule, positions, next_number: 0, records: 0, bytes: 0 }
+        let batch_limit = BatchLimit::new(rules.batch_records);
+        Lanes { rules, lowered: None, batch_limit, lanes, schedule, positions, next_number: 0, records: 0, bytes: 0 }
     }
 
     /// Adds the next record of a source.
@@ -72,6 +76,16 @@ impl<K: Clone + Eq + Hash, S: Clone + Ord, P: Clone, R: Clone> Lanes<K, S, P, R>
     /// When [`Lanes::start`] has a task if nothing is added or finished until then.
     pub fn due_at(&self) -> Option<Duration> {
         self.schedule.first_key_value().map(|((at, _), _)| *at)
+    }
+
+    /// Adapts the size of batches to how long the handler `took` for the oldest open task of a lane. Call it before
+    /// [`Lanes::finish`].
+    pub fn note_duration(&mut self, key: &K, answer: &Answer, took: Duration, now: Duration) {
+        if self.rules.blame == Blame::Alone
+            && let Some(count) = self.lanes.get(key).and_then(Lane::open_batch_records)
+        {
+            self.rules.batch_records = self.batch_limit.after_call(count, answer, took, now);
+        }
     }
 
     /// Ends the oldest open task of a lane. Any answer but [`Answer::Done`] also ends the lane's other open tasks, whose

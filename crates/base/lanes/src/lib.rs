@@ -12,10 +12,11 @@
 //!
 //! Holds: the records of a lane are first handed out in order, and none is finished before an earlier one of its lane. A
 //! position never passes a record that is neither done nor written as a dead letter. Memory is proportional to the
-//! unfinished records.
+//! unfinished records. Only a record that has failed alone is given up for a failure, unless [`Blame`] says otherwise.
 //!
-//! Read in this order: [`rules`], [`task`], [`lane`], [`positions`], [`lanes`].
+//! Read in this order: [`rules`], [`task`], [`lane`], [`batch_limit`], [`positions`], [`lanes`].
 
+mod batch_limit;
 mod lane;
 mod lanes;
 mod positions;
@@ -23,5 +24,5 @@ mod rules;
 mod task;
 
 pub use lanes::Lanes;
-pub use rules::Rules;
+pub use rules::{Blame, Rules};
 pub use task::{Answer, Cause, Finished, GivenUp, Incoming, Task, Work};

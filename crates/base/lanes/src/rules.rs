@@ -20,12 +20,24 @@ pub struct Rules {
     pub retries: Option<u32>,
     /// The age at which a record is given up; `None` for no limit.
     pub age_max: Option<Duration>,
-    /// Whether a failing batch is halved until the failing record is alone. Halving uses up no retry.
-    pub halves: bool,
+    /// Which failures can make a record a dead letter.
+    pub blame: Blame,
     /// The pause after the first failure. It doubles with each further one.
     pub pause_min: Duration,
     /// The longest pause, unless the handler asks for a longer one.
     pub pause_max: Duration,
+}
+
+/// Which failures can make a record a dead letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blame {
+    /// Only a failure while the handler has no other record of the lane. A failing batch is halved, which uses up no
+    /// retry, and batches shrink after a timeout.
+    Alone,
+    /// Also a failure for which the handler names the record, as in AWS Lambda with `BisectBatchOnFunctionError`.
+    Named,
+    /// Also the failure of a whole batch, as in AWS Lambda by default.
+    Batch,
 }
 
 impl Default for Rules {
@@ -37,7 +49,7 @@ impl Default for Rules {
             pipeline: 1,
             retries: None,
             age_max: None,
-            halves: false,
+            blame: Blame::Alone,
             pause_min: Duration::from_millis(500),
             pause_max: Duration::from_secs(30),
         }

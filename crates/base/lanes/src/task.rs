@@ -73,7 +73,7 @@ pub enum Cause {
     TooOld,
 }
 
-/// How a task ended.
+/// How a task ended. Whatever the failure is, [`Blame`](crate::Blame) decides whether it counts against a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// All records are done.
@@ -85,7 +85,15 @@ pub enum Answer {
         /// The shortest pause.
         pause: Duration,
     },
-    /// The batch has failed, but so have all others lately. It comes again, and no retry is used up.
+    /// A proxy has stopped waiting for the handler, which is either down or slow. This is [`Answer::Later`], but batches
+    /// also shrink.
+    ProxyTimedOut {
+        /// The proxy's response.
+        reason: String,
+        /// The shortest pause.
+        pause: Duration,
+    },
+    /// The batch has failed, but so have all others lately. Not even a single record uses up a retry.
     Doubtful {
         /// The failure.
         reason: String,
@@ -93,17 +101,19 @@ pub enum Answer {
         /// that, and come again in their order. Needs a [pipeline](crate::Rules::pipeline) of one.
         probes: bool,
     },
-    /// The handler went away without an answer. The first time, the batch only comes again. Then it is halved, and a single
-    /// record has failed.
+    /// The handler went away without an answer. The first time, the batch only comes again. After that, it has failed.
     Dropped(String),
-    /// The batch is too large for the handler. It is halved, later ones are smaller, and no retry is used up. A single record
-    /// has failed.
+    /// The batch has failed because it is too large for the handler. Later batches have fewer bytes.
     TooLarge(String),
-    /// The batch has failed, and it is unknown at which record.
+    /// The batch has failed because the handler took too long. Later batches have fewer records.
+    TimedOut(String),
+    /// The batch has failed because the handler, which is working, considers one of its records invalid.
+    Invalid(String),
+    /// The batch has failed for an unknown cause.
     Failed(String),
-    /// The record at this index has failed, and those before it are done. Only that record uses up a retry.
+    /// The record at this index has failed, and those before it are done.
     FailedAt(usize, String),
-    /// All records become dead letters without a retry.
+    /// The batch has failed, and a retry of the record that caused this cannot succeed.
     Refused(String),
 }
 
@@ -116,6 +126,9 @@ impl Answer {
             | Answer::Doubtful { reason, .. }
             | Answer::Dropped(reason)
             | Answer::TooLarge(reason)
+            | Answer::ProxyTimedOut { reason, .. }
+            | Answer::TimedOut(reason)
+            | Answer::Invalid(reason)
             | Answer::Failed(reason)
             | Answer::FailedAt(_, reason)
             | Answer::Refused(reason) => reason,

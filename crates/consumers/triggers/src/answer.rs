@@ -17,6 +17,7 @@ use thalweg_lanes::Answer;
 
 use crate::definition::Protocol;
 use crate::event::record_id;
+use crate::misspelled;
 
 /// Most bytes of a response that are read. Enough to name each record of the largest batch.
 pub(crate) const BODY_BYTES_MAX: usize = 1024 * 1024;
@@ -44,10 +45,16 @@ pub(crate) fn meaning_of_call(protocol: Protocol, result: &Result<Reply, NoReply
         (Meaning::Done, Ok(reply)) => meaning_of_body(protocol, reply, records),
         (Meaning::TooLarge, _) => Answer::TooLarge(reason()),
         (Meaning::Record, Err(NoReply::Dropped(_))) => Answer::Dropped(reason()),
+        (Meaning::Record, Err(NoReply::TimedOut(_))) => Answer::TimedOut(reason()),
+        // Not 400, which many receivers also return for every call while they have the wrong secret.
+        (Meaning::Record, Ok(reply)) if reply.status == 422 => Answer::Invalid(reason()),
         (Meaning::Record, Ok(reply)) if is_from_proxy(reply) => {
             Answer::Later { reason: reason(), pause: reply.retry_after() }
         }
         (Meaning::Record, _) => Answer::Failed(reason()),
+        (Meaning::Destination, Ok(reply)) if matches!(reply.status, 408 | 504 | 524) => {
+            Answer::ProxyTimedOut { reason: reason(), pause: reply.retry_after() }
+        }
         (Meaning::Destination, Ok(reply)) => Answer::Later { reason: reason(), pause: reply.retry_after() },
         (_, Err(_)) => Answer::Later { reason: reason(), pause: Duration::ZERO },
     }
@@ -65,29 +72,34 @@ fn meaning_of_body(protocol: Protocol, reply: &Reply, records: &[&UserRecord]) -
         ));
     }
     if protocol == Protocol::Function && emulator::has_failed(reply) {
-        return Answer::Failed(format!("the function failed: {}", reply.shown()));
+        return function_failure(&reply.shown());
     }
     meaning_of_items(reply, records)
 }
 
+fn function_failure(error: &str) -> Answer {
+    let reason = format!("the function failed: {error}");
+    // Lambda, its emulator and the nodes all use these words.
+    if error.contains("Task timed out after") { Answer::TimedOut(reason) } else { Answer::Failed(reason) }
+}
+
 fn meaning_of_items(reply: &Reply, records: &[&UserRecord]) -> Answer {
-    let items = serde_json::from_slice::<Body<'_>>(&reply.body)
+    let body = reply.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&reply.body[..]);
+    let items = serde_json::from_slice::<Body<'_>>(body)
         .ok()
-        .filter(|_| reply.body.trim_ascii_start().starts_with(b"{"));
-    let Some(items) = items.and_then(|body| body.batch_item_failures) else {
+        .filter(|_| body.trim_ascii_start().starts_with(b"{"))
+        .and_then(|body| body.batch_item_failures)
+        .map(|items| (items.as_written().len() <= BODY_BYTES_MAX).then(|| items.elements()).flatten());
+    let Some(items) = items.filter(|items| !items.as_ref().is_some_and(Vec::is_empty)) else {
         let form = r#"{"batchItemFailures":[{"itemIdentifier":"ID"}]}"#;
-        return match seems_to_name_failures(&reply.body) {
+        return match misspelled::reports_failures(body) {
             true => {
                 Answer::Failed(format!("the response reports failures, but not in the form {form}: {}", reply.shown()))
             }
             false => Answer::Done,
         };
     };
-    let first = match (items.as_written().len() <= BODY_BYTES_MAX).then(|| items.elements()).flatten() {
-        Some(items) if items.is_empty() => return Answer::Done,
-        items => items.and_then(|items| first_named(&items, records)),
-    };
-    match first {
+    match items.and_then(|items| first_named(&items, records)) {
         Some(index) => Answer::FailedAt(index, "the receiver listed the record in `batchItemFailures`".to_owned()),
         None => {
             Answer::Failed(format!("`batchItemFailures` lists an item that was not in the batch: {}", reply.shown()))
@@ -95,21 +107,11 @@ fn meaning_of_items(reply: &Reply, records: &[&UserRecord]) -> Answer {
     }
 }
 
-/// Whether an answer begins like a list of failures: in another spelling, or encoded twice.
-fn seems_to_name_failures(body: &[u8]) -> bool {
-    const WORDS: &[u8] = b"batchitemfailuresitemidentifier";
-    body.iter()
-        .filter(|byte| byte.is_ascii_alphabetic())
-        .map(u8::to_ascii_lowercase)
-        .take(WORDS.len())
-        .eq(WORDS.iter().copied())
-}
-
 /// What the outcome of an invocation means for its records.
 pub(crate) fn meaning_of_outcome(outcome: Outcome, records: &[&UserRecord]) -> Answer {
     match outcome {
         Outcome::Answer(body) => meaning_of_items(&Reply { body, ..Reply::default() }, records),
-        Outcome::Error(error) => Answer::Failed(format!("the function failed: {}", error_text(&error))),
+        Outcome::Error(error) => function_failure(&error_text(&error)),
         Outcome::NotStarted(reason) | Outcome::Lost(reason) => Answer::Later { reason, pause: Duration::ZERO },
     }
 }
@@ -137,6 +139,9 @@ mod tests {
             Answer::TooLarge(_) => "halved",
             Answer::Done => "done",
             Answer::Later { .. } => "later",
+            Answer::ProxyTimedOut { .. } => "later and smaller",
+            Answer::TimedOut(_) => "smaller",
+            Answer::Invalid(_) => "invalid",
             Answer::Failed(_) => "failed",
             Answer::FailedAt(1, _) => "from the second",
             other => panic!("{other:?}"),
@@ -153,6 +158,16 @@ mod tests {
             (r#"{"BatchItemFailures":[]}"#, "done"),
             (r#"{"BatchItemFailures":[{"ItemIdentifier":"SECOND"}]}"#, "failed"),
             (r#""{\"batch_item_failures\":[{\"item_identifier\":\"SECOND\"}]}""#, "failed"),
+            (r#"{"Ok":false,"BatchItemFailures":[{"ItemIdentifier":"SECOND"}]}"#, "failed"),
+            (r#"{"batchItemFailures":[],"batch_item_failures":["SECOND"]}"#, "failed"),
+            (r#"{"batchItemFailures":[],"batchItemFailures":[{"itemIdentifier":"SECOND"}]}"#, "failed"),
+            (r#"{"it's":"\"","result":{"batchItemFailures" : [{"itemIdentifier":"SECOND"}]}}"#, "failed"),
+            (r#"{"statusCode":200,"body":"{\"ok\":0,\"batchItemFailures\":[1]}"}"#, "failed"),
+            (r#"{"failures":[{"why":"no","itemIdentifier":"SECOND"}]}"#, "failed"),
+            ("{'ok': False, 'batchItemFailures': [{'itemIdentifier': 'SECOND'}]}", "failed"),
+            ("\u{feff}{\"batchItemFailures\":[{\"itemIdentifier\":\"SECOND\"}]}", "from the second"),
+            (r#"{"Ok":true,"BatchItemFailures":[ ],"done":[{"itemIdentifier":"SECOND"}]}"#, "done"),
+            (r#"{"log":"no batchItemFailures: fine","data":"{\"batchItemFailures\":[1]}"}"#, "done"),
             (r#"{"batchItemFailures":null}"#, "done"),
             (r#"{"batchItemFailures":[]}"#, "done"),
             (r#"{"batchItemFailures":[{"itemIdentifier":"THIRD"},{"itemIdentifier":"SECOND"}]}"#, "from the second"),
@@ -170,16 +185,17 @@ mod tests {
     fn only_failures_of_the_handler_use_up_a_retry() {
         for (status, body, of_webhook, of_function) in [
             (200, r#"{"errorMessage":"no","errorType":"ValueError"}"#, "done", "failed"),
-            (200, "Task timed out after 3.00 seconds", "done", "failed"),
+            (200, "Task timed out after 3.00 seconds", "done", "smaller"),
             (302, "", "later", "later"),
             (400, "", "failed", "later"),
             (404, "", "later", "later"),
             (413, "", "halved", "halved"),
+            (422, "", "invalid", "invalid"),
             (429, "", "later", "later"),
             (500, "", "failed", "failed"),
             (502, "", "later", "failed"),
             (502, "<html>Bad Gateway</html>", "later", "later"),
-            (504, "", "later", "later"),
+            (504, "", "later and smaller", "later and smaller"),
         ] {
             let meanings = [Protocol::Webhook, Protocol::Function].map(|kind| meaning(kind, status, body));
             assert_eq!(meanings, [of_webhook, of_function], "{status} {body}");

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use thalweg_catalog::Function;
 use thalweg_client::triggers::RETRIES_ENDLESS;
 use thalweg_input::duration;
-use thalweg_lanes::Rules;
+use thalweg_lanes::{Blame, Rules};
 use thalweg_proto::v1::TriggerSettings;
 use thalweg_types::{StreamName, StreamNameError};
 
@@ -197,7 +197,11 @@ impl Definition {
             retries: self.retries.filter(|retries| *retries != RETRIES_ENDLESS),
             pause_max: if self.function.is_some() { NAMED_PAUSE_MAX } else { Rules::default().pause_max },
             age_max: self.max_age_ms.map(Duration::from_millis),
-            halves: self.halve,
+            blame: match (self.is_mapping(), self.halve) {
+                (false, _) => Blame::Alone,
+                (true, true) => Blame::Named,
+                (true, false) => Blame::Batch,
+            },
             ..Rules::default()
         }
     }

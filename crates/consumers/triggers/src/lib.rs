@@ -17,6 +17,7 @@ mod definition;
 mod event;
 mod feed;
 mod filter;
+mod misspelled;
 mod outage;
 mod read_ahead;
 mod receiver;

@@ -1,13 +1,14 @@
 //! Tells a receiver that fails for all records from records that fail. Pure: time is an argument.
 //!
-//! Holds: between two successful calls, a node gives up at most [`GIVEN_UP_MAX`] batches of a trigger for their failures.
+//! Holds: between two successful calls, a node gives up at most [`GIVEN_UP_MAX`] records of a trigger for failures that
+//! an outage could explain.
 
 use std::time::Duration;
 
 use thalweg_lanes::Answer;
 use tokio::time::Instant;
 
-/// After so many batches in a row that were given up, the receiver counts as broken.
+/// After so many records in a row that were given up, the receiver counts as broken.
 const GIVEN_UP_MAX: u32 = 3;
 /// A call that has taken this long may have failed because of an outage that is over now.
 const SLOW_CALL: Duration = Duration::from_millis(100);
@@ -24,7 +25,7 @@ pub(crate) struct Outage {
 
 /// Whether an answer may have its cause in the receiver as well as in the first record.
 pub(crate) fn is_ambiguous(answer: &Answer) -> bool {
-    matches!(answer, Answer::Failed(_) | Answer::Dropped(_) | Answer::FailedAt(0, _))
+    matches!(answer, Answer::Failed(_) | Answer::TimedOut(_) | Answer::Dropped(_) | Answer::FailedAt(0, _))
 }
 
 impl Outage {
@@ -36,7 +37,7 @@ impl Outage {
         }
     }
 
-    /// A batch is given up after an [ambiguous](is_ambiguous) answer.
+    /// A record is given up after an [ambiguous](is_ambiguous) answer.
     pub(crate) fn note_given_up(&mut self, now: Instant) {
         self.given_up += 1;
         if self.given_up >= GIVEN_UP_MAX {
@@ -52,7 +53,7 @@ impl Outage {
         match self.began {
             Some(began) => Answer::Doubtful {
                 reason: format!(
-                    "{GIVEN_UP_MAX} batches in a row were dead-lettered, so the trigger stops dead-lettering records \
+                    "{GIVEN_UP_MAX} records in a row were dead-lettered, so the trigger stops dead-lettering \
                      until a call succeeds: {}",
                     answer.reason()
                 ),

@@ -180,7 +180,10 @@ impl TriggerApi {
         let answer = receiver.call(&mut [record], memory.borrow(bytes).await).await;
         Ok(CallTriggerResponse {
             failure: answer.reason().to_owned(),
-            is_down: matches!(answer, thalweg_lanes::Answer::Later { .. }),
+            is_down: matches!(
+                answer,
+                thalweg_lanes::Answer::Later { .. } | thalweg_lanes::Answer::ProxyTimedOut { .. }
+            ),
         })
     }
 }

@@ -33,6 +33,19 @@ pub(crate) struct ShardWork {
     pub(crate) stop: watch::Receiver<bool>,
 }
 
+/// How a task has ended.
+struct Ended {
+    answer: Answer,
+    /// The duration of its call, without the wait for a turn; `None` if it made no call.
+    took: Option<Duration>,
+}
+
+impl Ended {
+    fn without_call(answer: Answer) -> Ended {
+        Ended { answer, took: None }
+    }
+}
+
 impl ShardWork {
     /// Works until the shard is finished or lost, or the work is stopped.
     pub(crate) async fn run(self) {
@@ -92,7 +105,7 @@ impl ShardWork {
                     setup.note(shard, Subject::Reading, None);
                     unfinished.add(page, room);
                 }
-                Some((lane, called, answer)) = open.next() => done = self.finish(&mut unfinished, lane, called, answer),
+                Some((lane, called, ended)) = open.next() => done = self.finish(&mut unfinished, lane, called, ended),
                 Some(()) = self.room_wanted(gives_room_at) => unfinished.give_room(),
                 () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
                 () = self.stopped(), if !is_stopping => is_stopping = true,
@@ -108,8 +121,11 @@ impl ShardWork {
         unfinished: &mut Unfinished<'_>,
         lane: u32,
         called: Instant,
-        answer: Answer,
+        Ended { answer, took }: Ended,
     ) -> Option<SequenceNumber> {
+        if let Some(took) = took {
+            unfinished.lanes.note_duration(&lane, &answer, took, unfinished.now());
+        }
         let now = Instant::now();
         let mut outage = self.setup.outage.lock();
         let answer = outage.judge(answer, called, now);
@@ -146,12 +162,12 @@ impl ShardWork {
         let _ = self.stop.clone().wait_for(|stop| *stop).await;
     }
 
-    async fn perform(&self, feed: Feed<'_>, work: Work<Held>) -> Answer {
-        let answer = match work {
+    async fn perform(&self, feed: Feed<'_>, work: Work<Held>) -> Ended {
+        let ended = match work {
             Work::Handle(records) => self.handle(feed, &records).await,
-            Work::GiveUp(records) => self.give_up(feed, records).await,
+            Work::GiveUp(records) => self.give_up(feed, records).await.map(Ended::without_call),
         };
-        answer.unwrap_or_else(|reason| Answer::Later { reason, pause: Duration::ZERO })
+        ended.unwrap_or_else(|reason| Ended::without_call(Answer::Later { reason, pause: Duration::ZERO }))
     }
 
     /// Waits for one of `turns` and for memory, and gets the records of a task. One that has expired meanwhile is `None`.
@@ -179,17 +195,19 @@ impl ShardWork {
         Ok((kept.collect(), turn, loan))
     }
 
-    async fn handle(&self, feed: Feed<'_>, held: &[Held]) -> Result<Answer, String> {
+    async fn handle(&self, feed: Feed<'_>, held: &[Held]) -> Result<Ended, String> {
         let (records, _turn, loan) = self.begin((feed, &self.setup.calls), held.iter().collect()).await?;
         let (places, records): (Vec<usize>, Vec<UserRecord>) =
             records.into_iter().enumerate().filter_map(|(place, record)| Some((place, record?))).unzip();
         if records.is_empty() {
-            return Ok(Answer::Done);
+            return Ok(Ended::without_call(Answer::Done));
         }
-        Ok(match self.call(records, loan).await {
+        let began = Instant::now();
+        let answer = match self.call(records, loan).await {
             Answer::FailedAt(index, reason) => Answer::FailedAt(places[index.min(places.len() - 1)], reason),
             answer => answer,
-        })
+        };
+        Ok(Ended { answer, took: Some(began.elapsed()) })
     }
 
     async fn call(&self, mut records: Vec<UserRecord>, loan: Loan) -> Answer {

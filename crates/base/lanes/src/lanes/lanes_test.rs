@@ -63,7 +63,7 @@ fn a_batch_goes_out_when_it_is_full_or_its_first_record_has_waited_for_the_windo
 
 #[test]
 fn a_retry_has_the_same_records_and_waits_longer_each_time() {
-    let (mut lanes, mut now) = (with(rules(9), 2), 0);
+    let (mut lanes, mut now) = (with(Rules { blame: Blame::Batch, ..rules(9) }, 2), 0);
     for (more, pause) in (3..).zip([1, 2, 4, 4]) {
         assert_eq!(batch(&mut lanes, now), [1, 2]);
         add(&mut lanes, (0, 0), [more]);
@@ -85,7 +85,7 @@ fn a_handler_that_is_down_uses_up_no_retry_and_gets_the_pause_that_it_asks_for()
 
 #[test]
 fn halving_gives_up_only_the_failing_record() {
-    let mut lanes = with(Rules { retries: Some(0), halves: true, ..rules(4) }, 4);
+    let mut lanes = with(Rules { retries: Some(0), ..rules(4) }, 4);
     for (records, answer) in [(&[1, 2, 3, 4][..], failed()), (&[1, 2], Answer::Done), (&[3, 4], failed())] {
         assert_eq!(batch(&mut lanes, 0), records);
         finish(&mut lanes, answer, 0);
@@ -101,7 +101,7 @@ fn halving_gives_up_only_the_failing_record() {
 
 #[test]
 fn a_partial_answer_moves_the_position_and_blames_one_record() {
-    let mut lanes = with(Rules { retries: Some(1), ..rules(4) }, 4);
+    let mut lanes = with(Rules { retries: Some(1), blame: Blame::Named, ..rules(4) }, 4);
     batch(&mut lanes, 0);
     assert_eq!(finish(&mut lanes, Answer::FailedAt(2, "no".to_owned()), 0), Some(2));
     assert_eq!(batch(&mut lanes, 1), [3, 4]);
@@ -197,4 +197,62 @@ fn probes_try_later_records_in_order_and_finish_none() {
     for record in 1..=4 {
         assert_eq!((batch(&mut lanes, 3), finish(&mut lanes, Answer::Done, 3)), (vec![record], Some(record)));
     }
+}
+
+#[test]
+fn a_named_record_is_tried_alone_before_it_is_given_up() {
+    for retries in [0, 1] {
+        let mut lanes = with(Rules { retries: Some(retries), ..rules(4) }, 4);
+        batch(&mut lanes, 0);
+        assert_eq!(finish(&mut lanes, Answer::FailedAt(1, "no".to_owned()), 0), Some(1));
+        assert_eq!(batch(&mut lanes, 1), [2]);
+        finish(&mut lanes, Answer::FailedAt(0, "no".to_owned()), 1);
+        assert_eq!(letters(&mut lanes, 1), [(2, Cause::Failed, retries + 1)]);
+    }
+}
+
+/// The sizes of the next `N` batches for a handler that needs `record_ms` per record. A call ends with `late` after 30 s.
+fn sizes<const N: usize>(lanes: &mut Numbers, now: &mut u64, record_ms: u64, late: &Answer) -> [usize; N] {
+    [(); N].map(|()| {
+        let count = batch(lanes, *now).len();
+        let took = Duration::from_millis(count as u64 * record_ms).min(secs(30));
+        let answer = if took == secs(30) { late.clone() } else { Answer::Done };
+        lanes.note_duration(&0, &answer, took, secs(*now));
+        finish(lanes, answer, *now);
+        *now += 30;
+        count
+    })
+}
+
+#[test]
+fn after_a_timeout_batches_stay_small_until_calls_are_quick_again() {
+    for late in [Answer::TimedOut(String::new()), Answer::ProxyTimedOut { reason: String::new(), pause: secs(0) }] {
+        let mut lanes = with(Rules { retries: Some(0), ..rules(100) }, 1_000);
+        let mut now = 0;
+        assert_eq!(sizes(&mut lanes, &mut now, 500, &late), [100, 25, 25, 25, 25, 25, 25]);
+        assert_eq!(sizes(&mut lanes, &mut now, 10, &late), [25, 50, 100, 100]);
+    }
+}
+
+#[test]
+fn a_larger_batch_is_tried_after_an_hour_of_slow_calls() {
+    let mut lanes = with(rules(100), 1_000);
+    let late = Answer::TimedOut(String::new());
+    sizes::<5>(&mut lanes, &mut 0, 500, &late);
+    assert_eq!(sizes(&mut lanes, &mut 3_600, 500, &late), [25, 50, 50]);
+}
+
+#[test]
+fn with_the_rules_of_lambda_a_batch_that_times_out_is_given_up_whole() {
+    let mut lanes = with(Rules { retries: Some(1), blame: Blame::Batch, ..rules(100) }, 150);
+    assert_eq!(sizes(&mut lanes, &mut 0, 500, &Answer::TimedOut(String::new())), [100, 100]);
+    assert_eq!(letters(&mut lanes, 60).len(), 100);
+}
+
+#[test]
+fn a_batch_is_halved_during_an_outage_too_so_that_its_good_records_end_the_outage() {
+    let mut lanes = with(rules(4), 4);
+    batch(&mut lanes, 0);
+    finish(&mut lanes, Answer::Doubtful { reason: "500".to_owned(), probes: false }, 0);
+    assert_eq!(batch(&mut lanes, 0), [1, 2]);
 }

@@ -25,6 +25,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         3 => Just(Answer::Done),
         3 => Just(Answer::Failed("failed".to_owned())),
         1 => Just(Answer::TooLarge("large".to_owned())),
+        1 => Just(Answer::TimedOut("slow".to_owned())),
+        1 => Just(Answer::Invalid("invalid".to_owned())),
         1 => Just(Answer::Dropped("lost".to_owned())),
         1 => Just(Answer::Refused("refused".to_owned())),
         1 => (0..6_usize).prop_map(|index| Answer::FailedAt(index, "failed".to_owned())),
@@ -45,11 +47,12 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 prop_compose! {
     fn rules()(
         batch_records in 1..6_usize, batch_bytes in 1..150_usize, window_ms in 0..60_u64, pipeline in 1..4_usize,
-        retries in prop::option::of(0..3_u32), age_ms in prop::option::of(50..300_u64), halves: bool,
+        retries in prop::option::of(0..3_u32), age_ms in prop::option::of(50..300_u64),
+        blame in prop::sample::select(vec![Blame::Alone, Blame::Named, Blame::Batch]),
     ) -> Rules {
         let ms = Duration::from_millis;
         let (window, age_max, pause_min, pause_max) = (ms(window_ms), age_ms.map(ms), ms(5), ms(40));
-        Rules { batch_records, batch_bytes, window, pipeline, retries, age_max, halves, pause_min, pause_max }
+        Rules { batch_records, batch_bytes, window, pipeline, retries, age_max, blame, pause_min, pause_max }
     }
 }
 
@@ -63,6 +66,8 @@ struct Model {
     /// Of each lane, the open tasks, and whether they are dead letters.
     open: BTreeMap<u8, VecDeque<(Vec<usize>, bool)>>,
     positions: BTreeMap<u8, usize>,
+    /// The records that have failed while no other record of their lane was out.
+    failed_alone: BTreeSet<usize>,
 }
 
 impl Model {
@@ -105,6 +110,9 @@ impl Model {
                     crate::Cause::TooOld => rules.age_max.is_some(),
                 };
                 assert!(letters.iter().all(has_cause), "{letters:?}");
+                for letter in letters.iter().filter(|letter| letter.cause != crate::Cause::TooOld) {
+                    assert!(rules.blame != Blame::Alone || self.failed_alone.contains(&letter.record), "{letter:?}");
+                }
                 (letters.into_iter().map(|letter| letter.record).collect(), true)
             }
         };
@@ -130,8 +138,12 @@ impl Model {
             _ => 0,
         };
         if answer != Answer::Done {
+            if records.len() == 1 && open.is_empty() && !matches!(answer, Answer::Later { .. }) {
+                self.failed_alone.insert(records[0]);
+            }
             open.clear();
         }
+        self.lanes.note_duration(&lane, &answer, Duration::ZERO, self.now);
         records[..finished].iter().for_each(|record| assert!(self.unfinished.remove(record)));
         self.positions.extend(self.lanes.finish(&lane, answer, self.now).position);
     }
@@ -156,8 +168,9 @@ impl Model {
 proptest! {
     #[test]
     fn every_record_ends_done_or_dead_in_the_order_of_its_lane(rules in rules(), steps in steps(), recovers: bool) {
-        let (records, unfinished, open, positions) = Default::default();
-        let mut model = Model { lanes: Lanes::new(rules), now: Duration::ZERO, records, unfinished, open, positions };
+        let (records, unfinished, open, positions, failed_alone) = Default::default();
+        let lanes = Lanes::new(rules);
+        let mut model = Model { lanes, now: Duration::ZERO, records, unfinished, open, positions, failed_alone };
         steps.into_iter().for_each(|step| model.take(step));
         // If the rules ever give a record up, the handler may fail for good.
         let fails = !recovers && (rules.retries.is_some() || rules.age_max.is_some());

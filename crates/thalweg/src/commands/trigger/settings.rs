@@ -76,7 +76,7 @@ pub(super) struct SettingsArgs {
     /// Dead-letter records that are older than this, such as 6h
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     max_age: Option<Duration>,
-    /// Bisect a failing batch to isolate the failing record
+    /// For an event source mapping: bisect a failing batch to isolate the failing record. Other triggers always do
     #[arg(long)]
     halve: bool,
 }

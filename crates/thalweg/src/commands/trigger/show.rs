@@ -78,7 +78,7 @@ fn facts(trigger: &Trigger) -> Vec<(&'static str, String)> {
     );
     facts.extend((!settings.sql_filter.is_empty()).then(|| ("where", settings.sql_filter.clone())));
     facts.extend(settings.filters.iter().map(|filter| ("filter", filter.clone())));
-    let halved = if settings.halve { "batch bisected, then " } else { "" };
+    let halved = if settings.halve || settings.aws.is_empty() { "batch bisected, then " } else { "" };
     let failures = match settings.retries.filter(|retries| *retries != RETRIES_ENDLESS) {
         Some(retries) => format!("{halved}{retries} retries, then dead-lettered to `{}`", settings.dead_letters),
         None => format!("{halved}retried indefinitely"),
