@@ -86,7 +86,7 @@ pub use fronts::{cursors, numbered, partitions, producers};
 pub use shard::{raw, read, tail};
 pub use transport::{call, connect, credentials};
 
-pub use admin::access_keys::{AccessKeyDescription, NewAccessKey};
+pub use admin::access_keys::{AccessKeyDescription, CallerDescription, KeyOptions, NewAccessKey};
 pub use admin::backup::Backups;
 pub use admin::cluster::{ArnScope, Cluster, DiskContents, DrainProgress, Recovery, RecoveryDisk, RollbackProgress};
 pub use admin::describe::{ClusterDescription, NodeDescription, ReplicaCounts, ShardDescription, StreamDescription};
@@ -134,9 +134,9 @@ pub use worker::{
 
 pub use thalweg_catalog::{
     AccessKey, AccountPatch, AccountSettings, Commitment, CommitmentStatus, ConsumerGroup, ConsumerPatch, ConsumerRef,
-    Distribution, Edit, FanOutConsumer, GroupStart, KafkaPatch, KafkaSettings, LimitsProfile, OFFSET_GAP_MAX, Refusal,
-    RetentionChange, Secret, ShardLimits, ShardMetric, StreamDefinition, StreamMode, StreamPatch, StreamSettings,
-    VideoPatch, VideoSettings,
+    Distribution, Edit, FanOutConsumer, GroupStart, KafkaPatch, KafkaSettings, KeyPatch, LimitsProfile, OFFSET_GAP_MAX,
+    Refusal, RetentionChange, Secret, ShardLimits, ShardMetric, StreamDefinition, StreamMode, StreamPatch,
+    StreamSettings, TrustRule, VideoPatch, VideoSettings,
 };
 pub use thalweg_proto::errors::{Reason, WireError};
 pub use thalweg_proto::v1::{

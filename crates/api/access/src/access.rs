@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use crate::audit::AuditLog;
 use crate::failed_signatures::FailedSignatures;
+use crate::last_use::LastUses;
 use crate::policies::Policies;
 use crate::replay::UsedTokens;
 use crate::{AuditedCall, Peer};
@@ -56,6 +57,7 @@ pub struct Access {
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) policies: Policies,
+    pub(crate) last_uses: LastUses,
     audit: AuditLog,
     failed_signatures: FailedSignatures,
     used_tokens: UsedTokens,
@@ -65,7 +67,16 @@ impl Access {
     /// Decides by the keys and policies in the newest `catalog`.
     pub fn new(config: AccessConfig, catalog: watch::Receiver<Arc<Catalog>>, clock: Arc<dyn Clock>) -> Arc<Access> {
         let (policies, audit, failed_signatures, used_tokens) = Default::default();
-        Arc::new(Access { config, catalog, clock, policies, audit, failed_signatures, used_tokens })
+        Arc::new(Access {
+            config,
+            catalog,
+            clock,
+            policies,
+            last_uses: LastUses::default(),
+            audit,
+            failed_signatures,
+            used_tokens,
+        })
     }
 
     /// The catalog by which this node decides now.
@@ -95,6 +106,11 @@ impl Access {
 
     /// Writes a call to the audit log: `Err` has the reason for which it was refused or failed.
     pub fn audit(&self, call: &AuditedCall<'_>, outcome: Result<(), &str>) {
-        self.audit.note(call, outcome);
+        self.audit_about(call, None, outcome);
+    }
+
+    /// As [`Access::audit`], for a call about something other than a stream, such as `delivery archive`.
+    pub fn audit_about(&self, call: &AuditedCall<'_>, about: Option<&str>, outcome: Result<(), &str>) {
+        self.audit.note(call, about, outcome);
     }
 }

@@ -7,7 +7,7 @@
 use thalweg_proto::failure_log::LineLimit;
 use thalweg_proto::origin::RequestId;
 
-use crate::Peer;
+use crate::{Peer, key_of_signer};
 
 /// Most lines about refusals in a second.
 const REFUSALS_PER_SECOND: u32 = 10;
@@ -17,7 +17,7 @@ const TEXT_CHARS_MAX: usize = 256;
 /// A call, as the audit log describes it.
 #[derive(Clone, Copy, Debug)]
 pub struct AuditedCall<'a> {
-    /// The caller's access key, if its signature is valid.
+    /// The caller's access key or session, if its signature is valid.
     pub key: Option<&'a str>,
     /// The other end of the connection.
     pub peer: Option<Peer>,
@@ -33,7 +33,7 @@ pub(crate) struct AuditLog(LineLimit);
 
 impl AuditLog {
     /// Writes the outcome of a call: `Err` has the reason for which it was refused or failed.
-    pub(crate) fn note(&self, call: &AuditedCall<'_>, outcome: Result<(), &str>) {
+    pub(crate) fn note(&self, call: &AuditedCall<'_>, about: Option<&str>, outcome: Result<(), &str>) {
         let left_out = match outcome {
             Ok(()) => 0,
             Err(_) => match self.0.take_line(REFUSALS_PER_SECOND) {
@@ -44,12 +44,15 @@ impl AuditLog {
         // Recorded as text and not by their `Debug` form, so that they are not quoted twice in JSON.
         let from = call.peer.map(|peer| peer.ip.to_canonical().to_string()).unwrap_or_default();
         let (from, action) = (from.as_str(), cut_for_log(call.action));
-        let (key, stream) = (cut_for_log(call.key.unwrap_or_default()), cut_for_log(call.stream.unwrap_or_default()));
+        let key = cut_for_log(key_of_signer(call.key.unwrap_or_default()));
+        let session = call.key.filter(|signer| key_of_signer(signer) != *signer).map(cut_for_log);
+        let stream = cut_for_log(call.stream.unwrap_or_default());
+        let about = about.map(cut_for_log);
         match outcome {
-            Ok(()) => tracing::info!(target: "thalweg::audit", key, from, action, stream, "done"),
+            Ok(()) => tracing::info!(target: "thalweg::audit", key, from, action, stream, about, session, "done"),
             Err(why) => {
                 let why = cut_for_log(why);
-                tracing::warn!(target: "thalweg::audit", key, from, action, stream, why, left_out, "refused");
+                tracing::warn!(target: "thalweg::audit", key, from, action, stream, why, left_out, about, session, "refused");
             }
         }
     }

@@ -39,6 +39,11 @@ pub enum Denial {
     },
     /// Neither the key nor any policy allows it.
     NotAllowed,
+    /// The key is limited to other consumer groups and queues.
+    OtherGroup {
+        /// The name of the group or the queue.
+        name: String,
+    },
 }
 
 /// A caller may not do something; the text says what, why, and what to change.
@@ -77,6 +82,9 @@ impl Access {
     pub fn authorize(&self, caller: &Caller, actions: &[&[&str]], on: &Resources) -> Result<(), NotAuthorized> {
         let key = self.catalog.borrow().access_key(&caller.key).cloned();
         let (policies, now) = (self.policies_of(on), self.clock.now());
+        if let Some(key) = &key {
+            self.last_uses.note(key, now);
+        }
         let decide = |action: &str| {
             let (account, access_key, peer) = (&*self.config.account, &*caller.key, caller.peer);
             let request = PolicyContext { account, access_key, action, resources: [None, None], peer, now };
@@ -90,6 +98,15 @@ impl Access {
             }
         }
         Ok(())
+    }
+
+    /// Checks that the caller may use a consumer group or a queue of this name. No policy lifts this limit.
+    pub fn authorize_group(&self, caller: &Caller, group: &str) -> Result<(), NotAuthorized> {
+        if self.has_key_that(caller, |key| rule::has_group(key, group)) {
+            return Ok(());
+        }
+        let denial = Denial::OtherGroup { name: thalweg_types::visible(crate::cut_for_log(group)).to_string() };
+        Err(NotAuthorized { key: caller.key.clone(), action: "UseGroup".to_owned(), stream: None, denial })
     }
 
     fn policies_of<'r>(&self, on: &'r Resources) -> Vec<AttachedPolicy<'r>> {
@@ -131,6 +148,11 @@ impl fmt::Display for NotAuthorized {
         let on = stream.as_ref().map_or_else(String::new, |stream| format!(" on stream `{stream}`"));
         match denial {
             Denial::ByPolicy { .. } => write!(f, "a resource policy denies {action}{on} to access key `{key}`"),
+            Denial::OtherGroup { name } => write!(
+                f,
+                "access key `{key}` may not use a group or a queue named `{name}`: choose a name that matches the \
+                 key's `--group` patterns, or have an administrator change them"
+            ),
             Denial::NotAllowed if AccessKey::NAMED_ACTIONS.iter().any(|named| action.starts_with(named)) => {
                 write!(
                     f,
@@ -173,7 +195,7 @@ mod tests {
         let config = AccessConfig { auth: Auth::Required, account: "0".repeat(12), region: "us-east-1".to_owned() };
         let access = Access::new(config, catalog, Arc::new(SystemClock));
         let stream = stream.map(|name| name.parse::<StreamName>().unwrap());
-        let caller = Caller { key: key.to_owned(), peer: None };
+        let caller = Caller::new(key, None);
         access.authorize(&caller, &[&[action]], &access.resources(stream.as_ref(), None))
     }
 

@@ -133,3 +133,8 @@ pub(crate) fn has_stream(key: &AccessKey, stream: &StreamName) -> bool {
 pub(crate) fn has_name(key: &AccessKey, name: &str) -> bool {
     key.streams.as_ref().is_none_or(|patterns| patterns.iter().any(|pattern| matches(pattern, name)))
 }
+
+/// Whether the name of a consumer group or a queue matches the patterns to which a key is limited, if it is.
+pub(crate) fn has_group(key: &AccessKey, name: &str) -> bool {
+    key.groups.as_ref().is_none_or(|patterns| patterns.iter().any(|pattern| matches(pattern, name)))
+}

@@ -2,7 +2,8 @@
 //!
 //! The members of such a group elect a leader and divide work, so any member can disrupt the others.
 //!
-//! Holds: a key that is limited to streams reaches only the groups whose names match its patterns of streams.
+//! Holds: a key that is limited to streams reaches only the groups whose names match its patterns of groups, or
+//! else its patterns of streams.
 
 use thalweg_catalog::AccessKey;
 use thalweg_types::visible;
@@ -13,12 +14,14 @@ use crate::{Access, Caller, cut_for_log, rule};
 const JOIN_WORKER_GROUP: &str = "JoinWorkerGroup";
 
 fn allows(key: &AccessKey, group: &str) -> bool {
-    rule::names_action(key, JOIN_WORKER_GROUP).unwrap_or(true) && rule::has_name(key, group)
+    let is_own = if key.groups.is_some() { rule::has_group(key, group) } else { rule::has_name(key, group) };
+    rule::names_action(key, JOIN_WORKER_GROUP).unwrap_or(true) && is_own
 }
 
 impl Access {
     /// Checks that the caller may take part in a worker group. The error names the missing right and the remedy.
     pub fn authorize_worker_group(&self, caller: &Caller, group: &str) -> Result<(), String> {
+        self.authorize_group(caller, group).map_err(|refused| refused.to_string())?;
         if self.has_key_that(caller, |key| allows(key, group)) {
             return Ok(());
         }

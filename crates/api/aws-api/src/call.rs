@@ -73,7 +73,7 @@ impl RegionScope {
 impl Call {
     /// A request has no caller only if this node accepts unsigned requests.
     pub(crate) fn caller(&self) -> Option<Caller> {
-        Some(Caller { key: self.principal.clone()?, peer: self.peer })
+        Some(Caller::new(self.principal.as_deref()?, self.peer))
     }
 
     /// Ends a dry run here: returns the error that means that the request would have succeeded.

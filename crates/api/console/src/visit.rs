@@ -33,7 +33,7 @@ impl Visit {
     pub(crate) fn may(&self, action: &str, stream: Option<&StreamName>) -> bool {
         let access = &self.console.parts().access;
         let Some(key) = self.viewer.key.clone().filter(|_| access.auth() == Auth::Required) else { return true };
-        let caller = Caller { key, peer: Some(self.viewer.peer) };
+        let caller = Caller::new(&key, Some(self.viewer.peer));
         access.authorize(&caller, &[&[action]], &access.resources(stream, None)).is_ok()
     }
 

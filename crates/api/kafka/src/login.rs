@@ -178,7 +178,7 @@ impl Session {
             (Some(lacking), ..) => Err(lacking),
             (None, Auth::Required, None) => Err(NO_LOGIN),
             (None, Auth::Off, _) | (None, Auth::Optional, None) => Ok(None),
-            (None, _, Some(key)) => Ok(Some(Caller { key: key.to_owned(), peer: Some(self.peer) })),
+            (None, _, Some(key)) => Ok(Some(Caller::new(key, Some(self.peer)))),
         }
     }
 

@@ -17,6 +17,7 @@ use thalweg_types::{GroupId, NodeId, ShardId, StreamId, StreamName, UnixMillis};
 use crate::changed;
 use crate::revisions::summary::{ShardPlace, Summary};
 use crate::settings::fan_out::Retired;
+use crate::settings::key_files::KeyFiles;
 use crate::streams::index::Streams;
 use crate::{
     AccessKey, AccountSettings, BackupSchedule, Demands, FeatureLevel, FormerSecret, Function, Node, Ownership, Place,
@@ -43,6 +44,8 @@ pub struct Catalog {
     pub(crate) account: AccountSettings,
     #[serde(default)]
     pub(crate) access_keys: OrdMap<String, Arc<AccessKey>>,
+    #[serde(default, skip_serializing_if = "KeyFiles::is_empty")]
+    pub(crate) key_files: Arc<KeyFiles>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) places: OrdMap<String, Arc<Place>>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
@@ -121,6 +124,7 @@ impl Default for Catalog {
             next_reshard: ReshardId(1),
             account: AccountSettings::default(),
             access_keys: OrdMap::new(),
+            key_files: Arc::default(),
             places: OrdMap::new(),
             schemas: OrdMap::new(),
             functions: OrdMap::new(),

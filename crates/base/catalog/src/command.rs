@@ -18,8 +18,8 @@ use thalweg_types::{NodeId, Partitions, SequenceNumber, ShardId, StreamId, Strea
 use crate::groups::{GroupTrouble, HandledRecords};
 use crate::{
     AccessKey, AccountPatch, ConsumerPatch, ConsumerRef, Demands, FeatureLevel, Function, GroupStart, Incident,
-    JobChange, NodeChange, NodeRegistration, OwnershipChange, Place, ReshardId, Rules, ScheduleChange, Secret,
-    SizeLimit, StandbyChange, StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange,
+    JobChange, KeyChange, NodeChange, NodeRegistration, OwnershipChange, Place, ReshardId, Rules, ScheduleChange,
+    Secret, SizeLimit, StandbyChange, StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange,
 };
 pub use new_stream::NewStream;
 pub use reshard_kind::{ReshardCause, ReshardKind};
@@ -360,6 +360,13 @@ pub enum Command {
     CreateAccessKey {
         /// The key.
         key: AccessKey,
+    },
+    /// Changes access keys or roles.
+    ChangeKeys {
+        /// The change.
+        change: Box<KeyChange>,
+        /// The leader's time.
+        now: UnixMillis,
     },
     /// Deletes an access key.
     DeleteAccessKey {

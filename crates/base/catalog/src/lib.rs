@@ -101,6 +101,8 @@ pub use settings::kafka::table::{
     check_kafka_setting,
 };
 pub use settings::kafka::{KafkaPatch, KafkaSettings, kafka_retention_hours};
+pub use settings::key_change::{KeyChange, KeyPatch};
+pub use settings::key_files::KeyFile;
 pub use settings::limits_profile::{LimitsProfile, ShardLimits};
 pub use settings::metric::{ShardMetric, ShardMetricError};
 pub use settings::places::Place;
@@ -112,6 +114,7 @@ pub use settings::stream_settings::{
 pub(crate) use settings::tags;
 pub use settings::tags::is_reserved_tag;
 pub use settings::tiering::{Claim, Tiering, TieringChange};
+pub use settings::trust::TrustRule;
 pub use settings::video::{VideoPatch, VideoSettings};
 pub use sites::BackupMark;
 pub use sites::event::SiteEvent;

@@ -11,9 +11,9 @@ use thalweg_types::{HashKey, NodeId, Partitions, SequenceNumber, ShardId, Stream
 
 use crate::{
     AccessKey, AccountPatch, Catalog, Command, ConsumerPatch, ConsumerRef, Function, GroupStart, GroupTrouble,
-    HandledRecords, Incident, JobChange, NewStream, NodeChange, OwnershipChange, Place, Refusal, ReshardCause,
-    ReshardKind, RetentionChange, Rules, ScheduleChange, Secret, SizeLimit, StandbyChange, StreamDefinition,
-    StreamNote, StreamPatch, TableSchema, TieringChange, placement, scale,
+    HandledRecords, Incident, JobChange, KeyChange, NewStream, NodeChange, OwnershipChange, Place, Refusal,
+    ReshardCause, ReshardKind, RetentionChange, Rules, ScheduleChange, Secret, SizeLimit, StandbyChange,
+    StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange, placement, scale,
 };
 
 /// A user's request, without time and placement.
@@ -150,6 +150,8 @@ pub enum CatalogOperation {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         streams: Option<BTreeSet<String>>,
     },
+    /// Changes access keys or roles.
+    ChangeKeys { change: Box<KeyChange> },
     /// Deletes an access key.
     DeleteAccessKey { id: String },
     /// Replaces the secret of the cluster. The caller has drawn it, so that it can repeat the request.
@@ -161,6 +163,15 @@ pub enum CatalogOperation {
 }
 
 impl CatalogOperation {
+    /// The operation that creates this key. A controller that would ignore one of its settings cannot read it.
+    pub fn create_key(key: AccessKey) -> CatalogOperation {
+        if key.feature_level() >= crate::FeatureLevel::OWNERSHIP {
+            return CatalogOperation::ChangeKeys { change: Box::new(KeyChange::Create { key }) };
+        }
+        let AccessKey { id, secret, description, allowed, streams, .. } = key;
+        CatalogOperation::CreateAccessKey { id, secret, description, allowed, streams }
+    }
+
     /// Whether it changes nothing and only serves to get a confirmed revision.
     pub fn only_confirms(&self) -> bool {
         matches!(self, CatalogOperation::UpdateAccount { patch } if *patch == AccountPatch::default())
@@ -206,6 +217,7 @@ impl CatalogOperation {
             | CatalogOperation::DeleteFunction { .. }
             | CatalogOperation::ChangeTiering { .. }
             | CatalogOperation::CreateAccessKey { .. }
+            | CatalogOperation::ChangeKeys { .. }
             | CatalogOperation::ReplaceSecret { .. }
             | CatalogOperation::RestoreStream { .. }
             | CatalogOperation::EndLoading { .. }
@@ -354,9 +366,18 @@ impl CatalogOperation {
             CatalogOperation::NoteIncident { incident } => Command::NoteIncident { incident },
             CatalogOperation::CreateAccessKey { id, secret, description, allowed, streams } => {
                 Command::CreateAccessKey {
-                    key: AccessKey { id, secret, description, created_at: now, allowed, streams },
+                    key: AccessKey {
+                        id,
+                        secret,
+                        description,
+                        created_at: now,
+                        allowed,
+                        streams,
+                        ..AccessKey::default()
+                    },
                 }
             }
+            CatalogOperation::ChangeKeys { change } => Command::ChangeKeys { change, now },
             CatalogOperation::DeleteAccessKey { id } => Command::DeleteAccessKey { id },
             CatalogOperation::ReplaceSecret { secret } => Command::ReplaceSecret { secret, now },
             CatalogOperation::UpdateAccount { patch } => Command::UpdateAccount { patch, now },

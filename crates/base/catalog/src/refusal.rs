@@ -324,6 +324,8 @@ pub enum Refusal {
     AccessKeyId { id: String },
     #[error("an access key's secret must consist of 1 to {ACCESS_KEY_SECRET_CHARS_MAX} visible ASCII characters")]
     AccessKeySecret,
+    #[error("cannot save `{id}`: {why}")]
+    AccessKeySetting { id: String, why: String },
     #[error(
         "invalid action pattern `{action}`: use 1 to {ACTION_CHARS_MAX} letters, `*` and `?`, without a service \
          prefix, as in `Describe*`"
@@ -494,7 +496,7 @@ impl Refusal {
             StorageAddress { .. } | NoTiering | TieringDuration { .. } | TieringDrops => RefusalKind::Invalid,
             PlaceInUse { .. } | TieringInUse => RefusalKind::InUse,
             DistributionMode | OnDemandReshard { .. } | ConsumerName { .. } => RefusalKind::Invalid,
-            AccessKeyId { .. } | AccessKeySecret | Description { .. } => RefusalKind::Invalid,
+            AccessKeyId { .. } | AccessKeySecret | AccessKeySetting { .. } | Description { .. } => RefusalKind::Invalid,
             AllowedAction { .. } | AllowedActions { .. } => RefusalKind::Invalid,
             AllowedStream { .. } | AllowedStreams { .. } => RefusalKind::Invalid,
             TooManyTags { .. } | ModeChanges { .. } | OnDemandStreams { .. } | TooFewNodes { .. } => {

@@ -41,7 +41,18 @@ pub fn is_derived(key: &str) -> bool {
 
 /// The secret of [`NODE_KEY`] or [`OPERATOR_KEY`], from the secret of the cluster; `None` for other ids.
 pub fn derived_secret(cluster_secret: &str, key: &str) -> Option<String> {
-    is_derived(key).then(|| hex(&keyed(cluster_secret, &format!("access key {key}")).finalize().into_bytes()))
+    is_derived(key).then(|| derive_from(cluster_secret, &format!("access key {key}")))
+}
+
+/// A value that only the holders of `secret` can compute, in hexadecimal digits. `purpose` contains a space, so
+/// that the value is never the signature of a call.
+pub fn derive_from(secret: &str, purpose: &str) -> String {
+    hex(&keyed(secret, purpose).finalize().into_bytes())
+}
+
+/// Identifies the secret of an access key. It reveals no more than any signed request does.
+pub fn secret_fingerprint(key: &str, secret: &str) -> String {
+    derive_from(secret, &format!("fingerprint {key}"))[..16].to_owned()
 }
 
 /// The value of [`TOKEN_HEADER`] for one call of `method`, which is `/package.Service/Method`.

@@ -5,6 +5,7 @@
 //! do ([`permit`], [`grant`]), the request that caused it ([`origin`]), the lines about failed calls ([`failure_log`]), and the one
 //! shape in which errors travel ([`errors`]).
 
+pub mod access_keys;
 pub mod aggregated;
 pub mod attributes;
 mod codec;

@@ -49,6 +49,11 @@ pub trait Permit: Send + Sync + 'static {
     /// Returns the reason if the caller may not perform the action of its call with this function.
     fn check_function(&self, name: &str) -> Result<(), WireError>;
 
+    /// Returns the reason if the caller may not use a consumer group of this name. Only access keys have such a limit.
+    fn check_group(&self, _name: &str) -> Result<(), WireError> {
+        Ok(())
+    }
+
     /// Whether the answer to the call may show this.
     fn covers(&self, shown: Shown<'_>) -> bool;
 }
@@ -89,6 +94,11 @@ impl CallerPermit {
     /// Returns the reason if the caller may not perform the action of its call with this function.
     pub fn check_function(&self, name: &str) -> Result<(), WireError> {
         self.ask(|permit| permit.check_function(name))
+    }
+
+    /// Returns the reason if the caller may not use a consumer group of this name.
+    pub fn check_group(&self, name: &str) -> Result<(), WireError> {
+        self.ask(|permit| permit.check_group(name))
     }
 
     /// Whether the answer may show this. The port has authorized the call as a whole, and rules only narrow that.

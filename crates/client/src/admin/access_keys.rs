@@ -1,16 +1,17 @@
 //! Access keys, which clients show to the Kinesis API and to the gRPC API. Any node answers.
 //!
-//! Only the answer to [`Cluster::create_access_key`] has the secret.
+//! Only the answer to the call that creates or replaces a secret contains it. A role is a key with a [`TrustRule`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use thalweg_catalog::{AccessKey, FeatureLevel, Secret};
+use thalweg_catalog::{AccessKey, Edit, FeatureLevel, KeyPatch, Secret, TrustRule};
+use thalweg_proto::credentials::secret_fingerprint;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1;
 pub use thalweg_proto::v1::JobOfKey;
-use thalweg_proto::wire;
-use thalweg_types::UnixMillis;
+use thalweg_proto::{access_keys, wire};
+use thalweg_types::{NodeId, UnixMillis};
 
 use crate::admin::cluster::Cluster;
 use crate::transport::retry::{CallError, Idempotency};
@@ -27,8 +28,30 @@ pub struct NewAccessKey {
     pub allowed: Option<BTreeSet<String>>,
 }
 
+/// The further settings of a new access key or role.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyOptions {
+    /// The streams to which it is limited: see [`AccessKey::streams`].
+    pub streams: Option<BTreeSet<String>>,
+    /// The consumer groups and queues to which it is limited: see [`AccessKey::groups`].
+    pub groups: Option<BTreeSet<String>>,
+    /// When it expires.
+    pub expires_at: Option<UnixMillis>,
+    /// Whether `thalweg apply --prune` may delete it.
+    pub created_by_apply: bool,
+}
+
+/// What the cluster knows about the credentials of a client.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CallerDescription {
+    /// The client's access key or role; `None` for the operator's key, and without valid credentials.
+    pub key: Option<AccessKeyDescription>,
+    /// The nodes whose `access_key_file` does not contain the newest key.
+    pub nodes_with_old_key_file: Vec<NodeId>,
+}
+
 /// An access key without its secret.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccessKeyDescription {
     /// The id that signed requests name.
     pub id: String,
@@ -40,6 +63,54 @@ pub struct AccessKeyDescription {
     pub allowed: Option<BTreeSet<String>>,
     /// The streams to which it is limited: see [`AccessKey::streams`].
     pub streams: Option<BTreeSet<String>>,
+    /// The consumer groups and queues to which it is limited: see [`AccessKey::groups`].
+    pub groups: Option<BTreeSet<String>>,
+    /// When it expires.
+    pub expires_at: Option<UnixMillis>,
+    /// The trust rule, if it is a role.
+    pub trust: Option<TrustRule>,
+    /// Whether `thalweg apply` created it.
+    pub created_by_apply: bool,
+    /// Its last use on any node, to within a minute.
+    pub last_used_at: Option<UnixMillis>,
+    /// Whether its secret comes from the nodes' `access_key_file`.
+    pub from_file: bool,
+    /// Identifies its secret: see [`AccessKeyDescription::has_secret`].
+    pub secret_fingerprint: String,
+}
+
+impl AccessKeyDescription {
+    /// Whether this is the key's current secret.
+    pub fn has_secret(&self, secret: &Secret) -> bool {
+        self.secret_fingerprint == secret_fingerprint(&self.id, secret.reveal())
+    }
+}
+
+fn describe(key: v1::AccessKey) -> AccessKeyDescription {
+    AccessKeyDescription {
+        id: key.id,
+        description: key.description,
+        created: UnixMillis(key.created_ms),
+        allowed: wire::allowed_actions(key.restricted, key.allowed_actions),
+        streams: wire::allowed_streams(key.streams),
+        groups: wire::allowed_streams(key.groups),
+        expires_at: key.expires_ms.map(UnixMillis),
+        trust: key.trust.map(access_keys::trust),
+        created_by_apply: key.created_by_apply,
+        last_used_at: key.last_used_ms.map(UnixMillis),
+        from_file: key.from_file,
+        secret_fingerprint: key.secret_fingerprint,
+    }
+}
+
+fn answered(key: Option<v1::AccessKey>) -> Result<AccessKeyDescription, CallError> {
+    key.map(describe).ok_or_else(|| CallError::BadAnswer("the access key is missing from the response".to_owned()))
+}
+
+/// On the wire, an empty list of patterns stands for all names, which is the opposite of what the caller means.
+fn empty_patterns() -> CallError {
+    let text = "a limit to streams or groups needs at least one pattern";
+    CallError::Refused(WireError::new(Reason::InvalidArgument, text))
 }
 
 impl Cluster {
@@ -58,13 +129,31 @@ impl Cluster {
         key: NewAccessKey,
         streams: Option<BTreeSet<String>>,
     ) -> Result<AccessKey, CallError> {
-        let wanted = (key.allowed.clone(), streams.clone());
+        self.create_access_key_with(key, KeyOptions { streams, ..KeyOptions::default() }).await
+    }
+
+    /// As [`Cluster::create_access_key`], with further settings.
+    pub async fn create_access_key_with(&self, key: NewAccessKey, options: KeyOptions) -> Result<AccessKey, CallError> {
+        let wanted = (key.allowed.clone(), options.streams.clone());
         let imported = key.import.as_ref().map(|(id, _)| id.clone());
         let was_there = match imported.filter(|_| wanted != (None, None)) {
             Some(id) => self.access_keys().await?.iter().any(|known| known.id == id),
             None => false,
         };
-        let made = self.request_access_key(key, streams).await?;
+        let (made, secret) = self.request_access_key(key, options, None).await?;
+        let made = AccessKey {
+            id: made.id,
+            secret,
+            description: made.description,
+            created_at: made.created,
+            allowed: made.allowed,
+            streams: made.streams,
+            groups: made.groups,
+            expires_at: made.expires_at,
+            trust: made.trust,
+            created_by_apply: made.created_by_apply,
+            last_used_at: made.last_used_at,
+        };
         if (&made.allowed, &made.streams) == (&wanted.0, &wanted.1) {
             return Ok(made);
         }
@@ -82,14 +171,37 @@ impl Cluster {
         Err(CallError::Refused(WireError::new(reason, text)))
     }
 
+    /// Creates a role with the description and the actions of `rights`. It is listed, changed and deleted like an
+    /// access key whose id is `name`.
+    pub async fn create_role(
+        &self,
+        name: &str,
+        trust: TrustRule,
+        rights: NewAccessKey,
+        options: KeyOptions,
+    ) -> Result<AccessKeyDescription, CallError> {
+        let key = NewAccessKey { import: Some((name.to_owned(), Secret::default())), ..rights };
+        Ok(self.request_access_key(key, options, Some(trust)).await?.0)
+    }
+
     async fn request_access_key(
         &self,
         key: NewAccessKey,
-        streams: Option<BTreeSet<String>>,
-    ) -> Result<AccessKey, CallError> {
+        options: KeyOptions,
+        trust: Option<TrustRule>,
+    ) -> Result<(AccessKeyDescription, Secret), CallError> {
+        let KeyOptions { streams, groups, expires_at, created_by_apply } = options;
+        if streams.iter().chain(&groups).any(BTreeSet::is_empty) {
+            return Err(empty_patterns());
+        }
         let (id, secret) = key.import.unwrap_or_else(|| (String::new(), Secret::new("")));
         let mut named = key.allowed.iter().flatten().filter_map(|action| action.split_once(':'));
         let needs = match named.any(|(action, _)| AccessKey::NAMED_ACTIONS.contains(&action)) {
+            _ if trust.is_some() => Some((FeatureLevel::OWNERSHIP, "roles")),
+            _ if created_by_apply => Some((FeatureLevel::OWNERSHIP, "access keys in definition files")),
+            _ if groups.is_some() || expires_at.is_some() => {
+                Some((FeatureLevel::OWNERSHIP, "access keys that expire or are restricted to specific groups"))
+            }
             true => Some((FeatureLevel::MANAGED_JOBS, "permissions for individual functions and connections")),
             false => streams
                 .is_some()
@@ -102,35 +214,76 @@ impl Cluster {
             restricted: key.allowed.is_some(),
             allowed_actions: key.allowed.into_iter().flatten().collect(),
             streams: streams.into_iter().flatten().collect(),
+            groups: groups.into_iter().flatten().collect(),
+            expires_ms: expires_at.map(|at| at.0.max(1)),
+            trust: trust.map(access_keys::to_trust),
+            created_by_apply,
         };
         let call = |line| {
             let request = request.clone();
             async move { stub::cluster(version::checked(line, needs).await?).create_access_key(request).await }
         };
         let answer = self.client().call(Idempotency::NotIdempotent, call).await?;
-        let key =
-            answer.key.ok_or_else(|| CallError::BadAnswer("the access key is missing from the response".to_owned()))?;
-        Ok(AccessKey {
-            id: key.id,
-            secret: Secret::new(answer.secret),
-            description: key.description,
-            created_at: UnixMillis(key.created_ms),
-            allowed: wire::allowed_actions(key.restricted, key.allowed_actions),
-            streams: wire::allowed_streams(key.streams),
-        })
+        Ok((answered(answer.key)?, Secret::new(answer.secret)))
     }
 
-    /// All access keys by id, without their secrets.
+    /// Changes an access key or a role. Open calls that it no longer allows are ended.
+    pub async fn update_access_key(&self, id: &str, patch: KeyPatch) -> Result<AccessKeyDescription, CallError> {
+        Ok(self.request_key_update(id, patch, false).await?.0)
+    }
+
+    /// As [`Cluster::update_access_key`], and replaces the secret with a random one, which it returns. For a role,
+    /// this ends all sessions, and the returned secret is empty.
+    pub async fn rotate_access_key(
+        &self,
+        id: &str,
+        patch: KeyPatch,
+    ) -> Result<(AccessKeyDescription, Secret), CallError> {
+        self.request_key_update(id, patch, true).await
+    }
+
+    async fn request_key_update(
+        &self,
+        id: &str,
+        patch: KeyPatch,
+        generate_secret: bool,
+    ) -> Result<(AccessKeyDescription, Secret), CallError> {
+        if [&patch.streams, &patch.groups].contains(&&Edit::Set(BTreeSet::new())) {
+            return Err(empty_patterns());
+        }
+        let request = v1::UpdateAccessKeyRequest { generate_secret, ..access_keys::to_update(id, patch) };
+        let needs = Some((FeatureLevel::OWNERSHIP, "changes of access keys"));
+        let call = |line| {
+            let request = request.clone();
+            async move { stub::cluster(version::checked(line, needs).await?).update_access_key(request).await }
+        };
+        let idempotency = if generate_secret { Idempotency::NotIdempotent } else { Idempotency::Idempotent };
+        let answer = self.client().call(idempotency, call).await?;
+        Ok((answered(answer.key)?, Secret::new(answer.secret)))
+    }
+
+    /// Describes the credentials of this client. Returns `None` if the node runs a version that cannot.
+    pub async fn describe_caller(&self) -> Result<Option<CallerDescription>, CallError> {
+        let call = |line| async move {
+            match stub::cluster(line).describe_caller(v1::DescribeCallerRequest {}).await {
+                // A node that checks access keys reports an unknown method as an invalid argument.
+                Err(status) if matches!(status.code(), tonic::Code::Unimplemented | tonic::Code::InvalidArgument) => {
+                    Ok(tonic::Response::new(None))
+                }
+                answer => answer.map(|response| response.map(Some)),
+            }
+        };
+        let answer: Option<v1::DescribeCallerResponse> = self.client().call(Idempotency::Idempotent, call).await?;
+        Ok(answer.map(|answer| CallerDescription {
+            key: answer.key.map(describe),
+            nodes_with_old_key_file: answer.nodes_with_old_key_file.into_iter().map(NodeId).collect(),
+        }))
+    }
+
+    /// All access keys and roles by id, without their secrets.
     pub async fn access_keys(&self) -> Result<Vec<AccessKeyDescription>, CallError> {
         let call = |line| async move { stub::cluster(line).list_access_keys(v1::ListAccessKeysRequest {}).await };
         let keys = self.client().call(Idempotency::Idempotent, call).await?.keys;
-        let describe = |key: v1::AccessKey| AccessKeyDescription {
-            id: key.id,
-            description: key.description,
-            created: UnixMillis(key.created_ms),
-            allowed: wire::allowed_actions(key.restricted, key.allowed_actions),
-            streams: wire::allowed_streams(key.streams),
-        };
         Ok(keys.into_iter().map(describe).collect())
     }
 

@@ -55,7 +55,7 @@ fn denied(call: &Call, Subject { resources, .. }: &Subject, refused: &NotAuthori
         Denial::ByPolicy { resource } => {
             (resource.as_deref(), "with an explicit deny in a resource-based policy".to_owned())
         }
-        Denial::NotAllowed => (
+        Denial::NotAllowed | Denial::OtherGroup { .. } => (
             resources.consumer_arn.as_deref().or(resources.stream_arn.as_deref()),
             format!("because no identity-based policy allows the kinesis:{operation} action"),
         ),
@@ -188,7 +188,7 @@ mod tests {
     }
 
     fn caller(key: &str) -> Caller {
-        Caller { key: key.to_owned(), peer: None }
+        Caller::new(key, None)
     }
 
     /// The catalog, with a key that is limited to streams with these names.

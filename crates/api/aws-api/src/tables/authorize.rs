@@ -70,7 +70,7 @@ impl TableCall<'_> {
             Denial::NotAllowed if resource.split('/').nth(1) == Some(SCHEDULES_TABLE) => {
                 "because the schedules table requires an admin access key.".to_owned()
             }
-            Denial::NotAllowed => format!(
+            Denial::NotAllowed | Denial::OtherGroup { .. } => format!(
                 "because no identity-based policy allows the {SERVICE}:{action} action. A restricted access key \
                  needs the action or `leases` in --allow, and the name of the table in --streams."
             ),

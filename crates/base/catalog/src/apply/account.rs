@@ -9,11 +9,12 @@ use crate::settings::places::PLACES_MAX;
 use crate::{AccessKey, AccountPatch, AccountSettings, Applied, Catalog, Outcome, Place, Refusal, tags};
 
 impl Catalog {
-    pub(super) fn create_access_key(&mut self, key: &AccessKey) -> Outcome {
+    pub(crate) fn create_access_key(&mut self, key: &AccessKey) -> Outcome {
         key.check()?;
         if let Some(known) = self.access_keys.get(&key.id) {
             // The caller repeats the request, because the first answer was lost.
-            let same = **known == AccessKey { created_at: known.created_at, ..key.clone() };
+            let same =
+                **known == AccessKey { created_at: known.created_at, last_used_at: known.last_used_at, ..key.clone() };
             let refusal = Refusal::AccessKeyExists { id: key.id.clone() };
             return if same { Ok(Applied::Unchanged) } else { Err(refusal) };
         }

@@ -129,11 +129,11 @@ impl Command {
                 ..
             } => (change.feature_level(), CatalogGrowth::Content),
             Command::ChangeTiering { change, .. } => (change.feature_level(), CatalogGrowth::Nothing),
-            Command::CreateAccessKey { key } if key.named_rights().next().is_some() => {
-                (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Content)
+            Command::CreateAccessKey { key } => (key.feature_level(), CatalogGrowth::Content),
+            Command::ChangeKeys { change, .. } if change.needs_room() => {
+                (FeatureLevel::OWNERSHIP, CatalogGrowth::Content)
             }
-            Command::CreateAccessKey { key } if key.streams.is_some() => (NAMED_PEERS, CatalogGrowth::Content),
-            Command::CreateAccessKey { .. } => (FIRST, CatalogGrowth::Content),
+            Command::ChangeKeys { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
             Command::DeleteAccessKey { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::UpdateAccount { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::OfIncarnation { command, .. } => command.needs(),
@@ -266,6 +266,7 @@ impl Command {
                 Some(EventKind::ConsumerDeregistered { stream: stream.clone(), consumer: consumer.name.clone() })
             }
             Command::CreateAccessKey { key } => Some(EventKind::AccessKeyCreated { id: key.id.clone() }),
+            Command::ChangeKeys { change, .. } => change.event(before, after),
             Command::DeleteAccessKey { id } => Some(EventKind::AccessKeyDeleted { id: id.clone() }),
             Command::ReplaceSecret { .. } => Some(EventKind::SecretReplaced),
             Command::RetireSecret { .. } => Some(EventKind::SecretRetired),
@@ -424,6 +425,7 @@ impl Catalog {
             Command::DeleteFunction { name } => Ok(self.delete_function(name)),
             Command::ChangeTiering { change, now } => self.change_tiering(change, *now),
             Command::CreateAccessKey { key } => self.create_access_key(key),
+            Command::ChangeKeys { change, now } => self.change_keys(change, *now),
             Command::DeleteAccessKey { id } => self.delete_access_key(id),
             Command::UpdateAccount { patch, now } => self.update_account(patch, *now),
             Command::OfIncarnation { stream, id, command } => {

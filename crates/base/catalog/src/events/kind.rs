@@ -78,6 +78,8 @@ pub enum EventKind {
     GroupInTrouble { stream: StreamName, group: String, trouble: GroupTrouble },
     /// An access key was created.
     AccessKeyCreated { id: String },
+    /// The rights, the secret or another setting of an access key changed.
+    AccessKeyChanged { id: String },
     /// An access key was deleted.
     AccessKeyDeleted { id: String },
     /// The secret of the cluster was replaced. The former one is still valid.
@@ -146,6 +148,7 @@ impl EventKind {
             EventKind::ConsumerDeregistered { .. } => "consumer_deregistered",
             EventKind::GroupInTrouble { trouble, .. } => trouble.name(),
             EventKind::AccessKeyCreated { .. } => "access_key_created",
+            EventKind::AccessKeyChanged { .. } => "access_key_changed",
             EventKind::AccessKeyDeleted { .. } => "access_key_deleted",
             EventKind::SecretReplaced => "secret_replaced",
             EventKind::SecretRetired => "secret_retired",
@@ -284,6 +287,7 @@ impl EventKind {
             EventKind::ConsumerDeregistered { consumer, .. } => format!("consumer {consumer} deregistered"),
             EventKind::GroupInTrouble { group, trouble, .. } => in_trouble(group, trouble),
             EventKind::AccessKeyCreated { id } => format!("access key {id} created"),
+            EventKind::AccessKeyChanged { id } => format!("access key {id} changed"),
             EventKind::AccessKeyDeleted { id } => format!("access key {id} deleted"),
             EventKind::SecretReplaced => {
                 "the cluster secret was replaced; the previous secret remains valid for 10 minutes".to_owned()

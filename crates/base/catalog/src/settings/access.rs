@@ -13,7 +13,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use thalweg_types::UnixMillis;
 
-use crate::{Refusal, tags};
+use crate::{FeatureLevel, Refusal, TrustRule, tags};
 
 /// Most access keys of one cluster.
 pub(crate) const ACCESS_KEYS_MAX: usize = 1_000;
@@ -34,8 +34,15 @@ pub(crate) const ALLOWED_STREAMS_MAX: usize = 64;
 /// Most characters of such a pattern; at least one.
 pub(crate) const STREAM_PATTERN_CHARS_MAX: usize = 192;
 
+/// Most patterns of group names, of subjects, or of the values of one claim.
+const PATTERNS_MAX: usize = 64;
+/// Most bytes of such a pattern, and of the other texts of a trust rule.
+const TEXT_BYTES_MAX: usize = 256;
+/// The latest expiry. Every calendar library can format it.
+const EXPIRY_MAX: UnixMillis = UnixMillis(222_000_000_000_000);
+
 /// Text that must not appear in logs.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Secret(String);
 
@@ -57,8 +64,8 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// A pair of id and secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A pair of id and secret, with its rights. A key with a trust rule is a *role*.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessKey {
     /// The id that signed requests contain: 1 to 128 characters of `[a-zA-Z0-9_.-]`.
     pub id: String,
@@ -79,6 +86,22 @@ pub struct AccessKey {
     /// names match one of these patterns, and actions that concern no stream have to be in `allowed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub streams: Option<BTreeSet<String>>,
+    /// `None`: the key may use consumer groups and queues of every name. Otherwise their names must match one of
+    /// these patterns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub groups: Option<BTreeSet<String>>,
+    /// From this time on, the key is refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<UnixMillis>,
+    /// Makes the key a role. The secret of a role never signs a request; the secrets of its sessions derive from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trust: Option<TrustRule>,
+    /// Whether `thalweg apply` created the key, and may therefore prune it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub created_by_apply: bool,
+    /// The last use that a node has reported. Nodes report one use per minute.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_used_at: Option<UnixMillis>,
 }
 
 impl AccessKey {
@@ -88,6 +111,24 @@ impl AccessKey {
     /// The actions that are limited to names, each with a pattern of such names.
     pub fn named_rights(&self) -> impl Iterator<Item = (&str, &str)> {
         self.allowed.iter().flatten().filter_map(|allowed| allowed.split_once(':'))
+    }
+
+    /// Whether the key has expired.
+    pub fn is_expired(&self, now: UnixMillis) -> bool {
+        self.expires_at.is_some_and(|at| at <= now)
+    }
+
+    /// The level from which all nodes enforce every restriction of the key.
+    pub(crate) fn feature_level(&self) -> FeatureLevel {
+        if self.groups.is_some() || self.expires_at.is_some() || self.trust.is_some() || self.created_by_apply {
+            FeatureLevel::OWNERSHIP
+        } else if self.named_rights().next().is_some() {
+            FeatureLevel::MANAGED_JOBS
+        } else if self.streams.is_some() {
+            FeatureLevel::NAMED_PEERS
+        } else {
+            FeatureLevel::FIRST
+        }
     }
 
     pub(crate) fn check(&self) -> Result<(), Refusal> {
@@ -105,8 +146,32 @@ impl AccessKey {
             return Err(Refusal::Description { chars });
         }
         self.allowed.as_ref().map_or(Ok(()), check_actions)?;
+        let invalid = |why| Refusal::AccessKeySetting { id: self.id.clone(), why };
+        self.groups.iter().try_for_each(|groups| check_patterns("group", groups)).map_err(invalid)?;
+        self.trust.iter().try_for_each(TrustRule::check).map_err(invalid)?;
+        if self.expires_at.is_some_and(|at| at > EXPIRY_MAX) {
+            return Err(invalid("the expiry is after the year 9000; give it in milliseconds since 1970".to_owned()));
+        }
         self.streams.as_ref().map_or(Ok(()), check_streams)
     }
+}
+
+/// Checks a text that is compared with names from other systems, which may contain almost any character.
+pub(super) fn check_text(what: &str, text: &str) -> Result<(), String> {
+    if (1..=TEXT_BYTES_MAX).contains(&text.len()) && text.trim() == text && !text.contains(char::is_control) {
+        return Ok(());
+    }
+    Err(format!(
+        "invalid {what} `{}`: use 1 to {TEXT_BYTES_MAX} bytes, without control characters or surrounding spaces",
+        tags::shown(text)
+    ))
+}
+
+pub(super) fn check_patterns(what: &str, patterns: &BTreeSet<String>) -> Result<(), String> {
+    if !(1..=PATTERNS_MAX).contains(&patterns.len()) {
+        return Err(format!("give 1 to {PATTERNS_MAX} {what} patterns, not {}", patterns.len()));
+    }
+    patterns.iter().try_for_each(|pattern| check_text(&format!("{what} pattern"), pattern))
 }
 
 fn is_pattern_of_names(text: &str) -> bool {

@@ -274,6 +274,7 @@ impl ClusterService for Node {
             allowed_actions: request.allowed_actions.into_iter().filter(|_| known).collect(),
             restricted: request.restricted && known,
             streams: request.streams.into_iter().filter(|_| known).collect(),
+            ..Default::default()
         };
         let key = world.access_keys.entry(id).or_insert(key).clone();
         Ok(Response::new(v1::CreateAccessKeyResponse { key: Some(key), secret }))
@@ -285,6 +286,20 @@ impl ClusterService for Node {
     ) -> Result<Response<v1::ListAccessKeysResponse>, Status> {
         let keys = self.fake.look().access_keys.values().cloned().collect();
         Ok(Response::new(v1::ListAccessKeysResponse { keys }))
+    }
+
+    async fn update_access_key(
+        &self,
+        _: Request<v1::UpdateAccessKeyRequest>,
+    ) -> Result<Response<v1::UpdateAccessKeyResponse>, Status> {
+        unimplemented()
+    }
+
+    async fn describe_caller(
+        &self,
+        _: Request<v1::DescribeCallerRequest>,
+    ) -> Result<Response<v1::DescribeCallerResponse>, Status> {
+        unimplemented()
     }
 
     async fn delete_access_key(

@@ -215,6 +215,20 @@ impl ClusterService for ClusterApi {
         Ok(Response::new(self.list_keys()?))
     }
 
+    async fn update_access_key(
+        &self,
+        request: Request<UpdateAccessKeyRequest>,
+    ) -> Result<Response<UpdateAccessKeyResponse>, Status> {
+        Ok(Response::new(self.with_timeout_of(&request).update_key(request.into_inner()).await?))
+    }
+
+    async fn describe_caller(
+        &self,
+        _: Request<DescribeCallerRequest>,
+    ) -> Result<Response<DescribeCallerResponse>, Status> {
+        Ok(Response::new(self.caller_key()?))
+    }
+
     async fn delete_access_key(
         &self,
         request: Request<DeleteAccessKeyRequest>,

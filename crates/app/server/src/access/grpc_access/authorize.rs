@@ -18,7 +18,7 @@ use super::{Authorized, GrpcAccess, jobs, message, methods, refused};
 impl GrpcAccess {
     /// Judges a call by its access key.
     pub(super) async fn authorize(&self, key: String, request: Request) -> Result<Authorized, WireError> {
-        let caller = Caller { key: key.clone(), peer: request.extensions().get::<Peer>().copied() };
+        let caller = Caller::new(&key, request.extensions().get::<Peer>().copied());
         let (required, mut request) = required_by(request).await?;
         let found = self.stream_of(&required).await;
         // It begins before the check, so that it misses no change of the catalog.

@@ -214,6 +214,8 @@ const METHODS: &[Method] = &[
     change("thalweg.v1.ClusterService/TransferLeader", ADMINISTERS),
     change("thalweg.v1.ClusterService/CreateAccessKey", ADMINISTERS),
     question("thalweg.v1.ClusterService/ListAccessKeys", ADMINISTERS),
+    change("thalweg.v1.ClusterService/UpdateAccessKey", ADMINISTERS),
+    question("thalweg.v1.ClusterService/DescribeCaller", Rule::Message(|_| Ok(RequiredPermission::default()))),
     change("thalweg.v1.ClusterService/DeleteAccessKey", ADMINISTERS),
     change("thalweg.v1.ClusterService/ConfirmMove", ADMINISTERS),
     change("thalweg.v1.ClusterService/ConfirmRollback", ADMINISTERS),

@@ -20,6 +20,15 @@ use super::methods::{self, Kind};
 /// The methods about records that store nothing of the caller's.
 const READING: [&str; 6] = ["Read", "Tail", "Follow", "Work", "Receive", "TakeInvocation"];
 
+/// The reason with which a call is refused or ended if it has written nothing.
+pub(super) fn reason_of(revoked: &Revoked) -> Reason {
+    match revoked {
+        Revoked::KeyDeleted(_) | Revoked::KeyExpired { .. } => Reason::Unauthenticated,
+        Revoked::SessionExpired { .. } | Revoked::SecretReplaced(_) => Reason::Unavailable,
+        Revoked::Refused(_) => Reason::PermissionDenied,
+    }
+}
+
 /// Resolves with the error that ends a call.
 pub(super) struct CallEnd(BoxFuture<'static, Status>);
 
@@ -32,11 +41,7 @@ impl CallEnd {
             Kind::Records => !READING.contains(&method.rsplit('/').next().unwrap_or_default()),
         };
         let status = move |revoked: Revoked| {
-            let reason = match revoked {
-                _ if writes => Reason::OutcomeUnknown,
-                Revoked::KeyDeleted(_) => Reason::Unauthenticated,
-                Revoked::Refused(_) => Reason::PermissionDenied,
-            };
+            let reason = if writes { Reason::OutcomeUnknown } else { reason_of(&revoked) };
             Status::from(WireError::new(reason, revoked.to_string()))
         };
         Some(CallEnd(revoked.map(status).boxed()))
