@@ -21,7 +21,7 @@ use crate::settings::key_files::KeyFiles;
 use crate::streams::index::Streams;
 use crate::{
     AccessKey, AccountSettings, BackupSchedule, Demands, FeatureLevel, FormerSecret, Function, Node, Ownership, Place,
-    Reshard, ReshardId, Rollback, Shard, Standby, StandbyStream, StorageAddress, Stream, TableSchema, Tiering,
+    Quota, Reshard, ReshardId, Rollback, Shard, Standby, StandbyStream, StorageAddress, Stream, TableSchema, Tiering,
 };
 
 /// Default limit of open shards in all streams together.
@@ -52,6 +52,8 @@ pub struct Catalog {
     pub(crate) schemas: OrdMap<String, Arc<TableSchema>>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) functions: OrdMap<String, Arc<Function>>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) quotas: OrdMap<String, Arc<Quota>>,
     #[serde(default, skip_serializing_if = "Retired::is_empty")]
     pub(crate) retired_consumers: Retired,
     #[serde(default, skip_serializing_if = "FeatureLevel::is_first")]
@@ -128,6 +130,7 @@ impl Default for Catalog {
             places: OrdMap::new(),
             schemas: OrdMap::new(),
             functions: OrdMap::new(),
+            quotas: OrdMap::new(),
             retired_consumers: Retired::default(),
             feature_level: FeatureLevel::FIRST,
             demands: Demands::default(),

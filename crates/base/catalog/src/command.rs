@@ -18,8 +18,9 @@ use thalweg_types::{NodeId, Partitions, SequenceNumber, ShardId, StreamId, Strea
 use crate::groups::{GroupTrouble, HandledRecords};
 use crate::{
     AccessKey, AccountPatch, ConsumerPatch, ConsumerRef, Demands, FeatureLevel, Function, GroupStart, Incident,
-    JobChange, KeyChange, NodeChange, NodeRegistration, OwnershipChange, Place, ReshardId, Rules, ScheduleChange,
-    Secret, SizeLimit, StandbyChange, StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange,
+    JobChange, KeyChange, NodeChange, NodeRegistration, OwnershipChange, Place, QuotaChange, ReshardId, Rules,
+    ScheduleChange, Secret, SizeLimit, StandbyChange, StreamDefinition, StreamNote, StreamPatch, TableSchema,
+    TieringChange,
 };
 pub use new_stream::NewStream;
 pub use reshard_kind::{ReshardCause, ReshardKind};
@@ -348,6 +349,8 @@ pub enum Command {
         /// Which function.
         name: String,
     },
+    /// Sets or deletes a quota.
+    ChangeQuota(QuotaChange),
     /// Changes the storage for tiered records, or the cluster's claim to it.
     ChangeTiering {
         /// How.

@@ -52,6 +52,8 @@ impl Catalog {
         must(good, || "a schema is invalid".to_owned())?;
         let good = self.functions.iter().all(|(name, function)| *name == function.name && function.check().is_ok());
         must(good, || "a function is invalid".to_owned())?;
+        let good = self.quotas.iter().all(|(name, quota)| *name == quota.name && quota.check().is_ok());
+        must(good, || "a quota is invalid".to_owned())?;
         must(self.access_keys.len() <= ACCESS_KEYS_MAX, || format!("{} access keys", self.access_keys.len()))?;
         self.reshards().try_for_each(|reshard| self.check_reshard(reshard))
     }

@@ -106,6 +106,7 @@ pub use settings::key_files::KeyFile;
 pub use settings::limits_profile::{LimitsProfile, ShardLimits};
 pub use settings::metric::{ShardMetric, ShardMetricError};
 pub use settings::places::Place;
+pub use settings::quotas::{FIREHOSE_PREFIX, Quota, QuotaChange, QuotaCounts, QuotaLimits, QuotaSubject};
 pub use settings::schemas::TableSchema;
 pub use settings::storage_address::StorageAddress;
 pub use settings::stream_settings::{

@@ -11,8 +11,8 @@ use thalweg_types::{HashKey, NodeId, Partitions, SequenceNumber, ShardId, Stream
 
 use crate::{
     AccessKey, AccountPatch, Catalog, Command, ConsumerPatch, ConsumerRef, Function, GroupStart, GroupTrouble,
-    HandledRecords, Incident, JobChange, KeyChange, NewStream, NodeChange, OwnershipChange, Place, Refusal,
-    ReshardCause, ReshardKind, RetentionChange, Rules, ScheduleChange, Secret, SizeLimit, StandbyChange,
+    HandledRecords, Incident, JobChange, KeyChange, NewStream, NodeChange, OwnershipChange, Place, QuotaChange,
+    Refusal, ReshardCause, ReshardKind, RetentionChange, Rules, ScheduleChange, Secret, SizeLimit, StandbyChange,
     StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange, placement, scale,
 };
 
@@ -130,6 +130,8 @@ pub enum CatalogOperation {
     PutFunction { function: Box<Function> },
     /// Deletes a function, if it exists.
     DeleteFunction { name: String },
+    /// Sets or deletes a quota.
+    ChangeQuota(QuotaChange),
     /// Changes the storage for tiered records, or the cluster's claim to it.
     ChangeTiering { change: TieringChange },
     /// Records in the event log what operators should know of a consumer group.
@@ -215,6 +217,7 @@ impl CatalogOperation {
             | CatalogOperation::DeleteSchema { .. }
             | CatalogOperation::PutFunction { .. }
             | CatalogOperation::DeleteFunction { .. }
+            | CatalogOperation::ChangeQuota(_)
             | CatalogOperation::ChangeTiering { .. }
             | CatalogOperation::CreateAccessKey { .. }
             | CatalogOperation::ChangeKeys { .. }
@@ -357,6 +360,7 @@ impl CatalogOperation {
                 Command::PutFunction { function: Box::new(Function { changed_at: now, ..*function }) }
             }
             CatalogOperation::DeleteFunction { name } => Command::DeleteFunction { name },
+            CatalogOperation::ChangeQuota(change) => Command::ChangeQuota(change),
             CatalogOperation::ChangeTiering { change } => Command::ChangeTiering { change, now },
             CatalogOperation::NoteGroup { stream, group, trouble } => Command::NoteGroup { stream, group, trouble },
             CatalogOperation::TrimStream { stream, id, before, by_limit } => {

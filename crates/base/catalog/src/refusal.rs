@@ -311,6 +311,15 @@ pub enum Refusal {
     #[error("the cluster already has the maximum of {SCHEMAS_MAX} schemas; delete one that is not needed")]
     SchemaLimit,
 
+    // Quotas.
+    #[error("cannot set quota `{name}`: {why}")]
+    Quota { name: String, why: String },
+    #[error(
+        "quota `{quota}` limits the number of {resource} to {limit}, with {used} in use and {added} more requested: \
+         remove some, or ask an administrator to run `thalweg quota change {quota} --max-{resource}`"
+    )]
+    QuotaExceeded { quota: String, resource: String, limit: u32, used: u32, added: u32 },
+
     // Functions.
     #[error("invalid function name `{name}`: use 1 to {FUNCTION_NAME_CHARS_MAX} characters from a-z A-Z 0-9 _ -")]
     FunctionName { name: String },
@@ -483,8 +492,8 @@ impl Refusal {
             FewerPartitions { .. } => RefusalKind::Invalid,
             JobLimit { .. } | PlaceLimit => RefusalKind::LimitExceeded,
             JobName { .. } | JobDefinition { .. } | PlaceName { .. } | PlaceBytes { .. } => RefusalKind::Invalid,
-            SchemaName { .. } | SchemaBytes { .. } => RefusalKind::Invalid,
-            SchemaLimit => RefusalKind::LimitExceeded,
+            SchemaName { .. } | SchemaBytes { .. } | Quota { .. } => RefusalKind::Invalid,
+            SchemaLimit | QuotaExceeded { .. } => RefusalKind::LimitExceeded,
             FunctionName { .. } | FunctionBytes { .. } => RefusalKind::Invalid,
             FunctionLimit => RefusalKind::LimitExceeded,
             GroupName { .. } | KafkaGroupName { .. } => RefusalKind::Invalid,

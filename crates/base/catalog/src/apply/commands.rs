@@ -122,6 +122,8 @@ impl Command {
             }
             Command::PutFunction { .. } => (FeatureLevel::JOBS, CatalogGrowth::Content),
             Command::DeleteFunction { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
+            // Quotas are few and small, and must be able to stop a team that has filled the catalog.
+            Command::ChangeQuota(_) => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
             Command::DeletePlace { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
             Command::ChangeTiering {
                 change:
@@ -272,6 +274,7 @@ impl Command {
             Command::RetireSecret { .. } => Some(EventKind::SecretRetired),
             Command::UpdateAccount { .. } | Command::SetShardLimit { .. } => Some(EventKind::AccountChanged),
             Command::ChangeTiering { change, .. } => change.event(after),
+            Command::ChangeQuota(change) => Some(change.event()),
             Command::BeginRollback { offset_gap, .. } => {
                 Some(EventKind::RolledBack { shards: after.stale_shards().count() as u32, offset_gap: *offset_gap })
             }
@@ -420,6 +423,7 @@ impl Catalog {
             Command::PutPlace { place } => self.put_place(place),
             Command::DeletePlace { name } => self.delete_place(name),
             Command::PutSchema { schema } => self.put_schema(schema),
+            Command::ChangeQuota(change) => self.change_quota(change),
             Command::DeleteSchema { name } => Ok(self.delete_schema(name)),
             Command::PutFunction { function } => self.put_function(function),
             Command::DeleteFunction { name } => Ok(self.delete_function(name)),

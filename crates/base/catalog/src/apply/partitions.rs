@@ -42,7 +42,9 @@ impl Catalog {
         let is_limited = current.is_some_and(|current| current.count == planned) && !stream.is_on_demand();
         let nodes = self.nodes().filter(|node| node.is_alive()).count() as u32;
         let spread = nodes.max(planned).min(layout.count);
-        let is_spread = is_limited && self.check_shard_limit(spread.saturating_sub(open)).is_ok();
+        let is_spread = is_limited
+            && self.check_quota(&stream.name, spread.saturating_sub(open.max(planned))).is_ok()
+            && self.check_shard_limit(spread.saturating_sub(open)).is_ok();
         if is_spread { spread } else { planned.min(layout.count) }
     }
 

@@ -109,6 +109,7 @@ impl Catalog {
         if open >= SHARDS_PER_STREAM_MAX {
             return Err(Refusal::ShardCount { given: open + 1 });
         }
+        self.check_quota(&stream.name, 1)?;
         self.check_shard_limit(1)
     }
 

@@ -32,6 +32,7 @@ impl Catalog {
         if rules == Rules::Kinesis {
             check_scalings_per_day(stream, now)?;
         }
+        self.check_quota(name, target.saturating_sub(from))?;
         self.check_shard_limit(target.saturating_sub(from))?;
         let stream = self.stream_mut(name)?;
         note_within_day(&mut stream.scalings, now, SCALINGS_PER_DAY_MAX);

@@ -88,6 +88,10 @@ pub enum EventKind {
     SecretRetired,
     /// Settings of all streams together changed.
     AccountChanged,
+    /// A quota was created or changed.
+    QuotaSet { name: String },
+    /// A quota was deleted.
+    QuotaDeleted { name: String },
     /// A node noticed something that operators should know.
     Incident { incident: Incident },
     /// Something happened to the scheduled backups, or to the standby that this cluster is.
@@ -153,6 +157,8 @@ impl EventKind {
             EventKind::SecretReplaced => "secret_replaced",
             EventKind::SecretRetired => "secret_retired",
             EventKind::AccountChanged => "account_changed",
+            EventKind::QuotaSet { .. } => "quota_set",
+            EventKind::QuotaDeleted { .. } => "quota_deleted",
             EventKind::Incident { incident } => incident.kind.name(),
             EventKind::Site { event } => event.name(),
         }
@@ -294,6 +300,8 @@ impl EventKind {
             }
             EventKind::SecretRetired => "the previous cluster secret is no longer valid".to_owned(),
             EventKind::AccountChanged => "account settings changed".to_owned(),
+            EventKind::QuotaSet { name } => format!("quota {name} set"),
+            EventKind::QuotaDeleted { name } => format!("quota {name} deleted"),
             EventKind::Incident { incident } => incident.what.clone(),
             EventKind::Site { event } => event.what(),
         }

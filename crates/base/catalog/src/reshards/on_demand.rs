@@ -208,7 +208,8 @@ pub fn next_step(
     let may_split = count < SHARDS_PER_STREAM_MAX && room(catalog) > 0;
     let split = || watched.hottest().or_else(|| watched.widest().filter(|_| count < warm_shards(stream)));
     let merge = || watched.coldest().filter(|_| count > fewest_shards(stream));
-    let (kind, why, weight) = may_split.then(split).flatten().or_else(merge)?;
+    let split = may_split.then(split).flatten().filter(|_| catalog.check_quota(&stream.name, 1).is_ok());
+    let (kind, why, weight) = split.or_else(merge)?;
     Some(NextStep { stream: stream.name.clone(), kind, why, weight })
 }
 
@@ -219,7 +220,7 @@ fn warm_shards(stream: &Stream) -> u32 {
 }
 
 /// The number of open shards after all running reshards.
-fn shards_to_be(catalog: &Catalog, stream: &Stream) -> u32 {
+pub(crate) fn shards_to_be(catalog: &Catalog, stream: &Stream) -> u32 {
     let running = stream.reshards.iter().filter_map(|id| catalog.reshard(*id));
     let change: i64 = running.map(|reshard| reshard.children.len() as i64 - reshard.parents.len() as i64).sum();
     stream.shards.open_count().saturating_add_signed(change as isize) as u32

@@ -50,6 +50,8 @@ struct Gone {
     schemas: Vec<String>,
     functions: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    quotas: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     standby_streams: Vec<StreamId>,
     retired_consumers: Vec<StreamName>,
 }
@@ -92,13 +94,14 @@ impl Catalog {
                 (_, None) => gone.streams.push(name.clone()),
             }
         }
-        let (nodes, reshards, access_keys, places, schemas, functions, standby_streams, last);
+        let (nodes, reshards, access_keys, places, schemas, functions, quotas, standby_streams, last);
         (nodes, gone.nodes) = difference(&older.nodes, &self.nodes);
         (reshards, gone.reshards) = difference(&older.reshards, &self.reshards);
         (access_keys, gone.access_keys) = difference(&older.access_keys, &self.access_keys);
         (places, gone.places) = difference(&older.places, &self.places);
         (schemas, gone.schemas) = difference(&older.schemas, &self.schemas);
         (functions, gone.functions) = difference(&older.functions, &self.functions);
+        (quotas, gone.quotas) = difference(&older.quotas, &self.quotas);
         (standby_streams, gone.standby_streams) = difference(&older.standby_streams, &self.standby_streams);
         (last, gone.retired_consumers) = difference(&older.retired_consumers.last, &self.retired_consumers.last);
         let rest = self.without_entries();
@@ -111,6 +114,7 @@ impl Catalog {
             places,
             schemas,
             functions,
+            quotas,
             standby_streams,
             retired_consumers,
             ..rest
@@ -141,6 +145,7 @@ impl Catalog {
             places: merged(&self.places, next.places, &gone.places),
             schemas: merged(&self.schemas, next.schemas, &gone.schemas),
             functions: merged(&self.functions, next.functions, &gone.functions),
+            quotas: merged(&self.quotas, next.quotas, &gone.quotas),
             standby_streams: merged(&self.standby_streams, next.standby_streams, &gone.standby_streams),
             retired_consumers: Retired { last, ..next.retired_consumers },
             ..next

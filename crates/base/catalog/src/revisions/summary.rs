@@ -25,6 +25,7 @@ const PLACES_SHELL: &str = r#","places":{}"#;
 const SCHEMAS_SHELL: &str = r#","schemas":{}"#;
 /// The same for `functions`.
 const FUNCTIONS_SHELL: &str = r#","functions":{}"#;
+const QUOTAS_SHELL: &str = r#","quotas":{}"#;
 /// The same for `standby_streams`.
 const STANDBY_STREAMS_SHELL: &str = r#","standby_streams":{}"#;
 /// The JSON around the entries of `retired_consumers`, if the field contains nothing else.
@@ -117,6 +118,7 @@ impl Summary {
         summary.count_entries(&before.places, &after.places);
         summary.count_entries(&before.schemas, &after.schemas);
         summary.count_entries(&before.functions, &after.functions);
+        summary.count_entries(&before.quotas, &after.quotas);
         summary.count_entries(&before.standby_streams, &after.standby_streams);
         summary.count_entries(&before.retired_consumers.last, &after.retired_consumers.last);
         for (_, old, new) in changed(before.streams.by_name(), after.streams.by_name()) {
@@ -251,6 +253,7 @@ impl Catalog {
         let shell = shell + if self.places.is_empty() { 0 } else { PLACES_SHELL.len() };
         let shell = shell + if self.schemas.is_empty() { 0 } else { SCHEMAS_SHELL.len() };
         let shell = shell + if self.functions.is_empty() { 0 } else { FUNCTIONS_SHELL.len() };
+        let shell = shell + if self.quotas.is_empty() { 0 } else { QUOTAS_SHELL.len() };
         let shell = shell + if self.standby_streams.is_empty() { 0 } else { STANDBY_STREAMS_SHELL.len() };
         // The last entry of a map has no comma after it.
         let maps = [
@@ -260,6 +263,7 @@ impl Catalog {
             self.places.is_empty(),
             self.schemas.is_empty(),
             self.functions.is_empty(),
+            self.quotas.is_empty(),
             self.standby_streams.is_empty(),
             retired.last.is_empty(),
             self.streams.by_name().is_empty(),
@@ -278,6 +282,7 @@ impl Catalog {
             places: OrdMap::new(),
             schemas: OrdMap::new(),
             functions: OrdMap::new(),
+            quotas: OrdMap::new(),
             standby_streams: OrdMap::new(),
             retired_consumers: Retired { last: OrdMap::new(), forgotten: self.retired_consumers.forgotten },
             summary: Summary::default(),

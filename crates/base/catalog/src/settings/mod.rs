@@ -15,6 +15,7 @@ pub(crate) mod key_files;
 pub(crate) mod limits_profile;
 pub(crate) mod metric;
 pub(crate) mod places;
+pub(crate) mod quotas;
 pub(crate) mod schemas;
 pub(crate) mod storage_address;
 pub(crate) mod stream_settings;

@@ -14,6 +14,7 @@ mod nodes;
 mod on_demand;
 mod partitions;
 mod placement;
+mod quotas;
 mod recovery;
 mod refusals;
 mod reshards;

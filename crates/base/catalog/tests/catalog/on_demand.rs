@@ -349,6 +349,14 @@ fn steps_keep_to_the_limit_on_open_shards_instead_of_asking_for_more() {
 }
 
 #[test]
+fn steps_keep_to_the_quota_of_their_stream() {
+    let mut world = World::of(4);
+    crate::quotas::limit_shards(&mut world.catalog, 6);
+    world.run(&even(64 * MIB), hours(1));
+    assert_eq!(world.open(), 6);
+}
+
+#[test]
 fn a_stream_is_ready_for_the_warm_throughput_that_was_asked_of_it_and_stays_so() {
     let mut world = World::of(4);
     let warm = thalweg_catalog::Edit::Set(20);
