@@ -21,6 +21,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "aws-protocol", floor: 1, uses: &["types"] },
     Row { name: "memory", floor: 1, uses: &[] },
     Row { name: "lanes", floor: 1, uses: &["types"] },
+    Row { name: "quotas", floor: 1, uses: &["types", "catalog", "proto"] },
     Row { name: "lease-tables", floor: 1, uses: &["types"] },
     Row { name: "wal", floor: 1, uses: &["types"] },
     Row { name: "sealing", floor: 1, uses: &["types", "input"] },
@@ -35,7 +36,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "sink", floor: 2, uses: &["types", "proto", "formats", "mapping"] },
     Row { name: "postgres", floor: 2, uses: &["types", "formats", "sql-filter", "mapping", "egress", "tls", "sink"] },
     Row { name: "iceberg", floor: 2, uses: &["types", "formats", "egress", "sink"] },
-    Row { name: "access", floor: 2, uses: &["types", "catalog", "proto", "aws-protocol"] },
+    Row { name: "access", floor: 2, uses: &["types", "catalog", "quotas", "proto", "aws-protocol"] },
     Row { name: "client", floor: 2, uses: &["types", "input", "proto", "catalog", "lanes", "lease-tables", "tls"] },
     Row { name: "node-handles", floor: 2, uses: &["types", "catalog", "proto", "client"] },
     Row { name: "schedules", floor: 2, uses: &["types", "client"] },
@@ -279,6 +280,7 @@ pub(crate) const FENCES: &[Fence] = &[
         only: &[
             // The id of a request belongs to the task that handles it.
             "proto",
+            "quotas",
             "memory",
             "storage",
             "tls",

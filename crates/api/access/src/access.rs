@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use thalweg_catalog::{Catalog, Demand};
+use thalweg_quotas::{Meter, Meters};
 use thalweg_types::Clock;
 use tokio::sync::watch;
 
@@ -61,6 +62,7 @@ pub struct Access {
     audit: AuditLog,
     failed_signatures: FailedSignatures,
     used_tokens: UsedTokens,
+    meters: Arc<Meters>,
 }
 
 impl Access {
@@ -68,6 +70,7 @@ impl Access {
     pub fn new(config: AccessConfig, catalog: watch::Receiver<Arc<Catalog>>, clock: Arc<dyn Clock>) -> Arc<Access> {
         let (policies, audit, failed_signatures, used_tokens) = Default::default();
         Arc::new(Access {
+            meters: Meters::new(catalog.clone()),
             config,
             catalog,
             clock,
@@ -82,6 +85,16 @@ impl Access {
     /// The catalog by which this node decides now.
     pub fn catalog(&self) -> Arc<Catalog> {
         self.catalog.borrow().clone()
+    }
+
+    /// Counts the traffic of a caller with this access key or session, or of an anonymous one, against the quotas.
+    pub fn meter(&self, key: Option<&str>) -> Meter {
+        Meter::new(&self.meters, key.map(crate::key_of_signer))
+    }
+
+    /// The state of all quotas on this node.
+    pub fn meters(&self) -> &Arc<Meters> {
+        &self.meters
     }
 
     /// The setting `auth` of this node.

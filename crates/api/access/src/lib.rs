@@ -48,4 +48,5 @@ pub use policy::{BadPolicy, Policy};
 pub use rule::{ADMINISTER, INVOKE_FUNCTION, LIST_FUNCTIONS, READ_RECORDS, RUN_FUNCTION, USE_PLACE};
 pub use session::{SESSION_LIFETIME, SessionCredentials, issue_session, key_of_signer};
 pub use tables::{TablePolicy, TableResource};
+pub use thalweg_quotas::{Flow, Meter, Throttle};
 pub use voucher::{vouch_for, vouched_peer};

@@ -18,7 +18,7 @@ use crate::rule::{self, INVOKE_FUNCTION, LIST_FUNCTIONS, RUN_FUNCTION, USE_PLACE
 use crate::{Access, Caller, Denial, NotAuthorized};
 
 /// How the names of streams and places begin that belong to a delivery stream of the Firehose API.
-pub const FIREHOSE_PREFIX: &str = "firehose.";
+pub const FIREHOSE_PREFIX: &str = thalweg_catalog::FIREHOSE_PREFIX;
 
 /// An action with one function or one place.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::error::Error;
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use tonic::{Code, ConnectError, Status};
 use tonic_types::{ErrorDetails, StatusExt};
@@ -27,6 +28,10 @@ pub const META_REFUSAL: &str = "refusal";
 pub const META_TIERED: &str = "tiered";
 /// Metadata key: the cluster does not use the features of this version yet.
 pub const META_NOT_UPGRADED: &str = "not_upgraded";
+/// Metadata key: the name of the quota that has throttled the call.
+pub const META_QUOTA: &str = "quota";
+/// Metadata key: the milliseconds after which a throttled call may succeed.
+pub const META_RETRY_AFTER_MS: &str = "retry_after_ms";
 const META_APPLIED: &str = "applied";
 /// Metadata key: the id of the request, which finds it in the logs of the nodes.
 const META_REQUEST_ID: &str = "request_id";
@@ -190,6 +195,11 @@ impl WireError {
     /// Whether the cause is the storage of tiered records, and not a node.
     pub fn is_tiered(&self) -> bool {
         self.metadata.contains_key(META_TIERED)
+    }
+
+    /// How long to wait before the next attempt, if a quota has throttled the call.
+    pub fn retry_after(&self) -> Option<Duration> {
+        self.metadata.get(META_RETRY_AFTER_MS)?.parse::<u32>().ok().map(|ms| Duration::from_millis(ms.into()))
     }
 
     /// The id of the request, if a node answered it. The logs of the nodes name it.

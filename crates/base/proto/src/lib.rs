@@ -16,6 +16,7 @@ pub mod failure_log;
 pub mod grant;
 pub mod origin;
 pub mod permit;
+pub mod quotas;
 pub mod readers;
 pub mod receipt;
 mod unary;

@@ -38,6 +38,17 @@ impl Bucket {
         self.content -= amount;
     }
 
+    /// What the bucket contained after the last call; negative if it is in debt.
+    pub fn content(&self) -> f64 {
+        self.content
+    }
+
+    /// Changes the capacity. What was taken and not yet refilled stays taken, so a smaller bucket may go into debt.
+    pub fn resize(&mut self, capacity: f64) {
+        self.content += capacity - self.capacity;
+        self.capacity = capacity;
+    }
+
     /// Whether the bucket was not used for so long that it is full.
     pub fn is_rested(&self, now: Instant) -> bool {
         now.saturating_duration_since(self.filled) > RESTED
