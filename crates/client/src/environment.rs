@@ -15,6 +15,8 @@ const ENDPOINT: &str = "THALWEG_ENDPOINT";
 /// The endpoint if [`ENDPOINT`] is unset.
 const ENDPOINT_DEFAULT: &str = "127.0.0.1:4567";
 const KEY_FILE: &str = "THALWEG_CREDENTIALS";
+const TOKEN_FILE: &str = "THALWEG_TOKEN_FILE";
+const ROLE: &str = "THALWEG_ROLE";
 const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 const KEY_SECRET: &str = "AWS_SECRET_ACCESS_KEY";
 const AUTHORITY: &str = "THALWEG_TLS_AUTHORITY";
@@ -36,7 +38,8 @@ impl Options {
     /// |---|---|
     /// | `THALWEG_ENDPOINT` | nodes, separated by commas; default `127.0.0.1:4567` |
     /// | `THALWEG_CREDENTIALS` | file with the access key |
-    /// | `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` | the key, without such a file |
+    /// | `THALWEG_TOKEN_FILE`, `THALWEG_ROLE` | without that file: see [`Credentials::from_token_file`] |
+    /// | `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` | the key, without either file |
     /// | `THALWEG_TLS_AUTHORITY` | PEM file with the authorities that TLS connections trust |
     /// | `THALWEG_TLS_CERTIFICATE`, `THALWEG_TLS_KEY` | PEM files, for nodes that demand a certificate |
     ///
@@ -55,9 +58,11 @@ fn from_variables(read: impl Fn(&'static str) -> Option<OsString>) -> Result<Opt
     };
     let mut options = Options::new(endpoints(&variable(ENDPOINT).unwrap_or_default()));
     let id = variable(KEY_ID).zip(variable(KEY_SECRET));
-    options.credentials = match file(KEY_FILE) {
-        Some(path) => Some(key_in(&path)?),
-        None => id.map(|(id, secret)| Credentials::new(id, Secret::new(secret))),
+    options.credentials = match (file(KEY_FILE), file(TOKEN_FILE), variable(ROLE)) {
+        (Some(path), ..) => Some(key_in(&path)?),
+        (None, Some(path), role) => Some(Credentials::from_token_file(path, role)),
+        (None, None, Some(_)) => return Err(refused(ROLE, format!("requires {TOKEN_FILE}, the path of the token"))),
+        (None, None, None) => id.map(|(id, secret)| Credentials::new(id, Secret::new(secret))),
     };
     let identity = match (file(CERTIFICATE), file(CERTIFICATE_KEY)) {
         (Some(certificate), Some(key)) => Some((certificate, key)),
@@ -107,6 +112,14 @@ mod tests {
 
     fn options(variables: &[(&str, &str)]) -> Result<Options, EnvironmentError> {
         from_variables(|name| variables.iter().find(|(set, _)| *set == name).map(|(_, value)| value.into()))
+    }
+
+    #[test]
+    fn a_token_file_takes_precedence_over_the_variables_of_aws_and_a_role_requires_one() {
+        let all = [(TOKEN_FILE, "/token\n"), (ROLE, "app"), (KEY_ID, "id"), (KEY_SECRET, "secret")];
+        let credentials = options(&all).unwrap().credentials.unwrap();
+        assert_eq!(credentials.token_file(), Some(("/token".into(), Some("app".to_owned()))));
+        assert_eq!(options(&all[1..]).err().map(|error| error.variable), Some(ROLE));
     }
 
     #[test]

@@ -14,12 +14,15 @@ use tonic::codegen::{Service, http};
 use tonic::transport::{Channel, Error};
 
 use crate::internal::HomePort;
+use crate::transport::session::SessionLink;
 
 /// The transport of the calls to one node.
 #[derive(Clone)]
 pub(crate) enum Link {
     Socket(Channel),
     InProcess(Arc<dyn HomePort>),
+    /// One of the others, for a client that may have to exchange its token first.
+    WithSession(Box<SessionLink>),
 }
 
 impl Service<http::Request<Body>> for Link {
@@ -30,7 +33,7 @@ impl Service<http::Request<Body>> for Link {
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         match self {
             Link::Socket(channel) => channel.poll_ready(context).map_err(to_status),
-            Link::InProcess(_) => Poll::Ready(Ok(())),
+            Link::InProcess(_) | Link::WithSession(_) => Poll::Ready(Ok(())),
         }
     }
 
@@ -38,6 +41,7 @@ impl Service<http::Request<Body>> for Link {
         match self {
             Link::Socket(channel) => channel.call(request).map_err(to_status).boxed(),
             Link::InProcess(port) => HomePort::call(&**port, request),
+            Link::WithSession(link) => SessionLink::clone(link).send(request).boxed(),
         }
     }
 }

@@ -4,6 +4,7 @@
 //! decides, with the pauses of [`backoff`]. The [`pool`] has a connection to each node: [`endpoint`] reads its address,
 //! [`connect`] opens it, and [`inner_domain`] has other names for it. A [`link`] is such a connection, or leads to the node
 //! in this process. A [`stub`] sends the messages of one service, with the [`credentials`] of the client.
+//! A client with a token file signs with a [`session`].
 //! [`version`] keeps new fields from nodes that would ignore them. [`erased`] lets all methods share one copy of this code.
 
 pub(crate) mod backoff;
@@ -18,5 +19,6 @@ pub(crate) mod link;
 pub(crate) mod pool;
 pub(crate) mod read_trouble;
 pub(crate) mod retry;
+pub(crate) mod session;
 pub(crate) mod stub;
 pub(crate) mod version;

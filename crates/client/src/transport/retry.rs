@@ -14,6 +14,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Code, GrpcMethod, Request, Status};
 
 use crate::transport::link::Link;
+use crate::transport::session::SessionLink;
 use crate::{Credentials, Options};
 
 /// Why a call returned no usable answer.
@@ -110,6 +111,12 @@ impl Interceptor for CallHeaders {
 
 /// The channel for a call that waits for at most `limit` and shows the access key of the options.
 pub(crate) fn call_channel(link: Link, options: &Options, limit: Option<Duration>) -> CallChannel {
+    if let Some(credentials) = &options.credentials
+        && let Some(sessions) = credentials.sessions()
+    {
+        let link = Link::WithSession(Box::new(SessionLink { link, sessions, credentials: credentials.clone() }));
+        return InterceptedService::new(link, CallHeaders { limit, credentials: None });
+    }
     InterceptedService::new(link, CallHeaders { limit, credentials: options.credentials.clone() })
 }
 
