@@ -19,8 +19,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use reqwest::Url;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::{Certificate, Url};
 use thalweg_types::secrets::masked_address;
 use thalweg_types::visible;
 use tokio::net::TcpStream;
@@ -130,17 +130,31 @@ pub struct Outgoing {
     rules: Arc<[HostRule]>,
     own_ports: Arc<[u16]>,
     proxy: Option<Arc<Proxy>>,
+    /// Certificate authorities that HTTP clients trust in addition to those of the system.
+    authorities: Arc<[Certificate]>,
 }
 
 impl Outgoing {
     /// Allows the hosts of these rules, but never these ports of this machine.
     pub fn new(rules: Vec<HostRule>, own_ports: Vec<u16>) -> Outgoing {
-        Outgoing { rules: rules.into(), own_ports: own_ports.into(), proxy: None }
+        Outgoing { rules: rules.into(), own_ports: own_ports.into(), ..Outgoing::default() }
     }
 
     /// Calls the same hosts through a proxy.
     pub fn through(self, proxy: Option<Proxy>) -> Outgoing {
         Outgoing { proxy: proxy.map(Arc::new), ..self }
+    }
+
+    /// Allows only the host of `url`, in place of the rules. For addresses that the operator chose, and no user can.
+    pub fn only(self, url: &str) -> Result<Outgoing, Refused> {
+        let (host, port) = host_and_port(url)?;
+        Ok(Outgoing { rules: Arc::new([HostRule { host: Host::Name(host), port: Some(port) }]), ..self })
+    }
+
+    /// Also trusts the certificate authorities in this PEM text. `None` if it contains no valid certificate.
+    pub fn trusting(self, pem: &str) -> Option<Outgoing> {
+        let authorities = Certificate::from_pem_bundle(pem.as_bytes()).ok().filter(|found| !found.is_empty())?;
+        Some(Outgoing { authorities: authorities.into(), ..self })
     }
 
     /// Whether a node with these rules in `outgoing_hosts` may call the service at `url`.
@@ -210,6 +224,7 @@ impl Outgoing {
             .redirect(reqwest::redirect::Policy::none())
             .user_agent(USER_AGENT)
             .no_proxy();
+        let client = self.authorities.iter().cloned().fold(client, reqwest::ClientBuilder::add_root_certificate);
         match self.proxy.as_ref().filter(|proxy| proxy.is_for(&host, port)) {
             Some(proxy) => proxy.route(client, self, host, port)?.build(),
             None => client.dns_resolver(self.resolver(port)).build(),
