@@ -31,6 +31,8 @@ Environment:
   THALWEG_ENDPOINT       nodes of the cluster: host:port, separated by commas
   THALWEG_CREDENTIALS    file with the access key, for clusters that require one; without it,
                          AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are used
+  THALWEG_TOKEN_FILE     file with an OpenID Connect token, to use a role instead of an access key
+  THALWEG_ROLE           the role to assume with that token
   THALWEG_TLS_AUTHORITY  file with the trusted CA certificates
   NO_COLOR               if set, output has no colour
 

@@ -17,6 +17,12 @@ pub struct ConnectArgs {
     pub timeout: Option<std::time::Duration>,
     #[arg(long, value_name = "FILE", help = CREDENTIALS_HELP)]
     pub credentials: Option<std::path::PathBuf>,
+    #[arg(long, value_name = "FILE", conflicts_with = "credentials", help = TOKEN_FILE_HELP)]
+    pub token_file: Option<std::path::PathBuf>,
+    // The id differs from the flag, because some commands have an argument `role` of their own.
+    #[arg(id = "cluster_role", long = "role", value_name = "NAME", value_parser = crate::names::plain)]
+    #[arg(conflicts_with = "credentials", help = ROLE_HELP)]
+    pub role: Option<String>,
     #[arg(long, value_name = "FILE", help = AUTHORITY_HELP)]
     pub tls_authority: Option<std::path::PathBuf>,
     #[arg(long, value_name = "FILE", help = CERTIFICATE_HELP)]
@@ -34,6 +40,9 @@ const ENDPOINT_HELP: &str = "Addresses of one or more nodes; use https://HOST:PO
     discovered automatically [env: THALWEG_ENDPOINT] [default: 127.0.0.1:4567]";
 const CREDENTIALS_HELP: &str = "File with the access key, for clusters that require one \
      [env: THALWEG_CREDENTIALS] [default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY]";
+const TOKEN_FILE_HELP: &str =
+    "File with an OpenID Connect token, to use a role instead of an access key [env: THALWEG_TOKEN_FILE]";
+const ROLE_HELP: &str = "The role to assume with the token [env: THALWEG_ROLE] [default: the only one that trusts it]";
 const TIMEOUT_HELP: &str =
     "Timeout for the whole command, or for each request if the command streams records [default: 10s]";
 

@@ -56,8 +56,8 @@ impl ConnectArgs {
 
     /// A client with `--timeout` as the limit of each call.
     pub fn client(&self) -> Result<Client, Failure> {
-        let file = self.with_context()?.credentials;
-        self.client_with(|endpoints| credentials::find(file.as_deref(), endpoints))
+        let context = self.with_context()?;
+        self.client_with(|endpoints| credentials::find(&context, endpoints))
     }
 
     /// As [`ConnectArgs::client`], with the key that `credentials` returns for the endpoints.

@@ -32,17 +32,26 @@ const CONTEXT_VARIABLE: &str = "THALWEG_CONTEXT";
 pub struct Context {
     pub endpoint: Vec<String>,
     pub credentials: Option<PathBuf>,
+    // Earlier versions refuse a file that has these two fields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token_file: Option<PathBuf>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role: Option<String>,
     pub tls_authority: Option<PathBuf>,
     pub tls_certificate: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
 }
 
 impl Context {
-    /// This context, with the settings of `other` where it has none.
+    /// This context, with the settings of `other` where it has none. An access key and a token replace each other.
     pub fn or(self, other: Context) -> Context {
+        let has_key = self.credentials.is_some();
+        let has_token = self.token_file.is_some() || self.role.is_some();
         Context {
             endpoint: if self.endpoint.is_empty() { other.endpoint } else { self.endpoint },
-            credentials: self.credentials.or(other.credentials),
+            credentials: self.credentials.or(other.credentials.filter(|_| !has_token)),
+            token_file: self.token_file.or(other.token_file.filter(|_| !has_key)),
+            role: self.role.or(other.role.filter(|_| !has_key)),
             tls_authority: self.tls_authority.or(other.tls_authority),
             tls_certificate: self.tls_certificate.or(other.tls_certificate),
             tls_key: self.tls_key.or(other.tls_key),
@@ -155,8 +164,9 @@ impl ConnectArgs {
 
     /// The options, with the settings of the chosen context where they are not given.
     pub(crate) fn with_context(&self) -> Result<Context, Failure> {
-        let ConnectArgs { endpoint, credentials, tls_authority, tls_certificate, tls_key, .. } = self.clone();
-        let given = Context { endpoint, credentials, tls_authority, tls_certificate, tls_key };
+        let ConnectArgs { endpoint, credentials, token_file, role, tls_authority, tls_certificate, tls_key, .. } =
+            self.clone();
+        let given = Context { endpoint, credentials, token_file, role, tls_authority, tls_certificate, tls_key };
         let name = match self.choice(variable)? {
             Choice::Endpoint => return Ok(given),
             Choice::Named(name) => name,
@@ -192,6 +202,14 @@ fn announced(name: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_access_key_and_a_token_replace_each_other() {
+        let key = Context { credentials: Some("key".into()), ..Context::default() };
+        let token = Context { token_file: Some("token".into()), role: Some("app".to_owned()), ..Context::default() };
+        assert_eq!(key.clone().or(token.clone()), key);
+        assert_eq!(token.clone().or(key), token);
+    }
 
     #[test]
     fn options_count_before_variables_and_those_before_the_current_context() {

@@ -52,6 +52,8 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 struct Setup {
     role: Role,
     key: Option<(String, Secret)>,
+    /// The token file and its role, which take precedence over `key`, because the child may outlast a session.
+    token: Option<(PathBuf, Option<String>)>,
     tables: BTreeMap<StreamName, TableDefinition>,
 }
 
@@ -103,7 +105,9 @@ impl Processes {
         let failed = |error| SqlError::Failed(format!("cannot start the query process: {error}"));
         let (process, mut socket) = Process::spawn(self.budget).map_err(failed)?;
         self.running.lock().push(Arc::downgrade(&process));
-        let setup = Setup { role, key: client.credentials().and_then(Credentials::key), tables: self.tables.clone() };
+        let key = client.credentials().and_then(Credentials::key);
+        let token = client.credentials().and_then(Credentials::token_file);
+        let setup = Setup { role, key, token, tables: self.tables.clone() };
         send(&mut socket, &setup).await.map_err(failed)?;
         Ok((process, socket))
     }

@@ -53,6 +53,8 @@ Examples:
   thalweg connection create default --region eu-west-1 --role arn:aws:iam::123456789012:role/lake
   thalweg connection create azure --url https://shop.blob.core.windows.net --key-id shop < key.txt
   thalweg connection create logs --url https://logs.example < key.txt")]
+// Here `--role` is the role of the connection.
+#[command(mut_arg("cluster_role", |role| role.long("cluster-role")))]
 pub(crate) struct PutArgs {
     /// Name of the connection; deliveries that do not specify a connection use `default`
     #[arg(value_parser = names::plain)]

@@ -65,6 +65,12 @@ pub(crate) struct SettingsArgs {
     /// File with the access key; the context keeps only its path
     #[arg(long, value_name = "FILE", value_parser = file)]
     credentials: Option<PathBuf>,
+    /// File with an OpenID Connect token, to use a role instead of an access key
+    #[arg(long, value_name = "FILE", value_parser = file, conflicts_with = "credentials")]
+    token_file: Option<PathBuf>,
+    /// The role to assume with the token
+    #[arg(long, value_name = "NAME", value_parser = names::plain, conflicts_with = "credentials")]
+    role: Option<String>,
     /// PEM file with the trusted CA certificates
     #[arg(long, value_name = "FILE", value_parser = file)]
     tls_authority: Option<PathBuf>,
@@ -126,8 +132,8 @@ pub(crate) fn run(command: ContextCommand) -> anyhow::Result<()> {
 }
 
 fn store(args: SettingsArgs, storing: Storing) -> anyhow::Result<()> {
-    let SettingsArgs { name, endpoint, credentials, tls_authority, tls_certificate, tls_key } = args;
-    let given = Context { endpoint, credentials, tls_authority, tls_certificate, tls_key };
+    let SettingsArgs { name, endpoint, credentials, token_file, role, tls_authority, tls_certificate, tls_key } = args;
+    let given = Context { endpoint, credentials, token_file, role, tls_authority, tls_certificate, tls_key };
     if given == Context::default() {
         return Err(Failure::usage("specify what to change, such as --endpoint or --credentials").into());
     }
@@ -162,8 +168,10 @@ fn describe(name: Option<&str>, format: Format) -> anyhow::Result<()> {
     let name = name.unwrap_or(all.current());
     let context = all.get(name)?;
     let mut facts = vec![("context", name.to_owned()), ("endpoint", context.endpoint.join(","))];
+    facts.extend(context.role.clone().map(|role| ("role", role)));
     for (what, file) in [
         ("credentials", &context.credentials),
+        ("token file", &context.token_file),
         ("TLS authority", &context.tls_authority),
         ("TLS certificate", &context.tls_certificate),
         ("TLS key", &context.tls_key),

@@ -2,8 +2,20 @@
 
 const PREFIX: &str = "thalweg_";
 /// Variables of the prefix that are not a node's settings.
-const NOT_SETTINGS: [&str; 10] =
-    ["context", "endpoint", "credentials", "cache", "log", "bench", "bin", "plant", "chaos_required", "chaos_inside"];
+const NOT_SETTINGS: [&str; 12] = [
+    "context",
+    "endpoint",
+    "credentials",
+    "role",
+    "token_file",
+    "cache",
+    "log",
+    "bench",
+    "bin",
+    "plant",
+    "chaos_required",
+    "chaos_inside",
+];
 
 /// The keys of settings, with the texts of their variables. This excludes the variables of the client, and those with
 /// which Kubernetes describes a service called `thalweg` (`THALWEG_SERVICE_HOST`, `THALWEG_PORT_4567_TCP`).

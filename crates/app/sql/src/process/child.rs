@@ -56,12 +56,16 @@ pub async fn supervise<T: Send + 'static>(
 pub async fn serve_parent(options: Options, client: Client) -> io::Result<()> {
     // If the machine runs out of memory first, the kernel should not choose the parent.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
-    let Setup { role, key, tables } = receive(&mut socket(io::stdin())?).await?;
+    let Setup { role, key, token, tables } = receive(&mut socket(io::stdin())?).await?;
     let engine = Engine::new(Options { tables, ..options }).map_err(io::Error::other)?;
     let statement = Arc::new(ConnectionHandle::new());
     let following = follow_orders(socket(io::stdout())?, engine.reservation("other processes"), statement.clone());
     let work = async move || {
-        let client = key.map(|(id, secret)| client.with_credentials(Credentials::new(id, secret))).unwrap_or(client);
+        let client = match (token, key) {
+            (Some((path, name)), _) => client.with_credentials(Credentials::from_token_file(path, name)),
+            (None, Some((id, secret))) => client.with_credentials(Credentials::new(id, secret)),
+            (None, None) => client,
+        };
         let socket = socket(io::stdin())?;
         match role {
             Role::Connection(key) => {
