@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use crate::audit::AuditLog;
 use crate::failed_signatures::FailedSignatures;
 use crate::last_use::LastUses;
+use crate::oidc::Oidc;
 use crate::policies::Policies;
 use crate::replay::UsedTokens;
 use crate::{AuditedCall, Peer};
@@ -59,6 +60,7 @@ pub struct Access {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) policies: Policies,
     pub(crate) last_uses: LastUses,
+    pub(crate) oidc: Oidc,
     audit: AuditLog,
     failed_signatures: FailedSignatures,
     used_tokens: UsedTokens,
@@ -68,6 +70,16 @@ pub struct Access {
 impl Access {
     /// Decides by the keys and policies in the newest `catalog`.
     pub fn new(config: AccessConfig, catalog: watch::Receiver<Arc<Catalog>>, clock: Arc<dyn Clock>) -> Arc<Access> {
+        Access::with_oidc(config, catalog, clock, Oidc::default())
+    }
+
+    /// As [`Access::new`], and also exchanges the tokens of these issuers.
+    pub fn with_oidc(
+        config: AccessConfig,
+        catalog: watch::Receiver<Arc<Catalog>>,
+        clock: Arc<dyn Clock>,
+        oidc: Oidc,
+    ) -> Arc<Access> {
         let (policies, audit, failed_signatures, used_tokens) = Default::default();
         Arc::new(Access {
             meters: Meters::new(catalog.clone()),
@@ -76,6 +88,7 @@ impl Access {
             clock,
             policies,
             last_uses: LastUses::default(),
+            oidc,
             audit,
             failed_signatures,
             used_tokens,

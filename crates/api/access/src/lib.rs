@@ -9,6 +9,7 @@
 //! [`Access::authorize`] decides. Read in this order: [`Access`], [`authorize`], [`rule`], [`policy`]. [`named`] decides
 //! about single functions and places, [`worker_groups`] about Kafka groups without topics, [`lists`] about the entries of
 //! lists, and [`open_calls`] when a call has to end.
+//! [`oidc`] exchanges the tokens of OpenID Connect issuers for sessions of roles.
 //!
 //! Holds: the Kinesis API, the Firehose API and gRPC reach the rule only through [`Access::authorize`], so they decide
 //! alike. A decision uses only this node's catalog, and calls no other node.
@@ -24,6 +25,7 @@ mod keys;
 mod last_use;
 mod lists;
 mod named;
+mod oidc;
 mod open_calls;
 mod policies;
 mod policy;
@@ -43,6 +45,10 @@ pub use caller::{Caller, Peer, caller_name, is_from_page};
 pub use keys::{expired, expiry_of, secrets_of};
 pub use lists::KNOWS_STREAM;
 pub use named::{FIREHOSE_PREFIX, NamedUse};
+pub use oidc::{
+    AssumeRole, AssumedRole, Fetching, Issuer, IssuerClient, IssuerSettings, Location, Oidc, SignOn, SignOnAttempt,
+    SignOnSettings, TokenRefusal, is_protected_url, issuer_of,
+};
 pub use open_calls::{Revoked, Validity};
 pub use policy::{BadPolicy, Policy};
 pub use rule::{ADMINISTER, INVOKE_FUNCTION, LIST_FUNCTIONS, READ_RECORDS, RUN_FUNCTION, USE_PLACE};
