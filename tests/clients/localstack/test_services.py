@@ -68,7 +68,6 @@ ROLE = {"RoleArn": "arn:aws:iam::000000000000:role/any", "RoleSessionName": "tes
         ("apigateway", "get_rest_apis", {}, "apigateway"),
         ("efs", "describe_file_systems", {}, "elasticfilesystem"),
         ("sts", "assume_role", ROLE, "AssumeRole"),
-        ("sts", "assume_role_with_web_identity", ROLE | {"WebIdentityToken": "token"}, "AssumeRoleWithWebIdentity"),
     ],
 )
 def test_other_services_are_told_what_this_server_is(started, service, operation, arguments, named):

@@ -206,7 +206,7 @@ impl Gateway {
             return pipeline::serve(self, api, id, parts, body).await;
         }
         if sts::is_asked(parts) {
-            return pipeline::serve(self, sts::StsApi(id.clone()), id, parts, body).await;
+            return pipeline::serve(self, sts::StsApi::new(id.clone(), parts), id, parts, body).await;
         }
         if let Some(api) = lambda::LambdaApi::of(parts) {
             return pipeline::serve(self, api, id, parts, body).await;
@@ -220,7 +220,9 @@ impl Gateway {
     /// The operations of all services by their names in metrics, such as `PutRecord` and `lambda:Invoke`.
     pub fn operations() -> impl Iterator<Item = String> {
         let others = tables::counted_names().chain(lambda::counted_names()).chain(video::counted_names());
-        kinesis::counted_names().chain(others).chain([cloudwatch::COUNTED_NAME, sts::COUNTED_NAME].map(str::to_owned))
+        kinesis::counted_names()
+            .chain(others)
+            .chain([cloudwatch::COUNTED_NAME, sts::COUNTED_NAME, sts::COUNTED_EXCHANGE].map(str::to_owned))
     }
 
     /// Notes that records of a request were not written although the request has another answer than an error.

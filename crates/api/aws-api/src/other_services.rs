@@ -14,7 +14,7 @@ use crate::http::query::{header, is_form, signed_service};
 /// What this server is.
 pub(crate) const ABOUT: &str = "This server is Thalweg, which supports Kinesis, Firehose, Kinesis Video, Lambda \
                                 event source mappings and Invoke, DynamoDB tables for the KCL, CloudWatch \
-                                PutMetricData and STS GetCallerIdentity.";
+                                PutMetricData, and STS GetCallerIdentity and AssumeRoleWithWebIdentity.";
 /// The services of this front, by their names in signatures.
 const OWN_SCOPES: [&str; 7] = ["kinesis", "kinesisvideo", "firehose", "lambda", "dynamodb", "monitoring", "sts"];
 

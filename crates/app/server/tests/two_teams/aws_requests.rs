@@ -12,7 +12,13 @@ use super::world::{Names, arn, delivery_stream, mapping, role, table};
 /// Operations that list what all streams have.
 const LISTS: [&str; 5] = ["ListStreams", "ListChannels", "ListQueues", "ListDeliveryStreams", "ListTables"];
 /// The other operations that take no name.
-const NAMELESS: [&str; 4] = ["GetCallerIdentity", "DescribeLimits", "DescribeAccountSettings", "UpdateAccountSettings"];
+const NAMELESS: [&str; 5] = [
+    "AssumeRoleWithWebIdentity",
+    "GetCallerIdentity",
+    "DescribeLimits",
+    "DescribeAccountSettings",
+    "UpdateAccountSettings",
+];
 /// The files of players, which take only a token that the owner of the stream has asked for.
 const OF_PLAYERS: [&str; 4] =
     ["GetHLSMasterPlaylist", "GetHLSMediaPlaylist", "GetMP4InitFragment", "GetMP4MediaFragment"];
