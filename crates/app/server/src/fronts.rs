@@ -28,6 +28,7 @@ mod ownership;
 mod plain_records;
 mod queues;
 mod readers;
+mod sessions;
 mod sizes;
 mod standby;
 mod tiering;
@@ -74,6 +75,7 @@ const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     readers::front,
     history::front,
     functions::front,
+    sessions::front,
     console::front,
     health_paths::front,
     kinesis::front,

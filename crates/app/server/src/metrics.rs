@@ -12,6 +12,7 @@ pub(crate) mod kcl;
 pub(crate) mod kinesis;
 pub(crate) mod lease_tables;
 pub(crate) mod memory;
+pub(crate) mod oidc;
 pub(crate) mod ownership;
 mod process;
 pub(crate) mod queues;

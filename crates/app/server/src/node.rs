@@ -26,6 +26,7 @@ use crate::access::client_demands;
 use crate::access::exposure::{self, Listening};
 use crate::access::given_key::GivenKey;
 use crate::access::grpc_access::GrpcAccess;
+use crate::access::issuers;
 use crate::access::operator_key::{self, OperatorKeyFile};
 use crate::core::{Core, CoreParts};
 use crate::data::sealing::{self, KeyWatch, check_sealing};
@@ -61,6 +62,7 @@ impl Node {
         load_tls(config)?;
         metrics_token(config)?;
         options::proxy(config)?;
+        issuers::check(config)?;
         GivenKey::read(config)?;
         check_sealing(config)?;
         data::check_sizes(config)?;
@@ -105,6 +107,7 @@ impl Node {
         }
         let budget = thalweg_memory::Budget::new(memory_bytes, config.cache_bytes);
         data::check_writable(&config)?;
+        issuers::check(&config)?;
         let metrics_token = metrics_token(&config)?;
         let given_key = GivenKey::read(&config)?;
         check_sealing(&config)?;
@@ -134,7 +137,8 @@ impl Node {
             create_given_key(&mut core, key, client.clone());
         }
         let calling = options::calling(&config, &listeners, client, seed)?;
-        let access = Access::new(options::access(&config), core.controller().catalog(), core.clock());
+        let oidc = issuers::load(&config, calling.outside.outgoing.clone())?;
+        let access = Access::with_oidc(options::access(&config), core.controller().catalog(), core.clock(), oidc);
         let grpc_access = GrpcAccess::new(access.clone(), core.image(), core.clock(), drawn.grpc_seed);
         let grpc_access = grpc_access.with_restorer(Box::new(core.controller().restorer()));
         let (key_watch, catalog) = (KeyWatch::default(), core.controller().catalog());

@@ -62,6 +62,8 @@ const METHOD_CHARS_MAX: usize = 128;
 const PROXY_HEADERS: [&str; 3] = ["forwarded", "via", "x-forwarded-for"];
 /// Health checks come from load balancers and supervisors, which have no access key.
 const HEALTH: &str = "/grpc.health.v1.Health/";
+/// The token in its message takes the place of an access key.
+const ASSUME_ROLE: &str = "/thalweg.v1.SessionService/AssumeRole";
 
 /// Identifies, authorizes and audits gRPC calls.
 pub(crate) struct GrpcAccess {
@@ -229,7 +231,7 @@ impl GrpcAccess {
         headers: &HeaderMap,
         connection: Option<&CallerAddress>,
     ) -> Result<Option<String>, WireError> {
-        if method.starts_with(HEALTH) {
+        if method.starts_with(HEALTH) || method == ASSUME_ROLE {
             return Ok(None);
         }
         let catalog = self.image.borrow().catalog.clone();

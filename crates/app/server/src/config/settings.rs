@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use thalweg_access::Auth;
+use thalweg_access::{Auth, SESSION_LIFETIME};
 use thalweg_aws_api::{AccountLimits, GatewayConfig, Regions};
 use thalweg_console::ConsoleMode;
 use thalweg_input::{duration, size};
@@ -172,10 +172,39 @@ settings! {
     /// An AWS credentials file that contains an access key. At startup, the node adds this access key to the cluster,
     /// with full permissions.
     access_key_file: Option<PathBuf> as "FILE" = None;
+    /// The OpenID Connect issuers whose tokens clients can exchange for sessions of roles. Each entry is the URL in the
+    /// tokens' `iss` claim. The node finds the issuer's signing keys through discovery, unless you write `URL=KEYS`,
+    /// where `KEYS` is the URL or the path of a JSON Web Key Set. Use the same value on all nodes.
+    oidc_issuers: Vec<String> as "URL,..." = Vec::new();
+    /// A PEM file with the certificate authorities of issuers, which the node trusts in addition to those of the system.
+    oidc_authority_file: Option<PathBuf> as "FILE" = None;
+    /// A folder with the files `token` and `ca.crt` of a Kubernetes service account. If set, the node accepts tokens
+    /// from the issuer of that token, and fetches the signing keys from the API server. Roles refer to this issuer as
+    /// `kubernetes`.
+    oidc_kubernetes_dir: Option<PathBuf> as "FOLDER" = None;
+    /// The address of the Kubernetes API server. It is used only with `oidc_kubernetes_dir`.
+    oidc_kubernetes_url: String as "URL" = "https://kubernetes.default.svc".to_owned();
+    /// How long the session of a role lasts, regardless of when its token expires. With less than 20 minutes, some AWS
+    /// SDKs exchange the token before almost every request.
+    #[serde(with = "duration::setting")]
+    session_duration: Duration = SESSION_LIFETIME, bound = "2s to 12h";
     /// What users can do in the web console, which is served at `/console/` on the public port. `off` disables the
     /// console, `read` makes it read-only, and `full` also allows changes. Users are always limited to the permissions
     /// of their access key.
     console: ConsoleMode = ConsoleMode::Read;
+    /// The OpenID Connect issuer at which users log in to the console (single sign-on). The node also accepts its
+    /// tokens as if it were listed in `oidc_issuers`.
+    console_sso_issuer: Option<String> as "URL" = None;
+    /// The client id under which the console is registered at `console_sso_issuer`. Roles for users of the console must
+    /// have it as their audience.
+    console_sso_client_id: Option<String> as "ID" = None, bound = "required with `console_sso_issuer`";
+    /// A file with the console's client secret. Omit it if the console is registered as a public client.
+    console_sso_client_secret_file: Option<PathBuf> as "FILE" = None;
+    /// The scopes that the console requests at login. Some issuers include a user's groups only with the scope `groups`.
+    console_sso_scopes: Vec<String> as "SCOPE,..." = ["openid", "email", "profile"].map(str::to_owned).to_vec();
+    /// The URL at which browsers reach the public port, such as `https://streams.example`. After a login, the issuer
+    /// redirects to `/console/sso-callback` below it. The default is the address that the browser requested.
+    console_sso_origin: Option<String> as "URL" = None;
     /// Whether the public port accepts Kafka clients. Use the same value on all nodes.
     kafka: bool = true;
     /// An additional address on which the node listens for Kafka clients. Set it if clients in the nodes' own network

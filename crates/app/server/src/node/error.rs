@@ -49,6 +49,14 @@ pub enum StartError {
         /// Bytes of its disk.
         total_bytes: u64,
     },
+    /// A setting about issuers of tokens cannot be used.
+    #[error("`{setting}`: {why}")]
+    Oidc {
+        /// The name of the setting.
+        setting: &'static str,
+        /// What is wrong.
+        why: String,
+    },
     /// The token for metrics cannot be read.
     #[error("`metrics_token_file` {path}: {why}")]
     MetricsToken {

@@ -404,6 +404,7 @@ const METHODS: &[Method] = &[
     records("thalweg.v1.FunctionService/FinishInvocation", Rule::Action(&[RUN_FUNCTION])),
     // A worker of a consumer group names its stream in its first message.
     records("thalweg.v1.GroupService/Work", Rule::Permit),
+    question("thalweg.v1.SessionService/AssumeRole", Rule::AnyKey),
     // These describe the services and not the cluster.
     question("grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Rule::AnyKey),
     question("grpc.health.v1.Health/Check", Rule::AnyKey),
