@@ -56,7 +56,13 @@ impl Answer {
     }
 
     pub(crate) fn with(mut self, name: HeaderName, value: &str) -> Answer {
-        self.headers.insert(name, HeaderValue::from_str(value).expect("the console encodes what it puts into headers"));
+        self.headers.remove(&name);
+        self.and(name, value)
+    }
+
+    /// Adds a header, and keeps those of the same name.
+    pub(crate) fn and(mut self, name: HeaderName, value: &str) -> Answer {
+        self.headers.append(name, HeaderValue::from_str(value).expect("the console encodes what it puts into headers"));
         self
     }
 

@@ -11,7 +11,7 @@
 //! | module | contains |
 //! |---|---|
 //! | [`serve`] | the way of a request; start here |
-//! | [`guards`], [`session`], [`viewers`] | which requests are answered, and on whose behalf |
+//! | [`guards`], [`session`], [`sign_on`], [`viewers`] | which requests are answered, and on whose behalf |
 //! | [`pages`] | one file for each page |
 //! | [`browse`] | finding records in the shards of a stream |
 //! | [`readers`] | groups, jobs and KCL applications, and why one is late |
@@ -30,6 +30,7 @@ mod readers;
 mod refreshes;
 mod serve;
 mod session;
+mod sign_on;
 mod video;
 mod view;
 mod viewers;
@@ -78,6 +79,10 @@ pub struct ConsoleParts {
     pub video_memory: Share,
     /// The setting `web_origins`.
     pub web_origins: Vec<String>,
+    /// The setting `console_sso_origin`, without a final slash.
+    pub sign_on_origin: Option<String>,
+    /// Returns bits that cannot be predicted.
+    pub random: fn() -> u128,
     /// Returns the names in the node's current certificate.
     pub certificate_names: Box<dyn Fn() -> Vec<String> + Send + Sync>,
 }

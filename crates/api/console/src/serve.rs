@@ -29,7 +29,7 @@ use crate::video::{Downloads, Resource};
 use crate::view::layout;
 use crate::viewers::{KEPT_FOR, Viewer, Viewers};
 use crate::visit::Visit;
-use crate::{ConsoleParts, assets, changes, guards, pages, session};
+use crate::{ConsoleParts, assets, changes, guards, pages, session, sign_on};
 
 const PAGES_MAX: usize = 16;
 const PAGE_TIMEOUT: Duration = Duration::from_secs(40);
@@ -107,6 +107,8 @@ impl Console {
     async fn answer(&self, request: &Parts, name: &str, query: Query, body: Body) -> Result<Answer, PageError> {
         match (&request.method, name) {
             (&Method::GET | &Method::HEAD, "login") => Ok(self.login_page(request, &query, None)),
+            (&Method::GET, sign_on::START) => self.begin_sign_on(request, &query).await,
+            (&Method::GET, sign_on::CALLBACK) => self.complete_sign_on(request, &query).await,
             (&Method::GET | &Method::HEAD, _) => match assets::find(name, &query) {
                 Some(asset) => Ok(asset),
                 None => self.page(request, name, query).await,
@@ -131,7 +133,7 @@ impl Console {
         let (parts, authority) = (self.parts(), guards::authority(request));
         let advertised: Vec<_> = parts.catalog.borrow().nodes().map(|node| node.public_address.clone()).collect();
         let known = [advertised, vec![parts.address.clone()], parts.web_origins.clone(), (parts.certificate_names)()];
-        if guards::is_own_host(authority, known.into_iter().flatten()) {
+        if guards::is_own_host(authority, known.into_iter().flatten().chain(parts.sign_on_origin.clone())) {
             return Ok(());
         }
         let text = format!(
@@ -211,9 +213,10 @@ impl Console {
         timeout(PAGE_TIMEOUT, admitted).await.unwrap_or_else(late)
     }
 
-    fn login_page(&self, request: &Parts, query: &Query, refusal: Option<&str>) -> Answer {
+    pub(crate) fn login_page(&self, request: &Parts, query: &Query, refusal: Option<&str>) -> Answer {
         let is_required = self.parts().access.auth() == Auth::Required;
-        pages::login::render(query, is_required, guards::is_private(request), refusal)
+        let sign_on = self.sign_on_link(query.get("next"), None);
+        pages::login::render(query, is_required, guards::is_private(request), sign_on, refusal)
     }
 
     async fn log_in(&self, request: &Parts, form: &Query) -> Result<Answer, PageError> {
@@ -241,7 +244,7 @@ impl Console {
         }
     }
 
-    fn with_session(&self, request: &Parts, key: Option<&str>, next: &Link) -> Answer {
+    pub(crate) fn with_session(&self, request: &Parts, key: Option<&str>, next: &Link) -> Answer {
         let (catalog, now) = (self.parts().catalog.borrow().clone(), self.parts().clock.now());
         Answer::redirect(next).with(SET_COOKIE, &session::set_cookie(&catalog, key, guards::has_tls(request), now))
     }

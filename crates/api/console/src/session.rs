@@ -1,7 +1,7 @@
 //! Logging in, and the cookie that remembers it. Pure.
 //!
 //! A cookie is a call token that is signed with the cluster's secret and that of the access key together. Holds: every
-//! node accepts it and none stores it. It ends after [`SESSION_MS`], when its key is deleted, and when the cluster's
+//! node accepts it and none stores it. It ends after [`SESSION_MS`], when its key is deleted or expires, and when the cluster's
 //! secret is replaced.
 
 use http::HeaderMap;
@@ -65,18 +65,27 @@ pub(crate) fn key_of_code(
 pub(crate) fn set_cookie(catalog: &Catalog, key: Option<&str>, has_tls: bool, now: UnixMillis) -> String {
     let signed = key.and_then(|key| Some(token(key, &session_secret(catalog, key, now)?, SESSION, now, "-")));
     let life_s = if signed.is_some() { SESSION_MS / 1_000 } else { 0 };
-    let value: String = form_urlencoded::byte_serialize(signed.unwrap_or_default().as_bytes()).collect();
+    cookie(&cookie_name(catalog), &signed.unwrap_or_default(), life_s, has_tls)
+}
+
+/// The `Set-Cookie` header for a cookie that scripts cannot read.
+pub(crate) fn cookie(name: &str, value: &str, life_s: u64, has_tls: bool) -> String {
+    let value: String = form_urlencoded::byte_serialize(value.as_bytes()).collect();
     let secure = if has_tls { "; Secure" } else { "" };
-    format!("{}={value}; Max-Age={life_s}; HttpOnly; SameSite=Lax{secure}", cookie_name(catalog))
+    format!("{name}={value}; Max-Age={life_s}; HttpOnly; SameSite=Lax{secure}")
+}
+
+/// The values of a request's cookies with this name.
+pub(crate) fn cookie_values(headers: &HeaderMap, name: &str) -> impl Iterator<Item = String> {
+    let lines = headers.get_all(COOKIE).into_iter().map(|line| line.as_bytes());
+    let cookies = lines.flat_map(|line| line.split(|byte| *byte == b';'));
+    cookies.filter_map(move |cookie| Query::parse(cookie.trim_ascii()).get(name).map(str::to_owned))
 }
 
 /// The access key of the request's session, if it has a valid one.
 pub(crate) fn key_of_session(catalog: &Catalog, headers: &HeaderMap, now: UnixMillis) -> Option<String> {
-    let name = cookie_name(catalog);
-    let lines = headers.get_all(COOKIE).into_iter().map(|line| line.as_bytes());
-    lines.flat_map(|line| line.split(|byte| *byte == b';')).find_map(|cookie| {
-        let cookie = Query::parse(cookie.trim_ascii());
-        let token = CallToken::parse(cookie.get(&name)?)?;
+    cookie_values(headers, &cookie_name(catalog)).find_map(|cookie| {
+        let token = CallToken::parse(&cookie)?;
         let is_valid = token.is_signed_for(&session_secret(catalog, token.key, now)?, SESSION);
         (is_valid && is_within(&token, SESSION_MS, now)).then(|| token.key.to_owned())
     })

@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use maud::{DOCTYPE, Markup, html};
+use thalweg_access::key_of_signer;
 use thalweg_types::StreamName;
 
 use super::text;
@@ -70,7 +71,7 @@ impl Frame {
             p #stale role="status" {}
             span #zone {}
             @if let Some(key) = &visit.viewer.key {
-                form.session method="post" action="logout" { span { (text::line(key)) } button.quiet { "Log out" } }
+                form.session method="post" action="logout" { span { (text::line(key_of_signer(key))) } button.quiet { "Log out" } }
             }
         };
         let content = html! {

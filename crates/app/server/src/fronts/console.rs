@@ -1,7 +1,10 @@
 //! The web console.
 
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use thalweg_console::{Console, ConsoleMode, ConsoleParts};
 use thalweg_memory::Purpose;
+use thalweg_types::trim_invisible;
 
 use super::{Front, FrontParts, HttpParts};
 use crate::tls::Tls;
@@ -21,6 +24,11 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         clock: parts.core.clock(),
         video_memory: parts.core.host().memory().share(Purpose::VideoPlayback).clone(),
         web_origins: config.web_origins.clone(),
+        sign_on_origin: config
+            .console_sso_origin
+            .as_deref()
+            .map(|url| trim_invisible(url).trim_end_matches('/').into()),
+        random: || StdRng::from_os_rng().random(),
         certificate_names: Box::new(move || tls.as_ref().map(Tls::own_names).unwrap_or_default()),
     });
     Front::default().http(console.routes()).task(console.sweep())
