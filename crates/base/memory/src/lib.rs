@@ -14,8 +14,10 @@ mod budget;
 mod division;
 mod loan;
 mod share;
+mod unsent;
 
 pub use budget::{Budget, Replicated};
 pub use division::{MEMORY_BYTES_MIN, Purpose, StorageBytes};
 pub use loan::{Borrower, Lender, Loan, Recalled};
 pub use share::{HeldBack, Reservation, Share, TenantUse};
+pub use unsent::Unsent;

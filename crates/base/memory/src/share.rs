@@ -8,6 +8,7 @@ mod ledger;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -17,6 +18,8 @@ use ledger::{Claim, Held, Ledger, Tenant};
 
 /// For how many tenants a share remembers that they were held back.
 const REMEMBERED_TENANTS_MAX: usize = 32;
+/// How often a slow holder checks whether another tenant needs its bytes.
+const CROWDING_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A part of the memory, or a tenant's view of it. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -164,6 +167,25 @@ impl Share {
     /// holders should then be ended.
     pub fn is_crowding_out(&self) -> bool {
         self.inner.state.lock().ledger.is_crowding_out(&self.tenant)
+    }
+
+    /// Ends when `grace` has passed and the tenant of this view [crowds out](Self::is_crowding_out) another one.
+    pub async fn crowding_out_after(&self, grace: Duration) {
+        tokio::time::sleep(grace).await;
+        while !self.is_crowding_out() {
+            self.wanted().await;
+            tokio::time::sleep(CROWDING_INTERVAL).await;
+        }
+    }
+
+    /// Whether the tenant of this view holds at least an equal part of what is in use.
+    pub fn has_fair_share(&self) -> bool {
+        self.inner.state.lock().ledger.has_fair_share(&self.tenant)
+    }
+
+    /// Counts that the tenant of this view is held back by other means than a wait, such as a closed connection.
+    pub fn note_held_back(&self) {
+        self.inner.state.lock().note_held_back(&self.tenant);
     }
 
     /// The tenants that hold bytes, wait, or were held back, by name.
