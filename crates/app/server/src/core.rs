@@ -125,6 +125,7 @@ impl Core {
             image: image.clone(),
             groups: groups.clone(),
             log: log.clone(),
+            host: host.clone(),
             problems: controller.problems(),
             leaderless: controller.leaderless(),
             filling: controller.filling(),

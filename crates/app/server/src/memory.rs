@@ -1,17 +1,10 @@
 //! Finds out how much memory a node has. [`thalweg_memory`] divides it.
-//!
-//! Replicas come on top, with up to [`REPLICA_BYTES`] each. No bound limits their number, so the node only warns.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use thalweg_catalog::ReplicaReports;
 use thalweg_memory::MEMORY_BYTES_MIN;
-use tokio::sync::watch;
 
 const MIB: u64 = 1024 * 1024;
-/// The allowance for the tasks, queues and state of a replica that receives records.
-const REPLICA_BYTES: u64 = MIB / 2;
 
 /// What to tell an operator whose container or machine has less memory than a node needs. The node starts all the same,
 /// because it may be the one that the cluster needs for a majority.
@@ -23,35 +16,6 @@ pub(crate) fn shortage(memory_bytes: u64) -> Option<String> {
              load. Raise the memory limit of its container or service, or use a larger machine"
         )
     })
-}
-
-/// What to tell an operator whose node has so many replicas that they can take more than half of its memory.
-fn replica_shortage(memory_bytes: u64, replicas: u64) -> Option<String> {
-    let needed = 2 * replicas * REPLICA_BYTES;
-    (memory_bytes < needed).then(|| {
-        format!(
-            "this node is limited to {} MiB of memory, and its {replicas} replicas can use up to {} MiB when they \
-             receive records, so it may run out of memory. Raise its memory limit to {} MiB, add nodes, or use fewer \
-             shards",
-            memory_bytes / MIB,
-            replicas * REPLICA_BYTES / MIB,
-            needed / MIB
-        )
-    })
-}
-
-/// Logs a [`replica_shortage`], and again whenever the replicas have grown by half.
-pub(crate) async fn warn_of_replicas(mut reports: watch::Receiver<Arc<ReplicaReports>>, memory_bytes: u64) {
-    let mut told = 0;
-    while reports.changed().await.is_ok() {
-        let replicas = reports.borrow_and_update().len() as u64;
-        if replicas > told + told / 2
-            && let Some(shortage) = replica_shortage(memory_bytes, replicas)
-        {
-            tracing::warn!("{shortage}");
-            told = replicas;
-        }
-    }
 }
 
 /// The memory that this process may use: the least limit of its control groups, or else all of the machine.
@@ -93,13 +57,6 @@ mod tests {
         assert!(
             shortage(128 * MIB).is_some_and(|told| told.contains("128 MiB") && told.contains("Raise the memory limit"))
         );
-    }
-
-    #[test]
-    fn too_many_replicas_are_named_with_the_memory_that_they_need() {
-        assert_eq!(replica_shortage(2048 * MIB, 2048), None);
-        let told = replica_shortage(2048 * MIB, 3000).unwrap();
-        assert!(told.contains("3000 replicas") && told.contains("limit to 3000 MiB"), "{told}");
     }
 
     #[test]

@@ -33,7 +33,7 @@ use crate::data::sealing::{self, KeyWatch, check_sealing};
 use crate::data::{self, Rebuild, identity, private_files};
 use crate::dev::DevLink;
 use crate::fronts::{self, HttpParts};
-use crate::health::{outages, reachability};
+use crate::health::{crowding, outages, reachability};
 use crate::machine_clock::MachineClock;
 use crate::memory::{self, available_memory_bytes};
 use crate::tls::Connectors;
@@ -158,7 +158,7 @@ impl Node {
         let demands =
             client_demands::follow(config.clone(), tls.clone(), catalog.clone(), core.controller().problems());
         core.add_task(tokio::spawn(demands));
-        core.add_task(tokio::spawn(memory::warn_of_replicas(core.reports(), memory_bytes)));
+        core.add_task(tokio::spawn(crowding::watch(core.host().clone(), core.image(), core.controller().problems())));
         let operator_key = OperatorKeyFile::keep(&config, (sealing, sealing_keys), catalog);
         let fronts = fronts::build(
             &mut core,

@@ -36,6 +36,7 @@
 
 mod admission;
 mod apply;
+pub mod capacity;
 mod catalog;
 mod command;
 mod destination;

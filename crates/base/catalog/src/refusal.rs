@@ -97,6 +97,13 @@ pub enum Refusal {
          consumers, tags or policies first, or wait for closed shards to expire"
     )]
     CatalogFull { bytes: u64, limit: u64 },
+    #[error(
+        "node {node} would hold {replicas} shard replicas, but its {memory_mib} MiB of memory allow {limit}; use fewer \
+         shards, delete streams, wait for closed shards to expire, add nodes, or give each node at least {} MiB \
+         (`memory_bytes`)",
+        crate::capacity::needed_mib(*.replicas)
+    )]
+    NodeMemory { node: NodeId, replicas: u64, limit: u64, memory_mib: u64 },
     #[error("replication factor {given} is out of range; choose 1 to {REPLICATION_MAX}")]
     Replication { given: u32 },
     #[error(
@@ -526,7 +533,9 @@ impl Refusal {
             ShardClosed { .. } | NotReplica { .. } | SplitPoint { .. } | NotAdjacent { .. } | NoScaling { .. } => {
                 RefusalKind::Invalid
             }
-            ShardCount { .. } | ShardLimit { .. } | CatalogFull { .. } => RefusalKind::LimitExceeded,
+            ShardCount { .. } | ShardLimit { .. } | CatalogFull { .. } | NodeMemory { .. } => {
+                RefusalKind::LimitExceeded
+            }
             Nodes { .. } | StreamReplaced { .. } | ShardNotExpired { .. } => RefusalKind::Overtaken,
             ReplicasDiffer { .. } | PlacementDiffers { .. } => RefusalKind::Overtaken,
             ReshardUnknown { .. } | ReshardSealing { .. } | ReshardNotSealing { .. } | ReshardEnding { .. } => {

@@ -1,4 +1,4 @@
-//! The size limit of the catalog.
+//! The size limit of the catalog, and the [`capacity`] of the nodes for its shards.
 //!
 //! A snapshot of the catalog is written to the write-ahead log and sent in one piece. A snapshot larger
 //! than a segment would stop all voters for good. So the leader refuses commands that would add to a
@@ -8,31 +8,58 @@
 //! accepted. So are the steps of a running scaling, because there was room for them when it started. A
 //! command in flight counts with the most that it may add, until its outcome is known.
 
+use std::collections::BTreeMap;
+
 use parking_lot::Mutex;
-use thalweg_catalog::{Catalog, Command, Refusal};
+use thalweg_catalog::{Catalog, Command, Refusal, capacity};
+use thalweg_types::NodeId;
 
 /// The size limit, and the reservations of commands in flight, in encoded bytes.
 pub(crate) struct CatalogBudget {
     limit: u64,
     /// The most that commands in flight may add.
     reserved_bytes: Mutex<u64>,
+    /// The replicas that commands in flight add to each node.
+    reserved_replicas: Mutex<BTreeMap<NodeId, u64>>,
 }
 
 /// The reservation for one command; dropping it releases the bytes.
 pub(crate) struct Reservation<'a> {
     budget: &'a CatalogBudget,
     bytes: u64,
+    replicas: BTreeMap<NodeId, u64>,
+}
+
+impl Reservation<'_> {
+    /// Also reserves the replicas that the command adds, or refuses it if a node lacks the memory for them.
+    pub(crate) fn with_replicas(
+        mut self,
+        catalog: &Catalog,
+        command: &Command,
+        memory_bytes: impl Fn(NodeId) -> u64,
+    ) -> Result<Self, Refusal> {
+        let budget = self.budget;
+        let mut reserved = budget.reserved_replicas.lock();
+        self.replicas = capacity::admit(catalog, command, &reserved, memory_bytes)?;
+        for (node, replicas) in &self.replicas {
+            *reserved.entry(*node).or_default() += replicas;
+        }
+        Ok(self)
+    }
 }
 
 impl Drop for Reservation<'_> {
     fn drop(&mut self) {
         *self.budget.reserved_bytes.lock() -= self.bytes;
+        for (node, replicas) in &self.replicas {
+            *self.budget.reserved_replicas.lock().entry(*node).or_default() -= replicas;
+        }
     }
 }
 
 impl CatalogBudget {
     pub(crate) fn new(limit: u64) -> CatalogBudget {
-        CatalogBudget { limit, reserved_bytes: Mutex::default() }
+        CatalogBudget { limit, reserved_bytes: Mutex::default(), reserved_replicas: Mutex::default() }
     }
 
     /// Reserves what `command` may add to the newest catalog, or refuses it if the catalog is full.
@@ -47,7 +74,7 @@ impl CatalogBudget {
             }
             *reserved_bytes += added;
         }
-        Ok(Reservation { budget: self, bytes: added })
+        Ok(Reservation { budget: self, bytes: added, replicas: BTreeMap::new() })
     }
 }
 
@@ -134,6 +161,21 @@ mod tests {
         assert_eq!(taken.len(), 3);
         drop(taken);
         assert!((0..9).all(|n| budget.take(&catalog, &create(n)).is_ok()), "no command was applied");
+    }
+
+    #[test]
+    fn concurrent_commands_together_get_no_more_replicas_than_the_memory_holds() {
+        let budget = CatalogBudget::new(u64::MAX);
+        let take =
+            |catalog: &Catalog, n| budget.take(catalog, &create(n))?.with_replicas(catalog, &create(n), |_| 2 << 20);
+        let mut catalog = catalog();
+        catalog.apply(&create(0)).unwrap();
+        let taken: Vec<_> = (1..4).map(|n| take(&catalog, n).unwrap()).collect();
+        let refusal = Refusal::NodeMemory { node: NodeId(1), replicas: 5, limit: 4, memory_mib: 2 };
+        assert_eq!(take(&catalog, 4).err(), Some(refusal));
+        assert!(take(&catalog, 0).is_ok(), "the caller has to learn that the stream exists");
+        drop(taken);
+        assert!(take(&catalog, 4).is_ok());
     }
 
     #[test]

@@ -25,6 +25,8 @@ pub struct Options {
     /// MiB. A segment of the write-ahead log has to be twice as large, because it holds whole snapshots
     /// of the catalog.
     pub catalog_bytes_max: u64,
+    /// The memory budget of this node, which limits its replicas. Default: none, for no limit.
+    pub memory_bytes: Option<u64>,
     /// When shards of on-demand streams are split and merged.
     pub on_demand: ScalingParameters,
     /// The account in the ARNs of this cluster, as clients see it. Default: none.
@@ -64,6 +66,7 @@ impl Options {
             node_dead_after: Duration::from_secs(300),
             rollback_window: Duration::from_secs(3_600),
             catalog_bytes_max: 24 * 1024 * 1024,
+            memory_bytes: None,
             on_demand: ScalingParameters::default(),
             kinesis_account: String::new(),
             separate_region: String::new(),

@@ -9,6 +9,7 @@
 //! harm. An idle replica has no timer, because the node's one sweep wakes those that need it. A replica
 //! that the catalog does not list is deleted from the disk, whether it runs or not.
 
+mod capacity;
 mod duties;
 mod observation;
 mod reconcile;
@@ -50,6 +51,7 @@ pub(crate) struct Host {
     pub(crate) node: Arc<NodeLimits>,
     desired: watch::Sender<Arc<Desired>>,
     running: RwLock<Running>,
+    slots: Mutex<capacity::Slots>,
     /// Groups that may have data here: those that were opened, and those that were found on disk.
     held: Mutex<BTreeSet<GroupId>>,
     /// Groups that were found on disk and that reconciling has yet to check.
@@ -87,6 +89,7 @@ impl ShardHost {
             node: NodeLimits::new(options, clock),
             desired: watch::Sender::default(),
             running: RwLock::default(),
+            slots: Mutex::default(),
             held: Mutex::default(),
             found: Mutex::default(),
             loads: Loads::default(),
@@ -197,6 +200,16 @@ impl ShardHost {
     /// Whether a replica should run here, even if it is not open yet.
     pub fn expects(&self, stream: StreamId, shard: ShardId) -> bool {
         self.0.find_spec(stream, shard).is_some()
+    }
+
+    /// The number of replicas that stay closed, because the node has too little memory for them.
+    pub fn deferred_replicas(&self) -> usize {
+        self.0.slots.lock().waiting()
+    }
+
+    /// Whether a replica is one of those.
+    pub fn is_deferred(&self, group: GroupId) -> bool {
+        self.0.slots.lock().is_waiting(group)
     }
 
     pub(crate) fn host(&self) -> &Host {

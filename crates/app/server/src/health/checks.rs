@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use thalweg_catalog::{ReplicaSpec, desired_replicas};
 use thalweg_controller::{ClusterImage, Filling, Leaderless, Membership, Problems};
 use thalweg_raft::{Group, RaftGroups};
+use thalweg_shard::ShardHost;
 use thalweg_storage::NodeLog;
 use thalweg_types::{GroupId, NodeId};
 use tokio::sync::watch;
@@ -27,6 +28,7 @@ pub(crate) struct Sources {
     pub(crate) membership: watch::Receiver<Membership>,
     pub(crate) image: watch::Receiver<Arc<ClusterImage>>,
     pub(crate) groups: RaftGroups,
+    pub(crate) host: ShardHost,
     pub(crate) log: NodeLog,
     pub(crate) problems: Problems,
     /// Why the controller has no leader, if so.
@@ -182,7 +184,10 @@ impl Inner {
 
     fn reach(&self, image: &ClusterImage) -> Reach {
         let up = self.sources.groups.peers_up().borrow().clone();
-        Reach::of(image, self.sources.node, &up, |group| self.leads(group))
+        let reach = Reach::of(image, self.sources.node, &up, |group| self.leads(group));
+        // A node with too many replicas has to become ready, or no client could reach it to delete them.
+        let lost = (reach.lost + self.sources.host.deferred_replicas()).min(reach.shards - reach.led);
+        Reach { lost, ..reach }
     }
 
     /// Whether this node leads the group with the support of a majority.
@@ -205,6 +210,7 @@ impl Inner {
             match self.sources.groups.get(*group) {
                 // No other node is up that could repair the damaged entry, so readiness does not wait for it.
                 None if damaged.contains_key(group) && up.is_disjoint(others) => {}
+                None if self.sources.host.is_deferred(*group) => {}
                 None => restoring.closed += 1,
                 Some(group) => match self.replica_state(&group, &up) {
                     ReplicaState::Fenced => restoring.fenced += 1,

@@ -2,8 +2,10 @@
 //!
 //! [`checks`] collects the facts, and [`readiness`] judges by them whether the node can serve clients. [`reachability`]
 //! and [`disk_forecast`] notice problems before clients do, and [`outages`] reports why records are refused.
+//! [`crowding`] reports too many replicas, and clients that fill a shared pool.
 
 pub(crate) mod checks;
+pub(crate) mod crowding;
 pub(crate) mod disk_forecast;
 pub(crate) mod outages;
 pub(crate) mod reachability;

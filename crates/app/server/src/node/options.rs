@@ -141,6 +141,7 @@ fn controller_options(config: &Config, listeners: &Listeners) -> thalweg_control
     options.node_dead_after = config.node_dead_after;
     options.rollback_window = config.rollback_window;
     options.client_demands = client_demands::of(config);
+    options.memory_bytes = config.memory_bytes.map(|bytes| bytes.max(thalweg_memory::MEMORY_BYTES_MIN));
     options.confirm_move = config.confirm_move;
     options.outgoing = OutgoingSettings {
         hosts: config

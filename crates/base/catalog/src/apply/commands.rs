@@ -6,6 +6,7 @@
 use thalweg_types::StreamName;
 use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
 
+use crate::capacity::ShardDemand;
 use crate::events::derive::{emptied, flipped, given_up, node_changed, open_shards, scaling_ended};
 use crate::reshards::repartition;
 use crate::revisions::encoding::SHARD_BYTES_MAX;
@@ -186,6 +187,24 @@ impl Command {
             }
         };
         shards as u64 * SHARD_BYTES_MAX + self.encode().len() as u64 + REST_BYTES_MAX
+    }
+
+    /// `None` if the memory of the nodes is no reason to refuse the command.
+    pub(crate) fn shard_demand(&self, catalog: &Catalog) -> Option<ShardDemand> {
+        match (self, self.needs().1) {
+            (Command::OfIncarnation { command, .. }, _) => command.shard_demand(catalog),
+            (_, CatalogGrowth::Nothing | CatalogGrowth::Content | CatalogGrowth::Rollback) => None,
+            (Command::PlanReshard { cause: ReshardCause::Rollback, .. }, _) => None,
+            (Command::CreateStream { wanted, .. }, _) if wanted.name.is_internal() => None,
+            (Command::PlanReshard { .. }, CatalogGrowth::Shards(1)) | (_, CatalogGrowth::Restore(_)) => {
+                Some(ShardDemand::Replacing)
+            }
+            (_, CatalogGrowth::Scaling { stream, target }) => {
+                let shrinks = (target as usize) < catalog.stream(stream)?.shards.open_count();
+                Some(if shrinks { ShardDemand::Replacing } else { ShardDemand::Additional })
+            }
+            (_, CatalogGrowth::Shards(_) | CatalogGrowth::Partitions(_)) => Some(ShardDemand::Additional),
+        }
     }
 
     /// Measures the stream. With [`SHARD_BYTES_MAX`] for each closed shard, a stream that fills a third of a catalog

@@ -147,6 +147,7 @@ struct Reporter {
     problems: Problems,
     moves: watch::Receiver<Moves>,
     outgoing: OutgoingSettings,
+    memory_bytes: u64,
 }
 
 impl Reporter {
@@ -157,7 +158,19 @@ impl Reporter {
         let (client_demands, problems) = (node.options.client_demands, agent.problems.clone());
         let moves = node.terms.moves.subscribe();
         let outgoing = job_terms::outgoing_to_wire(node.id(), &node.options.outgoing);
-        Reporter { node_id, incarnation, observations, sent, trust, client_demands, problems, moves, outgoing }
+        let memory_bytes = node.options.memory_bytes.unwrap_or(0);
+        Reporter {
+            memory_bytes,
+            node_id,
+            incarnation,
+            observations,
+            sent,
+            trust,
+            client_demands,
+            problems,
+            moves,
+            outgoing,
+        }
     }
 
     fn next_report(&mut self) -> Report {
@@ -176,6 +189,7 @@ impl Reporter {
             problems: self.problems.list(),
             moves: Some((*self.moves.borrow_and_update()).into()),
             outgoing: Some(self.outgoing.clone()),
+            memory_bytes: self.memory_bytes,
         }
     }
 

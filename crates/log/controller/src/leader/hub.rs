@@ -50,6 +50,8 @@ struct State {
     /// When this leader started to collect reports. No absence counts from before that.
     since: Option<Instant>,
     left: BTreeMap<NodeId, Instant>,
+    /// Outlasts the session, because a node that restarts still receives replicas.
+    memory_bytes: BTreeMap<NodeId, u64>,
     groups: BTreeMap<GroupId, BTreeMap<NodeId, ReplicaReport>>,
     // Derived from the reports of each group.
     leaders: OrdMap<GroupId, Leader>,
@@ -138,6 +140,16 @@ impl Hub {
             live.about = about;
             self.publish(&state);
         }
+    }
+
+    /// Takes the memory budget that a node reports; 0 stands for none.
+    pub(crate) fn note_memory(&self, node: NodeId, bytes: u64) {
+        self.state.lock().memory_bytes.insert(node, bytes);
+    }
+
+    /// The memory budget that a node has last reported to this leader.
+    pub(crate) fn memory_bytes(&self, node: NodeId) -> Option<u64> {
+        self.state.lock().memory_bytes.get(&node).copied().filter(|bytes| *bytes > 0)
     }
 
     /// The node's stream ended.

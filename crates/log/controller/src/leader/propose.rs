@@ -100,7 +100,10 @@ pub(crate) async fn propose(proposer: &Proposer, command: &Command) -> Result<An
     if needs > has && !matches!(command, Command::RaiseFeatureLevel { .. }) {
         return Err(Unanswered::TooNew { needs, has });
     }
-    let _taken = match proposer.catalog_budget.take(&catalog, command) {
+    // A node that has not reported its memory is assumed to be like this one.
+    let memory_bytes = |id| proposer.hub.memory_bytes(id).or(node.options.memory_bytes).unwrap_or(u64::MAX);
+    let taken = proposer.catalog_budget.take(&catalog, command);
+    let _taken = match taken.and_then(|taken| taken.with_replicas(&catalog, command, memory_bytes)) {
         Ok(taken) => taken,
         Err(refusal) => return Ok(Answer { revision: catalog.revision(), outcome: Err(refusal) }),
     };

@@ -108,6 +108,7 @@ fn note(proposer: &Proposer, session: Session, report: &Report) -> bool {
     let outgoing = report.outgoing.as_ref().map(job_terms::outgoing_from_wire);
     let client_demands = report.client_demands.as_ref().map(report::demands_from_wire);
     hub.note_node(session, AboutNode { client_demands, problems: report.problems.clone(), outgoing });
+    hub.note_memory(session.node, report.memory_bytes);
     hub.report(session, report.replicas.iter().map(report::from_wire).collect())
 }
 

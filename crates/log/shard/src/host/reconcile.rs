@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use imbl::ordmap::DiffItem;
-use thalweg_catalog::{Durability, ReplicaSpec};
+use thalweg_catalog::{Durability, ReplicaSpec, capacity};
 use thalweg_memory::Purpose;
 use thalweg_raft::GroupOptions;
 use thalweg_types::{Backoff, GroupId};
@@ -39,6 +39,8 @@ pub(super) async fn run(host: Arc<Host>) {
         changed.extend(changed_groups(&wanted, &newest));
         changed.extend(host.found.lock().drain(..));
         wanted = newest;
+        let assigned = assign_slots(&host, &wanted, &changed);
+        changed.extend(assigned);
         // A busy group is checked when its action has ended.
         let idle = std::mem::take(&mut changed).into_iter().filter(|group| !busy.contains(group));
         let mut due: Vec<Action> = idle.filter_map(|group| due(&host, &wanted, group)).collect();
@@ -88,12 +90,25 @@ fn changed_groups(before: &Desired, after: &Desired) -> impl Iterator<Item = Gro
     })
 }
 
+/// Updates the slots of the groups that have changed, and returns the groups that may be opened as a result.
+fn assign_slots(host: &Host, wanted: &Desired, changed: &BTreeSet<GroupId>) -> Vec<GroupId> {
+    let mut slots = host.slots.lock();
+    for group in changed {
+        match wanted.get(group).filter(|spec| !spec.loading && !spec.stream.is_internal()) {
+            Some(spec) => slots.request(*group, spec.stream_id),
+            None => slots.release(*group),
+        }
+    }
+    slots.assign(capacity::running_replicas_max(host.node.options.memory.limit_bytes()) as usize)
+}
+
 /// The action for one group, if it needs one.
 fn due(host: &Host, wanted: &Desired, group: GroupId) -> Option<Action> {
     let runs = || host.running.read().by_group.get(&group).is_some_and(|replica| !replica.is_removed());
     match wanted.get(&group) {
         // The group of a shard that is being restored would begin without the records that are still to come.
         Some(spec) if spec.loading => None,
+        Some(_) if host.slots.lock().is_waiting(group) => None,
         Some(spec) => (!runs()).then(|| Action::Open(spec.clone())),
         None => host.held.lock().contains(&group).then_some(Action::Remove(group)),
     }

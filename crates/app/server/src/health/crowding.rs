@@ -1,0 +1,113 @@
+//! Reports that a node is too small for what is asked of it: too many replicas, or a tenant that fills a shared pool.
+//!
+//! Holds: a tenant is named only while it holds its fair share or more, so its victims are not. A short burst is not
+//! reported. The texts name no stream, because every access key may read the problems of the cluster.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_catalog::capacity;
+use thalweg_controller::{ClusterImage, Problems};
+use thalweg_memory::{Budget, Purpose, TenantUse};
+use thalweg_shard::ShardHost;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// A tenant is reported after so many samples in which it was held back.
+const SAMPLES_MIN: u32 = 3;
+/// A tenant is forgotten after this time without such a sample.
+const QUIET: Duration = Duration::from_secs(10);
+/// Most tenants that one node reports.
+const REPORTED_MAX: usize = 5;
+
+/// Keeps the problems up to date while the node runs.
+pub(crate) async fn watch(host: ShardHost, image: watch::Receiver<Arc<ClusterImage>>, problems: Problems) {
+    let mut crowding = Crowding::default();
+    loop {
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+        let replicas = image.borrow().catalog.replicas_on(host.node_id()).into();
+        problems.set("replicas", replica_problem(host.memory().limit_bytes(), replicas, host.deferred_replicas()));
+        problems.set("shared pools", crowding.sample(host.memory(), Instant::now()));
+    }
+}
+
+fn replica_problem(memory_bytes: u64, replicas: u64, deferred: usize) -> Option<String> {
+    let limit = capacity::replicas_max(memory_bytes);
+    // A split needs two more replicas, and no caller sees the refusal of an automatic one.
+    let wanted = replicas + 2;
+    let effect = match deferred {
+        0 if wanted <= limit => return None,
+        0 => "new shards and splits are refused".to_owned(),
+        _ => format!("{deferred} replicas of the largest streams stay closed (their records are kept)"),
+    };
+    Some(format!(
+        "this node holds {replicas} shard replicas, and its {} MiB of memory allow {limit}, so {effect}. Delete \
+         streams (see `thalweg stream ls`), add nodes, or give the node at least {} MiB (`memory_bytes`)",
+        memory_bytes >> 20,
+        capacity::needed_mib(wanted)
+    ))
+}
+
+/// For each tenant and pool: the number of samples in which the tenant was held back, and the time of the last one.
+#[derive(Default)]
+struct Crowding(BTreeMap<(Arc<str>, &'static str), (u32, Instant)>);
+
+impl Crowding {
+    /// Adds a sample, and returns the problems at that time.
+    fn sample(&mut self, memory: &Budget, now: Instant) -> Vec<String> {
+        self.0.retain(|_, (_, last)| now - *last < QUIET);
+        // The tenants of that share are streams.
+        for (pool, share) in memory.pools().into_iter().filter(|(pool, _)| *pool != Purpose::Appends.name()) {
+            for held in share.tenants().into_iter().filter(|of| is_held_back(of, share.limit_bytes(), now)) {
+                let (samples, last) = self.0.entry((held.tenant, pool)).or_insert((0, now));
+                *samples = samples.saturating_add(1);
+                *last = now;
+            }
+        }
+        let lasting = self.0.iter().filter(|(_, (samples, _))| *samples >= SAMPLES_MIN);
+        lasting.take(REPORTED_MAX).map(|((tenant, pool), _)| pool_problem(tenant, pool)).collect()
+    }
+}
+
+fn is_held_back(of: &TenantUse, limit: usize, now: Instant) -> bool {
+    let Some(ago) = of.held_back.over_share_at.map(|at| now.saturating_duration_since(at)) else { return false };
+    ago < SAMPLE_INTERVAL || (of.used_bytes >= limit / 4 && (of.waiting > 0 || ago < QUIET))
+}
+
+fn pool_problem(tenant: &str, pool: &str) -> String {
+    let kind = if tenant.parse::<IpAddr>().is_ok() { "the client address" } else { "access key" };
+    format!(
+        "{kind} `{tenant}` has used up its fair share of the pool `{pool}`, so its requests are delayed or refused. \
+         Check whether its clients are stalled or too many, or give the node more memory (`memory_bytes`)"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn too_many_replicas_are_named_with_the_memory_that_they_need() {
+        assert_eq!(replica_problem(256 << 20, 510, 0), None);
+        assert!(replica_problem(256 << 20, 511, 0).unwrap().contains("splits are refused"));
+        let text = replica_problem(256 << 20, 5_000, 3_976).unwrap();
+        assert!(text.contains("3976 replicas") && text.contains("at least 2501 MiB"), "{text}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_tenant_is_named_while_it_fills_a_pool_but_its_victim_is_not() {
+        let memory = Budget::default();
+        let [a, b] = ["team-a", "team-b"].map(|name| memory.pool("slots", 80).for_tenant(name));
+        let slots: Vec<_> = std::iter::from_fn(|| a.try_reserve(1)).collect();
+        assert!(b.try_reserve(50).is_none());
+        let mut crowding = Crowding::default();
+        let mut after = |seconds| crowding.sample(&memory, Instant::now() + Duration::from_secs(seconds));
+        assert!(after(0).is_empty() && after(1).is_empty());
+        assert_eq!(after(2), [pool_problem("team-a", "slots")]);
+        drop(slots);
+        assert!(after(12).is_empty());
+    }
+}
