@@ -4,10 +4,14 @@
 //! Holds: answers are in the order of the requests. A request of another kind starts only after all earlier ones are
 //! answered. A client that stalls in the middle of a frame holds the memory for it for at most [`FRAME_TIMEOUT`] after that.
 
+mod cost;
 mod frames;
+mod slots;
+mod throttle;
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,26 +19,40 @@ use kafka_protocol::messages::{
     ApiKey, ConsumerGroupHeartbeatResponse, DescribeConfigsRequest, FetchRequest, OffsetFetchRequest, ProduceRequest,
 };
 use kafka_protocol::protocol::StrBytes;
-use thalweg_access::{Peer, cut_for_log};
+use thalweg_access::{Meter, Peer, cut_for_log, tenant_name};
 use thalweg_catalog::{Catalog, Stream};
-use thalweg_memory::{Purpose, Reservation};
+use thalweg_memory::Reservation;
 use thalweg_node_handles::catalog_with;
 use thalweg_proto::origin::Origin;
 use thalweg_types::{StreamName, visible};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
-use tokio::time::timeout;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
 
 use crate::failure::{Code, Failure, Result};
 use crate::login::Login;
 use crate::produce::Producers;
-use crate::read::Fetcher;
+use crate::read::{AnswerMemory, Fetcher};
+use crate::tenant::{Shares, unless_stalled};
 use crate::wire::parts::Parts;
 use crate::wire::{Api, Request, text};
 use crate::{Kafka, Listener};
+use cost::Cost;
+pub(crate) use cost::cpu_turns;
 use frames::{FRAME_TIMEOUT, Frame, Frames};
+pub(crate) use slots::Connections;
+use slots::Slot;
+pub(crate) use throttle::Pause;
 
 /// As in Kafka. Clients close an idle connection after nine minutes.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+/// How often an idle connection checks that its access key is still valid.
+const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// An answer of this size needs no reservation.
+const FREE_ANSWER_BYTES: usize = 4 * 1024;
+/// What a connection remembers of a partition that it reads or writes, and how many of those need no reservation.
+const POSITION_BYTES: usize = 160;
+const FREE_POSITIONS: usize = 16;
 const LOG_LINES_PER_SECOND: u32 = 2;
 
 /// What the front knows of one connection.
@@ -49,8 +67,26 @@ pub(crate) struct Session {
     api: Option<&'static Api>,
     pub(crate) version: i16,
     pub(crate) client_id: StrBytes,
-    /// The memory of the answer that is being written.
-    pub(crate) answer_memory: Option<Reservation>,
+    pub(crate) shares: Shares,
+    pub(crate) meter: Meter,
+    /// Follows the answer to the last request.
+    pub(crate) pause: Option<Pause>,
+    pub(crate) held: Held,
+    slot: Slot,
+    /// Whether its tenant is an access key rather than an address; `None` while it counts as new.
+    has_key: Option<bool>,
+    /// The memory of `producers` and `fetcher`.
+    positions: Reservation,
+    /// See [`Session::note_hidden_cost`].
+    hidden_cost: AtomicUsize,
+}
+
+/// The memory of the request that is being carried out.
+#[derive(Default)]
+pub(crate) struct Held {
+    frame: Option<Reservation>,
+    message: Option<Reservation>,
+    pub(crate) answer: Option<AnswerMemory>,
 }
 
 impl Kafka {
@@ -63,7 +99,14 @@ impl Kafka {
         lacking: Option<&'static str>,
         stop: impl Future<Output = ()>,
     ) {
+        let shares = self.shares.for_tenant(&format!("{} (not logged in)", peer.ip.to_canonical()));
+        let displaced = Arc::new(Notify::new());
         let mut session = Session {
+            slot: self.connections.new.occupy(&shares.tenant, displaced.clone()),
+            has_key: None,
+            positions: shares.positions.empty(),
+            shares,
+            meter: self.parts.access.meter(None),
             producers: Producers::new(self.draw()),
             front: self,
             peer,
@@ -73,9 +116,20 @@ impl Kafka {
             api: None,
             version: 0,
             client_id: StrBytes::default(),
-            answer_memory: None,
+            pause: None,
+            held: Held::default(),
+            hidden_cost: AtomicUsize::new(0),
         };
-        if let Err(why) = session.run(BufReader::new(io), stop).await {
+        let outcome = tokio::select! {
+            biased;
+            outcome = session.run(BufReader::new(io), stop) => outcome,
+            () = displaced.notified() => Err(format!(
+                "the node has too many Kafka connections, and `{}` has the most: close unused clients, or raise \
+                 `memory_bytes`",
+                session.shares.tenant
+            )),
+        };
+        if let Err(why) = outcome {
             session.report(Code::InvalidRequest, &format!("closing the connection: {why}"));
         }
     }
@@ -89,46 +143,126 @@ impl Session {
         stop: impl Future<Output = ()>,
     ) -> Result<(), String> {
         let mut stop = pin!(stop);
-        let mut frames = Frames::new(self.front.parts.memory.share(Purpose::Requests).clone());
+        let mut frames = Frames::new(self.shares.requests.clone());
         while !self.login.has_failed() {
             let has_request = tokio::select! {
                 biased;
                 () = &mut stop => break,
-                has_request = timeout(IDLE_TIMEOUT, frames.wait(&mut io)) => has_request,
+                has_request = self.await_request(&mut frames, &mut io) => has_request?,
             };
-            let Ok(true) = has_request else { break };
+            if !has_request {
+                break;
+            }
             self.api = None;
             let is_trusted = self.caller().is_ok();
             let Some(frame) = frames.next(&mut io, is_trusted).await? else { break };
+            let was_throttled = self.pause.take().is_some();
+            // The futures of requests are large. On the heap, they take no memory while the connection is idle.
             let (answer, outcome) = if frame.is_produce() && !self.login.expects_bare_token() {
-                let round = frames.round(frame, &mut io);
+                // Requests that are read ahead would hold their memory throughout the next pause.
+                let round = if was_throttled { vec![frame] } else { frames.round(frame, &mut io) };
+                let reading = async {
+                    if !was_throttled {
+                        frames.read_ahead(&mut io).await;
+                    }
+                };
                 let mut answers = Vec::new();
-                let outcome = while_also(self.answer_round(round, &mut answers), frames.read_ahead(&mut io)).await;
+                let outcome = while_also(Box::pin(self.answer_round(round, &mut answers)), reading).await;
                 (Bytes::from(answers), outcome)
             } else {
-                (self.answer_frame(frame).await?, Ok(()))
+                (Box::pin(self.answer_frame(frame)).await?, Ok(()))
             };
-            let writing = async { io.write_all(&answer).await.and(io.flush().await) };
-            let written = timeout(FRAME_TIMEOUT, writing)
+            let is_open = timeout(FRAME_TIMEOUT, self.send(&answer, &mut io))
                 .await
-                .map_err(|_| "timed out waiting for the client to read the response")?;
-            self.answer_memory = None;
+                .map_err(|_| "timed out waiting for the client to read the response")??;
             outcome?;
-            if written.is_err() {
+            if !is_open {
                 break;
             }
+            self.follow_login(&mut frames);
+            self.reserve_positions()?;
         }
         let _ = timeout(FRAME_TIMEOUT, io.shutdown()).await;
         Ok(())
     }
 
+    /// Returns false if the client has disconnected or stayed idle. Fails if its access key has ended.
+    async fn await_request(&self, frames: &mut Frames, io: &mut (impl AsyncRead + Unpin)) -> Result<bool, String> {
+        self.serve_pause().await;
+        let interval = if self.login.signer().is_some() { LOGIN_CHECK_INTERVAL } else { IDLE_TIMEOUT };
+        let began = Instant::now();
+        loop {
+            match timeout(interval, frames.wait(io)).await {
+                Ok(has_request) => return Ok(has_request),
+                Err(_) if began.elapsed() >= IDLE_TIMEOUT => return Ok(false),
+                Err(_) => self.check_login(None)?,
+            }
+        }
+    }
+
+    /// Writes an answer, and meanwhile holds only the memory of its frame. Returns false if the client has disconnected.
+    async fn send(&mut self, mut answer: &[u8], io: &mut (impl AsyncWrite + Unpin)) -> Result<bool, String> {
+        let mut of_fetch = std::mem::take(&mut self.held).answer;
+        let mut of_message = self.shares.messages.empty();
+        let memory = of_fetch.as_mut().map_or(&mut of_message, |memory| &mut memory.records);
+        memory.resize(if answer.len() > FREE_ANSWER_BYTES { answer.len() } else { 0 });
+        let held = (memory.bytes() > 0).then_some(memory.share());
+        let stalled = "the client stopped reading a response while other requests needed its memory";
+        while !answer.is_empty() {
+            match unless_stalled(held, io.write(answer)).await.ok_or(stalled)? {
+                Ok(0) | Err(_) => return Ok(false),
+                Ok(bytes) => answer = &answer[bytes..],
+            }
+        }
+        Ok(unless_stalled(held, io.flush()).await.ok_or(stalled)?.is_ok())
+    }
+
+    /// Accounts the connection to its access key once it has logged in, or to its address if it needs no login.
+    fn follow_login(&mut self, frames: &mut Frames) {
+        let Ok(key) = self.caller().map(|caller| caller.map(|caller| caller.key.as_str())) else { return };
+        let has_key = Some(key.is_some());
+        if self.has_key == has_key {
+            return;
+        }
+        let tenant = tenant_name(key, Some(self.peer)).unwrap_or_default();
+        self.meter = self.front.parts.access.meter(key);
+        self.shares = self.front.shares.for_tenant(&tenant);
+        self.slot = self.front.connections.established.occupy(&tenant, self.slot.displaced.clone());
+        self.positions = self.shares.positions.empty();
+        self.has_key = has_key;
+        frames.share = self.shares.requests.clone();
+    }
+
+    /// Forgetting a producer could let its batches overtake a failed one, so a connection without memory is closed.
+    fn reserve_positions(&mut self) -> Result<(), String> {
+        let count = self.producers.positions() + self.fetcher.positions();
+        if self.positions.try_grow(count.saturating_sub(FREE_POSITIONS) * POSITION_BYTES) {
+            return Ok(());
+        }
+        Err(format!(
+            "the connections of `{}` read and write more partitions than their share of the node's memory allows: \
+             use fewer clients, or raise `memory_bytes`",
+            self.shares.tenant
+        ))
+    }
+
     /// Writes the batches of these Produce requests, and appends their answers to `answers`. After an error the connection
     /// has to end, but the answers to the earlier requests are still sent.
     async fn answer_round(&mut self, round: Vec<Frame>, answers: &mut Vec<u8>) -> Result<(), String> {
-        let mut requests = Vec::with_capacity(round.len());
-        let mut messages = Vec::with_capacity(round.len());
-        let decoded = round.iter().try_for_each(|frame| -> Result<(), String> {
-            let request = Request::parse(frame.bytes.clone())?;
+        let parsed = Vec::from_iter(round.iter().map(|frame| Request::parse(frame.bytes.clone())));
+        let cost = Cost::of_partitions(parsed.iter().flatten().map(Request::entries).sum());
+        self.admit(cost).await.run(pin!(self.answer_produce(parsed, answers))).await
+    }
+
+    async fn answer_produce(
+        &mut self,
+        parsed: Vec<Result<Request, String>>,
+        answers: &mut Vec<u8>,
+    ) -> Result<(), String> {
+        let mut requests = Vec::with_capacity(parsed.len());
+        let mut messages = Vec::with_capacity(parsed.len());
+        let decoded = parsed.into_iter().try_for_each(|request| -> Result<(), String> {
+            let request = request?;
             self.begin(&request)?;
             messages.push(request.decode::<ProduceRequest>()?.distinct()?);
             requests.push(request);
@@ -144,12 +278,16 @@ impl Session {
         decoded
     }
 
-    /// The answer to anything but a Produce request. The memory of the frame is free when this returns.
+    /// The answer to anything but a Produce request.
     async fn answer_frame(&mut self, frame: Frame) -> Result<Bytes, String> {
-        match self.login.expects_bare_token() {
-            true => Ok(self.bare_token(&frame.bytes).await),
-            false => self.answer(Request::parse(frame.bytes.clone())?).await,
+        self.held.frame = Some(frame.memory);
+        if self.login.expects_bare_token() {
+            return Ok(self.admit(Cost::PROOF).await.run(pin!(self.bare_token(&frame.bytes))).await);
         }
+        let request = Request::parse(frame.bytes)?;
+        self.begin(&request)?;
+        let cost = self.cost(&request);
+        self.admit(cost).await.run(pin!(self.answer(request))).await
     }
 
     /// Makes this request the current one. Fails if the login is no longer valid.
@@ -159,17 +297,17 @@ impl Session {
         if self.client_id != request.client_id {
             self.client_id = text(cut_for_log(&request.client_id));
         }
-        self.check_login()
+        self.check_login(Some(request.api.key))
     }
 
     /// The frame with the answer.
-    async fn answer(&mut self, request: Request) -> Result<Bytes, String> {
-        self.begin(&request)?;
+    async fn answer(&mut self, mut request: Request) -> Result<Bytes, String> {
         let version = request.version;
         macro_rules! answer {
-            ($answer:expr) => {
-                request.answer(&$answer, version)
-            };
+            ($answer:expr) => {{
+                let message = $answer;
+                request.answer(&message, version)
+            }};
         }
         let answer = match request.api.key {
             ApiKey::Produce => unreachable!("Produce requests are answered in rounds"),
@@ -178,18 +316,18 @@ impl Session {
             ApiKey::Metadata => answer!(self.metadata(request.decode()?).await),
             ApiKey::OffsetCommit => answer!(self.commit_offsets(request.decode()?).await),
             ApiKey::OffsetFetch => {
-                answer!(self.fetch_offsets(request.decode::<OffsetFetchRequest>()?.distinct()?).await)
+                answer!(self.fetch_offsets_if_permitted(request.decode::<OffsetFetchRequest>()?.distinct()?).await)
             }
             ApiKey::FindCoordinator => answer!(self.find_coordinator(&request.decode()?)),
-            ApiKey::JoinGroup => answer!(self.join_group(request.decode()?).await),
+            ApiKey::JoinGroup => answer!(self.join_group(request.take()?).await),
             ApiKey::Heartbeat => answer!(self.heartbeat(&request.decode()?)),
             ApiKey::LeaveGroup => answer!(self.leave_group(request.decode()?)),
-            ApiKey::SyncGroup => answer!(self.sync_group(request.decode()?).await),
+            ApiKey::SyncGroup => answer!(self.sync_group(request.take()?).await),
             ApiKey::DescribeGroups => answer!(self.describe_groups(request.decode()?)),
             ApiKey::ListGroups => answer!(self.list_groups(&request.decode()?)),
             ApiKey::DeleteGroups => answer!(self.delete_groups(request.decode()?).await),
             ApiKey::SaslHandshake => answer!(self.handshake(&request.decode()?)),
-            ApiKey::SaslAuthenticate => answer!(self.authenticate(&request.decode()?).await),
+            ApiKey::SaslAuthenticate => answer!(self.authenticate(&request.decode()?).await?),
             ApiKey::CreateTopics => answer!(self.create_topics(request.decode()?).await),
             ApiKey::DeleteTopics => answer!(self.delete_topics(request.decode()?).await),
             ApiKey::CreatePartitions => answer!(self.create_partitions(request.decode()?).await),
@@ -256,7 +394,7 @@ impl Session {
 
     /// Runs a change in the name of the caller, and writes it to the audit log.
     pub(crate) async fn audited<T>(&self, stream: &StreamName, change: impl Future<Output = Result<T>>) -> Result<T> {
-        let caller = thalweg_access::caller_name(self.login.key(), Some(self.peer));
+        let caller = thalweg_access::caller_name(self.login.signer(), Some(self.peer));
         let mut pending = PendingChange { session: self, stream: Some(stream) };
         let outcome = Origin { request_id: None, caller }.run(change).await;
         pending.stream = None;
@@ -296,6 +434,8 @@ impl Drop for PendingChange<'_> {
 
 /// The stream that a topic's name means.
 pub(crate) fn stream_name(name: &str) -> Result<StreamName> {
+    // The error is copied for each partition of a request. A name that is cut here is too long either way.
+    let name = cut_for_log(name);
     let parsed = name.parse::<StreamName>().map_err(|error| Code::InvalidTopic.because(error.to_string()))?;
     match parsed.region() {
         None => Ok(parsed),

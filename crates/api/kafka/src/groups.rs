@@ -21,19 +21,21 @@ mod expiry;
 mod group;
 mod membership;
 mod refused;
+mod revocation;
+mod rights;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_memory::Share;
 use thalweg_types::{Partition, StreamName, UnixMillis};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use crate::Kafka;
 use crate::failure::{Code, Failure, Result};
+use crate::tenant::{GROUPS_MAX, Shares};
 use crate::wire::consumer::assigned_partitions;
 use expiry::LastUse;
 use group::{Group, Incarnation, Now, TAKEOVER};
@@ -42,19 +44,16 @@ use refused::RefusedCommits;
 
 /// How often the timeouts of members are checked, while there are any.
 const TICK: Duration = Duration::from_millis(100);
-const GROUPS_MAX: usize = 10_000;
-/// The memory of all members, with their subscriptions and assignments.
-const MEMBER_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// If the timeouts were not checked for this long, the process was frozen, and another node may be the coordinator by now.
 const STALL: Duration = Duration::from_secs(3);
 /// 2026-01-01, from which generations count seconds.
 const GENERATIONS_SINCE_SECS: u64 = 1_767_225_600;
 
 /// The groups that have members.
+#[derive(Default)]
 pub(crate) struct Coordinator {
     tenure: Mutex<Option<Tenure>>,
     has_groups: Notify,
-    memory: Share,
 }
 
 /// The time for which this node leads the controller.
@@ -71,12 +70,6 @@ struct Tenure {
     refused: RefusedCommits,
 }
 
-impl Default for Coordinator {
-    fn default() -> Coordinator {
-        Coordinator { tenure: Mutex::default(), has_groups: Notify::new(), memory: Share::new(MEMBER_BYTES_MAX) }
-    }
-}
-
 /// A member of a group, as far as one stream is concerned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KafkaMember {
@@ -91,10 +84,19 @@ pub struct KafkaMember {
 }
 
 impl Kafka {
-    /// The members of a group that subscribe to a stream; `None` if this node is not the coordinator.
+    /// The members of a group, with their partitions of a stream; `None` if this node is not the coordinator.
+    ///
+    /// Any member can delay a rebalance, so all are listed. Only a group whose members could read the stream, but have all
+    /// moved on to other topics, has none here.
     pub fn members(&self, stream: &StreamName, group: &str) -> Option<Vec<KafkaMember>> {
         let members = self.with_group(group, |group, _| {
-            let members = group.members().filter(|(_, member)| member.topics.contains(stream));
+            let reads_others = |member: &group::Member| !member.topics.is_empty() && !member.topics.contains(stream);
+            let could_read = |member: &group::Member| {
+                member.owner.as_ref().is_none_or(|owner| self.read_denial(&owner.caller, Some(stream)).is_none())
+            };
+            if group.members().all(|(_, member)| reads_others(member) && could_read(member)) {
+                return Ok(Vec::new());
+            }
             let member = |(id, member): (&String, &group::Member)| {
                 let assigned = assigned_partitions(&member.assignment).into_iter().flatten();
                 let partitions =
@@ -102,7 +104,7 @@ impl Kafka {
                 let partitions = partitions.filter_map(|partition| partition.try_into().ok()).collect();
                 KafkaMember { id: id.clone(), host: member.host.clone(), joined: member.joined, partitions }
             };
-            Ok(members.map(member).collect())
+            Ok(group.members().map(member).collect())
         });
         members.ok()
     }
@@ -142,6 +144,7 @@ impl Kafka {
                 _ = async { leads.wait_for(|leads| !*leads).await.is_ok() } => {}
                 () = self.watch_members() => {}
                 () = self.expire_groups() => {}
+                () = self.expel_revoked_members() => {}
             }
             // Members that wait for an answer are told to find the next coordinator.
             *self.coordinator.tenure.lock() = None;
@@ -186,9 +189,19 @@ impl Kafka {
         }
     }
 
+    /// Runs a step that adds no member.
+    fn with_group<T>(&self, name: &str, step: impl FnOnce(&mut Group, Now) -> Result<T>) -> Result<T> {
+        self.with_group_for(&self.shares, name, step)
+    }
+
     /// Runs a step of a group, which may have no members. They are dismissed first if an operator has moved the group, or
     /// has recreated or converted one of its streams.
-    fn with_group<T>(&self, name: &str, step: impl FnOnce(&mut Group, Now) -> Result<T>) -> Result<T> {
+    fn with_group_for<T>(
+        &self,
+        shares: &Shares,
+        name: &str,
+        step: impl FnOnce(&mut Group, Now) -> Result<T>,
+    ) -> Result<T> {
         let catalog = self.parts.node.catalog.borrow().clone();
         let mut tenure = self.coordinator.tenure.lock();
         let tenure = tenure.as_mut().ok_or(Code::NotCoordinator)?;
@@ -196,7 +209,7 @@ impl Kafka {
             // Requests that have waited in the sockets are from members that another coordinator may have replaced.
             return Err(Code::CoordinatorNotAvailable.into());
         }
-        let (mut now, is_full) = (self.now(tenure), tenure.groups.len() >= GROUPS_MAX);
+        let mut now = self.now(tenure);
         let generation = |stream: &StreamName| Some(catalog.stream(stream)?.groups.get(name)?.generation);
         // A member that is taken over has not said what it reads.
         let streams = now.is_taking_over.then(|| admin::streams_of(&catalog, name)).into_iter().flatten();
@@ -205,19 +218,25 @@ impl Kafka {
         now.is_taking_over &=
             !tenure.emptied.contains(name) && saved.values().all(|generation| *generation <= tenure.revision);
         if let Some(group) = tenure.groups.get_mut(name) {
-            group.follow(generation);
-            group.follow_topics(|topic| {
-                let stream = catalog.stream(topic)?;
-                Some(Incarnation { stream: stream.id, is_topic: stream.settings.partitions.is_some() })
-            });
+            if group.followed != Some(catalog.revision()) {
+                group.follow(generation);
+                group.follow_topics(|topic| {
+                    let stream = catalog.stream(topic)?;
+                    Some(Incarnation { stream: stream.id, is_topic: stream.settings.partitions.is_some() })
+                });
+                group.followed = Some(catalog.revision());
+            }
             return step(group, now);
         }
-        let mut group = Group::new(self.coordinator.memory.clone(), saved);
+        let mut group = Group::new(shares.members.clone(), saved);
         let outcome = step(&mut group, now)?;
         if !group.is_empty() {
-            if is_full {
-                return Err(Code::GroupFull
-                    .because(format!("the cluster already has the maximum of {GROUPS_MAX} groups with members")));
+            group.slot = shares.groups.try_reserve(1);
+            if group.slot.is_none() {
+                return Err(Code::GroupFull.because(format!(
+                    "`{}` has used up its share of the cluster's {GROUPS_MAX} groups with members: stop unused consumers",
+                    shares.tenant
+                )));
             }
             group.follow(generation);
             if tenure.groups.is_empty() {

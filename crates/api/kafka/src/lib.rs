@@ -7,7 +7,8 @@
 //!                                                           └─ metadata, topics
 //! ```
 //! Any node answers for any partition, and calls the leaders of shards as a client does. The leader of the controller
-//! coordinates all groups. Read in this order: [`connection`], [`produce`], [`read`], [`groups`].
+//! coordinates all groups. Read in this order: [`connection`], [`produce`], [`read`], [`groups`]. All that clients
+//! share is divided by [`tenant`].
 //!
 //! Holds: the requests of a connection are answered in order, and take effect in order in each partition, as in Kafka. The
 //! front has no task, timer or memory for a client that is not connected, except for the members of groups and the raised
@@ -15,11 +16,13 @@
 
 mod connection;
 mod failure;
+mod fair_table;
 mod groups;
 mod login;
 mod metadata;
 mod produce;
 mod read;
+mod tenant;
 mod topics;
 mod wire;
 
@@ -28,7 +31,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ring::digest::{SHA256, digest};
 use thalweg_access::{Access, CallCounts};
-use thalweg_memory::{Budget, Purpose};
+use thalweg_memory::Budget;
 use thalweg_node_handles::NodeHandles;
 use thalweg_proto::failure_log::LineLimit;
 use thalweg_types::Partitions;
@@ -72,7 +75,8 @@ impl Default for TopicDefaults {
 pub struct Kafka {
     parts: KafkaParts,
     coordinator: groups::Coordinator,
-    fetch_memory: read::FetchMemory,
+    shares: tenant::Shares,
+    connections: connection::Connections,
     epochs: produce::Epochs,
     calls: Arc<CallCounts>,
     log: LineLimit,
@@ -84,8 +88,9 @@ impl Kafka {
     pub fn new(parts: KafkaParts) -> Arc<Kafka> {
         let calls = Arc::new(CallCounts::new(wire::APIS.iter().map(|api| api.name)));
         let (coordinator, epochs, log, draws) = Default::default();
-        let fetch_memory = read::FetchMemory::new(parts.memory.share(Purpose::Answers));
-        Arc::new(Kafka { parts, coordinator, fetch_memory, epochs, calls, log, draws })
+        let shares = tenant::Shares::new(&parts.memory);
+        let connections = connection::Connections::new(&parts.memory);
+        Arc::new(Kafka { parts, coordinator, shares, connections, epochs, calls, log, draws })
     }
 
     /// The answered requests and their errors.

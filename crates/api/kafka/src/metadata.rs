@@ -165,6 +165,17 @@ impl Session {
             .with_topics(topics.collect())
     }
 
+    /// At most how many partitions the answer to a request has.
+    pub(crate) fn described_partitions(&self, request: &MetadataRequest) -> usize {
+        let catalog = self.catalog();
+        let count = |stream: &Stream| stream.settings.partitions.map_or(1, |partitions| partitions.0 as usize);
+        let Some(topics) = request.topics.as_ref().filter(|topics| self.version > 0 || !topics.is_empty()) else {
+            return catalog.streams().map(|stream| count(stream)).sum();
+        };
+        let names = topics.iter().filter_map(|topic| stream_name(topic.name.as_ref()?).ok());
+        names.filter_map(|name| catalog.stream(&name).map(|stream| count(stream))).sum()
+    }
+
     /// The nodes that are up, at the addresses that this client can reach.
     pub(crate) fn brokers(&self, cluster: &dyn ClusterView) -> Vec<Broker> {
         cluster.nodes().into_iter().map(|node| Broker::of(node, self.listener)).collect()

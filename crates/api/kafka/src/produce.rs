@@ -17,6 +17,7 @@
 mod divide;
 mod epochs;
 mod merge;
+mod quota;
 mod round;
 mod route;
 mod sequence;
@@ -30,7 +31,7 @@ use futures::{StreamExt, TryStreamExt};
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 use parking_lot::Mutex;
 use thalweg_catalog::{Shard, Stream};
-use thalweg_memory::{Purpose, Reservation};
+use thalweg_memory::Reservation;
 use thalweg_proto::convert::{sequence_number, to_shard_ref};
 use thalweg_proto::errors::Reason;
 use thalweg_proto::v1::position::At;
@@ -94,6 +95,10 @@ impl Heard {
 impl Producers {
     pub(crate) fn new(random: u128) -> Producers {
         Producers { random, records: AtomicU64::new(0), remembered: Mutex::default() }
+    }
+
+    pub(crate) fn positions(&self) -> usize {
+        self.remembered.lock().len()
     }
 
     fn get(&self, producer: u128) -> Option<Remembered> {
@@ -200,7 +205,13 @@ impl Write<'_> {
         let Route { stream, partition, .. } = &self.route;
         let at = Instant::now();
         let earlier = before.map(|heard| heard.admission);
-        let admission = self.session.front.epochs.admit((id, epoch), stream.id, *partition, earlier)?;
+        let admission = self.session.front.epochs.admit(
+            &self.session.shares.tenant,
+            (id, epoch),
+            stream.id,
+            *partition,
+            earlier,
+        )?;
         let is_recent = before.is_some_and(|heard| heard.is_recent());
         if let Some(next) = epoch.checked_add(1).filter(|_| !is_recent) {
             let successor = producer_key(with_epoch(id, next), (*partition).into(), stream.name.as_str());
@@ -338,7 +349,7 @@ impl Write<'_> {
 
     async fn divide(&self, start: &Start) -> Result<(Vec<(ShardId, RecordBatch)>, Reservation)> {
         let division = self.division(start);
-        let share = self.session.front.parts.memory.share(Purpose::PlainRecords);
+        let share = &self.session.shares.records;
         let parts = division.parts(&self.batch)?;
         let bytes = parts.iter().map(|(_, part)| part.bytes().len()).sum();
         if let Some(memory) = share.try_reserve(bytes) {

@@ -12,6 +12,7 @@ mod codecs;
 pub(crate) mod consumer;
 pub(crate) mod parts;
 mod shape;
+pub(crate) mod unpacking;
 
 use std::ops::RangeInclusive;
 
@@ -19,6 +20,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
+pub(crate) use shape::ENTRIES_MAX;
 use shape::Field::{self, Blob, Fixed, List, Since, Text, Until, Values};
 
 /// One kind of request.
@@ -97,6 +99,8 @@ pub(crate) struct Request {
     pub(crate) client_id: StrBytes,
     correlation_id: i32,
     body: Bytes,
+    /// The entries of all its lists, or why it is malformed.
+    entries: Result<usize, &'static str>,
 }
 
 impl Request {
@@ -118,14 +122,30 @@ impl Request {
             frame.advance(tagged);
         }
         let client_id = header.client_id.unwrap_or_default();
-        Ok(Request { api, version, client_id, correlation_id: header.correlation_id, body: frame })
+        let entries = shape::check(&frame, api.shape, version, api.is_flexible(version));
+        Ok(Request { api, version, client_id, correlation_id: header.correlation_id, body: frame, entries })
+    }
+
+    pub(crate) fn entries(&self) -> usize {
+        self.entries.unwrap_or(0)
+    }
+
+    pub(crate) fn body_bytes(&self) -> usize {
+        self.body.len()
+    }
+
+    /// Decodes the message, which is then all that keeps the frame in memory.
+    pub(crate) fn take<M: Decodable>(&mut self) -> Result<M, String> {
+        let message = self.decode();
+        self.body = Bytes::new();
+        self.client_id = StrBytes::default();
+        message
     }
 
     /// The message. Its texts and blobs share the memory of the frame.
     pub(crate) fn decode<M: Decodable>(&self) -> Result<M, String> {
         let malformed = |why: &dyn std::fmt::Display| format!("malformed {} request: {why}", self.api.name);
-        shape::check(&self.body, self.api.shape, self.version, self.api.is_flexible(self.version))
-            .map_err(|why| malformed(&why))?;
+        self.entries.map_err(|why| malformed(&why))?;
         M::decode(&mut self.body.clone(), self.version).map_err(|error| malformed(&error))
     }
 
@@ -209,7 +229,7 @@ mod tests {
     fn each_shape_is_what_the_library_decodes() {
         for (api, version) in APIS.iter().flat_map(|api| api.versions.clone().map(move |version| (api, version))) {
             let body = example(api.shape, version, api.is_flexible(version));
-            assert_eq!(shape::check(&body, api.shape, version, api.is_flexible(version)), Ok(()));
+            assert_eq!(shape::check(&body, api.shape, version, api.is_flexible(version)).err(), None);
             assert_eq!(rest(api, version, &body), Some(0), "{} {version}", api.name);
         }
     }

@@ -1,25 +1,31 @@
 //! Reads the frames of a connection. While Produce requests are being written, it reads the following ones ahead.
 //!
 //! Holds: a read that is cancelled loses no bytes. Nothing is read beyond a request of another kind, because that request
-//! may change the login. A frame is read ahead only if its memory is free at once, so a connection never waits for memory
-//! while it holds some. Reading ahead never takes the second half of the share, which is left to requests that need it.
+//! may change the login. Memory is reserved as a frame arrives, so announcing a large one takes none. A frame is read
+//! ahead only if its memory is free at once, and never from the second half of the share.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::buf::Limit;
 use bytes::{BufMut, Bytes};
 use futures::FutureExt;
 use kafka_protocol::messages::ApiKey;
 use thalweg_memory::{Reservation, Share};
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use crate::produce::ROUND_REQUESTS_MAX;
+use crate::tenant::unless_stalled;
 
 /// The largest record and some more. Its first byte is 0.
 const FRAME_BYTES_MAX: usize = 12 * 1024 * 1024;
-/// A frame of this size needs no reservation unless it is read ahead, and is the largest before a login.
+/// So much of a frame needs no reservation unless it is read ahead. Heartbeats and logins therefore never wait.
+const FREE_BYTES: usize = 4 * 1024;
+/// The most that is reserved beyond the bytes that have arrived.
+const STEP_BYTES_MAX: usize = 256 * 1024;
+/// A buffer grows in few steps, because each one copies it. The part that is not written yet is not resident.
+const BUFFER_GROWTH: usize = 16;
+/// The largest frame before a login.
 const SMALL_FRAME_BYTES: usize = 64 * 1024;
 /// Larger requests gain nothing from being written together.
 const READ_AHEAD_BYTES_MAX: usize = 1024 * 1024;
@@ -28,7 +34,7 @@ pub(super) const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 /// One request, without its length.
 pub(super) struct Frame {
     pub(super) bytes: Bytes,
-    _memory: Option<Reservation>,
+    pub(super) memory: Reservation,
 }
 
 impl Frame {
@@ -37,21 +43,35 @@ impl Frame {
     }
 }
 
-/// A frame whose length is known and whose memory is reserved.
+/// A frame whose length is known.
 struct PartialFrame {
-    bytes: Limit<Vec<u8>>,
-    memory: Option<Reservation>,
+    length: usize,
+    bytes: Vec<u8>,
+    memory: Reservation,
 }
 
 impl PartialFrame {
-    fn new(length: usize, memory: Option<Reservation>) -> PartialFrame {
-        PartialFrame { bytes: Vec::with_capacity(length).limit(length), memory }
+    fn new(length: usize, memory: Reservation) -> PartialFrame {
+        PartialFrame { length, bytes: Vec::new(), memory }
+    }
+
+    /// How far the frame may be read with the memory that it has.
+    fn covered(&self) -> usize {
+        self.memory.bytes().max(FREE_BYTES).min(self.length)
+    }
+
+    /// Reserves the next part, once all that is covered has arrived.
+    async fn cover_more(&mut self) {
+        let arrived = self.bytes.len();
+        if arrived == self.covered() {
+            self.memory.grow((2 * arrived).clamp(SMALL_FRAME_BYTES, arrived + STEP_BYTES_MAX).min(self.length)).await;
+        }
     }
 }
 
 /// What has been read from a connection and not been processed yet.
 pub(super) struct Frames {
-    share: Share,
+    pub(super) share: Share,
     /// Whether the client has logged in, or needs no login.
     is_trusted: bool,
     complete: VecDeque<Frame>,
@@ -98,11 +118,20 @@ impl Frames {
                     "request size {length} exceeds the maximum of {limit} bytes: lower `max.request.size`"
                 ));
             }
-            let memory = if length > SMALL_FRAME_BYTES { Some(self.share.reserve(length).await) } else { None };
-            self.partial = Some(PartialFrame::new(length, memory));
+            self.partial = Some(PartialFrame::new(length, self.share.empty()));
         }
-        let reading = timeout(FRAME_TIMEOUT, self.read_partial(io));
-        reading.await.map_err(|_| "timed out waiting for the rest of a request")?;
+        let mut deadline = Instant::now() + FRAME_TIMEOUT;
+        while let Some(partial) = &mut self.partial {
+            // The client is not to blame for this time.
+            let began = Instant::now();
+            partial.cover_more().await;
+            deadline += began.elapsed();
+            let held = (partial.memory.bytes() > 0).then(|| self.share.clone());
+            timeout_at(deadline, unless_stalled(held.as_ref(), self.read_partial(io)))
+                .await
+                .map_err(|_| "timed out waiting for the rest of a request")?
+                .ok_or("the client stalled in the middle of a request while other requests needed its memory")?;
+        }
         Ok(self.complete.pop_front())
     }
 
@@ -125,7 +154,7 @@ impl Frames {
                     return;
                 }
                 let Some(memory) = self.reserve_ahead(length) else { return };
-                self.partial = Some(PartialFrame::new(length, Some(memory)));
+                self.partial = Some(PartialFrame::new(length, memory));
             }
             self.read_partial(io).await;
         }
@@ -148,16 +177,23 @@ impl Frames {
         (!self.is_closed).then_some(u32::from_be_bytes(self.length) as usize)
     }
 
-    /// Completes the partial frame, or drops it if the client disconnects.
+    /// Reads the partial frame as far as its memory allows, or drops it if the client disconnects.
     async fn read_partial(&mut self, io: &mut (impl AsyncRead + Unpin)) {
         let Some(partial) = &mut self.partial else { return };
-        while !self.is_closed && partial.bytes.has_remaining_mut() {
-            self.is_closed = io.read_buf(&mut partial.bytes).await.unwrap_or(0) == 0;
+        let covered = partial.covered();
+        let arrived = partial.bytes.len();
+        if partial.bytes.capacity() < covered {
+            partial.bytes.reserve_exact((BUFFER_GROWTH * arrived).clamp(covered, partial.length) - arrived);
         }
-        if let Some(PartialFrame { bytes, memory }) = self.partial.take()
+        while !self.is_closed && partial.bytes.len() < covered {
+            let missing = covered - partial.bytes.len();
+            self.is_closed = io.read_buf(&mut (&mut partial.bytes).limit(missing)).await.unwrap_or(0) == 0;
+        }
+        if let Some(PartialFrame { bytes, memory, .. }) =
+            self.partial.take_if(|partial| self.is_closed || covered == partial.length)
             && !self.is_closed
         {
-            self.complete.push_back(Frame { bytes: bytes.into_inner().into(), _memory: memory });
+            self.complete.push_back(Frame { bytes: bytes.into(), memory });
             self.length_bytes = 0;
         }
     }
@@ -212,6 +248,22 @@ mod tests {
             // A new scheduling budget, without which reads of the pipe would not be ready.
             tokio::task::yield_now().await;
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn memory_follows_the_bytes_that_arrive_and_a_stalled_request_yields_it() {
+        let share = Share::new(FRAME_BYTES_MAX);
+        let (mut client, mut io) = duplex(FRAME_BYTES_MAX);
+        let mut frames = Frames::new(share.for_tenant("a"));
+        let reading = tokio::spawn(async move { frames.next(&mut io, true).await.err() });
+        client.write_u32(FRAME_BYTES_MAX as u32).await.unwrap();
+        for (more, reserved) in [(100, 0), (10_000, SMALL_FRAME_BYTES), (1_000_000, 1 << 20)] {
+            client.write_all(&vec![0; more]).await.unwrap();
+            tokio::time::sleep(Duration::from_secs(6)).await;
+            assert_eq!(share.used_bytes(), reserved);
+        }
+        let _all = share.for_tenant("b").reserve(FRAME_BYTES_MAX).await;
+        assert!(reading.await.unwrap().unwrap().contains("stalled"));
     }
 
     #[tokio::test]

@@ -22,6 +22,7 @@ use crate::failure::{Code, Result};
 use crate::wire::text;
 
 pub(super) const DELETE: &[OneOf] = &[&["DeleteGroup"]];
+const DESCRIBE: &[OneOf] = &[&["DescribeGroup"]];
 /// The type of all groups, as opposed to that of `group.protocol=consumer`.
 const CLASSIC: &str = "classic";
 
@@ -50,8 +51,13 @@ impl Session {
     }
 
     fn listed_groups(&self) -> Result<Vec<ListedGroup>> {
-        let tenure = self.front.coordinator.tenure.lock();
-        let Some(tenure) = tenure.as_ref() else {
+        // A copy, so that the rights are checked outside the lock.
+        let active = self.front.coordinator.tenure.lock().as_ref().map(|tenure| {
+            Vec::from_iter(tenure.groups.iter().map(|(name, group)| {
+                (name.clone(), group.protocol_type().to_owned(), group.state().0, group.topics().clone())
+            }))
+        });
+        let Some(active) = active else {
             return (self.front.parts.cluster)()
                 .controller()
                 .map(|_| Vec::new())
@@ -65,15 +71,16 @@ impl Session {
             let saved = stream.groups.values().filter(|group| group.is_kafka);
             listed.extend(saved.map(|group| (group.name.as_str(), (CONSUMER, "Empty"))));
         }
-        for (name, group) in &tenure.groups {
-            let is_visible = match group.has_workers() {
-                true => self.worker_denial(name).is_none(),
-                false => listed.contains_key(name.as_str()) || group.topics().iter().any(may_list),
+        for (name, protocol_type, state, topics) in &active {
+            let is_visible = match protocol_type.as_str() {
+                CONSUMER => listed.contains_key(name.as_str()) || topics.iter().any(may_list),
+                _ => self.worker_denial(name).is_none(),
             };
             if is_visible {
-                listed.insert(name.as_str(), (group.protocol_type(), group.state().0));
+                listed.insert(name.as_str(), (protocol_type.as_str(), *state));
             }
         }
+        listed.retain(|name, _| self.group_denial(name).is_none());
         let groups = listed.into_iter().map(|(name, (protocol_type, state))| {
             ListedGroup::default()
                 .with_group_id(GroupId(text(name)))
@@ -95,18 +102,15 @@ impl Session {
     }
 
     fn described(&self, name: &str) -> Result<DescribedGroup> {
-        self.permit(Code::GroupDenied, &[], None)?;
+        self.permit_group(name)?;
         let catalog = self.catalog();
-        self.front.with_group(name, |group, _| {
-            group
-                .topics()
-                .iter()
-                .try_for_each(|stream| self.permit(Code::GroupDenied, &[&["DescribeGroup"]], Some(stream)))?;
-            if group.has_workers() {
-                self.permit_worker(name)?;
-            }
-            let may_see = |stream| self.denial(&[&["DescribeGroup"]], Some(stream)).is_none();
-            if group.is_empty() && !streams_of(&catalog, name).any(may_see) {
+        let saved = Vec::from_iter(streams_of(&catalog, name));
+        let sees_offsets = saved.iter().any(|stream| self.denial(DESCRIBE, Some(stream)).is_none());
+        let permit = |stream: &StreamName| self.permit(Code::GroupDenied, DESCRIBE, Some(stream));
+        self.in_group_if(name, permit, |group, _| {
+            // While its consumers have named no topic, only the offsets show whose group it is.
+            let is_known_by_offsets = !saved.is_empty() && group.topics().is_empty() && !group.has_workers();
+            if (group.is_empty() || is_known_by_offsets) && !sees_offsets {
                 return Ok(DescribedGroup::default().with_group_state(text("Dead")));
             }
             let (state, protocol) = group.state();
@@ -137,7 +141,7 @@ impl Session {
     }
 
     async fn delete_group(&self, name: &str) -> Result<()> {
-        self.permit(Code::GroupDenied, &[], None)?;
+        self.permit_group(name)?;
         let catalog = self.catalog();
         // Another team may have a group of this name in its own streams. That one stays.
         let is_own = |stream: &&StreamName| self.denial(DELETE, Some(stream)).is_none();
@@ -145,10 +149,11 @@ impl Session {
         if streams.is_empty() {
             self.permit(Code::GroupDenied, DELETE, others.first().copied())?;
         }
-        self.front.with_group(name, |group, _| {
-            let is_foreign = !group.topics().is_empty() && !group.topics().iter().any(|topic| is_own(&topic));
-            if group.is_empty() || is_foreign { Ok(()) } else { Err(Code::GroupNotEmpty.into()) }
-        })?;
+        let subscribed =
+            self.front.with_group(name, |group, _| Ok((!group.is_empty()).then(|| group.topics().clone())))?;
+        if subscribed.is_some_and(|topics| topics.is_empty() || topics.iter().any(|topic| is_own(&topic))) {
+            return Err(Code::GroupNotEmpty.into());
+        }
         for stream in &streams {
             self.delete_group_in(stream, name).await?;
         }

@@ -6,7 +6,10 @@
 //! Holds: a generation begins only when each member of the last one has joined again or was removed, and only members of the
 //! newest generation commit. A new coordinator elects no leader of a worker group while the former leader's session may last.
 
+mod owners;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +19,8 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::failure::{Code, Failure, Result};
+use owners::Owner;
+pub(super) use owners::Party;
 
 /// The protocol type of consumers. Groups of any other type are worker groups.
 pub(super) const CONSUMER: &str = "consumer";
@@ -37,6 +42,8 @@ const PROOF_OF_LIFE: Duration = Duration::from_secs(1);
 const GENERATION_LEAD_MAX: i32 = 86_400;
 /// What a member takes beside its texts.
 const MEMBER_BYTES: usize = 1024;
+/// The topics of all members together. Each request of a member is authorized for each of them.
+pub(super) const TOPICS_MAX: usize = 20_000;
 
 /// The time of a step.
 #[derive(Clone, Copy, Debug)]
@@ -68,6 +75,8 @@ pub(super) struct Identity<'r> {
 /// A member as it has joined.
 #[derive(Default)]
 pub(super) struct Member {
+    /// The login from which it was last heard.
+    pub(super) owner: Owner,
     /// The name of a static member, which it keeps when it restarts.
     pub(super) instance: Option<String>,
     pub(super) client_id: String,
@@ -100,6 +109,8 @@ struct Seat {
     /// When it was taken over from the last coordinator; `None` once it has joined.
     adopted: Option<Instant>,
     memory: Reservation,
+    /// The leader pays for the assignments, because it chooses their size.
+    assignment_memory: Option<Reservation>,
 }
 
 enum Waiting {
@@ -128,7 +139,13 @@ pub(super) struct Group {
     /// The incarnation of each topic to which the offsets of the members refer.
     incarnations: BTreeMap<StreamName, Incarnation>,
     /// All that its members subscribe to.
-    topics: BTreeSet<StreamName>,
+    topics: Arc<BTreeSet<StreamName>>,
+    /// The revision of the catalog that the group has followed with its present topics.
+    pub(super) followed: Option<u64>,
+    /// Counts the group for the tenant of its first member.
+    pub(super) slot: Option<Reservation>,
+    /// See [`Group::act_for`].
+    caller: Owner,
     memory: Share,
 }
 
@@ -141,7 +158,6 @@ impl Member {
             + protocols
             + 128 * self.topics.len()
             + self.instance.as_ref().map_or(0, String::len)
-            + self.assignment.len()
     }
 
     pub(super) fn subscription(&self, protocol: &str) -> Option<&Bytes> {
@@ -150,6 +166,10 @@ impl Member {
 }
 
 impl Seat {
+    fn new(member: Member, memory: Reservation, now: Now) -> Seat {
+        Seat { member, heard: now.at, waiting: None, adopted: None, memory, assignment_memory: None }
+    }
+
     fn refuse(&mut self, code: Code) {
         match self.waiting.take() {
             Some(Waiting::Join(answer)) => drop(answer.send(Err(code.into()))),
@@ -160,7 +180,14 @@ impl Seat {
 }
 
 fn no_memory() -> Failure {
-    Code::GroupFull.because("the coordinator's memory budget for group members is exhausted")
+    Code::GroupFull.because(
+        "the group members of this access key or address have used up their share of the coordinator's memory: run \
+         fewer consumers, or subscribe to fewer topics",
+    )
+}
+
+pub(super) fn too_many_topics() -> Failure {
+    Code::GroupFull.because(format!("a group can subscribe to at most {TOPICS_MAX} topics: use several groups"))
 }
 
 impl Group {
@@ -176,6 +203,9 @@ impl Group {
             stream_generations,
             incarnations,
             topics,
+            followed: None,
+            slot: None,
+            caller: None,
             memory,
         }
     }
@@ -188,7 +218,7 @@ impl Group {
         self.seats.iter().map(|(id, seat)| (id, &seat.member))
     }
 
-    pub(super) fn topics(&self) -> &BTreeSet<StreamName> {
+    pub(super) fn topics(&self) -> &Arc<BTreeSet<StreamName>> {
         &self.topics
     }
 
@@ -237,9 +267,16 @@ impl Group {
         self.incarnations.extend(self.topics.iter().filter_map(|topic| Some((topic.clone(), incarnation_of(topic)?))));
     }
 
+    fn collect_topics(&mut self) {
+        let mut topics = BTreeSet::<&StreamName>::new();
+        self.members().for_each(|(_, member)| topics.extend(&member.topics));
+        self.topics = Arc::new(topics.into_iter().cloned().collect());
+        self.followed = None;
+    }
+
     fn dismiss(&mut self) {
         std::mem::take(&mut self.seats).values_mut().for_each(|seat| seat.refuse(Code::UnknownMember));
-        self.topics.clear();
+        self.collect_topics();
         self.stream_generations.clear();
         self.incarnations.clear();
         self.generation = self.generation.max(1);
@@ -271,7 +308,18 @@ impl Group {
             return Err(Code::InconsistentProtocol
                 .because("the members of a group need a common `partition.assignment.strategy`"));
         }
-        let mut memory = self.memory.try_reserve(member.bytes()).ok_or_else(no_memory)?;
+        let new_topics = Vec::from_iter(member.topics.difference(&self.topics).cloned());
+        if self.topics.len() + new_topics.len() > TOPICS_MAX {
+            return Err(too_many_topics());
+        }
+        // A member that rejoins pays only for its growth, so a tenant at its limit can still rebalance.
+        let former = self.seats.get_mut(twin.as_deref().unwrap_or(id)).filter(|seat| seat.member.key() == member.key());
+        let growth = member.bytes().saturating_sub(former.as_ref().map_or(0, |seat| seat.memory.bytes()));
+        let mut memory = self.memory.try_reserve(growth).ok_or_else(no_memory)?;
+        if let Some(former) = former {
+            memory.merge(std::mem::replace(&mut former.memory, self.memory.empty()));
+            memory.resize(member.bytes());
+        }
         let (answer, joined) = oneshot::channel();
         if let Some((former_id, mut former)) = twin.and_then(|twin| self.seats.remove_entry(&twin)) {
             former.refuse(Code::FencedInstance);
@@ -279,9 +327,8 @@ impl Group {
             if self.phase == Phase::Stable && is_alike {
                 // The other members go on reading. A rebalance would wait for those that are restarting too.
                 member.assignment = former.member.assignment;
-                former.memory.resize(member.assignment.len());
-                memory.merge(former.memory);
-                self.seats.insert(id.to_owned(), Seat { member, heard: now.at, waiting: None, adopted: None, memory });
+                let seat = Seat { assignment_memory: former.assignment_memory, ..Seat::new(member, memory, now) };
+                self.seats.insert(id.to_owned(), seat);
                 if self.leader == former_id {
                     id.clone_into(&mut self.leader);
                 }
@@ -304,9 +351,12 @@ impl Group {
                 self.postpone(now.coordinator_since + wait);
             }
         }
-        self.topics.extend(member.topics.iter().cloned());
+        if !new_topics.is_empty() {
+            Arc::make_mut(&mut self.topics).extend(new_topics);
+            self.followed = None;
+        }
         let waiting = Some(Waiting::Join(answer));
-        self.seats.insert(id.to_owned(), Seat { member, heard: now.at, waiting, adopted: None, memory });
+        self.seats.insert(id.to_owned(), Seat { waiting, ..Seat::new(member, memory, now) });
         self.end_joining(now);
         Ok(joined)
     }
@@ -325,7 +375,7 @@ impl Group {
         if self.phase != Phase::Stable && from.member == self.leader {
             for (id, assignment) in assignments {
                 let Some(seat) = self.seats.get_mut(id) else { continue };
-                seat.memory.merge(self.memory.try_reserve(assignment.len()).ok_or_else(no_memory)?);
+                seat.assignment_memory = Some(self.memory.try_reserve(assignment.len()).ok_or_else(no_memory)?);
                 seat.member.assignment = Bytes::copy_from_slice(assignment);
             }
             self.phase = Phase::Stable;
@@ -363,6 +413,9 @@ impl Group {
     pub(super) fn leave(&mut self, id: &str, instance: Option<&str>, now: Now) -> Result<()> {
         let id = if id.is_empty() { self.twin(id, instance).unwrap_or_default() } else { id.to_owned() };
         self.seats.remove(&id).ok_or(Code::UnknownMember)?.refuse(Code::UnknownMember);
+        if self.is_empty() {
+            self.collect_topics();
+        }
         self.rebalance(now);
         self.end_joining(now);
         Ok(())
@@ -402,7 +455,10 @@ impl Group {
         if from.generation != self.generation && self.generation > 0 {
             return Err(Code::IllegalGeneration.into());
         }
-        self.seats.entry(from.member.to_owned()).and_modify(|seat| seat.heard = now.at);
+        if let Some(seat) = self.seats.get_mut(from.member) {
+            seat.heard = now.at;
+            seat.member.owner.clone_from(&self.caller);
+        }
         Ok(())
     }
 
@@ -415,7 +471,7 @@ impl Group {
         self.gather(now.at + GATHERING_MAX);
         let generation = from.generation.min(now.generation.saturating_add(GENERATION_LEAD_MAX));
         self.adopted_generation = self.adopted_generation.max(generation);
-        let seat = Seat { member, heard: now.at, waiting: None, adopted: Some(now.at), memory };
+        let seat = Seat { adopted: Some(now.at), ..Seat::new(member, memory, now) };
         self.seats.insert(from.member.to_owned(), seat);
         Ok(())
     }
@@ -458,7 +514,7 @@ impl Group {
         self.protocol = common.cloned().unwrap_or_default();
         self.generation = self.generation.max(self.adopted_generation).saturating_add(1).max(now.generation);
         self.phase = Phase::Syncing { since: now.at };
-        self.topics = self.members().flat_map(|(_, member)| member.topics.iter().cloned()).collect();
+        self.collect_topics();
         self.stream_generations.retain(|stream, _| self.topics.contains(stream));
         self.incarnations.retain(|topic, _| self.topics.contains(topic));
         let answers = Vec::from_iter(self.seats.keys().map(|id| self.joined(id)));

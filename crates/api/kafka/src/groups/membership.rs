@@ -1,7 +1,6 @@
 //! The requests with which members find their coordinator, join, stay and leave.
 //!
-//! The name of a group belongs to the whole cluster. Holds: a caller takes part in a group only if it may read all streams
-//! that any member subscribes to. A worker group has no subscriptions, and needs a right of its own.
+//! Holds: a request that waits for other members holds no memory, because their requests may need it.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -18,8 +17,8 @@ use thalweg_access::{READ_RECORDS, cut_for_log};
 use thalweg_catalog::{FeatureLevel, Refusal, check_kafka_group_name, kafka_group_level};
 use thalweg_types::StreamName;
 
-use super::group::{CONSUMER, Group, Identity, Joined, Member, Now};
-use crate::connection::{Session, stream_name};
+use super::group::{CONSUMER, Group, Identity, Joined, Member, TOPICS_MAX, too_many_topics};
+use crate::connection::{Held, Session, stream_name};
 use crate::failure::{Code, Failure, Result};
 use crate::metadata::broker_id;
 use crate::wire::consumer::subscribed_topics;
@@ -27,7 +26,10 @@ use crate::wire::text;
 
 /// Kafka's upper bound.
 const SESSION_MS: RangeInclusive<i32> = 1_000..=1_800_000;
+const LEAVES_PER_STEP: usize = 64;
 const MEMBER_ID_BYTES_MAX: usize = 512;
+/// Clients offer up to five ways to assign partitions.
+const PROTOCOLS_MAX: usize = 32;
 const PROTOCOL_TYPE_BYTES_MAX: usize = 255;
 /// From this version on, a new member first asks for its id. So a join that is repeated does not make two members.
 const ASKS_FOR_ID_SINCE: i16 = 4;
@@ -42,7 +44,7 @@ impl Session {
             if request.key_type != 0 {
                 return Err(Failure::no_transactions());
             }
-            self.permit(Code::GroupDenied, &[], None)?;
+            self.permit_group(&request.key)?;
             // This is the only answer about a group that has room for a text.
             check_name(&request.key)?;
             let cluster = (self.front.parts.cluster)();
@@ -56,35 +58,7 @@ impl Session {
         answer.with_node_id(broker_id(broker.node)).with_host(text(broker.host)).with_port(broker.port)
     }
 
-    /// Runs a step of a group in which the caller may take part.
-    pub(super) fn in_group<T>(&self, name: &str, step: impl FnOnce(&mut Group, Now) -> Result<T>) -> Result<T> {
-        self.permit(Code::GroupDenied, &[], None)?;
-        check_name(name)?;
-        self.front.with_group(name, |group, now| {
-            group.topics().iter().try_for_each(|topic| self.permit(Code::GroupDenied, READ_RECORDS, Some(topic)))?;
-            if group.has_workers() {
-                self.permit_worker(name)?;
-            }
-            step(group, now)
-        })
-    }
-
-    /// Why the caller may not take part in a worker group of this name.
-    pub(super) fn worker_denial(&self, name: &str) -> Option<String> {
-        match self.caller() {
-            Ok(caller) => self.front.parts.access.authorize_worker_group(&caller?, name).err(),
-            Err(why) => Some(why.to_owned()),
-        }
-    }
-
-    /// Fails if there is such a denial, and writes it to the audit log.
-    pub(super) fn permit_worker(&self, name: &str) -> Result<()> {
-        let Some(why) = self.worker_denial(name) else { return Ok(()) };
-        self.audit(None, Err(&why));
-        Err(Code::GroupDenied.because(why))
-    }
-
-    pub(crate) async fn join_group(&self, request: JoinGroupRequest) -> JoinGroupResponse {
+    pub(crate) async fn join_group(&mut self, request: JoinGroupRequest) -> JoinGroupResponse {
         let is_new = request.member_id.is_empty();
         let id = match is_new {
             true => format!("{}-{:032x}", &self.client_id[..self.client_id.floor_char_boundary(64)], self.front.draw()),
@@ -93,13 +67,18 @@ impl Session {
         let joined = async {
             let member = self.member(&request).await?;
             let asks_for_id = is_new && self.version >= ASKS_FOR_ID_SINCE && member.instance.is_none();
-            let joined = self.in_group(&request.group_id, |group, now| match asks_for_id {
+            if member.protocol_type == CONSUMER {
+                self.contest(&request.group_id, &member.topics)?;
+            }
+            self.in_group(&request.group_id, |group, now| match asks_for_id {
                 true => Err(Code::MemberIdRequired.into()),
                 false => group.join(&id, member, is_new, now),
-            })?;
-            joined.await.map_err(|_| Code::NotCoordinator)?
+            })
         };
         let joined = joined.await;
+        drop(request);
+        self.held = Held::default();
+        let joined = async { joined?.await.map_err(|_| Code::NotCoordinator)? }.await;
         let answer = JoinGroupResponse::default().with_error_code(self.code(&joined)).with_member_id(text(id));
         let Joined { generation, protocol, leader, members } =
             joined.unwrap_or(Joined { generation: -1, ..Joined::default() });
@@ -116,8 +95,12 @@ impl Session {
 
     /// The member that a request describes, if the caller may join the group as such a member.
     async fn member(&self, request: &JoinGroupRequest) -> Result<Member> {
-        self.permit(Code::GroupDenied, &[], None)?;
+        self.permit_group(&request.group_id)?;
         check_name(&request.group_id)?;
+        if request.protocols.len() > PROTOCOLS_MAX {
+            return Err(Code::InconsistentProtocol
+                .because(format!("`partition.assignment.strategy` can have at most {PROTOCOLS_MAX} entries")));
+        }
         let topics = match request.protocol_type.as_str() {
             CONSUMER => self.subscription(request).await?,
             other if (1..=PROTOCOL_TYPE_BYTES_MAX).contains(&other.len()) => {
@@ -140,6 +123,7 @@ impl Session {
         let protocols = request.protocols.iter().map(|it| (it.name.to_string(), Bytes::copy_from_slice(&it.metadata)));
         let duration = |ms: i32| Duration::from_millis(ms.max(0) as u64);
         Ok(Member {
+            owner: self.owner(),
             instance: request.group_instance_id.as_ref().filter(|id| !id.is_empty()).map(ToString::to_string),
             client_id: cut_for_log(&self.client_id).to_owned(),
             host: self.peer.ip.to_canonical().to_string(),
@@ -160,10 +144,18 @@ impl Session {
     /// The topics of a consumer, if it may read them and its group can commit in them.
     async fn subscription(&self, request: &JoinGroupRequest) -> Result<BTreeSet<StreamName>> {
         self.check_level(&request.group_id).await?;
-        let subscriptions = request.protocols.iter().map(|protocol| subscribed_topics(&protocol.metadata));
         let malformed = || Code::InconsistentProtocol.because("the consumer's subscription is malformed");
-        let subscriptions = subscriptions.collect::<Option<Vec<_>>>().ok_or_else(malformed)?;
-        let topics: BTreeSet<_> = subscriptions.into_iter().flatten().flat_map(stream_name).collect();
+        let mut topics = BTreeSet::new();
+        for protocol in &request.protocols {
+            topics
+                .extend(subscribed_topics(&protocol.metadata).ok_or_else(malformed)?.into_iter().flat_map(stream_name));
+            if topics.len() > TOPICS_MAX {
+                return Err(too_many_topics());
+            }
+        }
+        if topics.is_empty() {
+            self.permit_empty_subscription(&request.group_id)?;
+        }
         for topic in &topics {
             self.permit(Code::GroupDenied, READ_RECORDS, Some(topic))?;
             self.check_group(topic, &request.group_id)?;
@@ -199,7 +191,7 @@ impl Session {
         }
     }
 
-    pub(crate) async fn sync_group(&self, request: SyncGroupRequest) -> SyncGroupResponse {
+    pub(crate) async fn sync_group(&mut self, request: SyncGroupRequest) -> SyncGroupResponse {
         let from = Identity {
             member: &request.member_id,
             instance: request.group_instance_id.as_deref(),
@@ -207,6 +199,8 @@ impl Session {
         };
         let assignments = request.assignments.iter().map(|it| (it.member_id.as_str(), &it.assignment[..])).collect();
         let assigned = self.in_group(&request.group_id, |group, now| group.sync(from, assignments, now));
+        drop(request);
+        self.held = Held::default();
         let assigned = async { assigned?.await.map_err(|_| Code::NotCoordinator)? }.await;
         SyncGroupResponse::default().with_error_code(self.code(&assigned)).with_assignment(assigned.unwrap_or_default())
     }
@@ -217,23 +211,32 @@ impl Session {
             instance: request.group_instance_id.as_deref(),
             generation: request.generation_id,
         };
-        self.front.note_use(&request.group_id);
         let heard = self.in_group(&request.group_id, |group, now| group.heartbeat(from, now));
+        if !heard.as_ref().is_err_and(|failure| failure.code == Code::GroupDenied) {
+            self.front.note_use(&request.group_id);
+        }
         HeartbeatResponse::default().with_error_code(self.code(&heard))
     }
 
     pub(crate) fn leave_group(&self, request: LeaveGroupRequest) -> LeaveGroupResponse {
-        let left = self.in_group(&request.group_id, |group, now| {
-            if self.version < 3 {
-                return group.leave(&request.member_id, None, now).map(|()| Vec::new());
-            }
-            let members = request.members.into_iter().map(|member| {
-                let code = self.code(&group.leave(&member.member_id, member.group_instance_id.as_deref(), now));
-                let answer = MemberResponse::default().with_member_id(member.member_id);
-                answer.with_group_instance_id(member.group_instance_id).with_error_code(code)
-            });
-            Ok(members.collect())
+        let name = request.group_id.as_str();
+        let mut left = self.in_group(name, |group, now| match self.version {
+            ..3 => group.leave(&request.member_id, None, now),
+            _ => Ok(()),
         });
-        LeaveGroupResponse::default().with_error_code(self.code(&left)).with_members(left.unwrap_or_default())
+        let mut members = Vec::new();
+        // In portions, so that a long list does not keep the coordinator's lock.
+        for portion in request.members.chunks(LEAVES_PER_STEP) {
+            let leave = |group: &mut Group, now| {
+                for member in portion {
+                    let code = self.code(&group.leave(&member.member_id, member.group_instance_id.as_deref(), now));
+                    let answer = MemberResponse::default().with_member_id(member.member_id.clone());
+                    members.push(answer.with_group_instance_id(member.group_instance_id.clone()).with_error_code(code));
+                }
+                Ok(())
+            };
+            left = left.and_then(|()| self.in_group(name, leave));
+        }
+        LeaveGroupResponse::default().with_error_code(self.code(&left)).with_members(members)
     }
 }

@@ -4,9 +4,9 @@
 //!
 //! Holds: there is one entry for each group and topic, until a commit succeeds or the group stops trying.
 
-use std::collections::BTreeMap;
-
 use thalweg_types::{StreamName, UnixMillis};
+
+use crate::fair_table::FairTable;
 
 const ENTRIES_MAX: usize = 1_000;
 /// Clients repeat a failed automatic commit every few seconds.
@@ -25,18 +25,19 @@ pub struct RefusedCommit {
     pub last: UnixMillis,
 }
 
-#[derive(Default)]
-pub(super) struct RefusedCommits(BTreeMap<(StreamName, String), RefusedCommit>);
+pub(super) struct RefusedCommits(FairTable<(StreamName, String), RefusedCommit>);
+
+impl Default for RefusedCommits {
+    fn default() -> RefusedCommits {
+        RefusedCommits(FairTable::new(ENTRIES_MAX))
+    }
+}
 
 impl RefusedCommits {
-    /// Records a refusal. If the list is full, it replaces the oldest one.
+    /// Records a refusal. If the list is full, it replaces the oldest one of the topic that has the most.
     pub(super) fn insert(&mut self, refused: RefusedCommit) {
-        self.0.insert((refused.stream.clone(), refused.group.clone()), refused);
-        if self.0.len() > ENTRIES_MAX
-            && let Some(oldest) = self.0.iter().min_by_key(|(_, refused)| refused.last).map(|(key, _)| key.clone())
-        {
-            self.0.remove(&oldest);
-        }
+        let stream = refused.stream.clone();
+        self.0.insert(stream.as_str(), (stream.clone(), refused.group.clone()), refused);
     }
 
     pub(super) fn remove(&mut self, stream: &StreamName, group: &str) {

@@ -7,6 +7,8 @@ use ring::{digest, hmac, pbkdf2};
 
 /// The least that Kafka's clients accept. Secrets are long and random, so more would add nothing.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).expect("it is not 0");
+/// The connection keeps the first message until the second arrives.
+const FIRST_MESSAGE_BYTES_MAX: usize = 1_024;
 
 #[derive(Clone, Copy)]
 pub(super) enum Hash {
@@ -28,6 +30,9 @@ pub(super) struct Challenge {
 impl Challenge {
     /// Answers the client's first message; `None` if that is malformed.
     pub(super) fn new(hash: Hash, message: &str, random: u128) -> Option<Challenge> {
+        if message.len() > FIRST_MESSAGE_BYTES_MAX {
+            return None;
+        }
         Challenge::with(hash, message, &format!("{random:032x}"), &random.to_be_bytes())
     }
 

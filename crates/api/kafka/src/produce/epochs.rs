@@ -7,21 +7,20 @@
 //!
 //! Epochs are raised rarely. Until the next one is, a connection that was admitted before does not take the table's lock.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use thalweg_types::{Partition, StreamId};
 
 use crate::failure::{Code, Failure, Result};
+use crate::fair_table::FairTable;
 
 const REMEMBERED_MAX: usize = 16_384;
 
 /// The raised epochs that a node has seen.
-#[derive(Default)]
 pub(crate) struct Epochs {
     /// The highest epoch of each producer in each partition, unless it is the first.
-    highest: Mutex<BTreeMap<(i64, StreamId, Partition), i16>>,
+    highest: Mutex<FairTable<(i64, StreamId, Partition), i16>>,
     /// How often `highest` has changed. It is incremented under that lock.
     changes: AtomicU64,
 }
@@ -33,11 +32,18 @@ pub(super) struct Admission {
     changes: u64,
 }
 
+impl Default for Epochs {
+    fn default() -> Epochs {
+        Epochs { highest: Mutex::new(FairTable::new(REMEMBERED_MAX)), changes: AtomicU64::new(0) }
+    }
+}
+
 impl Epochs {
     /// Fails if the producer has already used a later epoch in this partition. `earlier` must be for the same producer,
     /// epoch and partition.
     pub(super) fn admit(
         &self,
+        tenant: &str,
         (id, epoch): (i64, i16),
         stream: StreamId,
         partition: Partition,
@@ -51,10 +57,7 @@ impl Epochs {
         let mut table = self.highest.lock();
         let highest = table.get(&key).copied().unwrap_or(0);
         if epoch > highest {
-            if table.len() >= REMEMBERED_MAX {
-                table.pop_first();
-            }
-            table.insert(key, epoch);
+            table.insert(tenant, key, epoch);
             self.changes.fetch_add(1, Ordering::SeqCst);
         }
         let admission = current();
@@ -71,6 +74,8 @@ pub(super) fn fenced(id: i64, epoch: i16) -> Failure {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -85,7 +90,7 @@ mod tests {
             for (nth, &(id, epoch, partition)) in batches.iter().enumerate() {
                 let is_old = batches[..nth].iter().any(|it| (it.0, it.2) == (id, partition) && it.1 > epoch);
                 let earlier = admissions.get(&(id, epoch, partition)).copied();
-                let admitted = epochs.admit((id, epoch), StreamId(1), partition, earlier);
+                let admitted = epochs.admit("a", (id, epoch), StreamId(1), partition, earlier);
                 prop_assert_eq!(admitted.is_err(), is_old);
                 if let Ok(admission) = admitted {
                     admissions.insert((id, epoch, partition), admission);

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_client::internal::append_merged;
-use thalweg_memory::{Purpose, Reservation};
+use thalweg_memory::Reservation;
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1::{AppendMergedRequest, AppendMergedResponse, MergedBatch};
 use thalweg_types::{BatchBuilder, ShardId, StreamId};
@@ -140,7 +140,9 @@ impl Session {
         let Known::Written(last, shards) = known else { return None };
         let heard = heard.filter(|heard| heard.is_recent() && shards == route.open_shards)?;
         let epochs = &self.front.epochs;
-        let admission = epochs.admit(id_and_epoch, route.stream.id, route.partition, Some(heard.admission)).ok()?;
+        let admission = epochs
+            .admit(&self.shares.tenant, id_and_epoch, route.stream.id, route.partition, Some(heard.admission))
+            .ok()?;
         let heard = Some(Heard { at: Instant::now(), admission });
         self.producers.set(producer, Remembered { known, heard });
         Some(last)
@@ -191,7 +193,7 @@ impl Session {
         }
         let batch = builder.finish()?;
         let batch = if is_compressed { batch.into_compressed() } else { batch };
-        let memory = self.front.parts.memory.share(Purpose::PlainRecords).try_reserve(batch.bytes().len())?;
+        let memory = self.shares.records.try_reserve(batch.bytes().len())?;
         let shard = Some(to_shard_ref(route.stream.id, shard));
         Some((AppendMergedRequest { shard, batch: batch.bytes().clone(), merged }, memory))
     }

@@ -13,19 +13,20 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt};
-use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 use thalweg_catalog::{Catalog, FeatureLevel, Stream};
 use tokio::time::Instant;
 
 use super::merge::{self, MergeOutcome};
+use super::quota::Bill;
 use super::route::Route;
 use super::sequence::{Numbered, WINDOW_BATCHES};
 use super::{CALLS_MAX, Incoming, WRITE_PARTITIONS, Written, producer_key, with_epoch};
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Result};
 use crate::wire::batch::Batch;
+use crate::wire::unpacking::{Expansion, Tally};
 
 /// A request has at most one batch for a partition. So a shard still remembers all batches of a merged entry when the
 /// client repeats them, even if it has sent some more since.
@@ -35,6 +36,8 @@ const GROUP_CALLS_MAX: usize = 16;
 /// Shorter than clients wait by default, so that they get the reason.
 const TIMEOUT_MAX: Duration = Duration::from_secs(20);
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// Decompressing and storing so many bytes takes about as long as one entry of a request.
+const UNPACKED_BYTES_PER_ENTRY: usize = 128;
 
 /// The position of a batch's answer among the responses of a round.
 #[derive(Clone, Copy)]
@@ -61,12 +64,17 @@ struct Round {
     responses: Vec<ProduceResponse>,
     lanes: BTreeMap<(TopicName, i32), Lane>,
     malformed: Outcomes,
+    bills: BTreeMap<TopicName, Bill>,
+    expansion: Expansion,
 }
 
 impl Session {
     /// The response to each request, or `None` if the producer wants none. It can then only learn of a failure by the end
     /// of its connection, for which the error gives the reason.
-    pub(crate) async fn produce(&self, requests: Vec<ProduceRequest>) -> Vec<Result<Option<ProduceResponse>, String>> {
+    pub(crate) async fn produce(
+        &mut self,
+        requests: Vec<ProduceRequest>,
+    ) -> Vec<Result<Option<ProduceResponse>, String>> {
         let timeout_ms = requests.iter().map(|request| request.timeout_ms).min().unwrap_or(0);
         let timeout = Duration::from_millis(timeout_ms.max(0) as u64).clamp(TIMEOUT_MIN, TIMEOUT_MAX);
         let acks = Vec::from_iter(requests.iter().map(|request| request.acks));
@@ -74,11 +82,20 @@ impl Session {
         let catalog = self.catalog_with(names.into_iter()).await;
         let deadline = Instant::now() + timeout;
 
-        let mut round = Round::default();
+        let packed_bytes = requests.iter().map(packed_bytes).sum();
+        let mut round = Round { expansion: Expansion::new(packed_bytes), ..Round::default() };
         for request in requests {
             self.add_request(&mut round, &catalog, request);
         }
-        let Round { mut responses, lanes, malformed } = round;
+        let Round { mut responses, mut lanes, malformed, mut bills, expansion } = round;
+        for (topic, bill) in &mut bills {
+            // The other half of the time is left for writing.
+            if let Err(failure) = self.prepay(bill, deadline - timeout / 2).await {
+                for (_, lane) in lanes.range_mut((topic.clone(), i32::MIN)..=(topic.clone(), i32::MAX)) {
+                    lane.batches.iter_mut().for_each(|(_, incoming)| incoming.route = Err(failure.clone()));
+                }
+            }
+        }
         let mut lanes = Vec::from_iter(lanes.into_values());
         if catalog.feature_level() >= FeatureLevel::OWNERSHIP {
             lanes.iter_mut().for_each(|lane| self.find_mergeable(lane));
@@ -90,6 +107,9 @@ impl Session {
             let topic = &mut responses[slot.request].responses[slot.topic];
             self.fill(&mut topic.partition_responses[slot.partition], outcome);
         }
+        self.note_hidden_cost(expansion.excess_bytes() / UNPACKED_BYTES_PER_ENTRY);
+        self.pause = bills.values().filter_map(|bill| self.settle(bill)).max_by_key(|pause| pause.delay);
+        responses.iter_mut().for_each(|response| response.throttle_time_ms = self.throttle_time_ms());
         acks.into_iter().zip(responses).map(|(acks, response)| response_for(acks, response)).collect()
     }
 
@@ -102,14 +122,25 @@ impl Session {
                 check_request(request.acks, catalog.feature_level())?;
                 serving(catalog, &name)
             });
+            let mut bill = stream.as_ref().ok().map(|stream| {
+                let new = || Bill { stream: stream.clone(), prepaid_bytes: 0, unpacked: Tally::default() };
+                round.bills.entry(topic.name.clone()).or_insert_with(new)
+            });
+            let unpacked = bill.as_ref().map(|bill| bill.unpacked.clone()).unwrap_or_default();
             let mut answers = Vec::with_capacity(topic.partition_data.len());
             for data in topic.partition_data {
                 let slot = Slot { request: round.responses.len(), topic: topics.len(), partition: answers.len() };
                 let key = (topic.name.clone(), data.index);
                 let answer = PartitionProduceResponse::default().with_index(data.index);
                 answers.push(answer.with_error_code(Code::Unknown as i16));
-                match self.incoming(&topic.name, stream.clone(), data) {
-                    Ok(incoming) => round.lanes.entry(key).or_default().batches.push((slot, incoming)),
+                match Batch::parse(&data.records.unwrap_or_default(), round.expansion.clone(), unpacked.clone()) {
+                    Ok(batch) => {
+                        if let Some(bill) = &mut bill {
+                            bill.prepaid_bytes += batch.least_payload_bytes();
+                        }
+                        let incoming = self.incoming(&topic.name, stream.clone(), data.index, batch);
+                        round.lanes.entry(key).or_default().batches.push((slot, incoming));
+                    }
                     Err(failure) => round.malformed.push((slot, Err(failure))),
                 }
             }
@@ -118,9 +149,7 @@ impl Session {
         round.responses.push(ProduceResponse::default().with_responses(topics));
     }
 
-    fn incoming(&self, name: &str, stream: Result<Arc<Stream>>, data: PartitionProduceData) -> Result<Incoming> {
-        let index = data.index;
-        let batch = Batch::parse(&data.records.unwrap_or_default())?;
+    fn incoming(&self, name: &str, stream: Result<Arc<Stream>>, index: i32, batch: Batch) -> Incoming {
         let (id, first) = match batch.producer {
             Some((id, epoch)) => (with_epoch(id, epoch), batch.first_sequence as u64),
             None => {
@@ -133,7 +162,7 @@ impl Session {
             Ok(Route::new(stream, partition))
         });
         let numbered = Numbered::at(first, batch.record_count);
-        Ok(Incoming { batch, producer: producer_key(id, index, name), numbered, route })
+        Incoming { batch, producer: producer_key(id, index, name), numbered, route }
     }
 
     /// Writes the mergeable batches of these lanes as one entry, and then all batches that are left separately.
@@ -185,6 +214,11 @@ impl Lane {
         let count = std::mem::take(&mut self.mergeable);
         self.batches.drain(..count).map(|(slot, _)| slot).collect()
     }
+}
+
+fn packed_bytes(request: &ProduceRequest) -> usize {
+    let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    partitions.map(|data| data.records.as_ref().map_or(0, |records| records.len())).sum()
 }
 
 fn check_request(acks: i16, level: FeatureLevel) -> Result<()> {

@@ -10,6 +10,8 @@
 
 mod bookmarks;
 mod call;
+mod memory;
+mod quota;
 mod rounds;
 mod shard;
 
@@ -27,8 +29,9 @@ use super::Topic;
 use crate::connection::Session;
 use crate::failure::{Code, Result};
 use bookmarks::{Bookmark, Cursor};
-pub(crate) use call::FetchMemory;
 use call::Source;
+pub(crate) use memory::{AnswerMemory, FetchMemory};
+use quota::ReadQuotas;
 pub(crate) use rounds::Fetcher;
 use rounds::{Limits, Wanted};
 
@@ -39,38 +42,51 @@ const WAIT_MAX: Duration = Duration::from_secs(2);
 impl Session {
     pub(crate) async fn fetch(&mut self, request: FetchRequest) -> FetchResponse {
         let wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(WAIT_MAX);
-        let deadline = Instant::now() + wait;
+        let began = Instant::now();
         let names = request.topics.iter().map(|topic| topic.topic.as_str());
         let catalog = timeout(wait, self.catalog_with(names)).await.unwrap_or_else(|_| self.catalog());
         let mut wanted = Vec::new();
-        // For each partition of the request, its topic and its place in `wanted`.
+        // For each partition of the request, its topic and its place in `wanted`; `None` if it is throttled.
         let mut places = Vec::new();
+        let mut quotas = ReadQuotas::default();
         for asked in &request.topics {
             let topic = self.readable(&catalog, &asked.topic);
+            let is_allowed = topic.as_ref().is_ok_and(|topic| quotas.allows(&self.meter, topic));
             for partition in &asked.partitions {
                 places.push(topic.clone().and_then(|topic| {
-                    wanted.push(Wanted::new(self.cursor(&topic, partition)?));
-                    Ok((topic, wanted.len() - 1))
+                    let cursor = self.cursor(&topic, partition)?;
+                    Ok(is_allowed.then(|| {
+                        wanted.push(Wanted::new(cursor));
+                        (topic, wanted.len() - 1)
+                    }))
                 }));
             }
         }
         let front = self.front.clone();
         let source: Source = Arc::new(move |question| shard::ask(front.clone(), question).boxed());
         let max_bytes = (request.max_bytes.max(1) as usize).min(ANSWER_BYTES_MAX);
-        let limits = Limits { max_bytes, wait, deadline, has_errors: places.iter().any(Result::is_err) };
-        self.answer_memory = Some(self.fetcher.fetch(&source, &self.front.fetch_memory, &mut wanted, limits).await);
+        let limits = Limits {
+            max_bytes,
+            quota_bytes: quotas.page_bytes(&self.meter, max_bytes),
+            wait,
+            deadline: began + wait.min(quotas.wait_max()),
+            has_errors: places.iter().any(Result::is_err),
+        };
+        self.held.answer = Some(self.fetcher.fetch(&source, &self.shares.fetches, &mut wanted, limits).await);
+        self.pause = quotas.settle(&self.meter, &mut wanted, &mut self.fetcher.bookmarks);
 
         let mut places = places.into_iter();
         let topics = request.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.iter().zip(&mut places).map(|(asked, place)| {
-                let data = place.and_then(|(topic, place)| partition_data(&topic, &wanted[place]));
+                let data =
+                    place.and_then(|place| place.map(|(topic, at)| partition_data(&topic, &wanted[at])).transpose());
                 let code = self.code(&data);
-                let data = data.unwrap_or_else(|_| with_end(None).with_records(Some(Bytes::new())));
+                let data = data.ok().flatten().unwrap_or_else(|| with_end(None).with_records(Some(Bytes::new())));
                 data.with_partition_index(asked.partition).with_error_code(code)
             });
             FetchableTopicResponse::default().with_partitions(partitions.collect()).with_topic(topic.topic)
         });
-        FetchResponse::default().with_responses(topics.collect())
+        FetchResponse::default().with_responses(topics.collect()).with_throttle_time_ms(self.throttle_time_ms())
     }
 
     fn cursor(&self, topic: &Topic, asked: &FetchPartition) -> Result<Cursor> {

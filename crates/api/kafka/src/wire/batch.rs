@@ -10,12 +10,14 @@
 //! ```
 
 use std::borrow::Cow;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::{Buf, BufMut, Bytes};
 use thalweg_types::limits::BATCH_RECORDS_MAX;
 use thalweg_types::{Header, crc32c};
 
 use super::codecs;
+use super::unpacking::{Expansion, Tally};
 use crate::failure::{Code, Failure, Result};
 
 const HEADER_BYTES: usize = 61;
@@ -26,7 +28,9 @@ const CODEC_BITS: i16 = 0b111;
 const APPEND_TIME_BIT: i16 = 0b1000;
 const TRANSACTION_BITS: i16 = 0b11_0000;
 /// An answer begins a new batch after this many bytes, because clients unpack a batch at once.
-const WRITTEN_BYTES_MAX: usize = 256 * 1024;
+pub(crate) const WRITTEN_BYTES_MAX: usize = 256 * 1024;
+/// The least that a record has besides its key, its value and its headers.
+const FRAMING_BYTES: usize = 7;
 
 /// A record without its headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +67,7 @@ impl<'r> Iterator for Headers<'r> {
 }
 
 /// A batch as a producer has sent it, with a correct checksum.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Batch {
     /// Its id and its epoch, if it is idempotent.
     pub(crate) producer: Option<(i64, i16)>,
@@ -72,6 +76,10 @@ pub(crate) struct Batch {
     codec: i16,
     first_time_ms: i64,
     records: Bytes,
+    expansion: Expansion,
+    payload: Tally,
+    /// Whether those two include the batch. It may be unpacked several times.
+    is_counted: AtomicBool,
 }
 
 fn invalid(what: &str) -> Failure {
@@ -79,7 +87,8 @@ fn invalid(what: &str) -> Failure {
 }
 
 impl Batch {
-    pub(crate) fn parse(bytes: &Bytes) -> Result<Batch> {
+    /// When the batch is unpacked, it counts towards `expansion`, and adds the bytes that quotas count to `payload`.
+    pub(crate) fn parse(bytes: &Bytes, expansion: Expansion, payload: Tally) -> Result<Batch> {
         let mut header = bytes.get(8..HEADER_BYTES).ok_or_else(|| invalid("it is too short"))?;
         let (length, _epoch, version, checksum) =
             (header.get_u32(), header.get_i32(), header.get_u8(), header.get_u32());
@@ -101,7 +110,18 @@ impl Batch {
         }
         let producer = (id >= 0 && first_sequence >= 0).then_some((id, epoch));
         let (codec, records) = (attributes & CODEC_BITS, bytes.slice(HEADER_BYTES..));
-        Ok(Batch { producer, first_sequence, record_count, codec, first_time_ms, records })
+        let is_counted = AtomicBool::new(false);
+        Ok(Batch {
+            producer,
+            first_sequence,
+            record_count,
+            codec,
+            first_time_ms,
+            records,
+            expansion,
+            payload,
+            is_counted,
+        })
     }
 
     pub(crate) fn is_compressed(&self) -> bool {
@@ -115,7 +135,23 @@ impl Batch {
 
     /// The encoded records, for [`Batch::each`].
     pub(crate) fn unpack(&self) -> Result<Cow<'_, [u8]>> {
-        codecs::unpack(self.codec, &self.records)
+        if self.is_counted.load(Ordering::Relaxed) {
+            return codecs::unpack(self.codec, &self.records);
+        }
+        self.expansion.check()?;
+        self.is_counted.store(true, Ordering::Relaxed);
+        let unpacked = codecs::unpack(self.codec, &self.records);
+        if self.is_compressed() {
+            // The damage may be at the very end.
+            self.expansion.unpacked.add(unpacked.as_ref().map_or(codecs::UNPACKED_BYTES_MAX, |bytes| bytes.len()));
+        }
+        self.payload.add(unpacked.as_ref().map_or(0, |bytes| payload_bytes(bytes.len(), self.record_count)));
+        unpacked
+    }
+
+    /// The bytes that quotas count if the batch is not compressed. Otherwise they count more.
+    pub(crate) fn least_payload_bytes(&self) -> usize {
+        payload_bytes(self.records.len(), self.record_count)
     }
 
     /// Visits all records with their headers, up to the first failure.
@@ -139,6 +175,30 @@ impl Batch {
         let (key, value) = (take_bytes(from)?, take_bytes(from)?);
         Some((KafkaRecord { time_ms: self.first_time_ms.wrapping_add(time), key, value }, Headers::parse(from)?))
     }
+}
+
+/// About the size of the keys, values and headers in these bytes of records. An empty record counts as one byte.
+fn payload_bytes(bytes: usize, record_count: u32) -> usize {
+    bytes.saturating_sub(FRAMING_BYTES * record_count as usize).max(bytes / FRAMING_BYTES)
+}
+
+/// One of the batches that a [`BatchWriter`] has written.
+pub(crate) struct WrittenBatch {
+    pub(crate) bytes: usize,
+    /// What quotas count.
+    pub(crate) payload_bytes: usize,
+    pub(crate) next_offset: u64,
+}
+
+pub(crate) fn written_batches(mut records: &[u8]) -> impl Iterator<Item = WrittenBatch> {
+    std::iter::from_fn(move || {
+        let mut header = records.get(..HEADER_BYTES)?;
+        let count = u32::from_be_bytes(*header.last_chunk()?);
+        let next_offset = header.get_u64() + u64::from(count);
+        let bytes = LENGTH_END + header.get_u32() as usize;
+        records = records.get(bytes..)?;
+        Some(WrittenBatch { bytes, payload_bytes: payload_bytes(bytes - HEADER_BYTES, count), next_offset })
+    })
 }
 
 fn take_number(from: &mut &[u8]) -> Option<i64> {
@@ -307,7 +367,7 @@ mod tests {
     }
 
     fn read(bytes: &Bytes) -> Result<Vec<Given>> {
-        let (batch, mut records) = (Batch::parse(bytes)?, Vec::new());
+        let (batch, mut records) = (Batch::parse(bytes, Expansion::default(), Tally::default())?, Vec::new());
         batch.each(&batch.unpack()?, |KafkaRecord { time_ms, key, value }, headers| {
             let headers = headers.map(|header| (header.name.to_owned(), header.value.map(Vec::from)));
             records.push((time_ms, key.map(Vec::from), value.map(Vec::from), headers.collect()));
@@ -335,6 +395,13 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn written_batches_are_found_with_the_offsets_that_follow_them(records in any_records()) {
+            let bytes = written(&records, (0..).step_by(2));
+            prop_assert_eq!(written_batches(&bytes).map(|batch| batch.bytes).sum::<usize>(), bytes.len());
+            prop_assert!(written_batches(&bytes).map(|batch| batch.next_offset).eq((1..).step_by(2).take(records.len())));
+        }
+
         #[test]
         fn records_read_back_with_null_and_repeated_headers(records in any_records()) {
             prop_assert_eq!(read(&written(&records, 7..)), Ok(records));

@@ -10,7 +10,7 @@ use thalweg_types::limits::BATCH_BYTES_MAX;
 
 use crate::failure::{Code, Failure, Result};
 
-const UNPACKED_BYTES_MAX: usize = BATCH_BYTES_MAX;
+pub(super) const UNPACKED_BYTES_MAX: usize = BATCH_BYTES_MAX;
 /// A window of 16 MiB, which is more than a batch has.
 const ZSTD_WINDOW_BITS_MAX: u32 = 24;
 /// Java frames Snappy in blocks, behind this and two versions.

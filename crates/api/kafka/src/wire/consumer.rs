@@ -2,6 +2,8 @@
 
 use bytes::Buf;
 
+use super::ENTRIES_MAX;
+
 /// The topics of a member's subscription; `None` if the bytes are none.
 pub(crate) fn subscribed_topics(mut subscription: &[u8]) -> Option<Vec<&str>> {
     subscription.try_get_i16().ok()?;
@@ -15,7 +17,8 @@ pub(crate) fn assigned_partitions(mut assignment: &[u8]) -> Option<Vec<(&str, Ve
 }
 
 fn list<'b, T>(from: &mut &'b [u8], entry: impl Fn(&mut &'b [u8]) -> Option<T>) -> Option<Vec<T>> {
-    (0..from.try_get_i32().ok()?).map(|_| entry(from)).collect()
+    let count = from.try_get_i32().ok().filter(|count| *count <= ENTRIES_MAX as i32)?;
+    (0..count).map(|_| entry(from)).collect()
 }
 
 fn name<'b>(from: &mut &'b [u8]) -> Option<&'b str> {

@@ -5,12 +5,18 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::messages::{DescribeConfigsRequest, FetchRequest, OffsetFetchRequest, ProduceRequest};
 
+/// Twice the longest name in Kafka. A name is compared and hashed once for each of its partitions.
+const NAME_BYTES_MAX: usize = 512;
+
 /// A request about partitions, or about other things that have a name and a number.
 pub(crate) trait Parts: Sized {
     fn parts(&self) -> impl Iterator<Item = (&str, i32)>;
 
     /// The request, unless it repeats a part.
     fn distinct(self) -> Result<Self, String> {
+        if self.parts().any(|(name, _)| name.len() > NAME_BYTES_MAX) {
+            return Err(format!("a name in the request exceeds the maximum of {NAME_BYTES_MAX} bytes"));
+        }
         let mut seen = BTreeSet::new();
         let is_distinct = self.parts().all(|part| seen.insert(part));
         if is_distinct { Ok(self) } else { Err("the request lists the same partition or resource twice".to_owned()) }

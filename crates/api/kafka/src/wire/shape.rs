@@ -5,7 +5,7 @@
 use bytes::Buf;
 
 /// Most entries of all lists of a request together. Each takes about a hundred bytes when it is decoded.
-const ENTRIES_MAX: usize = 100_000;
+pub(crate) const ENTRIES_MAX: usize = 100_000;
 const CUT_OFF: &str = "it is truncated";
 
 /// A part of a message.
@@ -25,8 +25,11 @@ pub(super) enum Field {
     Until(i16, &'static Field),
 }
 
-pub(super) fn check(body: &[u8], fields: &[Field], version: i16, is_flexible: bool) -> Result<(), &'static str> {
-    Walk { rest: body, version, is_flexible, entries_left: ENTRIES_MAX }.pass_structure(fields)
+/// Returns the number of entries in all lists.
+pub(super) fn check(body: &[u8], fields: &[Field], version: i16, is_flexible: bool) -> Result<usize, &'static str> {
+    let mut walk = Walk { rest: body, version, is_flexible, entries_left: ENTRIES_MAX };
+    walk.pass_structure(fields)?;
+    Ok(ENTRIES_MAX - walk.entries_left)
 }
 
 /// The size of the tagged fields at the start of these bytes.

@@ -80,6 +80,10 @@ impl Bookmarks {
         self.0.get(&key).filter(|(expected, _)| *expected == offset).map(|(_, bookmark)| *bookmark)
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
+    }
+
     pub(super) fn note(&mut self, cursor: &Cursor) {
         self.0.insert(cursor.key, (cursor.offset, cursor.from));
         if self.0.len() > BOOKMARKS_MAX {

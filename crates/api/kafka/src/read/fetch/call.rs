@@ -12,51 +12,29 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, maybe_done};
 use parking_lot::Mutex;
-use thalweg_memory::{Reservation, Share};
+use thalweg_memory::Reservation;
 use thalweg_types::Partition;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::bookmarks::{Bookmark, Cursor};
+use super::memory::{ANSWER_BYTES_MIN, COPIES, FetchMemory};
 use crate::failure::Result;
 
 /// A read that takes longer is slow.
 pub(super) const SLOW_AFTER: Duration = Duration::from_millis(250);
 /// How often a slow read that waits for its turn tries whether the shard has become fast.
 const SLOW_RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// Records are in memory as they are stored, as Kafka has them, and in the frame.
-const COPIES: usize = 3;
 /// The copies that remain after a read.
 const KEPT_COPIES: usize = 2;
-/// How long a result is kept while other reads wait for memory, and while none does.
-const KEEP_MIN: Duration = Duration::from_secs(1);
+/// How long a result is kept while other reads wait for memory. A quick read is cheap to repeat.
+const KEEP_SLOW_MIN: Duration = Duration::from_secs(1);
+const KEEP_QUICK_MIN: Duration = Duration::from_millis(100);
+/// How long it is kept while none does.
 const KEEP_MAX: Duration = Duration::from_secs(60);
 /// The pause after a call that has made no progress, for example because the children of a shard are not in the catalog.
 const SPURIOUS_PAUSE: Duration = Duration::from_millis(20);
-
-/// The memory of all fetches of a node.
-#[derive(Clone)]
-pub(crate) struct FetchMemory {
-    answers: Share,
-    /// Counts the part of `answers` that slow reads hold.
-    slow: Share,
-}
-
-impl FetchMemory {
-    pub(crate) fn new(answers: &Share) -> FetchMemory {
-        FetchMemory { answers: answers.clone(), slow: Share::new(answers.limit_bytes() / 4) }
-    }
-
-    /// The most records of one answer.
-    pub(super) fn answer_bytes_max(&self) -> usize {
-        (self.answers.limit_bytes() / (2 * COPIES)).max(1)
-    }
-
-    pub(super) fn nothing(&self) -> Reservation {
-        self.answers.try_reserve(0).expect("no bytes are always free")
-    }
-}
 
 /// What is asked of one shard.
 pub(super) struct Question {
@@ -111,9 +89,10 @@ impl Call {
         let kept = result.clone();
         let task = tokio::spawn(async move {
             let done = run(&source, &memory, Arc::new(question)).await;
+            let keep_min = if done.is_slow || is_wait { KEEP_SLOW_MIN } else { KEEP_QUICK_MIN };
             *kept.lock() = Some(done);
             finished.notify_one();
-            sleep(KEEP_MIN).await;
+            sleep(keep_min).await;
             let _ = timeout(KEEP_MAX, memory.answers.wanted()).await;
             *kept.lock() = None;
         });
@@ -152,7 +131,7 @@ fn record_bytes(outcome: &Result<Served>) -> usize {
 
 async fn run(source: &Source, memory: &FetchMemory, question: Arc<Question>) -> Finished {
     let (answer, mut memory, is_slow) = match question.max_bytes {
-        0 => (source(question.clone()).await, memory.nothing(), false),
+        0 => (source(question.clone()).await, memory.answers.empty(), false),
         _ => read(source, memory, &question).await,
     };
     let cursors = &question.cursors;
@@ -171,7 +150,8 @@ async fn run(source: &Source, memory: &FetchMemory, question: Arc<Question>) -> 
 /// Returns the answer, its memory, and whether the shard was slow. A slow read continues only when it is its turn among
 /// the slow reads. Otherwise it is cancelled, so that it holds no memory while it waits.
 async fn read(source: &Source, memory: &FetchMemory, question: &Arc<Question>) -> (Answer, Reservation, bool) {
-    let bytes = COPIES * question.max_bytes;
+    // A shard returns a whole batch, however little the client asks for.
+    let bytes = (COPIES * question.max_bytes).max(ANSWER_BYTES_MIN);
     let mut turn = pin!(maybe_done(memory.slow.reserve(bytes)));
     loop {
         let reserved = memory.answers.reserve(bytes).await;

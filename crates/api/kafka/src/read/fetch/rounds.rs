@@ -16,9 +16,11 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::WAIT_MAX;
-use super::bookmarks::{BOOKMARKS_MAX, Bookmarks, Cursor, Key};
-use super::call::{Call, Collected, FetchMemory, Question, SLOW_AFTER, Served, Source};
+use super::bookmarks::{BOOKMARKS_MAX, Bookmark, Bookmarks, Cursor, Key};
+use super::call::{Call, Collected, Question, SLOW_AFTER, Served, Source};
+use super::memory::{ANSWER_BYTES_MIN, AnswerMemory, FetchMemory};
 use crate::failure::Result;
+use crate::wire::batch::written_batches;
 
 /// Shards that are read at the same time, not counting slow ones.
 const READS_MAX: usize = 8;
@@ -38,6 +40,8 @@ pub(crate) struct Fetcher {
 /// One partition of a fetch.
 pub(super) struct Wanted {
     pub(super) cursor: Cursor,
+    /// The cursor from which the records of `outcome` were read.
+    read_from: Cursor,
     /// Empty while there is no news.
     pub(super) outcome: Result<Bytes>,
     /// When this fetch last started to read it, and whether that read is still running.
@@ -49,6 +53,8 @@ pub(super) struct Wanted {
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
     pub(super) max_bytes: usize,
+    /// What the quotas allow for one answer.
+    pub(super) quota_bytes: usize,
     pub(super) wait: Duration,
     pub(super) deadline: Instant,
     /// Whether other partitions of the request were refused. The client must learn that without delay.
@@ -63,6 +69,7 @@ struct Rounds<'f> {
     /// Sorted by priority.
     wanted: Vec<&'f mut Wanted>,
     limits: Limits,
+    reads_max: usize,
     bytes: usize,
     is_full: bool,
     answer_memory: Reservation,
@@ -70,7 +77,7 @@ struct Rounds<'f> {
 
 impl Wanted {
     pub(super) fn new(cursor: Cursor) -> Wanted {
-        Wanted { cursor, outcome: Ok(Bytes::new()), read_at: None, is_reading: false }
+        Wanted { cursor, read_from: cursor, outcome: Ok(Bytes::new()), read_at: None, is_reading: false }
     }
 
     fn has_news(&self) -> bool {
@@ -83,10 +90,40 @@ impl Wanted {
         (self.is_reading && !self.cursor.from.is_slow && now < slow_at).then_some(slow_at)
     }
 
+    pub(super) fn records(&self) -> &[u8] {
+        self.outcome.as_deref().unwrap_or_default()
+    }
+
+    /// Keeps the batches that begin within the first `bytes`. The next fetch reads the others again.
+    pub(super) fn truncate(&mut self, bytes: usize) {
+        let Ok(records) = &mut self.outcome else { return };
+        if records.len() <= bytes {
+            return;
+        }
+        let read = self.cursor.from;
+        let mut cursor = self.read_from;
+        let mut kept = 0;
+        for batch in written_batches(records) {
+            if kept >= bytes {
+                break;
+            }
+            kept += batch.bytes;
+            cursor.offset = batch.next_offset;
+            cursor.from = Bookmark { served_in: read.served_in, ..Bookmark::new(cursor.from.shard, cursor.offset) };
+        }
+        if kept < records.len() {
+            records.truncate(kept);
+            cursor.from =
+                Bookmark { is_at_end: false, end: read.end, removed_until: read.removed_until, ..cursor.from };
+            self.cursor = cursor;
+        }
+    }
+
     fn take(&mut self, outcome: Result<Served>, is_slow: bool, fetch: u64) {
         match outcome {
             Ok(Served { records, next }) => {
                 if !records.is_empty() {
+                    self.read_from = self.cursor;
                     self.cursor.offset = next.offset;
                 }
                 self.cursor.from = next;
@@ -106,6 +143,10 @@ impl Wanted {
 }
 
 impl Fetcher {
+    pub(crate) fn positions(&self) -> usize {
+        self.bookmarks.count().max(self.calls.len())
+    }
+
     /// Sets the outcomes of `wanted`, and returns the memory of their records.
     pub(super) async fn fetch(
         &mut self,
@@ -113,7 +154,7 @@ impl Fetcher {
         memory: &FetchMemory,
         wanted: &mut [Wanted],
         mut limits: Limits,
-    ) -> Reservation {
+    ) -> AnswerMemory {
         self.fetches += 1;
         self.calls.retain(|_, (_, call)| !call.has_expired());
         for Wanted { cursor, .. } in wanted.iter_mut() {
@@ -125,15 +166,24 @@ impl Fetcher {
         }
         let of_partitions = wanted.iter().map(|one| one.cursor.max_bytes as usize).sum::<usize>();
         limits.max_bytes = limits.max_bytes.min(of_partitions).min(memory.answer_bytes_max());
+        let mut reads_max = READS_MAX;
+        let allowed = memory.readable_bytes().min(limits.quota_bytes);
+        if allowed < limits.max_bytes {
+            limits.max_bytes = allowed.max(1);
+            // Each read returns at least one batch, and most of them would not fit into the answer.
+            reads_max = (allowed / ANSWER_BYTES_MIN).clamp(1, READS_MAX);
+        }
         let mut wanted = Vec::from_iter(wanted);
         wanted.sort_by_key(|one| one.cursor.from.served_in);
-        let answer_memory = memory.nothing();
-        Rounds { fetcher: self, source, memory, wanted, limits, bytes: 0, is_full: false, answer_memory }.run().await
+        let answer_memory = memory.answers.empty();
+        Rounds { fetcher: self, source, memory, wanted, limits, reads_max, bytes: 0, is_full: false, answer_memory }
+            .run()
+            .await
     }
 }
 
 impl Rounds<'_> {
-    async fn run(mut self) -> Reservation {
+    async fn run(mut self) -> AnswerMemory {
         let began = Instant::now();
         // Even the shortest wait allows for one read.
         let mut due = self.limits.deadline.max(began + SLOW_AFTER);
@@ -157,12 +207,19 @@ impl Rounds<'_> {
             };
             let _ = timeout_at(until, self.fetcher.finished.notified()).await;
         }
-        self.wanted.iter().for_each(|one| self.fetcher.bookmarks.note(&one.cursor));
+        // Other answers may have taken the memory since this fetch began.
+        let sendable = self.memory.sendable_bytes();
+        let mut bytes = 0;
+        for one in &mut self.wanted {
+            one.truncate(sendable.saturating_sub(bytes));
+            bytes += one.records().len();
+            self.fetcher.bookmarks.note(&one.cursor);
+        }
         // This bounds a client that asks for other partitions in each fetch.
         while self.fetcher.calls.len() > BOOKMARKS_MAX.max(self.wanted.len()) {
             self.fetcher.calls.pop_first();
         }
-        self.answer_memory
+        self.memory.send(self.answer_memory, bytes)
     }
 
     fn collect(&mut self) {
@@ -198,7 +255,7 @@ impl Rounds<'_> {
                 places.push(place);
             }
         }
-        let shard_bytes = self.limits.max_bytes.div_ceil(shards.len().clamp(1, READS_MAX));
+        let shard_bytes = self.limits.max_bytes.div_ceil(shards.len().clamp(1, self.reads_max));
         let mut shards = Vec::from_iter(shards);
         shards.sort_by_key(|(_, places)| places.first().copied());
         for (shard, places) in shards {
@@ -212,7 +269,7 @@ impl Rounds<'_> {
                 continue;
             }
             if !cursors.iter().all(|cursor| cursor.from.is_slow) {
-                if running.len() >= READS_MAX {
+                if running.len() >= self.reads_max {
                     continue;
                 }
                 running.insert(shard);

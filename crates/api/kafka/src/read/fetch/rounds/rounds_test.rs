@@ -8,8 +8,8 @@ use thalweg_proto::v1::PartitionProgress;
 use thalweg_types::{Partition, ShardId, StreamId};
 use tokio::time::sleep;
 
-use super::super::bookmarks::Bookmark;
 use super::*;
+use crate::wire::batch::{BatchWriter, KafkaRecord};
 
 const WAIT: Duration = Duration::from_millis(500);
 const FAST: Duration = Duration::from_millis(1);
@@ -67,9 +67,15 @@ impl Consumer {
             let from = self.fetcher.bookmarks.get(key, *offset).unwrap_or(Bookmark::new(ShardId(nth as u32), *offset));
             Wanted::new(Cursor { key, offset: *offset, from, max_bytes: MIB as u32 })
         }));
-        let limits = Limits { max_bytes: self.max_bytes, wait, deadline: began + wait, has_errors: false };
+        let limits = Limits {
+            max_bytes: self.max_bytes,
+            quota_bytes: usize::MAX,
+            wait,
+            deadline: began + wait,
+            has_errors: false,
+        };
         let memory = self.fetcher.fetch(&self.source, &self.memory, &mut wanted, limits).await;
-        assert!(memory.bytes() <= 2 * self.max_bytes && self.share.used_bytes() <= self.share.limit_bytes());
+        assert!(memory.records.bytes() <= 2 * self.max_bytes && self.share.used_bytes() <= self.share.limit_bytes());
         for (one, offset) in wanted.iter().zip(&mut self.offsets) {
             if let Some(first) = one.outcome.as_ref().unwrap().first() {
                 assert_eq!(*first, *offset as u8, "the record of another offset was returned");
@@ -160,4 +166,34 @@ async fn an_idle_consumer_holds_no_memory_and_gets_a_new_record_at_once() {
     consumer.end.store(2, Ordering::Relaxed);
     consumer.fetch(Duration::ZERO).await;
     assert_eq!(consumer.offsets, [2], "a fetch that does not wait returns what exists");
+}
+
+#[test]
+fn unread_answers_shrink_the_next_ones_and_leave_room_for_another_tenant() {
+    let share = Share::new(64 * MIB);
+    let node = FetchMemory::new(&share);
+    let slow = node.for_tenant("slow");
+    let unread = Vec::from_iter((0..12).map(|_| slow.send(share.empty(), slow.sendable_bytes().min(8 * MIB))));
+    assert_eq!(slow.readable_bytes(), ANSWER_BYTES_MIN);
+    assert!(node.for_tenant("other").readable_bytes() > 6 * MIB);
+    drop(unread);
+    assert_eq!(slow.readable_bytes(), 16 * MIB);
+}
+
+#[test]
+fn a_truncated_answer_continues_in_the_shard_that_has_the_omitted_records() {
+    let value = vec![0; ANSWER_BYTES_MIN];
+    let after = |bytes| {
+        let mut writer = BatchWriter::default();
+        for offset in 5..8 {
+            writer.push(offset, KafkaRecord { time_ms: 0, key: None, value: Some(&value) }, std::iter::empty());
+        }
+        let mut one =
+            Wanted::new(Cursor { key: (StreamId(1), 0), offset: 5, from: Bookmark::new(ShardId(0), 5), max_bytes: 1 });
+        one.take(Ok(Served { records: writer.finish(), next: Bookmark::new(ShardId(1), 8) }), false, 1);
+        one.truncate(bytes);
+        assert_eq!(one.cursor.offset, one.cursor.from.offset);
+        (written_batches(one.records()).count(), one.cursor.offset, one.cursor.from.shard.0, one.cursor.from.served_in)
+    };
+    assert_eq!([0, 1, 3 * ANSWER_BYTES_MIN].map(after), [(0, 5, 0, 0), (1, 6, 0, 1), (3, 8, 1, 1)]);
 }
