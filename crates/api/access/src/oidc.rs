@@ -10,6 +10,8 @@
 mod crypto;
 mod issuer;
 mod key_set;
+#[cfg(test)]
+mod oidc_test;
 mod refusal;
 mod sign_on;
 mod token;
