@@ -33,6 +33,7 @@ mod replay;
 mod rule;
 mod session;
 mod tables;
+mod tenant;
 mod voucher;
 mod worker_groups;
 
@@ -54,5 +55,6 @@ pub use policy::{BadPolicy, Policy};
 pub use rule::{ADMINISTER, INVOKE_FUNCTION, LIST_FUNCTIONS, READ_RECORDS, RUN_FUNCTION, USE_PLACE};
 pub use session::{SESSION_LIFETIME, SessionCredentials, issue_session, key_of_signer};
 pub use tables::{TablePolicy, TableResource};
+pub use tenant::{TenantConnection, tenant_name};
 pub use thalweg_quotas::{Flow, Meter, Throttle};
 pub use voucher::{vouch_for, vouched_peer};

@@ -232,22 +232,6 @@ impl Port {
     }
 }
 
-impl axum::serve::Listener for Port {
-    type Io = TcpStream;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (TcpStream, SocketAddr) {
-        Port::accept(self).await
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        match &self.source {
-            Source::Listener { listener, .. } => listener.local_addr(),
-            Source::Passed(_) => Err(io::ErrorKind::Unsupported.into()),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

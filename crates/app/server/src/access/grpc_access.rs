@@ -22,6 +22,7 @@ mod methods;
 mod open_call;
 mod records;
 mod required;
+mod tenant;
 
 use std::sync::Arc;
 
@@ -50,9 +51,9 @@ use thalweg_types::Clock;
 use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
-use tower::ServiceExt;
 use tracing::Instrument;
 
+use crate::ports::connection_memory::grpc_answers;
 pub(crate) use by_address::CallerAddress;
 use by_address::{AddressDecision, AddressRule};
 
@@ -154,10 +155,8 @@ impl GrpcAccess {
         let named = named_key(request.headers());
         match self.check_caller(request).await {
             Ok(Authorized { request, key, stream, end }) => {
-                let answer = async {
-                    let Ok(response) = origin.run(services.oneshot(request)).await;
-                    response
-                };
+                let tenant = self.assign_tenant(&request, key.as_deref());
+                let answer = origin.run(grpc_answers::serve(services, request, tenant));
                 let response = match end {
                     Some(end) => end.limit(answer).await,
                     None => answer.await,

@@ -14,6 +14,7 @@ use crate::descriptors::{DescriptorShare, Port, Refusals};
 use crate::health::disk_forecast::DiskForecast;
 use crate::metrics::calls::CallMetrics;
 use crate::metrics::{self, Sources};
+use crate::ports::connection_memory::{ConnectionMemory, grpc_answers};
 use crate::ports::public::Connections;
 use crate::ports::{admin, grpc, public};
 use crate::tls::{Tls, peer_sockets};
@@ -39,7 +40,10 @@ pub(super) fn start(
 ) {
     let PortParts { tls, grpc_access, metrics_token, sealing_keys, unfound } = parts;
     let PublicServices { routes, jobs, tasks, http, metrics: mut collectors, kafka } = fronts;
-    let (refusals, connections, disk_forecast) = (Refusals::default(), Connections::default(), DiskForecast::default());
+    let memory = ConnectionMemory::new(core.host().memory());
+    core.add_task(tokio::spawn(grpc_answers::close_stalled(memory.clone())));
+    let connections = Connections::new(memory.clone());
+    let (refusals, disk_forecast) = (Refusals::default(), DiskForecast::default());
     let port = |listener, share| Port::new(listener, share, refusals.clone());
     let (public, left_for_nodes) = port(listeners.public, DescriptorShare::Clients).with_reserve(connections.clone());
     let peers = port(listeners.peer, DescriptorShare::Nodes);
@@ -68,8 +72,15 @@ pub(super) fn start(
     };
     collectors.push((None, Box::new(CallMetrics::of_grpc(grpc_access.calls()))));
     let (health, registry) = ((core.checks().clone(), unfound), metrics::registry(sources, collectors));
-    let admin =
-        admin::serve(monitoring, health, core.other_port("health and metrics"), registry, metrics_token, core.ending());
+    let admin = admin::serve(
+        monitoring,
+        Connections::new(memory),
+        health,
+        core.other_port("health and metrics"),
+        registry,
+        metrics_token,
+        core.ending(),
+    );
     let router = public::by_content_type(routes.into_axum_router(), http, grpc_access);
     if let Some(tls) = &tls {
         core.add_task(tokio::spawn(tls.clone().keep_current(core.clock())));

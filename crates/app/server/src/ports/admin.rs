@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use crate::descriptors::Port;
 use crate::health::checks::Checks;
 use crate::metrics;
+use crate::ports::public::{self, Connections};
 use crate::ports::wrong_port::OtherPort;
 
 #[derive(Clone)]
@@ -35,11 +36,12 @@ struct Admin {
 /// Serves the port until `stop` is true.
 pub(crate) async fn serve(
     port: Port,
+    connections: Connections,
     (checks, unfound): (Checks, watch::Receiver<Option<String>>),
     other_port: OtherPort,
     registry: Registry,
     token: Option<Arc<str>>,
-    mut stop: watch::Receiver<bool>,
+    stop: watch::Receiver<bool>,
 ) {
     let admin = Admin { token, checks, unfound, registry: Arc::new(registry) };
     let revision = deployment_revision();
@@ -51,12 +53,7 @@ pub(crate) async fn serve(
         .route("/readyz", get(move |admin: State<Admin>| async move { (revision, readyz(admin).await) }))
         .with_state(admin)
         .layer(middleware::from_fn_with_state(other_port, turn_away));
-    let stopping = async move {
-        let _ = stop.wait_for(|stop| *stop).await.is_ok();
-    };
-    if let Err(error) = axum::serve(port, router).with_graceful_shutdown(stopping).await {
-        tracing::error!(%error, "the admin port stopped serving");
-    }
+    public::serve(port, connections, router, None, None, stop).await;
 }
 
 /// The header by which a deployment tool recognises that this node has restarted with its new settings. The variable

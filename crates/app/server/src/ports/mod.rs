@@ -4,8 +4,10 @@
 //! and of the peer port. [`protocol_timeout`] closes connections that send nothing, and [`open_requests`] counts what a
 //! node that stops has to wait for. [`wrong_port`] answers clients that call another port than theirs.
 //! [`gathered_writes`] saves system calls in long answers. [`in_process`] takes the calls of the node itself.
+//! [`connection_memory`] bounds what the connections of clients hold.
 
 pub(crate) mod admin;
+pub(crate) mod connection_memory;
 mod gathered_writes;
 pub(crate) mod grpc;
 pub(crate) mod in_process;

@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::connection_memory::Connection;
+
 /// Length of the HTTP/2 preface. No HTTP/1.1 request that a node answers is shorter.
 const PREFACE_BYTES: usize = 24;
 
@@ -21,11 +23,16 @@ const PREFACE_BYTES: usize = 24;
 pub(crate) struct CountedReader<I> {
     io: I,
     bytes: Arc<AtomicUsize>,
+    memory: Arc<Connection>,
 }
 
 /// Returns the connection, and a future that resolves if less than the preface arrives within
 /// `timeout`. Otherwise the future never resolves.
-pub(crate) fn detect_silence<I>(io: I, timeout: Duration) -> (CountedReader<I>, impl Future<Output = ()> + Send) {
+pub(crate) fn detect_silence<I>(
+    io: I,
+    memory: Arc<Connection>,
+    timeout: Duration,
+) -> (CountedReader<I>, impl Future<Output = ()> + Send) {
     let bytes = Arc::new(AtomicUsize::new(0));
     let so_far = bytes.clone();
     let silent = async move {
@@ -34,14 +41,16 @@ pub(crate) fn detect_silence<I>(io: I, timeout: Duration) -> (CountedReader<I>, 
             std::future::pending::<()>().await;
         }
     };
-    (CountedReader { io, bytes }, silent)
+    (CountedReader { io, bytes, memory }, silent)
 }
 
 impl<I: AsyncRead + Unpin> AsyncRead for CountedReader<I> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         ready!(Pin::new(&mut self.io).poll_read(cx, buf))?;
-        self.bytes.fetch_add(buf.filled().len() - before, Ordering::Relaxed);
+        let received = buf.filled().len() - before;
+        self.bytes.fetch_add(received, Ordering::Relaxed);
+        self.memory.note_received(received);
         Poll::Ready(Ok(()))
     }
 }

@@ -8,9 +8,11 @@
 //!                                                 └────► everything else ────────────────► Kinesis
 //! ```
 //! Holds: a connection that does not reveal its protocol in time is closed. The number of connections is
-//! bounded: further ones are closed at once. No connection delays another. When the node stops in order,
+//! bounded: further ones are closed at once. So is their [memory](super::connection_memory).
+//! No connection delays another. When the node stops in order,
 //! every request that has arrived is answered, for as long as [`ANSWERS_TIMEOUT`]: [`super::open_requests`].
 
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,17 +36,18 @@ use tower::ServiceExt;
 
 use crate::access::grpc_access::{CallerAddress, GrpcAccess};
 use crate::descriptors::Port;
+use crate::ports::connection_memory::bodies::CountedRequest;
+use crate::ports::connection_memory::{Connection, ConnectionMemory};
 use crate::ports::gathered_writes::gather_writes;
-use crate::ports::grpc::{
-    CONNECTION_WINDOW_BYTES, FRAME_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STOP_GRACE, STREAM_WINDOW_BYTES,
-    STREAMS_MAX,
-};
+use crate::ports::grpc::{FRAME_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STOP_GRACE, STREAMS_MAX};
 use crate::ports::open_requests::OpenRequests;
 use crate::ports::protocol_timeout;
 use crate::tls::{Lacking, TLS_HANDSHAKE, Tls};
 
 /// Maximum number of open connections.
 const CONNECTIONS_MAX: usize = 16_384;
+/// The most that a client can make the node buffer during a TLS handshake.
+const HANDSHAKE_BYTES: usize = 64 * 1024;
 /// Timeout for the first byte, for the TLS handshake, and for the bytes that distinguish HTTP/1.1 from HTTP/2.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the head of the next HTTP/1.1 request after an answer. It is longer than SDKs (60 to 90 s) and load
@@ -79,18 +82,19 @@ pub(crate) fn is_grpc(request: &Request) -> bool {
 
 /// The connections of clients, and the room for more. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct Connections(Arc<Semaphore>);
-
-impl Default for Connections {
-    fn default() -> Self {
-        Connections(Arc::new(Semaphore::new(CONNECTIONS_MAX)))
-    }
+pub(crate) struct Connections {
+    free: Arc<Semaphore>,
+    memory: Arc<ConnectionMemory>,
 }
 
 impl Connections {
+    pub(crate) fn new(memory: Arc<ConnectionMemory>) -> Connections {
+        Connections { free: Arc::new(Semaphore::new(CONNECTIONS_MAX)), memory }
+    }
+
     /// The number of open connections.
     pub(crate) fn open(&self) -> usize {
-        CONNECTIONS_MAX - self.0.available_permits()
+        CONNECTIONS_MAX - self.free.available_permits()
     }
 }
 
@@ -104,12 +108,13 @@ pub(crate) async fn serve(
     tls: Option<Tls>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let serving = Arc::new(Serving { router, kafka, tls, http: http(), open: OpenRequests::default() });
+    let serving = Arc::new(Serving { router, kafka, tls, http: http(&room.memory), open: OpenRequests::default() });
     let (mut connections, stop_connections) = (JoinSet::new(), stop.clone());
     loop {
         tokio::select! {
             (socket, permit) = accept(&port, &room) => {
-                connections.spawn(serving.clone().connection(socket, permit, stop_connections.clone()));
+                let memory = room.memory.clone();
+                connections.spawn(serving.clone().connection(socket, permit, memory, stop_connections.clone()));
             }
             Some(_) = connections.join_next() => {}
             _ = stop.wait_for(|stop| *stop) => break,
@@ -128,7 +133,7 @@ pub(crate) async fn serve(
 async fn accept(port: &Port, room: &Connections) -> (TcpStream, OwnedSemaphorePermit) {
     loop {
         let (socket, _) = port.accept().await;
-        match room.0.clone().try_acquire_owned() {
+        match room.free.clone().try_acquire_owned() {
             Ok(permit) => return (socket, permit),
             Err(_) => port.refusals().note("clients have too many connections open"),
         }
@@ -144,14 +149,14 @@ struct Serving {
     open: OpenRequests,
 }
 
-fn http() -> auto::Builder<TokioExecutor> {
+fn http(memory: &ConnectionMemory) -> auto::Builder<TokioExecutor> {
     let mut http = auto::Builder::new(TokioExecutor::new());
-    http.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
+    http.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(memory.buffer_bytes());
     http.http2()
         .timer(TokioTimer::new())
         .max_frame_size(FRAME_BYTES)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .initial_stream_window_size(memory.window_bytes() / 2)
+        .initial_connection_window_size(memory.window_bytes())
         .max_concurrent_streams(STREAMS_MAX)
         .keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT);
@@ -159,9 +164,22 @@ fn http() -> auto::Builder<TokioExecutor> {
 }
 
 impl Serving {
-    async fn connection(self: Arc<Self>, socket: TcpStream, _room: OwnedSemaphorePermit, stop: watch::Receiver<bool>) {
+    async fn connection(
+        self: Arc<Self>,
+        socket: TcpStream,
+        _room: OwnedSemaphorePermit,
+        memory: Arc<ConnectionMemory>,
+        stop: watch::Receiver<bool>,
+    ) {
         let (Ok(()), Ok(peer)) = (socket.set_nodelay(true), socket.peer_addr()) else { return };
-        let (caller, ip) = (CallerAddress::new(peer.ip()), peer.ip());
+        let memory = memory.admit(peer.ip());
+        tokio::select! {
+            () = self.by_protocol(socket, peer.ip(), &memory, stop) => memory.release(),
+            () = memory.evicted() => tracing::debug!(%peer, "closing a connection to free its memory"),
+        }
+    }
+
+    async fn by_protocol(&self, socket: TcpStream, ip: IpAddr, memory: &Arc<Connection>, stop: watch::Receiver<bool>) {
         let mut first = [0];
         let greeted = tokio::time::timeout(GREETING_TIMEOUT, socket.peek(&mut first)).await;
         if !matches!(greeted, Ok(Ok(1))) {
@@ -177,7 +195,9 @@ impl Serving {
         };
         match &self.tls {
             Some(tls) if first[0] == TLS_HANDSHAKE => {
+                let buffers = memory.charge(HANDSHAKE_BYTES);
                 let handshake = tokio::time::timeout(GREETING_TIMEOUT, tls.accept(socket)).await;
+                drop(buffers);
                 let Ok(Ok((mut secured, lacking))) = handshake else { return };
                 let peer = Peer { ip, secure: true };
                 // A client that has agreed on HTTP may wait for the server to begin.
@@ -185,8 +205,8 @@ impl Serving {
                     secured.get_ref().1.alpn_protocol().is_none() && secured.fill_buf().await.is_ok_and(is_kafka)
                 };
                 match tokio::time::timeout(GREETING_TIMEOUT, first).await {
-                    Ok(true) => self.kafka_on(secured, peer, lacking, judged_anew, stop).await,
-                    Ok(false) => self.http_on(secured, (caller, peer), lacking, judged_anew, stop).await,
+                    Ok(true) => self.kafka_on(secured, peer, memory, lacking, judged_anew, stop).await,
+                    Ok(false) => self.http_on(secured, peer, memory, lacking, judged_anew, stop).await,
                     Err(_) => {}
                 }
             }
@@ -194,8 +214,8 @@ impl Serving {
                 let lacking = tls.as_ref().and_then(Tls::lacking_in_plain);
                 let peer = Peer { ip, secure: false };
                 match is_kafka(&first) {
-                    true => self.kafka_on(socket, peer, lacking, judged_anew, stop).await,
-                    false => self.http_on(socket, (caller, peer), lacking, judged_anew, stop).await,
+                    true => self.kafka_on(socket, peer, memory, lacking, judged_anew, stop).await,
+                    false => self.http_on(socket, peer, memory, lacking, judged_anew, stop).await,
                 }
             }
         }
@@ -205,6 +225,7 @@ impl Serving {
         &self,
         io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         peer: Peer,
+        memory: &Connection,
         lacking: Option<Lacking>,
         judged_anew: impl Future<Output = ()> + Send,
         mut stop: watch::Receiver<bool>,
@@ -212,6 +233,7 @@ impl Serving {
         let Some((kafka, listener)) = self.kafka.clone() else {
             return tracing::debug!("a Kafka client connected, but the `kafka` setting is off");
         };
+        memory.release();
         // The connection ends as soon as its request is answered.
         let _open = self.open.begin();
         let end = async {
@@ -227,28 +249,32 @@ impl Serving {
     async fn http_on(
         &self,
         io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        (caller, peer): (CallerAddress, Peer),
+        peer: Peer,
+        memory: &Arc<Connection>,
         lacking: Option<Lacking>,
         judged_anew: impl Future<Output = ()>,
         mut stop: watch::Receiver<bool>,
     ) {
         let (router, open) = (self.router.clone(), self.open.clone());
         let (_until_closed, end) = watch::channel(());
-        let service = service_fn(move |mut request: http::Request<Incoming>| {
+        let caller = CallerAddress::new(peer.ip);
+        let charged = memory.clone();
+        let service = service_fn(move |request: http::Request<Incoming>| {
+            let (counted, mut request) = CountedRequest::begin(&charged, request.map(Body::new));
             request.extensions_mut().insert(caller.clone());
             request.extensions_mut().insert(peer);
             request.extensions_mut().insert(ConnectionEnd(end.clone()));
             let (router, waiting) = (router.clone(), open.begin());
             async move {
                 let answer = match lacking {
-                    Some(lacking) => Ok(lacking.refuse(request.map(Body::new))),
+                    Some(lacking) => Ok(lacking.refuse(request)),
                     None => router.oneshot(request).await,
                 };
                 drop(waiting);
-                answer
+                answer.map(|response| counted.respond(response))
             }
         });
-        let (io, silent) = protocol_timeout::detect_silence(io, GREETING_TIMEOUT);
+        let (io, silent) = protocol_timeout::detect_silence(io, memory.clone(), GREETING_TIMEOUT);
         let (io, flusher) = gather_writes(io);
         let mut connection = pin!(self.http.serve_connection(TokioIo::new(io), service));
         let limit = tokio::select! {
@@ -290,15 +316,24 @@ mod tests {
     use super::*;
     use crate::descriptors::{DescriptorShare, Refusals};
 
+    fn memory() -> Arc<ConnectionMemory> {
+        ConnectionMemory::new(&thalweg_memory::Budget::default())
+    }
+
     fn connection() -> DuplexStream {
         let (ours, theirs) = tokio::io::duplex(64 * 1024);
-        let serving =
-            Serving { router: Router::new(), kafka: None, tls: None, http: http(), open: OpenRequests::default() };
+        let serving = Serving {
+            router: Router::new(),
+            kafka: None,
+            tls: None,
+            http: http(&memory()),
+            open: OpenRequests::default(),
+        };
         tokio::spawn(async move {
             let (_node, stop) = watch::channel(false);
             let ip = Ipv4Addr::LOCALHOST.into();
-            let caller = (CallerAddress::new(ip), Peer { ip, secure: false });
-            serving.http_on(theirs, caller, None, std::future::pending(), stop).await;
+            let peer = Peer { ip, secure: false };
+            serving.http_on(theirs, peer, &memory().admit(ip), None, std::future::pending(), stop).await;
         });
         ours
     }
@@ -341,7 +376,7 @@ mod tests {
         });
         let stop = watch::Sender::new(false);
         let port = Port::new(listener, DescriptorShare::Clients, Refusals::default());
-        let mut serving = tokio::spawn(serve(port, Connections::default(), router, None, None, stop.subscribe()));
+        let mut serving = tokio::spawn(serve(port, Connections::new(memory()), router, None, None, stop.subscribe()));
         let mut client = TcpStream::connect(address).await.unwrap();
         client.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
         arrived.notified().await;

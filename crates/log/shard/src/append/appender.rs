@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_catalog::{Catalog, FeatureLevel, ReplicaSpec};
-use thalweg_memory::{Purpose, Reservation};
+use thalweg_memory::{Purpose, Reservation, Share};
 use thalweg_raft::{Group, GroupStatus};
 use thalweg_types::{BatchError, BatchOffsets, Clock, NodeId, RecordBatch, Run, UnixMillis};
 use tokio::sync::{MutexGuard, OwnedSemaphorePermit, Semaphore, watch};
@@ -128,6 +128,8 @@ pub(crate) struct Appender {
     state: Arc<SharedState>,
     node: Arc<NodeLimits>,
     bytes: Arc<Semaphore>,
+    /// The stream's view of the node's share. A batch has no single caller, because fronts merge their requests.
+    memory: Share,
     order: tokio::sync::Mutex<()>,
     in_flight: Arc<Mutex<InFlight>>,
     written: Arc<WriteCounters>,
@@ -167,6 +169,8 @@ impl Appender {
         let status = group.status();
         let (order, in_flight, written, heavy_keys) = Default::default();
         let stream = spec.borrow().stream_id;
+        let memory =
+            node.options.memory.share(Purpose::Appends).for_tenant(&format!("stream {}", spec.borrow().stream));
         let written_to_stream = node.stream_counters.of(stream);
         let leader_hint =
             Arc::new(LeaderHint { status: status.clone(), node_id, waiting: node.waiting_refusals.clone() });
@@ -178,6 +182,7 @@ impl Appender {
             state,
             node,
             bytes,
+            memory,
             order,
             in_flight,
             written,
@@ -403,7 +408,7 @@ impl Appender {
             return Err(AppendError::Unavailable { reason: "its leader cannot reach a majority".to_owned() });
         }
         let of_shard = of_shard.map_err(|_| throttled("the shard", self.node.options.shard_in_flight_bytes_max))?;
-        let share = self.node.options.memory.share(Purpose::Appends);
+        let share = &self.memory;
         let of_node = share.try_reserve(bytes).ok_or_else(|| throttled("the node", share.limit_bytes()))?;
         Ok(InFlightPermits { _of_shard: of_shard, of_node: Some(of_node) })
     }

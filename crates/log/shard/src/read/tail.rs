@@ -6,10 +6,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_memory::Unsent;
 use tokio::time::Instant;
 
 use super::{Page, ReadError, ReadPosition, Subscription, read_page};
 use crate::replica::Replica;
+
+/// The page of a reader whose share of the memory is nearly used up.
+const PAGE_BYTES_MIN: usize = 64 * 1024;
 
 /// A reader that continues where its last page ended.
 pub(crate) struct Tail {
@@ -21,11 +25,18 @@ struct Pages {
     replica: Arc<Replica>,
     next: ReadPosition,
     max_bytes: usize,
+    memory: Option<Unsent>,
 }
 
 impl Tail {
     pub(crate) fn new(replica: Arc<Replica>, from: ReadPosition, max_bytes: usize) -> Tail {
-        Tail { pages: Pages { replica, next: from, max_bytes }, subscription: None }
+        Tail { pages: Pages { replica, next: from, max_bytes, memory: None }, subscription: None }
+    }
+
+    /// The same tail, with pages that wait for this memory, and are smaller while it is short.
+    pub(crate) fn within(mut self, memory: Option<Unsent>) -> Tail {
+        self.pages.memory = memory;
+        self
     }
 
     /// The same tail as the holder of this subscription.
@@ -45,12 +56,30 @@ impl Tail {
 }
 
 impl Pages {
+    async fn read(&self) -> Result<Page, ReadError> {
+        let Some(memory) = &self.memory else { return read_page(&self.replica, self.next, self.max_bytes).await };
+        let max_bytes = self.max_bytes.min((memory.share().free_bytes() / 2).max(PAGE_BYTES_MIN));
+        // A reader that has caught up receives its heartbeats without memory.
+        let mut expected = if self.next.index > self.replica.applied() { 0 } else { max_bytes };
+        loop {
+            let mut reserved = memory.share().reserve(expected).await;
+            let page = read_page(&self.replica, self.next, max_bytes).await?;
+            expected = page.batches.iter().map(|read| read.batch.len()).sum();
+            // A single batch may exceed the page. It is read again, so that it is not in memory during the wait.
+            if reserved.try_grow(expected) {
+                reserved.resize(expected);
+                memory.keep(reserved);
+                return Ok(page);
+            }
+        }
+    }
+
     async fn next(&mut self, wait: Duration) -> Result<Page, ReadError> {
         let deadline = Instant::now() + wait;
         let mut events = self.replica.reader_events();
         loop {
             events.ignore_past();
-            let page = read_page(&self.replica, self.next, self.max_bytes).await;
+            let page = self.read().await;
             // The content of a log that is being deleted is meaningless.
             if self.replica.is_removed() {
                 return Err(ReadError::Gone);

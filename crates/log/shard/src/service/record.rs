@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
+use thalweg_memory::Unsent;
 use thalweg_proto::convert;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::failure_log::FailureLog;
@@ -137,12 +138,18 @@ impl RecordApi {
         self.append_answer(&append.replica, since, outcome)
     }
 
-    async fn read_one(&self, permit: &CallerPermit, request: ReadRequest) -> Result<ReadResponse, WireError> {
+    async fn read_one(
+        &self,
+        permit: &CallerPermit,
+        memory: Option<Unsent>,
+        request: ReadRequest,
+    ) -> Result<ReadResponse, WireError> {
         let replica = self.replica(permit, RecordUse::Read, request.shard.as_ref())?;
         let start = position::start_position(request.position.as_ref())?;
         let wait = Duration::from_millis(u64::from(request.wait_ms)).min(READ_WAIT_MAX);
         let max_bytes = page_bytes(request.max_bytes, READ_BYTES);
-        let page = async { replica.read(replica.resolve(start).await?, max_bytes, wait).await };
+        let page =
+            async { replica.tail(replica.resolve(start).await?, max_bytes).within(memory).next_page(wait).await };
         let page = page.await.map_err(|error| self.read_error(&replica, error))?;
         // Read after the page, so that it covers every batch before the end that a backup receives.
         let has_large_headers = replica.state().with(|state| state.has_large_headers());
@@ -181,6 +188,7 @@ impl RecordApi {
     async fn open_tail(
         &self,
         permit: CallerPermit,
+        memory: Option<Unsent>,
         request: TailRequest,
     ) -> Result<Responses<TailResponse>, WireError> {
         let name = request.subscriber.clone();
@@ -193,7 +201,7 @@ impl RecordApi {
         let subscriber = subscriber(request.subscriber)?;
         let tail = async {
             // Resolve the position first: an invalid one must not cost another tail its place.
-            let tail = replica.tail(replica.resolve(start).await?, max_bytes);
+            let tail = replica.tail(replica.resolve(start).await?, max_bytes).within(memory);
             match subscriber {
                 Some(name) => Ok(tail.named(replica.subscribe(name, request.subscription_id).await?)),
                 None => Ok(tail),
@@ -269,7 +277,8 @@ impl RecordService for RecordApi {
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Result<Response<ReadResponse>, Status> {
-        let answer = self.read_one(&CallerPermit::of(&request), request.into_inner()).await;
+        let memory = request.extensions().get().cloned();
+        let answer = self.read_one(&CallerPermit::of(&request), memory, request.into_inner()).await;
         Ok(Response::new(answer.map_err(|error| self.count(error))?))
     }
 
@@ -279,7 +288,8 @@ impl RecordService for RecordApi {
     }
 
     async fn tail(&self, request: Request<TailRequest>) -> Result<Response<Self::TailStream>, Status> {
-        let answer = self.open_tail(CallerPermit::of(&request), request.into_inner()).await;
+        let memory = request.extensions().get().cloned();
+        let answer = self.open_tail(CallerPermit::of(&request), memory, request.into_inner()).await;
         Ok(Response::new(answer.map_err(|error| self.count(error))?))
     }
 }
