@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
-use thalweg_access::{Caller, Peer};
+use thalweg_access::{Caller, Peer, tenant_name};
 use thalweg_aws_protocol::{ApiError, ErrorKind};
+use thalweg_memory::Share;
 use thalweg_types::{StreamName, StreamNameError, UnixMillis};
 
 use crate::Regions;
@@ -74,6 +75,11 @@ impl Call {
     /// A request has no caller only if this node accepts unsigned requests.
     pub(crate) fn caller(&self) -> Option<Caller> {
         Some(Caller::new(self.principal.as_deref()?, self.peer))
+    }
+
+    /// The view of a shared pool for the caller's access key, or for its address.
+    pub(crate) fn share_of(&self, pool: &Share) -> Share {
+        tenant_name(self.principal.as_deref(), self.peer).map_or_else(|| pool.clone(), |name| pool.for_tenant(&name))
     }
 
     /// Ends a dry run here: returns the error that means that the request would have succeeded.

@@ -12,14 +12,15 @@ use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_catalog::Catalog;
 use thalweg_client::tables::Tables;
 use thalweg_client::{Client, Producers};
-use thalweg_memory::{Purpose, Reservation, Share};
+use thalweg_memory::{Purpose, Share};
 use thalweg_proto::failure_log::FailureLog;
 use thalweg_proto::origin::RequestId;
 use thalweg_types::{Clock, UnixMillis};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::actions::queues::receive::LongPolls;
-use crate::authorization::signature;
+use crate::authorization::{signature, tenant};
+use crate::call::Call;
 use crate::cloudwatch::{self, KclReportSink};
 use crate::http::request_ids::RequestIds;
 use crate::http::{self, AnswerMemory, BodyMemory, Head, STALL_MAX};
@@ -75,7 +76,6 @@ struct Inner {
     access: Arc<Access>,
     failures: FailureLog,
     ends: ShardEnds,
-    bodies: BodyMemory,
     metrics: Metrics,
     video: OnceLock<video::Activity>,
     calls: Arc<CallCounts>,
@@ -104,7 +104,6 @@ impl Gateway {
             access,
             failures: FailureLog::default(),
             ends,
-            bodies: BodyMemory::new(memory.share(Purpose::Requests).clone()),
             metrics,
             video: OnceLock::new(),
             calls: Arc::new(CallCounts::new(Gateway::operations())),
@@ -115,7 +114,7 @@ impl Gateway {
         Gateway {
             inner: Arc::new(inner),
             subscription_life: SUBSCRIPTION_LIFE,
-            long_polls: LongPolls::default(),
+            long_polls: LongPolls::new(&memory),
             answers,
             kcl_reports: Arc::new(drop),
             reset: None,
@@ -157,7 +156,7 @@ impl Gateway {
     /// The same gateway with another number of long polls that may wait at a time, for tests of that limit.
     #[must_use]
     pub fn with_long_polls_max(self, calls: usize) -> Gateway {
-        Gateway { long_polls: LongPolls { free: Arc::new(Semaphore::new(calls)), ..self.long_polls }, ..self }
+        Gateway { long_polls: LongPolls { free: Share::new(calls), ..self.long_polls }, ..self }
     }
 
     /// Answers every path and method: the Kinesis API has only `POST /`, and refuses all others itself.
@@ -199,7 +198,7 @@ impl Gateway {
         }
         if let Some(service) = OtherService::of(parts) {
             // A client that is still sending would see a broken connection in place of the error.
-            let _ = self.bodies().read(body, &parts.headers).await;
+            let _ = self.bodies(parts).read(body, &parts.headers).await;
             return service.refuse(id.as_str());
         }
         if let Some(api) = ResetApi::of(parts, self.reset.as_ref()) {
@@ -286,23 +285,6 @@ impl Gateway {
         self.inner.catalog.clone()
     }
 
-    /// Waits for memory for an event, which it holds until its subscriber has taken it. Returns `None`
-    /// if too many events wait.
-    pub(crate) async fn room_for_event(&self, bytes: usize) -> Option<Reservation> {
-        let memory = &self.config().memory;
-        if let Some(room) = memory.share(Purpose::Events).try_reserve(bytes) {
-            return Some(room);
-        }
-        let _waiting = memory.share(Purpose::WaitingEvents).try_reserve(bytes)?;
-        Some(memory.share(Purpose::Events).reserve(bytes).await)
-    }
-
-    /// Whether events that subscribers do not take may soon delay others.
-    pub(crate) fn is_full_of_events(&self) -> bool {
-        let events = self.config().memory.share(Purpose::Events);
-        events.free_bytes() < events.limit_bytes() / 2
-    }
-
     pub(crate) fn config(&self) -> &GatewayConfig {
         &self.inner.config
     }
@@ -319,12 +301,13 @@ impl Gateway {
         self.subscription_life
     }
 
-    pub(crate) fn answers(&self) -> &AnswerMemory {
-        &self.answers
+    pub(crate) fn answers(&self, call: &Call) -> AnswerMemory {
+        self.answers.of(call)
     }
 
-    pub(crate) fn bodies(&self) -> &BodyMemory {
-        &self.inner.bodies
+    pub(crate) fn bodies(&self, parts: &::http::request::Parts) -> BodyMemory {
+        let all = self.config().memory.share(Purpose::Requests);
+        BodyMemory::new(tenant::of_body(self, parts).map_or_else(|| all.clone(), |name| all.for_tenant(&name)))
     }
 
     pub(crate) fn ids(&self) -> &RequestIds {

@@ -16,7 +16,7 @@ mod respond;
 mod web_origins;
 mod welcome;
 
-pub(crate) use answers::{AnswerMemory, PIECE_BYTES, PageSize, ReservedMemory, STALL_MAX};
+pub(crate) use answers::{AnswerMemory, CROWDING_MAX, PIECE_BYTES, PageSize, ReservedMemory, STALL_MAX};
 pub(crate) use body::BodyMemory;
 pub(crate) use cors::preflight;
 pub(crate) use head::Head;

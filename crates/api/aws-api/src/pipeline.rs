@@ -21,6 +21,7 @@ use tracing::Instrument;
 
 use crate::Gateway;
 use crate::authorization::signature::{self, Proof};
+use crate::authorization::tenant;
 use crate::call::{Call, RegionScope};
 
 /// A service of AWS, with what the head of one request says.
@@ -133,11 +134,12 @@ async fn answer<A: Api>(
     body: Body,
 ) -> Result<Response<Body>, A::Error> {
     let body =
-        if api.streams_body() { Default::default() } else { gateway.bodies().read(body, &parts.headers).await? };
+        if api.streams_body() { Default::default() } else { gateway.bodies(parts).read(body, &parts.headers).await? };
     api.admit(&body.bytes)?;
     let proof = api.proof()?;
     let signed = signature::identify(gateway, api.scope(), parts, &body.bytes, proof).await;
     let signed = signed.map_err(|error| api.unidentified(&body.bytes, error))?;
+    tenant::assign_connection(gateway, parts, signed.access_key.as_deref());
     let (Intent { operation, is_change, subject }, request) = api.parse(parts, body.bytes.clone())?;
     let _held = A::HOLDS_BODY.then_some(body);
     let config = gateway.config();

@@ -9,6 +9,8 @@
 //! a connection takes no data, its subscription ends at most [`STALL_MAX`] after its five minutes; while
 //! the node is full of events, it ends after that time in any case.
 
+mod memory;
+
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +31,7 @@ use crate::http::{PIECE_BYTES, STALL_MAX};
 use crate::monitoring::metrics::FollowerState;
 use crate::resources::resource;
 use crate::{Gateway, failure, limits};
+pub(crate) use memory::EventMemory;
 
 /// How long this node waits for its catalog to show the children of a shard whose end was read.
 const CHILDREN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -161,7 +164,7 @@ impl Subscription {
     /// The frames of the subscription, in pieces. A separate task creates each frame when the previous ones have
     /// been taken, because a connection without room does not poll the stream, and would not notice the end of
     /// the subscription. Frames contain their length, so a client never takes a truncated frame for a whole one.
-    pub(crate) fn frames(mut self, mut revoked: Revocation) -> BoxStream<'static, Bytes> {
+    pub(crate) fn frames(mut self, memory: EventMemory, mut revoked: Revocation) -> BoxStream<'static, Bytes> {
         let (pieces, taken) = mpsc::channel(1);
         let given_up = self.ends + STALL_MAX;
         tokio::spawn(async move {
@@ -169,12 +172,16 @@ impl Subscription {
                 while let Some(frame) = self.frame_unless(&mut revoked).await {
                     // If there is no room, the subscription ends, and the consumer subscribes again at
                     // the same position.
-                    let Some(_room) = self.gateway.room_for_event(frame.len()).await else { return };
+                    let Some(_room) = memory.reserve(frame.len()).await else { return };
                     let since = Instant::now();
+                    let mut crowding_out = pin!(memory.crowding_out());
                     for piece in frame.chunks(PIECE_BYTES) {
                         // Copy the piece, so that it does not keep the whole frame in memory.
-                        if !give(&self.gateway, &pieces, Bytes::copy_from_slice(piece), since).await {
-                            return;
+                        let given = give(&memory, &pieces, Bytes::copy_from_slice(piece), since);
+                        tokio::select! {
+                            biased;
+                            is_taken = given => if !is_taken { return },
+                            () = &mut crowding_out => return,
                         }
                     }
                 }
@@ -319,12 +326,12 @@ impl Subscription {
 
 /// Sends a piece of a frame that has held its memory since `since`. There is no time limit, unless the node is full
 /// of events: then the subscription ends after `STALL_MAX`, and the consumer subscribes again at the same position.
-async fn give(gateway: &Gateway, pieces: &mpsc::Sender<Bytes>, piece: Bytes, since: Instant) -> bool {
+async fn give(memory: &EventMemory, pieces: &mpsc::Sender<Bytes>, piece: Bytes, since: Instant) -> bool {
     let mut taken = pin!(pieces.send(piece));
     let mut patience = since + STALL_MAX;
     loop {
         if Instant::now() >= patience {
-            if gateway.is_full_of_events() {
+            if memory.is_full() {
                 return false;
             }
             patience = Instant::now() + CHECK_INTERVAL;
@@ -376,6 +383,11 @@ mod tests {
         }
     }
 
+    fn memory(gateway: &Gateway) -> EventMemory {
+        let call = testing::call(thalweg_aws_protocol::Operation::SubscribeToShard, "us-east-1");
+        EventMemory::of(gateway, &crate::call::Call { principal: None, ..call })
+    }
+
     /// A subscription whose first page has one record of three pieces, with its gateway.
     fn begun(life: Duration) -> (Gateway, BoxStream<'static, Bytes>) {
         let gateway = testing::gateway(testing::catalog(None, None, json!("unlimited")), thalweg_access::Auth::Off);
@@ -396,7 +408,8 @@ mod tests {
         let tail = gateway.client().tail(&stream.name, shard, Position::TrimHorizon, TailOptions::default());
         let consumer = stream.consumers["reader"].clone();
         let begun = Subscription::begin(gateway.clone(), stream, shard, consumer, tail, first, Instant::now());
-        (gateway, begun.frames(Box::pin(std::future::pending())))
+        let memory = memory(&gateway);
+        (gateway, begun.frames(memory, Box::pin(std::future::pending())))
     }
 
     #[tokio::test(start_paused = true)]
@@ -421,14 +434,14 @@ mod tests {
         }
         tokio::time::sleep(3 * STALL_MAX).await;
         assert_eq!(gateway.counts().followers().len(), 1, "no other event needs the room");
-        let others = gateway.room_for_event(500 << 20).await;
+        let others = memory(&gateway).reserve(500 << 20).await;
         let waiting = tokio::spawn({
             let gateway = gateway.clone();
-            async move { gateway.room_for_event(100 << 20).await.is_some() }
+            async move { memory(&gateway).reserve(100 << 20).await.is_some() }
         });
         tokio::time::sleep(2 * STALL_MAX).await;
         assert_eq!(gateway.counts().followers().len(), 0);
-        assert!(gateway.room_for_event(100 << 20).await.is_none(), "as many wait as may");
+        assert!(memory(&gateway).reserve(100 << 20).await.is_none(), "as many wait as may");
         drop(others);
         assert!(waiting.await.unwrap(), "an event that waits for room gets it");
     }

@@ -33,6 +33,8 @@ pub(crate) use policies::TablePolicies;
 const SERVICE: &str = "dynamodb";
 /// Default number of names in an answer.
 const NAMES_PER_PAGE: usize = 100;
+/// Most calls that are performed at a time. All writes share one queue, so this bounds how many a write can be behind.
+const CALLS_MAX: usize = 1_024;
 /// The memory that is reserved for a page of items.
 const PAGE: http::PageSize = http::PageSize { bytes: limits::PAGE_BYTES_MAX as u32, records: 0 };
 
@@ -81,6 +83,9 @@ impl Api for TableApi<'_> {
     async fn perform(&self, gateway: &Gateway, call: &Call, request: Self::Request) -> Result<Response<Body>, Failure> {
         let (operation, request, body) = request;
         check_region(gateway, call)?;
+        let answers = gateway.answers(call);
+        let calls = call.share_of(&gateway.config().memory.pool("table_calls", CALLS_MAX));
+        let _slot = calls.reserve(1).await;
         let call = TableCall { gateway, region: &call.region, caller: call.caller() };
         call.authorize(operation, &request).await?;
         call.check_policy(&request)?;
@@ -88,7 +93,7 @@ impl Api for TableApi<'_> {
         let request = if is_upgraded { request } else { request.below_level_4(operation)? };
         let room = match operation {
             Operation::ListTables => return Ok(answer::respond(page(call.listed().await?, &body), None)),
-            Operation::Scan | Operation::Query => Some(gateway.answers().room(PAGE).await?),
+            Operation::Scan | Operation::Query => Some(answers.room(PAGE).await?),
             _ => None,
         };
         let outcome = gateway.tables().call_checked(operation, body, &request).await;

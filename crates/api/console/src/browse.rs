@@ -14,12 +14,10 @@ mod place;
 pub(crate) mod scan;
 mod shard_scan;
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_client::{Position, ReadOptions, ReadPage, ShardId, StreamDescription, UserRecord};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use thalweg_memory::{Reservation, Share};
 
 pub(crate) use self::place::{Direction, Place};
 use crate::answer::PageError;
@@ -31,7 +29,7 @@ const SEARCHES_MAX: usize = 4;
 const SEARCHES_OF_A_VIEWER_MAX: usize = 2;
 /// Most pages of shards that a node reads at a time, and most downloads.
 const PAGES_MAX: usize = 12;
-const DOWNLOADS_MAX: usize = 4;
+const DOWNLOADS_MAX: usize = 5;
 /// The replicas of a busy shard are always a little behind their commit index.
 const USUAL_LAG_MS: u64 = 1_000;
 
@@ -59,7 +57,7 @@ impl Source for (&Visit, &StreamDescription) {
         max_bytes: u32,
     ) -> Result<(ReadPage<UserRecord>, f64), PageError> {
         let (visit, stream) = self;
-        let _room = visit.console.reading().pages.acquire().await;
+        let _room = visit.viewer.share_of(&visit.console.reading().pages).reserve(1).await;
         let options = ReadOptions { incarnation: Some(stream.id), max_bytes, ..ReadOptions::default() };
         Ok(visit.client.browse_page_with_headers(&stream.name, shard, at, options).await?)
     }
@@ -69,13 +67,13 @@ impl Source for (&Visit, &StreamDescription) {
 pub(crate) struct Reading {
     /// The viewers whose searches run.
     searches: Mutex<Vec<Viewer>>,
-    pages: Semaphore,
-    downloads: Arc<Semaphore>,
+    pages: Share,
+    downloads: Share,
 }
 
 impl Default for Reading {
     fn default() -> Reading {
-        let (pages, downloads) = (Semaphore::new(PAGES_MAX), Arc::new(Semaphore::new(DOWNLOADS_MAX)));
+        let (pages, downloads) = (Share::new(PAGES_MAX), Share::new(DOWNLOADS_MAX));
         Reading { searches: Mutex::default(), pages, downloads }
     }
 }
@@ -83,7 +81,7 @@ impl Default for Reading {
 /// Data that counts as a download until it is sent.
 struct Download {
     data: Bytes,
-    _permit: OwnedSemaphorePermit,
+    _permit: Reservation,
 }
 
 impl AsRef<[u8]> for Download {
@@ -97,9 +95,12 @@ pub(crate) struct SearchPermit<'s>(&'s Reading, Viewer);
 
 impl Reading {
     /// The same data, as one of the node's downloads.
-    pub(crate) fn download(&self, data: Bytes) -> Result<Bytes, PageError> {
-        let busy = |_| PageError::unavailable("too many downloads are running; try again");
-        Ok(Bytes::from_owner(Download { data, _permit: self.downloads.clone().try_acquire_owned().map_err(busy)? }))
+    pub(crate) fn download(&self, viewer: &Viewer, data: Bytes) -> Result<Bytes, PageError> {
+        let busy = || PageError::unavailable("too many downloads are running; try again");
+        Ok(Bytes::from_owner(Download {
+            data,
+            _permit: viewer.share_of(&self.downloads).try_reserve(1).ok_or_else(busy)?,
+        }))
     }
 
     pub(crate) fn begin_search(&self, viewer: &Viewer) -> Result<SearchPermit<'_>, PageError> {

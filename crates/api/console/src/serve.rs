@@ -17,8 +17,8 @@ use http::request::Parts;
 use http::{Method, StatusCode};
 use thalweg_access::{AuditedCall, Auth, Peer};
 use thalweg_catalog::FeatureLevel;
+use thalweg_memory::Share;
 use thalweg_proto::credentials::CallToken;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::answer::{Answer, PageError};
@@ -52,14 +52,14 @@ struct Shared {
     refreshes: Refreshes,
     reading: Reading,
     downloads: Downloads,
-    pages: Semaphore,
+    pages: Share,
 }
 
 impl Console {
     /// A console that has no viewer yet.
     pub fn new(parts: ConsoleParts) -> Console {
         let (viewers, refreshes, reading, downloads) = Default::default();
-        Console(Arc::new(Shared { parts, viewers, refreshes, reading, downloads, pages: Semaphore::new(PAGES_MAX) }))
+        Console(Arc::new(Shared { parts, viewers, refreshes, reading, downloads, pages: Share::new(PAGES_MAX) }))
     }
 
     /// The routes below `/console`. Requests must have the extension [`Peer`].
@@ -121,7 +121,7 @@ impl Console {
             (&Method::POST, "change") => {
                 let ended = || PageError::forbidden("your session has ended, and nothing was changed: log in again");
                 let visit = self.visit(request, Query::default())?.ok_or_else(ended)?;
-                let _room = self.0.pages.acquire().await;
+                let _room = visit.viewer.share_of(&self.0.pages).reserve(1).await;
                 let visit = Visit { query: form(body, FORM_BYTES_MAX).await?, ..visit };
                 Ok(changes::submit(&visit).await.unwrap_or_else(|error| layout::error(&visit, &error, false)))
             }
@@ -185,7 +185,7 @@ impl Console {
             return Ok(Answer::redirect(&Link::to("login").with("next", address)));
         };
         let render = async {
-            self.bounded((page.render)(&visit))
+            self.bounded(&visit, (page.render)(&visit))
                 .await
                 .unwrap_or_else(|error| layout::error(&visit, &error, page.name != pages::DOWNLOAD))
         };
@@ -199,14 +199,14 @@ impl Console {
         let Some(visit) = self.visit(request, query.clone())? else {
             return Ok(resource.without_session(&query).into_response());
         };
-        let response = self.bounded(resource.respond(&visit)).await;
+        let response = self.bounded(&visit, resource.respond(&visit)).await;
         Ok(response.unwrap_or_else(|error| resource.failure(&visit, &error).into_response()))
     }
 
     /// Runs work as one of the [`PAGES_MAX`].
-    async fn bounded<T>(&self, work: BoxFuture<'_, Result<T, PageError>>) -> Result<T, PageError> {
+    async fn bounded<T>(&self, visit: &Visit, work: BoxFuture<'_, Result<T, PageError>>) -> Result<T, PageError> {
         let admitted = async {
-            let _permit = self.0.pages.acquire().await;
+            let _permit = visit.viewer.share_of(&self.0.pages).reserve(1).await;
             work.await
         };
         let late = |_| Err(PageError::unavailable("the page timed out because the node is busy; try again"));

@@ -9,6 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_access::{Peer, secrets_of, vouch_for};
 use thalweg_client::{Client, Credentials, Secret};
+use thalweg_memory::Share;
 use tokio::time::Instant;
 
 use crate::ConsoleParts;
@@ -25,6 +26,13 @@ pub(crate) struct Viewer {
     /// The access key of the session; none where the cluster requires none.
     pub(crate) key: Option<String>,
     pub(crate) peer: Peer,
+}
+
+impl Viewer {
+    /// The view of a shared pool for the viewer's access key, or for its address.
+    pub(crate) fn share_of(&self, pool: &Share) -> Share {
+        pool.for_tenant(&thalweg_access::tenant_name(self.key.as_deref(), Some(self.peer)).unwrap_or_default())
+    }
 }
 
 /// The clients of recent viewers, that of the longest absent one first.

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use thalweg_memory::Share;
 use thalweg_proto::errors::WireError;
 use thalweg_proto::origin::Origin;
 use thalweg_proto::permit::CallerPermit;
@@ -26,12 +27,13 @@ const REQUESTS_MAX: usize = 16;
 pub(crate) fn serve(
     shared: Arc<Shared>,
     permit: CallerPermit,
+    memory: Share,
     requests: Streaming<PutRequest>,
 ) -> mpsc::Receiver<Result<PutResponse, Status>> {
     let (responses, receiver) = mpsc::channel(REQUESTS_MAX);
     tokio::spawn(Origin::current().run(async move {
         let ended = tokio::select! {
-            ended = run(&shared, &permit, requests, &responses) => ended,
+            ended = run(&shared, &permit, &memory, requests, &responses) => ended,
             () = responses.closed() => Ok(()),
             error = stopped(&shared.node) => Err(error),
         };
@@ -45,6 +47,7 @@ pub(crate) fn serve(
 async fn run(
     shared: &Arc<Shared>,
     permit: &CallerPermit,
+    memory: &Share,
     mut requests: Streaming<PutRequest>,
     responses: &mpsc::Sender<Result<PutResponse, Status>>,
 ) -> Result<(), WireError> {
@@ -62,7 +65,7 @@ async fn run(
         let (number, now) = (request.number, Instant::now());
         let is_fast = pace.is_fast_with(request.records.iter().map(bytes_of).sum(), now - last_arrival);
         last_arrival = now;
-        match shared.accept(permit, request, &turns).await {
+        match shared.accept(permit, memory, request, &turns).await {
             Ok(write) => {
                 let (responses, origin) = (responses.clone(), Origin::current());
                 writes.spawn(origin.run(async move {

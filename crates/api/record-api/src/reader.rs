@@ -5,6 +5,7 @@ use thalweg_client::{
     BatchStart, Checkpoint, Client, ConsumeError, ConsumerBuilder, EndPosition, RoutingError, ShardProgress,
     StartPosition, UserRecordBatch, UserRecordConsumer,
 };
+use thalweg_memory::Unsent;
 use thalweg_node_handles::NodeHandles;
 use thalweg_proto::attributes;
 use thalweg_proto::convert::stream_name;
@@ -32,10 +33,16 @@ const LAST_MAX: u32 = 100_000;
 /// How far ahead of the node a client's clock may be when it asks for records until now.
 const CLOCKS_DIFFER_MS: u64 = 60_000;
 
+/// How far a call reads ahead: less on a small node, so that it can serve dozens of calls.
+pub(crate) fn buffer_bytes(memory: Option<&Unsent>) -> usize {
+    memory.map_or(BUFFER_BYTES, |memory| BUFFER_BYTES.min(memory.share().limit_bytes() / 32))
+}
+
 /// Begins to read, and serves the call in a task of its own.
 pub(crate) async fn serve(
     node: NodeHandles,
     permit: CallerPermit,
+    buffer_bytes: usize,
     request: FollowRequest,
 ) -> Result<mpsc::Receiver<Result<FollowResponse, Status>>, WireError> {
     let stream = find_stream(&node, &stream_name(&request.stream_name)?).await?;
@@ -57,7 +64,7 @@ pub(crate) async fn serve(
         .map_err(|error| WireError::new(Reason::InvalidArgument, error.to_string()))?;
     let end = request.end.as_ref().map(|end| end_of(end, stream.id, node.clock.now())).transpose()?;
     let client = node.client.with_own_read_trouble();
-    let consumer = client.consumer(&stream.name).since(stream.id).max_buffered_bytes(BUFFER_BYTES);
+    let consumer = client.consumer(&stream.name).since(stream.id).max_buffered_bytes(buffer_bytes);
     let consumer = started(consumer, &request, stream.id)?;
     let consumer = if let Some(end) = end { consumer.until(end) } else { consumer };
     let consumer = if let Some(shard) = request.shard { consumer.shard(ShardId(shard)) } else { consumer };

@@ -8,7 +8,7 @@ use futures::Stream;
 use futures::future::BoxFuture;
 use thalweg_catalog::FeatureLevel;
 use thalweg_client::{ProduceError, Producers};
-use thalweg_memory::{Reservation, Share};
+use thalweg_memory::{Reservation, Share, Unsent};
 use thalweg_node_handles::NodeHandles;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
@@ -55,6 +55,7 @@ impl Shared {
     pub(crate) async fn accept(
         self: &Arc<Self>,
         permit: &CallerPermit,
+        memory: &Share,
         request: PutRequest,
         turns: &Turns,
     ) -> Result<BoxFuture<'static, PutResponse>, WireError> {
@@ -88,7 +89,7 @@ impl Shared {
         if let Some(tag) = put.tag.take() {
             must_be_upgraded(&self.node).await?;
             let began = Instant::now();
-            let room = self.reserve(bytes, put.timeout).await?;
+            let room = Self::reserve(memory, bytes, put.timeout).await?;
             put.timeout = put.timeout.saturating_sub(began.elapsed());
             let writer = Writer::new(&self.node, stream, put, tag, turns);
             return Ok(Box::pin(async move {
@@ -97,6 +98,8 @@ impl Shared {
                 response(results)
             }));
         }
+        // Without a tag, a refusal would let the next request of the call overtake this one.
+        let room = memory.reserve(bytes).await;
         let Put { timeout, records, mut results, .. } = put;
         let (places, records): (Vec<usize>, Vec<_>) =
             records.into_iter().map(|Placed { place, record, attributes, .. }| (place, (record, attributes))).unzip();
@@ -104,6 +107,7 @@ impl Shared {
             self.producers.of(&stream.name, stream.id).send_all_with(records).await.map_err(|error| to_wire(&error))?;
         Ok(Box::pin(async move {
             let delivered = tokio::time::timeout(timeout, deliveries).await;
+            drop(room);
             let late = || Err(ProduceError::OutcomeUnknown { last: format!("no response within {timeout:?}") });
             let outcomes = delivered.unwrap_or_else(|_| places.iter().map(|_| late()).collect());
             for (place, outcome) in places.into_iter().zip(outcomes) {
@@ -120,6 +124,11 @@ impl Shared {
         }))
     }
 
+    /// The view of the memory for the tenant that the port has found for a call.
+    fn memory_of<T>(&self, request: &Request<T>) -> Share {
+        self.memory.for_tenant_of(request.extensions().get().map_or(&self.memory, Unsent::share))
+    }
+
     fn advice(&self, stream: &thalweg_catalog::Stream) -> Option<PutSize> {
         let level = self.node.catalog.borrow().feature_level();
         size::advice(
@@ -131,9 +140,9 @@ impl Shared {
     }
 
     /// Reserves memory for the records of a request. Until it has some, its call reads no further request.
-    async fn reserve(&self, bytes: usize, timeout: Duration) -> Result<Reservation, WireError> {
+    async fn reserve(memory: &Share, bytes: usize, timeout: Duration) -> Result<Reservation, WireError> {
         let text = "this node's memory budget for incoming records is exhausted: try again";
-        let reserved = tokio::time::timeout(timeout, self.memory.reserve(bytes)).await;
+        let reserved = tokio::time::timeout(timeout, memory.reserve(bytes)).await;
         reserved.map_err(|_| WireError::new(Reason::Throttled, text))
     }
 }
@@ -154,21 +163,28 @@ impl PlainRecordService for PlainRecordApi {
     type FollowStream = Responses<FollowResponse>;
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+        let memory = self.0.memory_of(&request);
         let (permit, request) = (CallerPermit::of(&request), request.into_inner());
-        Ok(Response::new(self.0.accept(&permit, request, &Turns::default()).await?.await))
+        Ok(Response::new(self.0.accept(&permit, &memory, request, &Turns::default()).await?.await))
     }
 
     async fn put_stream(
         &self,
         request: Request<Streaming<PutRequest>>,
     ) -> Result<Response<Self::PutStreamStream>, Status> {
-        let mut responses = put_stream::serve(self.0.clone(), CallerPermit::of(&request), request.into_inner());
+        let mut responses = put_stream::serve(
+            self.0.clone(),
+            CallerPermit::of(&request),
+            self.0.memory_of(&request),
+            request.into_inner(),
+        );
         Ok(Response::new(Box::pin(futures::stream::poll_fn(move |context| responses.poll_recv(context)))))
     }
 
     async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
         let permit = CallerPermit::of(&request);
-        let mut responses = reader::serve(self.0.node.clone(), permit, request.into_inner()).await?;
+        let buffer_bytes = reader::buffer_bytes(request.extensions().get());
+        let mut responses = reader::serve(self.0.node.clone(), permit, buffer_bytes, request.into_inner()).await?;
         Ok(Response::new(Box::pin(futures::stream::poll_fn(move |context| responses.poll_recv(context)))))
     }
 

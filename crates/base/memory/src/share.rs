@@ -138,6 +138,11 @@ impl Share {
         Share { inner: self.inner.clone(), tenant: Some(tenant.into()) }
     }
 
+    /// A view of this share for the tenant of another view.
+    pub fn for_tenant_of(&self, other: &Share) -> Share {
+        Share { inner: self.inner.clone(), tenant: other.tenant.clone() }
+    }
+
     /// Its present size.
     pub fn limit_bytes(&self) -> usize {
         self.inner.state.lock().ledger.limit

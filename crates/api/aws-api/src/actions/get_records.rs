@@ -49,7 +49,7 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
         let page = gateway.client().read_page_within(&stream.name, shard.id, position, options, records_max).await;
         page.map_err(|error| failure::of_read(&error))
     };
-    let page = gateway.answers().page(wanted, SMALL_PAGE, read).await;
+    let page = gateway.answers(call).page(wanted, SMALL_PAGE, read).await;
     let (room, PageSize { records: limit, .. }, mut page) =
         page.map_err(|error| refused(&gateway.catalog(), call, &token, error))?;
 

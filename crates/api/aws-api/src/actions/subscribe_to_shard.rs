@@ -17,7 +17,7 @@ use crate::call::Call;
 use crate::conversions::read;
 use crate::output::HandlerOutput;
 use crate::resources::{resource, target};
-use crate::subscription::Subscription;
+use crate::subscription::{EventMemory, Subscription};
 use crate::{Gateway, failure, limits};
 
 /// How long the shard's leader may take to accept the subscription.
@@ -42,7 +42,7 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
     let mut tail = gateway.client().tail(&stream.name, shard.id, position, options);
     let first = accepted(call, &stream, shard, &consumer, &mut tail).await?;
     let subscription = Subscription::begin(gateway.clone(), &stream, shard.id, consumer, tail, first, Instant::now());
-    Ok(HandlerOutput::Events(subscription.frames(revoked)))
+    Ok(HandlerOutput::Events(subscription.frames(EventMemory::of(gateway, call), revoked)))
 }
 
 /// The event size for a consumer with a rate limit: the bytes of one second, if batches are that small.

@@ -6,3 +6,4 @@
 pub(crate) mod authorize;
 pub(crate) mod permit;
 pub(crate) mod signature;
+pub(crate) mod tenant;

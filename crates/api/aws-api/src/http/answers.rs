@@ -11,7 +11,8 @@
 //! ```
 //! Holds: the memory for all pages together is bounded. While half of it is free, pages have their full
 //! size, after that they are small, so that slow reads delay few others. If a reader takes nothing for
-//! [`STALL_MAX`], or not all within [`SENDING_MAX`], its answer is cut.
+//! [`STALL_MAX`], or not all within [`SENDING_MAX`], its answer is cut. A tenant that keeps another one waiting has
+//! only [`CROWDING_MAX`].
 
 use std::io;
 use std::sync::Arc;
@@ -24,8 +25,12 @@ use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_memory::{Reservation, Share};
 use thalweg_types::limits::BATCH_BYTES_MAX;
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
+use crate::call::Call;
+
+/// How long a body or an answer may hold memory for which another tenant waits. It is shorter than that wait.
+pub(crate) const CROWDING_MAX: Duration = Duration::from_secs(3);
 /// How long a reader may take no bytes of its answer.
 pub(crate) const STALL_MAX: Duration = Duration::from_secs(20);
 /// How long a reader may take for the whole answer.
@@ -80,8 +85,13 @@ impl AnswerMemory {
         AnswerMemory { share, stall_max }
     }
 
-    /// Reserves memory and reads a page: of size `wanted`, or `least` while many answers are in memory. If
-    /// a single batch is larger than that size, the page is read again with memory for the largest batch.
+    /// The same memory, as the caller of a request may use it.
+    pub(crate) fn of(&self, call: &Call) -> AnswerMemory {
+        AnswerMemory::new(call.share_of(&self.share), self.stall_max)
+    }
+
+    /// Reserves memory and reads a page: of size `wanted`, or at most `least` while many answers are in memory. If
+    /// a single batch is larger than that size, the page is read again with more memory.
     pub(crate) async fn page<P, F>(
         &self,
         wanted: PageSize,
@@ -91,21 +101,34 @@ impl AnswerMemory {
     where
         F: Future<Output = Result<Option<P>, ApiError>>,
     {
-        let limit = self.share.limit_bytes();
-        let plenty = self.share.free_bytes() >= wanted.weight().saturating_add(limit / 2).min(limit);
-        let size = if plenty { wanted } else { least.at_most(wanted) };
-        let room = self.room(size).await?;
-        let page = self.while_there_is_room(read(size)).await?;
-        if let Some(page) = page {
-            return Ok((room, size, page));
+        let least = least.at_most(wanted);
+        let first = self.first_size(wanted, least);
+        let larger = [first.bytes * 4, least.bytes].into_iter().filter(|_| first.bytes < least.bytes);
+        let mut bytes = Vec::from_iter(larger.map(|bytes| bytes.min(least.bytes)).chain([BATCH_BYTES_MAX as u32]));
+        bytes.dedup();
+        let retries = bytes.into_iter().map(|bytes| PageSize { bytes, records: least.records.min(first.records) });
+        let sizes: Vec<PageSize> = std::iter::once(first).chain(retries).collect();
+        // Each attempt releases its memory first: two requests that hold some while they wait could block each other.
+        for size in sizes {
+            let room = self.room(size).await?;
+            if let Some(page) = self.while_there_is_room(read(size)).await? {
+                return Ok((room, size, page));
+            }
         }
-        // Release the memory first: two requests that hold some while they wait for more could block each other.
-        drop(room);
-        let size = PageSize { bytes: BATCH_BYTES_MAX as u32, records: least.at_most(wanted).records };
-        let room = self.room(size).await?;
-        let page = self.while_there_is_room(read(size)).await?;
-        let text = "a stored batch exceeds the maximum batch size";
-        Ok((room, size, page.ok_or_else(|| ApiError::new(ErrorKind::InternalFailure, text))?))
+        Err(ApiError::new(ErrorKind::InternalFailure, "a stored batch exceeds the maximum batch size"))
+    }
+
+    /// The wanted size while memory is plentiful, and otherwise one that the caller can have without waiting.
+    fn first_size(&self, wanted: PageSize, least: PageSize) -> PageSize {
+        let used = self.share.used_bytes();
+        if used == 0 || (self.share.waiting() == 0 && used + wanted.weight() <= self.share.limit_bytes() / 2) {
+            return wanted;
+        }
+        let free = self.share.free_bytes();
+        let part =
+            |divisor: u32| PageSize { bytes: least.bytes / divisor, records: least.records.div_ceil(divisor as usize) };
+        let parts = [1, 2, 4, 8, 16].map(part);
+        parts.into_iter().find(|size| size.bytes > 0 && size.weight() <= free).unwrap_or(least)
     }
 
     /// Returns the result of a read, unless it takes long while less than half of the memory is free.
@@ -156,8 +179,9 @@ impl ReservedMemory {
         }
         self.keep(answer.len());
         let stall_max = self.stall_max;
+        let share = self.taken.share().clone();
         let sending = Arc::new(Mutex::new(Sending { rest: answer, room: Some(self), cut: false }));
-        let watch = tokio::spawn(watch(sending.clone(), stall_max)).abort_handle();
+        let watch = tokio::spawn(watch(sending.clone(), share, stall_max)).abort_handle();
         Body::from_stream(futures::stream::unfold(Pieces { sending, watch }, |pieces| async move {
             let piece = pieces.sending.lock().next()?;
             Some((piece, pieces))
@@ -205,18 +229,24 @@ impl Drop for Pieces {
 }
 
 /// Cuts an answer that is not taken in time.
-async fn watch(sending: Arc<Mutex<Sending>>, stall_max: Duration) {
-    let since = Instant::now();
-    let mut left = sending.lock().rest.len();
-    loop {
-        sleep(stall_max).await;
-        let mut sending = sending.lock();
-        if sending.rest.len() == left || since.elapsed() >= SENDING_MAX {
-            sending.cut = !sending.rest.is_empty();
-            return sending.give_up();
+async fn watch(sending: Arc<Mutex<Sending>>, share: Share, stall_max: Duration) {
+    let left = || sending.lock().rest.len();
+    let stalled = async {
+        loop {
+            let before = left();
+            sleep(stall_max).await;
+            if left() == before {
+                return;
+            }
         }
-        left = sending.rest.len();
+    };
+    tokio::select! {
+        _ = timeout(SENDING_MAX, stalled) => {}
+        () = share.crowding_out_after(CROWDING_MAX) => {}
     }
+    let mut sending = sending.lock();
+    sending.cut = !sending.rest.is_empty();
+    sending.give_up();
 }
 
 #[cfg(test)]
@@ -224,6 +254,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
     use futures::StreamExt;
+    use tokio::time::Instant;
 
     use super::*;
 
@@ -288,6 +319,18 @@ mod tests {
         assert_eq!(free(&room), 880, "only the answer is left");
         drop(body);
         assert_eq!(free(&room), 1_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_tenant_delays_no_small_page_of_another_and_yields_to_a_large_one() {
+        let share = Share::new(1_000 * KIB);
+        let [a, b] = ["a", "b"].map(|name| AnswerMemory::new(share.for_tenant(name), STALL_MAX));
+        let mut stalled = page(&a, 400).await.body(Bytes::from(vec![0; 900 * KIB])).into_data_stream();
+        let begun = Instant::now();
+        drop(page(&b, 400).await);
+        assert_eq!(begun.elapsed(), Duration::ZERO);
+        drop(b.room(size(400)).await.unwrap());
+        assert!(stalled.next().await.unwrap().is_err());
     }
 
     /// The memory that readers use, counted to compare it with the bound.

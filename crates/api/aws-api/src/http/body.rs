@@ -3,7 +3,8 @@
 //! Holds: a body larger than any legal request is refused, before it is read if its declared length is
 //! too large, or else as soon as it exceeds the limit. The memory for all bodies is bounded, and only
 //! bytes that have arrived count: a request that declares a large body and sends nothing takes no memory
-//! from others. A body that stalls, or is not complete within [`ARRIVING_MAX`], is given up.
+//! from others. A body that stalls, or is not complete within [`ARRIVING_MAX`], is given up. So is a slow one
+//! whose tenant keeps another tenant waiting.
 
 use std::time::Duration;
 
@@ -16,8 +17,12 @@ use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_memory::{Reservation, Share};
 use tokio::time::timeout;
 
+use super::CROWDING_MAX;
+
 /// The largest legal request is 10 MiB of records in base64 and 500 keys of 256 characters.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// A body of this size never waits. The port has counted as much for each open request.
+const SMALL_BODY_BYTES: usize = 4 * 1024;
 /// How long a body may wait for memory.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the next piece of a body may take.
@@ -50,33 +55,33 @@ impl BodyMemory {
         }
         let late =
             |_| too_slow(format!("the request body was still incomplete after {} seconds", ARRIVING_MAX.as_secs()));
-        timeout(ARRIVING_MAX, self.read_pieces(body, declared_bytes)).await.map_err(late)?
+        tokio::select! {
+            biased;
+            read = timeout(ARRIVING_MAX, self.read_pieces(body, declared_bytes)) => read.map_err(late)?,
+            () = self.0.crowding_out_after(CROWDING_MAX) => Err(busy()),
+        }
     }
 
     async fn read_pieces(&self, mut body: Body, declared_bytes: usize) -> Result<ReceivedBody, ApiError> {
         let mut pieces = Pieces { declared_bytes, ..Pieces::default() };
-        let mut room: Option<Reservation> = None;
+        let mut room = self.0.empty();
         loop {
             let Some(piece) = next_piece(&mut body).await? else { break };
             if pieces.bytes() + piece.len() > BODY_BYTES_MAX {
                 return Err(too_large());
             }
-            let more = self.reserve(piece.len()).await?;
-            match &mut room {
-                Some(room) => room.merge(more),
-                None => room = Some(more),
+            let arrived = pieces.bytes() + piece.len();
+            if arrived > SMALL_BODY_BYTES {
+                timeout(ROOM_TIMEOUT, room.grow(arrived)).await.map_err(|_| busy())?;
             }
             pieces.push(piece);
         }
-        Ok(ReceivedBody { bytes: pieces.joined(), _room: room })
+        Ok(ReceivedBody { bytes: pieces.joined(), _room: Some(room) })
     }
+}
 
-    async fn reserve(&self, bytes: usize) -> Result<Reservation, ApiError> {
-        let text = "this node has too many requests in flight; try again";
-        timeout(ROOM_TIMEOUT, self.0.reserve(bytes))
-            .await
-            .map_err(|_| ApiError::new(ErrorKind::ServiceUnavailable, text))
-    }
+fn busy() -> ApiError {
+    ApiError::new(ErrorKind::ServiceUnavailable, "this node has too many requests in flight; try again")
 }
 
 /// The part of a body that has arrived. A body in one piece is not copied, and one in many small pieces

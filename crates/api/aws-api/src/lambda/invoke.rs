@@ -20,6 +20,8 @@ use crate::{Gateway, failure};
 
 /// Most bytes of an event, as in Lambda.
 const EVENT_BYTES_MAX: usize = 6 * 1024 * 1024;
+/// Most invocations in flight. Like a long poll, each takes a stream of the connection that all calls of the front share.
+const INVOCATIONS_MAX: usize = 1_024;
 
 pub(super) async fn perform(
     gateway: &Gateway,
@@ -51,6 +53,9 @@ pub(super) async fn perform(
             ));
         }
     }
+    let slots = call.share_of(&gateway.config().memory.pool("invocations", INVOCATIONS_MAX));
+    let busy = || LambdaError::not_ready("this node has too many invocations in flight; try again".to_owned());
+    let _slot = slots.try_reserve(1).ok_or_else(busy)?;
     let functions = gateway.client().functions();
     let outcome = tokio::select! {
         biased;

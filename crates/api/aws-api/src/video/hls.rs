@@ -213,7 +213,7 @@ async fn serve_playlist(reading: &Reading, viewer: &Viewer, session: Session, fi
         let codecs = reader.init(&fragment).await?.codecs;
         return Ok(outflow::uncached(M3U8, playlist.master(&codecs, link).into()));
     }
-    let memory = gateway.answers().room(PageSize { bytes: session.segments * ENTRY_BYTES, records: 0 }).await?;
+    let memory = gateway.answers(call).room(PageSize { bytes: session.segments * ENTRY_BYTES, records: 0 }).await?;
     let text = Bytes::from(playlist.media(link));
     let length = text.len();
     let mut response = outflow::uncached(M3U8, memory.body(text));

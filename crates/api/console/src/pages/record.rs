@@ -53,7 +53,7 @@ pub(super) async fn download(visit: &Visit) -> Result<Answer, PageError> {
     let record = find(visit, &visit.query.stream()?).await?;
     Ok(Answer::download(
         &format!("record-{}.bin", record.sequence_number),
-        visit.console.reading().download(record.data)?,
+        visit.console.reading().download(&visit.viewer, record.data)?,
     ))
 }
 

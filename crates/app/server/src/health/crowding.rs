@@ -78,7 +78,9 @@ fn is_held_back(of: &TenantUse, limit: usize, now: Instant) -> bool {
 }
 
 fn pool_problem(tenant: &str, pool: &str) -> String {
-    let kind = if tenant.parse::<IpAddr>().is_ok() { "the client address" } else { "access key" };
+    // A remark may follow the name, such as "(not logged in)".
+    let is_address = tenant.split(' ').next().is_some_and(|name| name.parse::<IpAddr>().is_ok());
+    let kind = if is_address { "the client address" } else { "access key" };
     format!(
         "{kind} `{tenant}` has used up its fair share of the pool `{pool}`, so its requests are delayed or refused. \
          Check whether its clients are stalled or too many, or give the node more memory (`memory_bytes`)"

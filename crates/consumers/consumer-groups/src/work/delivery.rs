@@ -89,6 +89,7 @@ impl Lease {
                 self.progress.lock().end_of_shard();
                 self.changed.notify_one();
             }
+            self.outbox.drained().await;
         }
         std::future::pending().await
     }

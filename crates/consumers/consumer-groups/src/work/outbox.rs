@@ -1,6 +1,7 @@
 //! The messages on their way to a client.
 
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::work_response::What;
@@ -13,21 +14,55 @@ use super::credit::Credit;
 
 /// Messages that may wait for the client. The bytes of records have a bound of their own.
 const MESSAGES_MAX: usize = 16 * 1024;
+/// While so many messages wait, no further page is read. The client chooses its credit, so that does not protect the node.
+const BACKLOG_MAX: usize = 8;
+
+/// The end of an outbox from which the connection takes the messages.
+pub(crate) struct Responses {
+    receiver: mpsc::Receiver<Result<WorkResponse, Status>>,
+    drained: Arc<Notify>,
+}
+
+impl Responses {
+    pub(crate) fn poll_recv(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<WorkResponse, Status>>> {
+        let polled = self.receiver.poll_recv(context);
+        if self.receiver.len() < BACKLOG_MAX {
+            self.drained.notify_waiters();
+        }
+        polled
+    }
+}
 
 /// Sends to one client without waiting for it.
 #[derive(Clone)]
 pub(crate) struct Outbox {
     sender: mpsc::Sender<Result<WorkResponse, Status>>,
     overflow: Arc<Notify>,
+    drained: Arc<Notify>,
     /// For records that may be delivered before the client acknowledges others.
     pub(super) room: Credit,
 }
 
 impl Outbox {
     /// Without room for records, see [`Self::set_room`].
-    pub(super) fn new() -> (Outbox, mpsc::Receiver<Result<WorkResponse, Status>>) {
+    pub(super) fn new() -> (Outbox, Responses) {
         let (sender, receiver) = mpsc::channel(MESSAGES_MAX);
-        (Outbox { sender, overflow: Arc::default(), room: Credit::new(0) }, receiver)
+        let responses = Responses { receiver, drained: Arc::default() };
+        (
+            Outbox { sender, overflow: Arc::default(), drained: responses.drained.clone(), room: Credit::new(0) },
+            responses,
+        )
+    }
+
+    /// Waits until the connection has taken most of the messages.
+    pub(super) async fn drained(&self) {
+        loop {
+            let drained = self.drained.notified();
+            if MESSAGES_MAX - self.sender.capacity() < BACKLOG_MAX {
+                return;
+            }
+            drained.await;
+        }
     }
 
     /// Sets how many bytes of records may be unacknowledged. Earlier clones of the outbox are not affected.

@@ -13,18 +13,16 @@ use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::work_request;
 use thalweg_proto::v1::work_response::What;
-use thalweg_proto::v1::{
-    AdviseRequest, AdviseResponse, Finished, Join, Lost, MemberState, Release, WorkRequest, WorkResponse,
-};
+use thalweg_proto::v1::{AdviseRequest, AdviseResponse, Finished, Join, Lost, MemberState, Release, WorkRequest};
 use thalweg_types::ShardId;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 
 use super::checkpoint::{LeaseEnd, REVOKE_TIMEOUT};
 use super::lease::Lease;
-use super::outbox::Outbox;
+use super::outbox::{Outbox, Responses};
 use super::progress::Stop;
 use crate::context::{ConsumerGroupImage, Context};
 use crate::kafka::check_protocol;
@@ -48,11 +46,7 @@ const UNACKED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 const MEMBER_BYTES_MAX: usize = 128;
 
 /// Serves a call in a task of its own, and returns its responses.
-pub(crate) fn serve(
-    context: Arc<Context>,
-    permit: CallerPermit,
-    requests: Streaming<WorkRequest>,
-) -> mpsc::Receiver<Result<WorkResponse, Status>> {
+pub(crate) fn serve(context: Arc<Context>, permit: CallerPermit, requests: Streaming<WorkRequest>) -> Responses {
     let (outbox, responses) = Outbox::new();
     tokio::spawn(async move {
         if let Err(error) = join(context, permit, requests, outbox.clone()).await {

@@ -4,14 +4,14 @@
 //! its wait, when its queue is deleted, when its caller loses the right to it, and when the node stops.
 //! Records for which the node has no memory are given back.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_aws_protocol::{ApiError, ErrorKind, Operation, Struct, Value};
 use thalweg_client::Rejection;
 use thalweg_client::queue::ReceivedRecord;
+use thalweg_memory::{Budget, Share};
 use thalweg_types::UnixMillis;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::find::{self, Found};
@@ -43,14 +43,14 @@ const LONG_POLLS_MAX: usize = 2_000;
 #[derive(Clone)]
 pub(crate) struct LongPolls {
     /// A permit for each call that may begin.
-    pub(crate) free: Arc<Semaphore>,
+    pub(crate) free: Share,
     /// Whether the node stops.
     pub(crate) stop: watch::Receiver<bool>,
 }
 
-impl Default for LongPolls {
-    fn default() -> LongPolls {
-        LongPolls { free: Arc::new(Semaphore::new(LONG_POLLS_MAX)), stop: watch::channel(false).1 }
+impl LongPolls {
+    pub(crate) fn new(memory: &Budget) -> LongPolls {
+        LongPolls { free: memory.pool("long_polls", LONG_POLLS_MAX), stop: watch::channel(false).1 }
     }
 }
 
@@ -72,7 +72,7 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: &Struct) -> Re
     }
     // The native call names the queue by its name, so these may be records of a later queue, and of another stream.
     let is_same = queue.is_in(&gateway.catalog());
-    if is_same && let Some(room) = gateway.answers().room_now(size(&received)) {
+    if is_same && let Some(room) = gateway.answers(call).room_now(size(&received)) {
         return Ok(HandlerOutput::Page(answer(received), room));
     }
     let receipts = received.into_iter().map(|record| record.receipt).collect();
@@ -96,7 +96,7 @@ async fn wait_for_records(
         ));
     }
     let text = "this node has too many receive calls waiting; try again in a moment or on another node";
-    let _permit = free.try_acquire().map_err(|_| ApiError::new(ErrorKind::Throttling, text))?;
+    let _permit = call.share_of(&free).try_reserve(1).ok_or_else(|| ApiError::new(ErrorKind::Throttling, text))?;
     let limit = input.int("Limit").map_or(LIMIT, |limit| limit as usize);
     let wait = input.int("WaitTimeSeconds").map_or(WAIT, |seconds| Duration::from_secs(seconds as u64));
     let mut records = super::records(gateway, call, queue);
