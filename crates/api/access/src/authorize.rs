@@ -151,7 +151,7 @@ impl fmt::Display for NotAuthorized {
             Denial::OtherGroup { name } => write!(
                 f,
                 "access key `{key}` may not use a group or a queue named `{name}`: choose a name that matches the \
-                 key's `--group` patterns, or have an administrator change them"
+                 key's `--groups` patterns, or have an administrator change them"
             ),
             Denial::NotAllowed if AccessKey::NAMED_ACTIONS.iter().any(|named| action.starts_with(named)) => {
                 write!(

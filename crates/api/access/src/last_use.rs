@@ -13,6 +13,13 @@ use crate::{Access, key_of_signer};
 
 /// The precision of a key's last use.
 const PERIOD_MS: u64 = 60_000;
+/// A key counts as in use for so long after its last use. This covers a program that runs once per week.
+const IN_USE_MS: u64 = 8 * 24 * 3_600_000;
+
+/// Whether a key with this last use still has clients that its expiry would interrupt.
+pub fn is_key_in_use(last_used_at: Option<UnixMillis>, now: UnixMillis) -> bool {
+    last_used_at.is_some_and(|at| at >= now.minus_ms(IN_USE_MS))
+}
 
 /// The uses that the catalog lacks.
 #[derive(Default)]

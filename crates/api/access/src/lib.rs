@@ -27,6 +27,7 @@ mod lists;
 mod named;
 mod oidc;
 mod open_calls;
+mod own_rights;
 mod policies;
 mod policy;
 mod replay;
@@ -44,6 +45,7 @@ pub use call_counts::{CallCounts, ErrorCount};
 pub use call_token::key_of_token;
 pub use caller::{Caller, Peer, caller_name, is_from_page};
 pub use keys::{expired, expiry_of, secrets_of};
+pub use last_use::is_key_in_use;
 pub use lists::KNOWS_STREAM;
 pub use named::{FIREHOSE_PREFIX, NamedUse};
 pub use oidc::{

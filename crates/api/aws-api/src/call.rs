@@ -29,6 +29,8 @@ pub(crate) struct Call {
     pub(crate) now: UnixMillis,
     /// What the request is about, for the audit log.
     pub(crate) subject: OnceLock<String>,
+    /// The job that the request is about, if the subject does not name it.
+    pub(crate) about: OnceLock<String>,
 }
 
 /// Which streams a request can name.

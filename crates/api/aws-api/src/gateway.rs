@@ -249,7 +249,7 @@ impl Gateway {
 
     pub(crate) async fn slow_down(&self, parts: &::http::request::Parts, error: &ApiError) {
         let is_failed = matches!(error.kind, ErrorKind::InvalidSignature | ErrorKind::UnrecognizedClient);
-        if !is_failed && error.kind != ErrorKind::MissingAuthenticationToken {
+        if !is_failed && !matches!(error.kind, ErrorKind::MissingAuthenticationToken | ErrorKind::ExpiredToken) {
             return;
         }
         let (peer, key) = (parts.extensions.get().copied(), signature::named_key(parts));

@@ -153,6 +153,7 @@ async fn answer<A: Api>(
         peer: parts.extensions.get().copied(),
         now: gateway.now(),
         subject: subject.map(Into::into).unwrap_or_default(),
+        about: Default::default(),
     };
     let caller = if is_change { caller_name(call.principal.as_deref(), call.peer) } else { None };
     // The state of all handlers together is large.
@@ -162,7 +163,11 @@ async fn answer<A: Api>(
     if is_change || cause.as_ref().is_some_and(|cause| cause.kind == ErrorKind::AccessDenied) {
         let stream = call.subject.get().map(String::as_str);
         let audited = AuditedCall { key: call.principal.as_deref(), peer: call.peer, action: &call.operation, stream };
-        gateway.access().audit(&audited, cause.as_ref().map(reason_of).map_or(Ok(()), Err));
+        gateway.access().audit_about(
+            &audited,
+            call.about.get().map(String::as_str),
+            cause.as_ref().map(reason_of).map_or(Ok(()), Err),
+        );
     }
     outcome
 }

@@ -201,7 +201,8 @@ impl Subscription {
         }
         tokio::select! {
             biased;
-            why = revoked => Some(self.end(&why)),
+            // A consumer with renewed credentials subscribes again, as after the regular end of a subscription.
+            why = revoked => (why.kind != ErrorKind::ServiceUnavailable).then(|| self.end(&why)),
             frame = self.frame() => frame,
         }
     }

@@ -216,7 +216,11 @@ async fn make(visit: Visit, row: &Row, run: BoxFuture<'static, Result<Link, Page
             action,
             stream: visit.query.get("stream"),
         };
-        visit.console.parts().access.audit(&call, outcome.as_ref().map(drop).map_err(|error| error.text.as_str()));
+        visit.console.parts().access.audit_about(
+            &call,
+            visit.query.get("name"),
+            outcome.as_ref().map(drop).map_err(|error| error.text.as_str()),
+        );
     }
     outcome.map_err(|error| match error.perhaps_applied {
         true => PageError::new(

@@ -10,6 +10,7 @@
 //! A new front or kind of job is a file in this folder and a line in [`FRONTS`]. Holds: a front starts nothing and serves
 //! no port itself, so a node on sockets and a simulated one are built from the same list.
 
+mod access_keys;
 mod calls_end;
 mod console;
 mod consumer_groups;
@@ -65,6 +66,7 @@ const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     tiering::front,
     standby::front,
     ownership::front,
+    access_keys::front,
     lease_tables::front,
     plain_records::front,
     kafka::front,

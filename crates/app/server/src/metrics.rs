@@ -3,6 +3,7 @@
 //! Holds: the number of series depends on the number of shards only for the metrics in [`kinesis`] and [`kcl`], and there
 //! only as the setting `shard_metrics` says.
 
+pub(crate) mod access_keys;
 pub(crate) mod calls;
 mod cluster;
 pub(crate) mod consumer_groups;

@@ -24,7 +24,7 @@ use tokio::sync::watch;
 
 use crate::access::client_demands;
 use crate::access::exposure::{self, Listening};
-use crate::access::given_key::GivenKey;
+use crate::access::given_key::{self, GivenKey};
 use crate::access::grpc_access::GrpcAccess;
 use crate::access::issuers;
 use crate::access::operator_key::{self, OperatorKeyFile};
@@ -133,9 +133,7 @@ impl Node {
         let mut core = Core::start(options, parts).map_err(StartError::Identity)?;
         let (seed, advertised) = (drawn.front_seed, public_address(&config, &listeners));
         let client = own_client::client(&config, (public, advertised.clone()), connectors.public, &core, seed);
-        if let Some(key) = given_key {
-            create_given_key(&mut core, key, client.clone());
-        }
+        given_key::keep(&mut core, given_key);
         let calling = options::calling(&config, &listeners, client, seed)?;
         let oidc = issuers::load(&config, calling.outside.outgoing.clone())?;
         let access = Access::with_oidc(options::access(&config), core.controller().catalog(), core.clock(), oidc);
@@ -236,13 +234,6 @@ impl Node {
     pub(crate) async fn stop_all(self) {
         self.core.stop_all().await;
     }
-}
-
-/// Creates the access key of the configuration in the cluster. The node is not ready before the key exists.
-fn create_given_key(core: &mut Core, key: GivenKey, client: Client) {
-    let (created, is_created) = watch::channel(false);
-    core.checks().wait_for_key(is_created);
-    core.add_task(tokio::spawn(key.keep(client, core.image(), created)));
 }
 
 /// Watches whether the addresses of the nodes lead to them. Returns why `advertised` does not lead to this node yet.

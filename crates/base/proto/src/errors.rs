@@ -32,6 +32,8 @@ pub const META_NOT_UPGRADED: &str = "not_upgraded";
 pub const META_QUOTA: &str = "quota";
 /// Metadata key: the milliseconds after which a throttled call may succeed.
 pub const META_RETRY_AFTER_MS: &str = "retry_after_ms";
+/// Metadata key: the message for a producer, in a refusal that readers and producers share.
+pub const META_FOR_WRITERS: &str = "for_writers";
 const META_APPLIED: &str = "applied";
 /// Metadata key: the id of the request, which finds it in the logs of the nodes.
 const META_REQUEST_ID: &str = "request_id";

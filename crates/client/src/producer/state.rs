@@ -214,7 +214,10 @@ impl ProducerState {
     }
 
     /// The nodes refuse to send this client the routing. Records that wait for it fail.
-    pub(super) fn refuse(&mut self, refusal: WireError) {
+    pub(super) fn refuse(&mut self, mut refusal: WireError) {
+        if let Some(message) = refusal.metadata.remove(thalweg_proto::errors::META_FOR_WRITERS) {
+            refusal.message = message;
+        }
         self.refusal = Some(refusal.clone());
         for pending in std::mem::take(&mut self.unrouted) {
             pending.ticket.resolve(Err(ProduceError::Refused(refusal.clone())));

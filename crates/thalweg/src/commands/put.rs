@@ -24,7 +24,7 @@ use clap::{Args, ValueEnum};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use thalweg_cli::unread;
-use thalweg_client::{Attributes, Client, Delivery, HashKey, ProduceError, Producer, Record, Routing};
+use thalweg_client::{Attributes, Client, Delivery, HashKey, ProduceError, Producer, Record, Routing, RoutingError};
 use thalweg_input::duration;
 use thalweg_input::lines::SavedAs;
 use thalweg_types::{Clock, SystemClock};
@@ -285,7 +285,11 @@ impl Writer {
         if bytes <= RECORD_BYTES_MAX_LEAST {
             return Ok(());
         }
-        let image = self.routing.known(self.deadline).await.map_err(|error| StopReason::Failed(error.into()))?;
+        let image = match self.routing.known(self.deadline).await {
+            // The producer reports the refusal, with the right that writing needs.
+            Err(RoutingError::Unreachable { refusal: Some(_), .. }) => return Ok(()),
+            image => image.map_err(|error| StopReason::Failed(error.into()))?,
+        };
         match image.stream().record_bytes_max as usize {
             limit if limit > 0 && bytes > limit => {
                 Err(StopReason::BadRecord(place.clone(), ProduceError::TooLarge { bytes, limit }.into()))

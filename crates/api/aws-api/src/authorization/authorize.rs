@@ -31,6 +31,9 @@ pub(crate) fn revocation(gateway: &Gateway, call: &Call, input: &Struct) -> Revo
 async fn authorized(gateway: &Gateway, call: &Call, input: &Struct) -> Result<Subject, ApiError> {
     let names = ResourceNames::of(gateway, call, input);
     let known = names.in_catalog(call, &gateway.catalog());
+    if let Some(queue) = &known.queue {
+        call.about.get_or_init(|| format!("queue {queue}"));
+    }
     match decide(gateway, call, &known) {
         Ok(()) if known.is_complete => return Ok(known),
         // A stream or consumer that is missing here may have a policy that allows the request.
@@ -46,7 +49,9 @@ async fn authorized(gateway: &Gateway, call: &Call, input: &Struct) -> Result<Su
 
 fn decide(gateway: &Gateway, call: &Call, subject: &Subject) -> Result<(), NotAuthorized> {
     let Some(caller) = call.caller() else { return Ok(()) };
-    gateway.access().authorize(&caller, &[&[&*call.operation]], &subject.resources)
+    gateway.access().authorize(&caller, &[&[&*call.operation]], &subject.resources)?;
+    let only_looks = ["Describe", "List"].iter().any(|verb| call.operation.starts_with(verb));
+    subject.queue.iter().filter(|_| !only_looks).try_for_each(|queue| gateway.access().authorize_group(&caller, queue))
 }
 
 fn denied(call: &Call, Subject { resources, .. }: &Subject, refused: &NotAuthorized) -> ApiError {
@@ -55,7 +60,8 @@ fn denied(call: &Call, Subject { resources, .. }: &Subject, refused: &NotAuthori
         Denial::ByPolicy { resource } => {
             (resource.as_deref(), "with an explicit deny in a resource-based policy".to_owned())
         }
-        Denial::NotAllowed | Denial::OtherGroup { .. } => (
+        Denial::OtherGroup { .. } => (resources.stream_arn.as_deref(), format!("because {refused}")),
+        Denial::NotAllowed => (
             resources.consumer_arn.as_deref().or(resources.stream_arn.as_deref()),
             format!("because no identity-based policy allows the kinesis:{operation} action"),
         ),

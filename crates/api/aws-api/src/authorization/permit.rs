@@ -4,7 +4,7 @@
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, pending};
-use thalweg_access::{NamedUse, NotAuthorized};
+use thalweg_access::{NamedUse, NotAuthorized, Revoked};
 use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_client::deliveries::{DeliverySettings, RowSettings};
 use thalweg_proto::grant::{Grant, Granted};
@@ -102,14 +102,20 @@ pub(crate) fn is_listed(gateway: &Gateway, call: &Call, action: &str, stream: &S
     call.scope.has(stream) && call.caller().is_none_or(|caller| gateway.access().lists_stream(&caller, action, stream))
 }
 
-/// Resolves when the caller's key is deleted, or when `check` fails after a change of the catalog.
+/// Resolves when the caller's credentials are no longer valid, or when `check` fails after a change of the catalog.
 pub(crate) fn revocation(
     gateway: &Gateway,
     call: &Call,
     check: impl Fn() -> Result<(), NotAuthorized> + Send + 'static,
 ) -> Revocation {
     match call.caller() {
-        Some(caller) => gateway.access().revoked(&caller, check).map(denied).boxed(),
+        Some(caller) => gateway.access().revoked(&caller, check).map(ended).boxed(),
         None => pending().boxed(),
     }
+}
+
+/// The SDKs repeat a request that ends as unavailable, and sign it with their current credentials.
+fn ended(revoked: Revoked) -> ApiError {
+    let kind = if revoked.is_retriable() { ErrorKind::ServiceUnavailable } else { ErrorKind::AccessDenied };
+    ApiError::new(kind, revoked.to_string())
 }

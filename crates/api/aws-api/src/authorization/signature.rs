@@ -8,7 +8,7 @@ use ::http::HeaderValue;
 use ::http::header::{CONTENT_LENGTH, HOST};
 use ::http::request::Parts;
 use axum::body::Bytes;
-use thalweg_access::{Auth, secrets_of};
+use thalweg_access::{Auth, expired, secrets_of};
 use thalweg_aws_protocol::sign::{AUTHORITY, Authorization, BodyHash, Expected, RequestParts, missing_token};
 use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_types::UnixMillis;
@@ -72,7 +72,7 @@ pub(crate) async fn identify(
     };
     match &signed {
         Ok(SignatureInfo { access_key: None, .. }) => http::check_page(parts, &gateway.config().web_origins)?,
-        Ok(_) => {}
+        Ok(SignatureInfo { access_key: Some(signer), .. }) => gateway.access().note_use(signer),
         Err(error) => gateway.slow_down(parts, error).await,
     }
     signed
@@ -107,6 +107,9 @@ fn authenticate(
         return Ok(SignatureInfo { access_key: None, region });
     }
     let catalog = gateway.catalog();
+    if let Some(expired) = expired(&catalog, authorization.access_key(), now) {
+        return Err(ApiError::new(ErrorKind::ExpiredToken, expired.to_string()));
+    }
     let secrets = secrets_of(&catalog, authorization.access_key(), now);
     let verify = |secret| authorization.verify_for(service, &signed, hash(), &Expected { secret, region: None, now });
     let first = verify(secrets.first().map(|secret| &**secret));

@@ -29,7 +29,9 @@ impl From<ApiError> for LambdaError {
             RequestEntityTooLarge => ("RequestTooLargeException", 413),
             Throttling | ProvisionedThroughputExceeded => ("TooManyRequestsException", 429),
             InternalFailure => ("ServiceException", 500),
-            AccessDenied | MissingAuthenticationToken | InvalidSignature | UnrecognizedClient => (kind.name(), 403),
+            AccessDenied | MissingAuthenticationToken | InvalidSignature | UnrecognizedClient | ExpiredToken => {
+                (kind.name(), 403)
+            }
             _ => (kind.name(), kind.status()),
         };
         LambdaError { kind, name, status, message: message.unwrap_or_default() }

@@ -56,10 +56,18 @@ pub(super) async fn perform(
     let slots = call.share_of(&gateway.config().memory.pool("invocations", INVOCATIONS_MAX));
     let busy = || LambdaError::not_ready("this node has too many invocations in flight; try again".to_owned());
     let _slot = slots.try_reserve(1).ok_or_else(busy)?;
+    let front = gateway.clone();
+    let caller = call.caller();
+    let used = NamedUse::new(INVOKE_FUNCTION, name);
+    let check = move || {
+        let Some(caller) = &caller else { return Ok(()) };
+        front.access().authorize(caller, &[&[used.action]], &Default::default())?;
+        front.access().authorize_named(caller, &used)
+    };
     let functions = gateway.client().functions();
     let outcome = tokio::select! {
         biased;
-        revoked = revocation(gateway, call, || Ok(())) => Ok(Outcome::Lost(revoked.message.unwrap_or_default())),
+        revoked = revocation(gateway, call, check) => Ok(Outcome::Lost(revoked.message.unwrap_or_default())),
         outcome = functions.invoke(name, event, None) => outcome,
     };
     let headers = [("content-type", "application/json"), ("x-amz-executed-version", "$LATEST")];

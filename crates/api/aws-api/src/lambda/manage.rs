@@ -171,6 +171,7 @@ impl<'a> Mappings<'a> {
 
     /// A UUID cannot be guessed, so every key may learn that one is unknown.
     async fn find(&self, uuid: &str, action: &str) -> Result<Found, LambdaError> {
+        self.call.about.get_or_init(|| format!("trigger {uuid}"));
         let stream_now = || {
             let stream = self.gateway.catalog().find_job(JobKind::Trigger, uuid).map(|(stream, _)| stream.name.clone());
             stream.filter(|stream| self.call.scope.has(stream))
@@ -213,6 +214,7 @@ impl<'a> Mappings<'a> {
             return Err(LambdaError::new(ErrorKind::ResourceInUse, text));
         }
         let uuid = self.gateway.ids().request_id().as_str().to_owned();
+        self.call.about.get_or_init(|| format!("trigger {uuid}"));
         let created = self.triggers.create_as(CreateTriggerRequest {
             name: uuid.clone(),
             stream_name: stream.to_string(),

@@ -118,6 +118,7 @@ mod tests {
         Call {
             operation: operation.name().into(),
             subject: Default::default(),
+            about: Default::default(),
             account,
             region,
             scope: crate::call::RegionScope::All,

@@ -29,6 +29,8 @@ pub(crate) struct ResourceNames {
     stream: Option<StreamNamed>,
     consumer: Option<ConsumerRef>,
     shards: Vec<ShardId>,
+    /// The name of the queue that the request creates.
+    new_queue: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -49,6 +51,8 @@ enum StreamNamed {
 pub(crate) struct Subject {
     /// Their names and ARNs are set only for signed requests.
     pub(crate) resources: Resources,
+    /// The name of the queue that the request is about.
+    pub(crate) queue: Option<String>,
     /// Whether all named resources exist and the stream is ready.
     pub(crate) is_complete: bool,
     /// Whether a consumer is named that does not exist.
@@ -66,7 +70,8 @@ impl ResourceNames {
     /// The names in a request. A name that cannot be parsed is ignored.
     pub(crate) fn of(gateway: &Gateway, call: &Call, input: &Struct) -> ResourceNames {
         let shards = SHARDS.iter().filter_map(|member| target::shard_id(input.text(member)?)).collect();
-        let names = ResourceNames { shards, ..ResourceNames::default() };
+        let new_queue = input.text("QueueName").map(str::to_owned);
+        let names = ResourceNames { shards, new_queue, ..ResourceNames::default() };
         if let Some(arn) = channels::find::arn_in(input) {
             return names.of_stream(StreamNamed::Channel(arn.to_owned()));
         }
@@ -120,6 +125,7 @@ impl ResourceNames {
 
     /// Looks the resources up in a catalog.
     pub(crate) fn in_catalog(&self, call: &Call, catalog: &Catalog) -> Subject {
+        let mut queue = self.new_queue.clone();
         let stream = match &self.stream {
             Some(StreamNamed::Name(name)) => catalog.stream(name),
             Some(StreamNamed::Id(id)) => catalog.stream_by_id(*id),
@@ -127,7 +133,9 @@ impl ResourceNames {
                 channels::find::by_arn(catalog, call, arn).and_then(|found| catalog.stream_by_id(found.stream.id))
             }
             Some(StreamNamed::Queue(arn)) => {
-                queues::find::by_arn(catalog, call, arn).and_then(|found| catalog.stream_by_id(found.stream.id))
+                let found = queues::find::by_arn(catalog, call, arn);
+                queue = found.as_ref().map(|found| found.name.clone());
+                found.and_then(|found| catalog.stream_by_id(found.stream.id))
             }
             Some(StreamNamed::Foreign(_)) | None => None,
         };
@@ -136,6 +144,7 @@ impl ResourceNames {
         let judged = call.principal.is_some();
         let arn = judged.then(|| self.stream_arn(call, stream.map(Arc::as_ref))).flatten();
         Subject {
+            queue,
             is_complete: self.is_complete(call, stream.map(Arc::as_ref), consumer),
             lacks_consumer: self.consumer.is_some() && consumer.is_none(),
             resources: Resources {

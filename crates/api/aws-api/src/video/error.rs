@@ -31,7 +31,7 @@ impl From<ApiError> for Exception {
             AccessDenied => ("NotAuthorizedException", 401),
             ConcurrentModification => ("VersionMismatchException", 400),
             LimitExceeded | Throttling | ProvisionedThroughputExceeded => ("ClientLimitExceededException", 400),
-            MissingAuthenticationToken | InvalidSignature | UnrecognizedClient => (kind.name(), 403),
+            MissingAuthenticationToken | InvalidSignature | UnrecognizedClient | ExpiredToken => (kind.name(), 403),
             _ => (kind.name(), kind.status()),
         };
         let message = match kind {

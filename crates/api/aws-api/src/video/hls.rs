@@ -175,7 +175,7 @@ pub(super) async fn serve(gateway: &Gateway, call: &Call, file: PlayerFile, Toke
 async fn authorized(gateway: &Gateway, call: &Call, viewer: &Viewer) -> Result<Target, Exception> {
     let stream = || {
         let catalog = gateway.catalog();
-        viewer.check_key(&catalog, gateway.access().auth())?;
+        viewer.check_key(&catalog, gateway.access().auth(), gateway.now())?;
         catalog.stream_by_id(viewer.stream).cloned().ok_or_else(deleted)
     };
     if stream().is_err() {

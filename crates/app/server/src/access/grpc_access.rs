@@ -13,6 +13,7 @@
 //! [`Access::authorize`] decides what a key allows, as for all fronts. [`granted`] confines what a front does for a
 //! request, and [`open_call`] ends a call whose caller has lost the right to it.
 
+mod audit_note;
 mod authorize;
 mod by_address;
 mod granted;
@@ -54,6 +55,7 @@ use tonic::{Code, Status};
 use tracing::Instrument;
 
 use crate::ports::connection_memory::grpc_answers;
+use audit_note::AuditNote;
 pub(crate) use by_address::CallerAddress;
 use by_address::{AddressDecision, AddressRule};
 
@@ -149,10 +151,15 @@ impl GrpcAccess {
         let caller = match is_of_front {
             true => Origin::read(&MetadataMap::from_headers(request.headers().clone())).caller,
             false if is_change => caller_name(signer.as_deref(), peer),
+            false if action == "DescribeCaller" => {
+                let signer = self.signer(&method, request.headers()).ok().filter(|signer| !is_derived(signer));
+                caller_name(signer.as_deref(), None)
+            }
             false => None,
         };
         let origin = Origin { request_id: Some(id), caller };
         let named = named_key(request.headers());
+        let note = AuditNote::attach(&mut request);
         match self.check_caller(request).await {
             Ok(Authorized { request, key, stream, end }) => {
                 let tenant = self.assign_tenant(&request, key.as_deref());
@@ -164,7 +171,9 @@ impl GrpcAccess {
                 if is_change && !is_of_front {
                     let failure = failure_of(&response);
                     let call = AuditedCall { key: key.as_deref(), peer, action, stream: stream.as_deref() };
-                    self.access.audit(&call, failure.as_ref().map_or(Ok(()), |status| Err(status.message())));
+                    let outcome = failure.as_ref().map_or(Ok(()), |status| Err(status.message()));
+                    let changed_key = audit_note::changed_key(&response);
+                    self.access.audit_about(&call, changed_key.as_deref().or(note.about()), outcome);
                 }
                 response
             }
@@ -172,7 +181,8 @@ impl GrpcAccess {
                 let is_failed_change = is_change && refusal.reason == Reason::JobNotFound;
                 if is_failed_change || matches!(refusal.reason, Reason::Unauthenticated | Reason::PermissionDenied) {
                     let key = named.as_deref().filter(|_| refusal.reason != Reason::Unauthenticated);
-                    self.access.audit(&AuditedCall { key, peer, action, stream: None }, Err(&refusal.message));
+                    let call = AuditedCall { key, peer, action, stream: note.stream() };
+                    self.access.audit_about(&call, note.about(), Err(&refusal.message));
                 }
                 if refusal.reason == Reason::Unauthenticated
                     && let Some(named) = named
@@ -205,6 +215,9 @@ impl GrpcAccess {
     async fn check_caller(&self, request: Request) -> Result<Authorized, WireError> {
         let connection = request.extensions().get::<CallerAddress>();
         let key = self.identify(request.uri().path(), request.headers(), connection).await?;
+        if let Some(signer) = &key {
+            self.access.note_use(signer);
+        }
         if key.is_none() && is_from_page(request.headers()) {
             return Err(WireError::new(Reason::PermissionDenied, "the gRPC API does not accept calls from web pages"));
         }
@@ -336,7 +349,11 @@ async fn changed_stream(
         return Ok((request, None));
     }
     let (message, request) = message::peek_if_readable(request).await?;
-    let required = message.ok().and_then(|message| methods::required_permission(&method, &message).ok().flatten());
+    let required = message.ok().and_then(|message| {
+        let required = methods::required_permission(&method, &message).ok()??;
+        AuditNote::fill(&request, &message, &required);
+        Some(required)
+    });
     let of_job = |(kind, name): (_, String)| jobs::stream_of(&image.borrow(), (kind, &name));
     Ok((request, required.and_then(|required| required.stream.or_else(|| required.job.and_then(of_job)))))
 }

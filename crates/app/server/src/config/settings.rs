@@ -169,8 +169,8 @@ settings! {
     /// key. Use the same value on all nodes. As a safeguard, a node that is set to `off` still requires access keys if
     /// at least as many nodes are set to `required` as to `off`.
     auth: Auth = Auth::Off;
-    /// An AWS credentials file that contains an access key. At startup, the node adds this access key to the cluster,
-    /// with full permissions.
+    /// An AWS credentials file that contains an access key. The node adds this access key to the cluster, with full
+    /// permissions. When the file has changed on all nodes, the previous secret is retired.
     access_key_file: Option<PathBuf> as "FILE" = None;
     /// The OpenID Connect issuers whose tokens clients can exchange for sessions of roles. Each entry is the URL in the
     /// tokens' `iss` claim. The node finds the issuer's signing keys through discovery, unless you write `URL=KEYS`,

@@ -76,6 +76,7 @@ async fn join(
     // A caller that may not read the stream does not learn which groups it has.
     let known = context.parts.node.catalog.borrow().stream(&stream).map(|known| known.id);
     known.map_or(Ok(()), |known| permit.check(known, RecordUse::Read))?;
+    permit.check_group(&join.group)?;
     let image = context.find_soon(&stream, &of_application(join.group.clone())?).await?;
     permit.check(image.stream.id, RecordUse::Read)?;
     check_protocol(&image)?;
@@ -260,6 +261,7 @@ impl MemberSession {
                 },
                 () = tokio::time::sleep_until(self.report_at), if self.advising.is_empty() && !self.is_ending => {
                     self.permit.check(self.image.stream.id, RecordUse::Read)?;
+                    self.permit.check_group(&self.join.group)?;
                     self.start_report(MemberState::Working);
                 }
                 _ = heartbeats.tick(), if self.join.heartbeats => outbox.send_heartbeat(),

@@ -77,7 +77,7 @@ impl ClusterApi {
         Ok(v1::DescribeCallerResponse { key, nodes_with_old_key_file })
     }
 
-    fn describe_key(&self, id: &str) -> Result<v1::AccessKey, WireError> {
+    pub(super) fn describe_key(&self, id: &str) -> Result<v1::AccessKey, WireError> {
         let catalog = self.node().image.borrow().catalog.clone();
         let unknown = || refusals::wire_error(&Refusal::AccessKeyUnknown { id: id.to_owned() });
         Ok(access_keys::to_key(catalog.access_key(id).ok_or_else(unknown)?, &catalog))
@@ -103,4 +103,13 @@ impl ClusterApi {
             keys: catalog.access_keys().map(|key| access_keys::to_key(key, &catalog)).collect(),
         })
     }
+}
+
+/// A response that tells the node's audit log which key the call has changed.
+pub(super) fn about_key<T>(key: Option<v1::AccessKey>, answer: T) -> tonic::Response<T> {
+    let mut response = tonic::Response::new(answer);
+    if let Some(key) = key {
+        response.extensions_mut().insert(key);
+    }
+    response
 }

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
+use super::account::about_key;
 use super::forward::{Forwarder, Mutator, execute, must_be_member};
 use super::routing::Watchers;
 use super::{present, recover, refusals, routing, wait};
@@ -205,7 +206,8 @@ impl ClusterService for ClusterApi {
         &self,
         request: Request<CreateAccessKeyRequest>,
     ) -> Result<Response<CreateAccessKeyResponse>, Status> {
-        Ok(Response::new(self.with_timeout_of(&request).create_key(request.into_inner()).await?))
+        let answer = self.with_timeout_of(&request).create_key(request.into_inner()).await?;
+        Ok(about_key(answer.key.clone(), answer))
     }
 
     async fn list_access_keys(
@@ -219,7 +221,8 @@ impl ClusterService for ClusterApi {
         &self,
         request: Request<UpdateAccessKeyRequest>,
     ) -> Result<Response<UpdateAccessKeyResponse>, Status> {
-        Ok(Response::new(self.with_timeout_of(&request).update_key(request.into_inner()).await?))
+        let answer = self.with_timeout_of(&request).update_key(request.into_inner()).await?;
+        Ok(about_key(answer.key.clone(), answer))
     }
 
     async fn describe_caller(
@@ -235,9 +238,10 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<DeleteAccessKeyResponse>, Status> {
         let this = self.with_timeout_of(&request);
         let id = request.into_inner().id;
+        let key = this.describe_key(&id).ok();
         let operation = CatalogOperation::DeleteAccessKey { id: id.clone() };
         this.mutator.mutate(operation, this.mutator.deadline()).await?;
-        Ok(Response::new(DeleteAccessKeyResponse { jobs: this.jobs_of_key(&id) }))
+        Ok(about_key(key, DeleteAccessKeyResponse { jobs: this.jobs_of_key(&id) }))
     }
 
     async fn replace_secret(

@@ -14,7 +14,7 @@ use crate::conversions::present;
 pub(crate) struct Found {
     pub(crate) stream: Arc<Stream>,
     pub(crate) definition: QueueDefinition,
-    pub(super) name: String,
+    pub(crate) name: String,
     pub(super) created_at: UnixMillis,
     pub(super) start: GroupStart,
     /// The arrival time of its first records; `None` for the oldest.

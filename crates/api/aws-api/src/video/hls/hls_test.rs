@@ -137,10 +137,17 @@ fn a_session_ends_with_its_key_even_if_another_gets_the_same_id() {
     let viewer = |key| Viewer::new(&catalog, StreamId(7), key, UnixMillis(1));
     let mut later = json!(catalog);
     later["access_keys"]["someone"]["created_at"] = 2.into();
-    let plays = |catalog: &Catalog| viewer(Some("someone")).check_key(catalog, Auth::Required).is_ok();
+    let plays = |catalog: &Catalog| viewer(Some("someone")).check_key(catalog, Auth::Required, UnixMillis(5)).is_ok();
     assert!(plays(&catalog) && !plays(&Catalog::new()) && !plays(&serde_json::from_value(later).unwrap()));
+    for (field, value, goes_on) in
+        [("expires_at", json!(6), true), ("expires_at", json!(5), false), ("secret", json!("new"), false)]
+    {
+        let mut changed = json!(catalog);
+        changed["access_keys"]["someone"][field] = value;
+        assert_eq!(plays(&serde_json::from_value(changed).unwrap()), goes_on, "{field}");
+    }
     assert_eq!(
-        [Auth::Optional, Auth::Required].map(|auth| viewer(None).check_key(&catalog, auth).is_ok()),
+        [Auth::Optional, Auth::Required].map(|auth| viewer(None).check_key(&catalog, auth, UnixMillis(5)).is_ok()),
         [true, false]
     );
 }

@@ -4,11 +4,11 @@
 //! Nodes of two versions read each other's tokens, so a new field needs a default. No error repeats a token.
 
 use serde::{Deserialize, Serialize};
-use thalweg_access::Auth;
+use thalweg_access::{Auth, expired, key_of_signer};
 use thalweg_aws_protocol::ErrorKind;
 use thalweg_aws_protocol::token::TokenKey;
 use thalweg_catalog::Catalog;
-use thalweg_proto::credentials::is_derived;
+use thalweg_proto::credentials::{is_derived, secret_fingerprint};
 use thalweg_types::{SequenceNumber, StreamId, UnixMillis};
 
 use crate::video::Exception;
@@ -27,6 +27,9 @@ pub(super) struct Viewer {
     /// Its id, and when it was created, because another key may get the same id.
     key: Option<(String, Option<UnixMillis>)>,
     expires: UnixMillis,
+    /// Identifies the key's secret, so that replacing a leaked secret also ends the URLs that were made with it.
+    #[serde(default, rename = "f", skip_serializing_if = "Option::is_none")]
+    fingerprint: Option<String>,
 }
 
 /// What a token opens.
@@ -72,12 +75,17 @@ impl Token {
 }
 
 fn created(catalog: &Catalog, key: &str) -> Option<UnixMillis> {
-    catalog.access_key(key).map(|key| key.created_at)
+    catalog.access_key(key_of_signer(key)).map(|key| key.created_at)
+}
+
+fn fingerprint(catalog: &Catalog, key: &str) -> Option<String> {
+    catalog.access_key(key_of_signer(key)).map(|key| secret_fingerprint(&key.id, key.secret.reveal()))
 }
 
 impl Viewer {
     pub(super) fn new(catalog: &Catalog, stream: StreamId, key: Option<&str>, expires: UnixMillis) -> Viewer {
-        Viewer { stream, key: key.map(|id| (id.to_owned(), created(catalog, id))), expires }
+        let fingerprint = key.and_then(|id| fingerprint(catalog, id));
+        Viewer { stream, key: key.map(|id| (id.to_owned(), created(catalog, id))), expires, fingerprint }
     }
 
     /// The relative URL of a file.
@@ -88,12 +96,21 @@ impl Viewer {
     }
 
     /// Refuses a session that its caller could not ask for any more.
-    pub(super) fn check_key(&self, catalog: &Catalog, auth: Auth) -> Result<(), Exception> {
+    pub(super) fn check_key(&self, catalog: &Catalog, auth: Auth, now: UnixMillis) -> Result<(), Exception> {
         match &self.key {
             None if auth == Auth::Required => Err(refused("was created without an access key")),
             None => Ok(()),
-            Some((id, then)) if is_derived(id) || (then.is_some() && *then == created(catalog, id)) => Ok(()),
-            Some(_) => Err(refused("was created with an access key that has been deleted")),
+            Some((id, _)) if is_derived(id) => Ok(()),
+            Some((id, then)) if then.is_none() || *then != created(catalog, id) => {
+                Err(refused("was created with an access key that has been deleted"))
+            }
+            Some((id, _)) if expired(catalog, id, now).is_some() => {
+                Err(refused("was created with credentials that have expired"))
+            }
+            Some((id, _)) if self.fingerprint.is_some() && self.fingerprint != fingerprint(catalog, id) => {
+                Err(refused("was created with a secret that has been replaced"))
+            }
+            Some(_) => Ok(()),
         }
     }
 }

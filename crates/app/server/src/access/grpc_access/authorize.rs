@@ -4,11 +4,12 @@ use axum::extract::Request;
 use thalweg_access::{Access, Caller, NotAuthorized, Peer};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::credentials::NODE_KEY;
-use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::errors::{META_FOR_WRITERS, Reason, WireError};
 use thalweg_proto::grant::Grant;
 use thalweg_proto::permit::CallerPermit;
 use thalweg_types::StreamName;
 
+use super::audit_note::AuditNote;
 use super::granted::GrantPermit;
 use super::open_call::CallEnd;
 use super::records::RecordPermit;
@@ -24,7 +25,11 @@ impl GrpcAccess {
         // It begins before the check, so that it misses no change of the catalog.
         let end = self.end_of(request.uri().path(), &caller, &required);
         let stream = found.as_ref().ok().and_then(|name| valid(name.as_deref()));
-        check(&self.access, &caller, &required, stream.as_ref()).map_err(refused)?;
+        check(&self.access, &caller, &required, stream.as_ref()).map_err(|why| refusal_of(&required, why))?;
+        if let Some((id, patch)) = required.key_patch.as_deref() {
+            let denied = |why: String| WireError::new(Reason::PermissionDenied, why);
+            self.access.authorize_key_patch(&caller, id, patch).map_err(denied)?;
+        }
         // A service asks the permit about further streams, such as that for the dead letters of a trigger.
         let permit = RecordPermit::new(caller, self.access.clone(), self.image.clone()).doing(&required.actions);
         request.extensions_mut().insert(CallerPermit::new(permit));
@@ -66,6 +71,15 @@ impl GrpcAccess {
     }
 }
 
+/// The readers and the producers of a client share one watch of a stream's routing, so its refusal has a text for each.
+fn refusal_of(required: &RequiredPermission, why: NotAuthorized) -> WireError {
+    if required.actions != [methods::ROUTING] {
+        return refused(why);
+    }
+    let for_writers = NotAuthorized { action: "PutRecords".to_owned(), ..why.clone() };
+    refused(why).with(META_FOR_WRITERS, for_writers.to_string())
+}
+
 /// A stream without a valid name does not exist, and the service says what is wrong with the name.
 fn valid(name: Option<&str>) -> Option<StreamName> {
     stream_name(name?).ok()
@@ -82,7 +96,9 @@ async fn required_by(request: Request) -> Result<(RequiredPermission, Request), 
         false => message::peek(request).await?,
     };
     let unknown = || WireError::new(Reason::InvalidArgument, format!("there is no method {method}"));
-    Ok((methods::required_permission(&method, &message)?.ok_or_else(unknown)?, request))
+    let required = methods::required_permission(&method, &message)?.ok_or_else(unknown)?;
+    AuditNote::fill(&request, &message, &required);
+    Ok((required, request))
 }
 
 fn check(
@@ -96,5 +112,6 @@ fn check(
     // A caller that has named only a job does not learn which stream of another team it reads.
     let is_known = |stream: &StreamName| required.job.is_none() || access.lists_stream(caller, "ListStreams", stream);
     authorized.map_err(|refusal| NotAuthorized { stream: refusal.stream.filter(is_known), ..refusal })?;
+    required.group.iter().try_for_each(|group| access.authorize_group(caller, group))?;
     required.named.iter().try_for_each(|used| access.authorize_named(caller, used))
 }

@@ -3,6 +3,8 @@
 //!
 //! Holds: a method that is not in the table is refused. A test compares the table with the descriptors of the services.
 
+mod by_message;
+
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
@@ -11,6 +13,10 @@ use thalweg_proto::decode;
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::*;
 
+use self::by_message::{
+    account_change, consumer_change, creation, history, key_change, loss_preview, or_describe, place_change,
+    refused_records, retention_change, settings_change, sizes, tag_change,
+};
 use super::required::RequiredPermission;
 
 /// What a method does.
@@ -61,6 +67,16 @@ macro_rules! of_stream {
     ($request:ty, $name:ident, $actions:expr) => {
         Rule::Message(|message| {
             Ok(RequiredPermission::of_stream(vec![$actions as OneOf], decode::<$request>(message)?.$name))
+        })
+    };
+}
+
+/// A rule for requests that name a stream, and a consumer group or a new queue in this field.
+macro_rules! of_group {
+    ($request:ty, $name:ident, $action:expr) => {
+        Rule::Message(|message| {
+            let request = decode::<$request>(message)?;
+            Ok(RequiredPermission::of_group(&[$action], request.stream_name, request.$name))
         })
     };
 }
@@ -117,10 +133,10 @@ const ADMINISTRATION: OneOf = &[ADMINISTER];
 const ADMINISTERS: Rule = Rule::Message(|_| Ok(RequiredPermission::of_cluster(ADMINISTRATION)));
 const LISTS_STREAMS: Rule = Rule::Message(|_| Ok(RequiredPermission::of_cluster(&["ListStreams"])));
 /// A client needs the routing of a stream for whatever it may do with its records.
-const ROUTING: OneOf = &[
+pub(super) const ROUTING: OneOf = &[
+    "GetRecords",
     "PutRecord",
     "PutRecords",
-    "GetRecords",
     "GetShardIterator",
     "SubscribeToShard",
     "ListShards",
@@ -214,7 +230,7 @@ const METHODS: &[Method] = &[
     change("thalweg.v1.ClusterService/TransferLeader", ADMINISTERS),
     change("thalweg.v1.ClusterService/CreateAccessKey", ADMINISTERS),
     question("thalweg.v1.ClusterService/ListAccessKeys", ADMINISTERS),
-    change("thalweg.v1.ClusterService/UpdateAccessKey", ADMINISTERS),
+    change("thalweg.v1.ClusterService/UpdateAccessKey", Rule::Message(key_change)),
     question("thalweg.v1.ClusterService/DescribeCaller", Rule::Message(|_| Ok(RequiredPermission::default()))),
     change("thalweg.v1.ClusterService/DeleteAccessKey", ADMINISTERS),
     change("thalweg.v1.ClusterService/ConfirmMove", ADMINISTERS),
@@ -278,7 +294,7 @@ const METHODS: &[Method] = &[
     records("thalweg.v1.PlainRecordService/Follow", Rule::Permit),
     question("thalweg.v1.PlainRecordService/SeekPartition", Rule::Permit),
     // Kinesis has no operations for consumer groups.
-    change("thalweg.v1.GroupService/CreateGroup", of_stream!(CreateGroupRequest, stream_name, &["CreateGroup"])),
+    change("thalweg.v1.GroupService/CreateGroup", of_group!(CreateGroupRequest, group, "CreateGroup")),
     question(
         "thalweg.v1.GroupService/DescribeGroup",
         of_stream!(DescribeGroupRequest, stream_name, &["DescribeGroup"]),
@@ -289,8 +305,8 @@ const METHODS: &[Method] = &[
         of_stream!(ListKclApplicationsRequest, stream_name, &["ListGroups"]),
     ),
     records("thalweg.v1.KclService/ShareKclReports", Rule::Administrators),
-    change("thalweg.v1.GroupService/SeekGroup", of_stream!(SeekGroupRequest, stream_name, &["SeekGroup"])),
-    change("thalweg.v1.GroupService/DeleteGroup", of_stream!(DeleteGroupRequest, stream_name, &["DeleteGroup"])),
+    change("thalweg.v1.GroupService/SeekGroup", of_group!(SeekGroupRequest, group, "SeekGroup")),
+    change("thalweg.v1.GroupService/DeleteGroup", of_group!(DeleteGroupRequest, group, "DeleteGroup")),
     change(
         "thalweg.v1.DeliveryService/CreateDelivery",
         Rule::Message(|message| {
@@ -363,7 +379,7 @@ const METHODS: &[Method] = &[
     change("thalweg.v1.TriggerService/CallTrigger", of_trigger!(CallTriggerRequest, "UpdateTrigger")),
     change("thalweg.v1.TriggerService/DeleteTrigger", of_trigger!(DeleteTriggerRequest, "DeleteTrigger")),
     // The service asks the permit whether the caller may read the stream.
-    change("thalweg.v1.QueueService/CreateQueue", of_stream!(CreateQueueRequest, stream_name, &["CreateQueue"])),
+    change("thalweg.v1.QueueService/CreateQueue", of_group!(CreateQueueRequest, queue, "CreateQueue")),
     change("thalweg.v1.QueueService/UpdateQueue", of_queue!(UpdateQueueRequest, "UpdateQueue")),
     question("thalweg.v1.QueueService/DescribeQueue", of_queue!(DescribeQueueRequest, "DescribeQueue")),
     question("thalweg.v1.QueueService/ListQueues", of_list!(ListQueuesRequest, "ListQueues")),
@@ -461,137 +477,6 @@ pub(super) fn required_permission(path: &str, message: &[u8]) -> Result<Option<R
         Some(Rule::Action(action)) => Ok(Some(RequiredPermission::of_cluster(action))),
         Some(Rule::Message(decide)) => decide(message).map(Some),
     }
-}
-
-fn creation(message: &[u8]) -> Result<RequiredPermission, WireError> {
-    let request: CreateStreamRequest = decode(message)?;
-    let has_policy = request.settings.is_some_and(|settings| !settings.policy.is_empty());
-    let create: OneOf = &["CreateStream"];
-    let actions = [create].into_iter().chain(has_policy.then_some(PUT_POLICY)).collect();
-    Ok(RequiredPermission::of_stream(actions, request.name))
-}
-
-fn place_change(message: &[u8]) -> Result<RequiredPermission, WireError> {
-    let place = decode::<PutPlaceRequest>(message)?.place.unwrap_or_default();
-    Ok(RequiredPermission::of_named(ADMINISTRATION, &place.name))
-}
-
-fn sizes(message: &[u8]) -> Result<RequiredPermission, WireError> {
-    Ok(match decode::<DescribeSizesRequest>(message)?.stream_name {
-        name if name.is_empty() => RequiredPermission::of_cluster(&["ListStreams"]),
-        name => RequiredPermission::of_stream(vec![DESCRIBE], name),
-    })
-}
-
-fn history(message: &[u8]) -> Result<RequiredPermission, WireError> {
-    let request: GetHistoryRequest = decode(message)?;
-    Ok(match (request.node_id, request.reader_kind()) {
-        (1.., _) | (_, ReaderKind::Schedule) => RequiredPermission::of_cluster(ADMINISTRATION),
-        (_, ReaderKind::Unspecified) => RequiredPermission::of_stream(vec![&["ListShards"]], request.stream_name),
-        (_, kind) => RequiredPermission::of_stream(vec![thalweg_health::actions_to_see(kind)], request.stream_name),
-    })
-}
-
-fn refused_records(message: &[u8]) -> Result<RequiredPermission, WireError> {
-    let actions = [&[&["DescribeDelivery"] as OneOf], READ_RECORDS].concat();
-    Ok(RequiredPermission::of_delivery(actions, decode::<ListRefusedRecordsRequest>(message)?.name))
-}
-
-fn loss_preview(message: &[u8]) -> Result<RequiredPermission, WireError> {
-    use preview_loss_request::Subject;
-    Ok(match decode::<PreviewLossRequest>(message)?.subject.unwrap_or(Subject::StreamName(String::new())) {
-        Subject::StreamName(name) => RequiredPermission::of_stream(vec![&["DeleteStream", "TrimStream"]], name),
-        Subject::Delivery(name) => RequiredPermission::of_delivery(vec![&["DeleteDelivery"]], name),
-        Subject::Trigger(name) => RequiredPermission::of_trigger(&["DeleteTrigger"], name),
-        Subject::Queue(name) => RequiredPermission::of_queue(&["DeleteQueue"], name),
-    })
-}
-
-fn consumer_change(message: &[u8]) -> Result<RequiredPermission, WireError> {
-    let request: UpdateConsumerRequest = decode(message)?;
-    let mut actions = tag_change(!request.set_tags.is_empty(), !request.remove_tags.is_empty());
-    actions.extend(policy_change(request.policy.as_deref()));
-    let actions = or_describe(actions, &["DescribeStreamConsumer"]);
-    Ok(RequiredPermission::of_consumer(actions, request.stream_name, request.consumer_name))
-}
-
-fn account_change(message: &[u8]) -> Result<RequiredPermission, WireError> {
-    let UpdateAccountRequest { commitment, on_demand_streams_max, shards_max } = decode(message)?;
-    let has_limits = on_demand_streams_max.is_some() || shards_max.is_some();
-    let is_of_kinesis = commitment.is_some() && !has_limits;
-    let required =
-        RequiredPermission::of_cluster(if is_of_kinesis { &["UpdateAccountSettings"] } else { ADMINISTRATION });
-    Ok(RequiredPermission { is_barrier: commitment.is_none() && !has_limits, ..required })
-}
-
-fn retention_change(change: RetentionChange) -> Vec<OneOf> {
-    const INCREASE: OneOf = &["IncreaseStreamRetentionPeriod"];
-    const DECREASE: OneOf = &["DecreaseStreamRetentionPeriod"];
-    match change {
-        RetentionChange::Increase => vec![INCREASE],
-        RetentionChange::Decrease => vec![DECREASE],
-        RetentionChange::Unspecified => vec![INCREASE, DECREASE],
-    }
-}
-
-fn settings_change(patch: &StreamPatch) -> Vec<OneOf> {
-    // This names every field, so that a new setting cannot be changed without an action of its own.
-    let StreamPatch {
-        mode: _,
-        encryption_key,
-        enable_metrics,
-        disable_metrics,
-        warm_mibps,
-        distribution: _,
-        policy,
-        limits,
-        record_bytes_max,
-        replication,
-        size_limit,
-        video,
-        keep_local_seconds,
-        remove_kafka,
-        set_kafka,
-    } = patch;
-    let changes: [(bool, OneOf); 13] = [
-        (!remove_kafka.is_empty() || set_kafka.is_some(), &["UpdateStream"]),
-        (video.as_ref().is_some_and(|to| to.device_name.is_some() || to.media_type.is_some()), &["UpdateStream"]),
-        (patch.mode() != StreamMode::Unspecified, &["UpdateStreamMode"]),
-        (encryption_key.as_ref().is_some_and(|key| !key.is_empty()), &["StartStreamEncryption"]),
-        (encryption_key.as_ref().is_some_and(String::is_empty), &["StopStreamEncryption"]),
-        (!enable_metrics.is_empty(), &["EnableEnhancedMonitoring"]),
-        (!disable_metrics.is_empty(), &["DisableEnhancedMonitoring"]),
-        (warm_mibps.is_some(), &["UpdateStreamWarmThroughput"]),
-        (patch.distribution() != Distribution::Unspecified, &["UpdateStreamRecordDistributionStrategy"]),
-        // Kinesis has no operations for these.
-        (limits.is_some() || size_limit.is_some() || keep_local_seconds.is_some(), &["UpdateStreamLimits"]),
-        (size_limit.is_some_and(|limit| limit.when_full() == WhenFull::DropOldest), &["TrimStream"]),
-        (replication.is_some(), ADMINISTRATION),
-        (record_bytes_max.is_some(), &["UpdateMaxRecordSize"]),
-    ];
-    let changed = changes.into_iter().filter(|(changes, _)| *changes).map(|(_, action)| action);
-    // The cleanup policy decides whether records expire, and a deferred retention decides when.
-    let is_of_retention = |name: &str| name == thalweg_catalog::CLEANUP_POLICY || name == thalweg_catalog::RETENTION_MS;
-    let kafka_names = set_kafka.iter().flat_map(|set| set.values.keys()).chain(remove_kafka);
-    let changes_retention = kafka_names.into_iter().any(|name| is_of_retention(name))
-        || video.as_ref().is_some_and(|video| video.retention_hours.is_some());
-    let retention = if changes_retention { retention_change(RetentionChange::Unspecified) } else { Vec::new() };
-    or_describe(changed.chain(retention).chain(policy_change(policy.as_deref())).collect(), DESCRIBE)
-}
-
-fn policy_change(policy: Option<&str>) -> Option<OneOf> {
-    policy.map(|policy| if policy.is_empty() { DELETE_POLICY } else { PUT_POLICY })
-}
-
-fn tag_change(sets: bool, removes: bool) -> Vec<OneOf> {
-    let set = sets.then_some(&["AddTagsToStream", "TagResource"] as OneOf);
-    let remove = removes.then_some(&["RemoveTagsFromStream", "UntagResource"] as OneOf);
-    set.into_iter().chain(remove).collect()
-}
-
-/// The answer to a change of nothing describes the resource.
-fn or_describe(actions: Vec<OneOf>, describe: OneOf) -> Vec<OneOf> {
-    if actions.is_empty() { vec![describe] } else { actions }
 }
 
 #[cfg(test)]

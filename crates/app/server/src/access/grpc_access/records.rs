@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use thalweg_access::{Access, AuditedCall, Caller, NamedUse, OneOf, READ_RECORDS};
+use thalweg_access::{Access, AuditedCall, Caller, NamedUse, OneOf, READ_RECORDS, Validity};
 use thalweg_controller::ClusterImage;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{Permit, RecordUse, Shown};
@@ -13,6 +13,7 @@ use tokio::sync::watch;
 /// Decides by the access key of one call.
 pub(super) struct RecordPermit {
     caller: Caller,
+    validity: Validity,
     /// The action of the call, which lists and functions are judged by.
     action: &'static str,
     access: Arc<Access>,
@@ -21,7 +22,7 @@ pub(super) struct RecordPermit {
 
 impl RecordPermit {
     pub(super) fn new(caller: Caller, access: Arc<Access>, image: watch::Receiver<Arc<ClusterImage>>) -> RecordPermit {
-        RecordPermit { caller, action: "", access, image }
+        RecordPermit { validity: access.validity(&caller), caller, action: "", access, image }
     }
 
     /// The permit of a call that needs these actions.
@@ -36,9 +37,8 @@ const SUBSCRIBE: &[OneOf] = &[&["SubscribeToShard"]];
 impl Permit for RecordPermit {
     fn check(&self, stream: StreamId, record_use: RecordUse<'_>) -> Result<(), WireError> {
         let catalog = self.image.borrow().catalog.clone();
-        if catalog.access_key(&self.caller.key).is_none() {
-            let text = format!("the access key `{}` was deleted", self.caller.key);
-            return Err(WireError::new(Reason::Unauthenticated, text));
+        if let Err(revoked) = self.access.check_validity(&self.validity) {
+            return Err(WireError::new(super::open_call::reason_of(&revoked), revoked.to_string()));
         }
         let Some(stream) = catalog.stream_by_id(stream) else {
             return Err(WireError::new(
@@ -53,7 +53,7 @@ impl Permit for RecordPermit {
         };
         let resources = self.access.resources(Some(&stream.name), consumer);
         self.access.authorize(&self.caller, actions, &resources).map_err(|refusal| {
-            let (key, name) = (Some(&*self.caller.key), stream.name.to_string());
+            let (key, name) = (Some(self.caller.signer()), stream.name.to_string());
             let call = AuditedCall { key, peer: self.caller.peer, action: actions[0][0], stream: Some(&name) };
             self.access.audit(&call, Err(&refusal.to_string()));
             super::refused(refusal)
@@ -62,15 +62,28 @@ impl Permit for RecordPermit {
 
     fn check_function(&self, name: &str) -> Result<(), WireError> {
         self.access.authorize_named(&self.caller, &NamedUse::new(self.action, name)).map_err(|refusal| {
-            let call =
-                AuditedCall { key: Some(&self.caller.key), peer: self.caller.peer, action: self.action, stream: None };
+            let call = AuditedCall {
+                key: Some(self.caller.signer()),
+                peer: self.caller.peer,
+                action: self.action,
+                stream: None,
+            };
             self.access.audit(&call, Err(&refusal.to_string()));
             super::refused(refusal)
         })
     }
 
+    fn check_group(&self, name: &str) -> Result<(), WireError> {
+        self.access.authorize_group(&self.caller, name).map_err(|refusal| {
+            let call =
+                AuditedCall { key: Some(self.caller.signer()), peer: self.caller.peer, action: "Work", stream: None };
+            self.access.audit_about(&call, Some(&format!("group {name}")), Err(&refusal.to_string()));
+            super::refused(refusal)
+        })
+    }
+
     fn covers(&self, shown: Shown<'_>) -> bool {
-        let RecordPermit { caller, action, access, image } = self;
+        let RecordPermit { caller, action, access, image, .. } = self;
         match shown {
             Shown::Stream(id) => self.covers(Shown::Action(action, Some(id))),
             Shown::Action(action, None) => access.authorize(caller, &[&[action]], &Default::default()).is_ok(),

@@ -1,7 +1,7 @@
 //! The permission that a gRPC call needs: actions, and the resources that its message names.
 
 use thalweg_access::{INVOKE_FUNCTION, NamedUse, OneOf};
-use thalweg_catalog::JobKind;
+use thalweg_catalog::{JobKind, KeyPatch};
 use thalweg_proto::v1::DeliverySettings;
 
 /// The permission that a call needs.
@@ -15,6 +15,10 @@ pub(super) struct RequiredPermission {
     pub(super) consumer: Option<String>,
     /// The job that the call is about, which stands for its stream.
     pub(super) job: Option<(JobKind, String)>,
+    /// The consumer group or the queue that the call uses or changes.
+    pub(super) group: Option<String>,
+    /// The access key that the call changes, and the changes.
+    pub(super) key_patch: Option<Box<(String, KeyPatch)>>,
     /// The functions and places that the call names.
     pub(super) named: Vec<NamedUse>,
     /// Whether the call only waits until the catalog of its node is up to date. A front may do so for any request.
@@ -30,6 +34,10 @@ impl RequiredPermission {
         RequiredPermission { actions, stream: Some(stream), consumer: Some(consumer), ..Default::default() }
     }
 
+    pub(super) fn of_group(action: OneOf, stream: String, group: String) -> RequiredPermission {
+        RequiredPermission { group: Some(group), ..RequiredPermission::of_stream(vec![action], stream) }
+    }
+
     pub(super) fn of_delivery(actions: Vec<OneOf>, delivery: String) -> RequiredPermission {
         RequiredPermission { actions, job: Some((JobKind::Deliver, delivery)), ..RequiredPermission::default() }
     }
@@ -39,7 +47,8 @@ impl RequiredPermission {
     }
 
     pub(super) fn of_queue(action: OneOf, queue: String) -> RequiredPermission {
-        RequiredPermission { job: Some((JobKind::Queue, queue)), ..RequiredPermission::of_cluster(action) }
+        let group = (!action.contains(&"DescribeQueue")).then(|| queue.clone());
+        RequiredPermission { job: Some((JobKind::Queue, queue)), group, ..RequiredPermission::of_cluster(action) }
     }
 
     /// With the action for settings that name a function. An address is no name.
