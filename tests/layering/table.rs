@@ -41,7 +41,11 @@ pub(crate) const TABLE: &[Row] = &[
     Row { name: "node-handles", floor: 2, uses: &["types", "catalog", "proto", "client"] },
     Row { name: "schedules", floor: 2, uses: &["types", "client"] },
     Row { name: "video", floor: 2, uses: &["types", "memory", "media", "client"] },
-    Row { name: "definitions", floor: 3, uses: &["types", "input", "formats", "sql-filter", "client", "schedules"] },
+    Row {
+        name: "definitions",
+        floor: 3,
+        uses: &["types", "input", "aws-protocol", "formats", "sql-filter", "client", "schedules"],
+    },
     Row { name: "backup", floor: 3, uses: &["types", "memory", "catalog", "proto", "egress", "client"] },
     Row { name: "ownership", floor: 3, uses: &["types", "catalog", "proto", "node-handles", "backup"] },
     Row {

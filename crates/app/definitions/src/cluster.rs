@@ -5,9 +5,10 @@
 use futures::future::{BoxFuture, join_all};
 use thalweg_client::standby::StandbyState;
 use thalweg_client::tables::TableError;
-use thalweg_client::{CallError, Client, Reason, UnixMillis};
+use thalweg_client::{CallError, Client, Reason, StreamDescription, UnixMillis};
 use thalweg_schedules::ScheduleError;
 
+use crate::kinds::Listed;
 use crate::values::normal;
 use crate::{Action, Kind, Plan, Present, Step};
 
@@ -68,12 +69,19 @@ impl Present {
             Err(error) if error.reason() == Some(Reason::PermissionDenied) => false,
             standby => standby?.is_some_and(|standby| standby.state() != StandbyState::Open),
         };
-        let mut present = Present { is_standby, ..Present::default() };
+        let caller = client.cluster().describe_caller().await?;
+        let mut present = Present {
+            is_standby,
+            is_caller_unknown: caller.is_none(),
+            caller: caller.and_then(|caller| caller.key),
+            ..Present::default()
+        };
         for kind in Kind::ALL {
             if present.loads(kind) {
                 continue;
             }
-            match kind.list(client, &streams).await {
+            let listed = present.list(kind, client, &streams).await;
+            match listed {
                 Err(ApplyError::Call(error)) if error.reason() == Some(Reason::PermissionDenied) => {
                     present.hidden.push(kind)
                 }
@@ -82,7 +90,27 @@ impl Present {
                 }
             }
         }
+        if !present.hidden.contains(&Kind::AccessKey) {
+            present.keys = client.cluster().access_keys().await?.into_iter().map(|key| (key.id.clone(), key)).collect();
+        }
         Ok(present)
+    }
+
+    /// Another team may share a stream without its readers. That must not hide the readers of the caller's streams.
+    async fn list(&self, kind: Kind, client: &Client, streams: &[StreamDescription]) -> Result<Listed, ApplyError> {
+        if !matches!(kind, Kind::Consumer | Kind::Group) {
+            return kind.list(client, streams).await;
+        }
+        let (own, shared): (Vec<_>, Vec<_>) =
+            streams.iter().cloned().partition(|stream| self.has_name(&stream.name.to_string()));
+        let mut all = kind.list(client, &own).await?;
+        for stream in shared.chunks(1) {
+            match kind.list(client, stream).await {
+                Err(ApplyError::Call(error)) if error.reason() == Some(Reason::PermissionDenied) => {}
+                listed => all.extend(listed?),
+            }
+        }
+        Ok(all)
     }
 }
 
@@ -94,9 +122,9 @@ impl Plan {
         let alike = steps.chunk_by(|one, next| {
             one.kind == next.kind && (one.action == Action::Delete) == (next.action == Action::Delete)
         });
-        // Each schedule starts a query engine.
-        let batches: Vec<_> =
-            alike.flat_map(|steps| steps.chunks(if steps[0].kind == Kind::Schedule { 1 } else { CALLS_MAX })).collect();
+        // Each schedule starts a query engine, and the last key may be the one with which these calls are signed.
+        let size = |kind: Kind| if kind == Kind::Schedule || kind.is_key() { 1 } else { CALLS_MAX };
+        let batches: Vec<_> = alike.flat_map(|steps| steps.chunks(size(steps[0].kind))).collect();
         for batch in batches {
             let calls: Vec<_> = batch.iter().map(|step| step.kind.apply(cluster, step)).collect();
             let mut failure = None;

@@ -6,7 +6,7 @@ mod read;
 mod tree;
 mod write;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Kind;
 use crate::setting::Form;
@@ -17,6 +17,8 @@ pub(crate) use write::inline;
 #[derive(Clone, Default)]
 pub struct Definitions {
     pub(crate) entries: BTreeMap<(Kind, String), Entry>,
+    /// The sections that the file has, including empty ones.
+    pub(crate) sections: BTreeSet<Kind>,
 }
 
 /// One definition as it was written.

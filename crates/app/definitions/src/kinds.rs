@@ -2,6 +2,7 @@
 //!
 //! `apply` names every field of the API's settings, so that the compiler finds a new one.
 
+pub(crate) mod access_key;
 mod backup_schedule;
 mod connection;
 mod consumer;
@@ -29,6 +30,10 @@ use crate::{ApplyError, Cluster, Step};
 /// A kind of definition. One names only those of earlier kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
+    /// An access key.
+    AccessKey,
+    /// A role.
+    Role,
     /// Storage or a service, with its credentials.
     Connection,
     /// The storage for tiered records.
@@ -56,7 +61,7 @@ pub enum Kind {
 }
 
 /// Definitions by name.
-type Listed = Vec<(String, Values)>;
+pub(crate) type Listed = Vec<(String, Values)>;
 /// The error has the setting that is wrong, and why.
 type Settled = Result<(), (&'static str, String)>;
 /// Other definitions, each with the setting that leads to it.
@@ -69,6 +74,8 @@ pub(crate) struct Table {
     pub(crate) name: Parse,
     /// In the order of the file.
     pub(crate) settings: &'static [Setting],
+    /// Gets the values as they were written, while an empty value still differs from none.
+    pub(crate) as_written: fn(&mut Values) -> Settled,
     /// What the cluster describes for settings that were left out. It may depend on the others.
     pub(crate) defaults: fn(&Values) -> Values,
     /// Gets the present values and the wanted ones. Checks those together, and makes them as the cluster will describe them.
@@ -86,6 +93,7 @@ impl Table {
             section,
             name: forms::name,
             settings,
+            as_written: |_| Ok(()),
             defaults: |_| json!({}),
             settle: |_, _| Ok(()),
             implied: |_, _| Vec::new(),
@@ -111,7 +119,9 @@ fn refuse(mistakes: &[(bool, &'static str, &'static str)]) -> Settled {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 12] = [
+    pub(crate) const ALL: [Kind; 14] = [
+        Kind::AccessKey,
+        Kind::Role,
         Kind::Connection,
         Kind::Tiering,
         Kind::BackupSchedule,
@@ -131,8 +141,15 @@ impl Kind {
         self.table().section
     }
 
+    /// Whether it is an access key or a role. They share their names, and no backup contains them.
+    pub(crate) fn is_key(self) -> bool {
+        matches!(self, Kind::AccessKey | Kind::Role)
+    }
+
     pub(crate) fn table(self) -> &'static Table {
         match self {
+            Kind::AccessKey => &access_key::KEY_TABLE,
+            Kind::Role => &access_key::ROLE_TABLE,
             Kind::Connection => &connection::TABLE,
             Kind::Tiering => &tiering::TABLE,
             Kind::BackupSchedule => &backup_schedule::TABLE,
@@ -150,6 +167,7 @@ impl Kind {
 
     pub(crate) async fn list(self, client: &Client, streams: &[StreamDescription]) -> Result<Listed, ApplyError> {
         match self {
+            Kind::AccessKey | Kind::Role => access_key::list(client, self).await,
             Kind::Connection => connection::list(client).await,
             Kind::Tiering => tiering::list(client).await,
             Kind::BackupSchedule => backup_schedule::list(client).await,
@@ -167,6 +185,7 @@ impl Kind {
 
     pub(crate) async fn apply(self, cluster: &Cluster, step: &Step) -> Result<(), ApplyError> {
         match self {
+            Kind::AccessKey | Kind::Role => access_key::apply(cluster, step).await,
             Kind::Connection => connection::apply(cluster, step).await,
             Kind::Tiering => tiering::apply(cluster, step).await,
             Kind::BackupSchedule => backup_schedule::apply(cluster, step).await,

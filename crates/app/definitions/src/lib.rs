@@ -15,6 +15,8 @@ mod cluster;
 mod file;
 mod kinds;
 mod plan;
+mod rights;
+mod scope;
 mod setting;
 mod values;
 
@@ -24,6 +26,8 @@ pub use cluster::{ApplyError, Cluster, CompleteSchedule, StepError};
 pub use file::{Definitions, Mistake, Sources};
 pub use kinds::Kind;
 pub use plan::{Action, Change, Drift, Plan, Step};
+pub use rights::{KeyActions, parse_actions};
+use thalweg_client::AccessKeyDescription;
 use values::Values;
 
 /// The definitions that a cluster has, with masks in place of secrets.
@@ -34,12 +38,20 @@ pub struct Present {
     pub hidden: Vec<Kind>,
     /// Whether the cluster is a standby that is not open. What it loads is left out.
     pub is_standby: bool,
+    /// The access keys and the roles among the entries, with what a file cannot say about them.
+    keys: BTreeMap<String, AccessKeyDescription>,
+    /// The access key or the role with which the cluster was read.
+    caller: Option<AccessKeyDescription>,
+    /// Whether a node of an earlier version could not describe the caller.
+    is_caller_unknown: bool,
 }
 
 impl Present {
     /// Whether the cluster takes this kind from the backups of another one.
     fn loads(&self, kind: Kind) -> bool {
-        self.is_standby && !matches!(kind, Kind::Connection | Kind::Tiering | Kind::BackupSchedule | Kind::Function)
+        self.is_standby
+            && !kind.is_key()
+            && !matches!(kind, Kind::Connection | Kind::Tiering | Kind::BackupSchedule | Kind::Function)
     }
 
     /// A team's key lists its functions, but only administrators change them. Only they list connections.

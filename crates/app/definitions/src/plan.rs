@@ -10,6 +10,7 @@ use serde_json::Value;
 use thalweg_types::secrets::MASK;
 
 use crate::file::{Entry, inline};
+use crate::kinds::access_key;
 use crate::setting::{Form, Rule};
 use crate::values::{Values, fill, normal};
 use crate::{Definitions, Kind, Mistake, Present};
@@ -103,7 +104,8 @@ impl Plan {
                 mistakes.push(Mistake::at(entry.line, text));
                 continue;
             }
-            match step(*kind, name, entry, present.entries.get(key).unwrap_or(&Value::Null)) {
+            let planned = step(*kind, name, entry, present.entries.get(key).unwrap_or(&Value::Null));
+            match planned.and_then(|step| with_key_compared(step, entry, file, present)) {
                 Ok(step) if step.action != Action::Keep && !present.may_change(*kind) => {
                     mistakes.push(Mistake::at(
                         entry.line,
@@ -133,8 +135,13 @@ impl Plan {
                 Err(found) => mistakes.extend(found),
             }
         }
-        for ((kind, name), values) in present.entries.iter().rev().filter(|(key, _)| !file.entries.contains_key(key)) {
-            if prunes && !present.may_change(*kind) {
+        for ((kind, name), values) in present.entries.iter().rev().filter(|(key, _)| present.is_missing_from(file, key))
+        {
+            if prunes && present.is_caller(*kind, name) {
+                plan.remarks.push(format!("{kind} `{name}` is kept, because this command is using it"));
+                continue;
+            }
+            if prunes && !present.may_prune(*kind) {
                 plan.remarks.push(format!("{kind} `{name}` is kept: this access key may not delete it"));
                 continue;
             }
@@ -155,8 +162,34 @@ impl Plan {
                 after: Value::Null,
             });
         }
+        if prunes && present.is_caller_unknown && present.hidden.contains(&Kind::Connection) {
+            let text = "warning: a node of an earlier version cannot report which names this access key owns, so \
+                        --prune also covers streams that other teams share with it";
+            plan.remarks.push(text.to_owned());
+        }
+        // A new secret for the caller's own key would make the steps after it fail.
+        plan.steps.sort_by_key(|step| present.is_caller(step.kind, &step.name));
         mistakes.sort();
         if mistakes.is_empty() { Ok(plan) } else { Err(mistakes) }
+    }
+}
+
+fn with_key_compared(
+    mut step: Step,
+    entry: &Entry,
+    file: &Definitions,
+    present: &Present,
+) -> Result<Step, Vec<Mistake>> {
+    let compared = match present.keys.get(&step.name) {
+        _ if step.kind == Kind::Role && file.has(Kind::AccessKey, &step.name) => {
+            Err("the file has an access key of the same name: rename one of them".to_owned())
+        }
+        Some(known) if step.kind.is_key() => access_key::compare(&mut step, known),
+        _ => Ok(()),
+    };
+    match compared {
+        Ok(()) => Ok(step),
+        Err(why) => Err(vec![Mistake::at(entry.line, format!("{} `{}`: {why}", step.kind, step.name))]),
     }
 }
 
@@ -263,7 +296,13 @@ fn unknown_names(step: &Step, entry: &Entry, file: &Definitions, present: &Prese
         let key = (kind, name);
         let why = match present.entries.contains_key(&key) {
             _ if file.entries.contains_key(&key) || present.hidden.contains(&kind) => return None,
-            true if prunes && present.may_change(kind) && kind != Kind::Tiering => "--prune would delete",
+            true if prunes
+                && present.is_missing_from(file, &key)
+                && present.may_prune(kind)
+                && kind != Kind::Tiering =>
+            {
+                "--prune would delete"
+            }
             // `thalweg dev` has folders in place of buckets, so the cluster judges this one.
             false if kind == Kind::Connection && setting == "to" => return None,
             false if step.action != Action::Keep => "does not exist",

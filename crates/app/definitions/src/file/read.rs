@@ -82,6 +82,7 @@ impl Reader<'_> {
     }
 
     fn section(&mut self, kind: Kind, section: &Node, all: &mut Definitions) {
+        all.sections.insert(kind);
         for (name, node) in
             self.members(section, &format!("write each {kind} as `NAME:` without a dash, with its settings below it"))
         {
@@ -93,7 +94,13 @@ impl Reader<'_> {
                 continue;
             }
             self.entry = Entry { line: node.line, ..Entry::default() };
+            let earlier_mistakes = self.mistakes.len();
             self.entry.values = self.record(node, kind.table().settings, &[]);
+            if self.mistakes.len() == earlier_mistakes
+                && let Err((setting, why)) = (kind.table().as_written)(&mut self.entry.values)
+            {
+                self.mistakes.push(self.entry.mistake(setting, why));
+            }
             let mistake = match (kind.table().name)(name) {
                 Ok(name) => all
                     .entries

@@ -25,7 +25,7 @@ impl Present {
     pub fn to_file(&self) -> String {
         let mut writer = Writer { text: HEAD.to_owned(), variables: BTreeSet::new() };
         let mut section = None;
-        for ((kind, name), values) in &self.entries {
+        for ((kind, name), values) in self.own_entries() {
             let table = kind.table();
             if section.replace(kind) != Some(kind) {
                 let _ = writeln!(writer.text, "\n{}:", table.section);

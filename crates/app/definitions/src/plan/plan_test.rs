@@ -75,7 +75,8 @@ fn a_variable_is_needed_only_where_the_cluster_cannot_keep_its_secret() {
 #[test]
 fn a_plan_has_no_step_that_the_key_of_a_team_cannot_take() {
     let entries = [((Kind::Function, "f".to_owned()), serde_json::json!({}))];
-    let present = Present { entries: entries.into(), hidden: vec![Kind::Connection], is_standby: false };
+    let present =
+        Present { entries: entries.into(), hidden: vec![Kind::Connection], is_standby: false, ..Present::default() };
     let plan = |file| Plan::new(&Definitions::parse(file, &()).unwrap(), &present, true).map(|plan| plan.steps.len());
     assert_eq!(plan("streams: {a: }"), Ok(1));
     assert!(plan("functions: {g: }").unwrap_err()[0].text.contains("only an administrator"));
