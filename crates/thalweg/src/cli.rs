@@ -6,9 +6,9 @@ use clap::{Parser, Subcommand};
 pub(crate) use thalweg_cli::args::{ConnectArgs, Format, OutputArgs, UnaskedArgs};
 
 use crate::commands::{
-    admin, apply, backup, bench, certs, completions, connection, console, context, dead_letters, deliver, dev, doctor,
-    export, function, group, put, queue, schema, server, sql, standby, status, stream, table, tail, tiering, trigger,
-    video, work,
+    access_key, admin, apply, backup, bench, certs, completions, connection, console, context, dead_letters, deliver,
+    dev, doctor, export, function, group, put, queue, role, schema, server, sql, standby, status, stream, table, tail,
+    tiering, trigger, video, work,
 };
 
 const ABOUT: &str = "A durable, replicated stream service: the Kinesis you run yourself";
@@ -119,6 +119,12 @@ pub(crate) enum Command {
     /// Manage the storage to which streams with --keep-local move their older records
     #[command(subcommand)]
     Tiering(tiering::TieringCommand),
+    /// Manage the access keys with which clients sign their requests
+    #[command(subcommand)]
+    AccessKey(access_key::AccessKeyCommand),
+    /// Manage roles, which give short-lived credentials for OIDC tokens
+    #[command(subcommand)]
+    Role(role::RoleCommand),
     /// Manage nodes, leaders and access keys
     #[command(subcommand)]
     Admin(admin::AdminCommand),

@@ -1,6 +1,7 @@
 //! One module for each command: its arguments and its implementation. [`job`], [`secret`] and [`storing`] have what several
 //! commands share.
 
+pub(crate) mod access_key;
 pub(crate) mod admin;
 pub(crate) mod apply;
 pub(crate) mod backup;
@@ -21,6 +22,7 @@ pub(crate) mod job;
 pub(crate) mod offset_gap;
 pub(crate) mod put;
 pub(crate) mod queue;
+pub(crate) mod role;
 pub(crate) mod schema;
 pub(crate) mod secret;
 pub(crate) mod server;
@@ -79,6 +81,8 @@ pub(crate) async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Tail(args) => interruptible(tail::run(args)).await,
         Command::Video(command) => video::run(command).await,
         Command::Sql(args) => sql::run(*args).await,
+        Command::AccessKey(command) => interruptible(access_key::run(command)).await,
+        Command::Role(command) => interruptible(role::run(command)).await,
         Command::Admin(command) => interruptible(admin::run(command)).await,
     }
 }

@@ -58,7 +58,7 @@ pub use metrics::ShardMetrics;
 pub use node::{Listeners, Node, StartError, start_again};
 pub use ports::grpc::{serve, without_access_control};
 pub use ports::in_process::InProcessPort;
-pub use thalweg_access::{ADMINISTER, Auth, is_key_in_use};
+pub use thalweg_access::{Auth, is_key_in_use};
 pub use thalweg_aws_api::{AccountLimits, Regions};
 pub use thalweg_console::ConsoleMode;
 pub use thalweg_memory::{Budget, MEMORY_BYTES_MIN};

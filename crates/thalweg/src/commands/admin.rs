@@ -3,7 +3,6 @@
 //! Access keys are in [`access_key`], drains in [`drain`], and the events of the cluster in [`events`]. [`recover`]
 //! continues a cluster after the loss of most nodes, and [`rolled_back`] after a rollback of all disks.
 
-mod access_key;
 mod drain;
 mod events;
 mod recover;
@@ -16,7 +15,7 @@ use thalweg_client::{ClusterDescription, NodeDescription, NodeId, NodeState, Sha
 use thalweg_input::duration;
 use thalweg_server::OPERATOR_FILE;
 
-use super::{connection, schema};
+use super::{access_key, connection, schema};
 use crate::cli::{ConnectArgs, Format, OutputArgs};
 use crate::human;
 use crate::names::{self, StreamArg};
@@ -51,7 +50,7 @@ pub(crate) enum AdminCommand {
     TransferLeader(TransferArgs),
     /// Show what happened to nodes, streams and shards, and why
     Events(events::EventsArgs),
-    /// Create, list and delete access keys, with which Kinesis clients sign their requests
+    /// The same as `thalweg access-key`
     #[command(subcommand)]
     AccessKey(access_key::AccessKeyCommand),
     /// The same as `thalweg connection`

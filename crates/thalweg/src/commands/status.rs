@@ -11,8 +11,9 @@ use thalweg_client::ownership::OwnershipDescription;
 use thalweg_client::readers::{ReaderHealth, ReaderState};
 use thalweg_client::standby::{BackupScheduleDescription, StandbyDescription, StandbyState};
 use thalweg_client::{CallError, ClusterDescription, NodeDescription, NodeState, Reason};
-use thalweg_types::visible;
+use thalweg_types::{Clock, SystemClock, visible};
 
+use super::access_key::health::KeyHealth;
 use super::admin::take_over;
 use super::backup::schedule;
 use super::standby;
@@ -51,6 +52,11 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     let report =
         report.inspect_err(|error| problems.push(format!("cannot list the readers: {error}"))).unwrap_or_default();
     problems.extend(report.problems);
+    let keys =
+        connection.wait("checking the access keys", KeyHealth::read(connection.client(), SystemClock.now())).await;
+    let keys = keys.inspect_err(|error| problems.push(format!("cannot check the access keys: {error}")));
+    let KeyHealth { warnings, problems: of_keys } = keys.ok().flatten().unwrap_or_default();
+    problems.extend(of_keys);
     let mut readers = report.readers;
     readers.sort_by_key(|reader| (is_well(reader), is_only_warned(reader), std::cmp::Reverse(reader.state)));
     // Only administrators may ask. The problems of all three are among those of the cluster.
@@ -64,7 +70,7 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     let (schedule, standby, ownership) =
         tokio::join!(optional(sites.schedule()), optional(standby), optional(owner.describe()));
     let standby = standby.filter(|standby| standby.state() != StandbyState::Open);
-    let status = Status { cluster, problems, readers, is_restricted, schedule, standby, ownership };
+    let status = Status { cluster, problems, warnings, readers, is_restricted, schedule, standby, ownership };
     status.print(args.all, args.output.format())?;
     match status.problems.len() + status.troubled().len() {
         0 => Ok(()),
@@ -89,6 +95,8 @@ fn is_only_warned(reader: &ReaderHealth) -> bool {
 struct Status {
     cluster: ClusterDescription,
     problems: Vec<String>,
+    /// What does not fail yet, and so does not affect the exit code.
+    warnings: Vec<String>,
     /// The worst first.
     readers: Vec<ReaderHealth>,
     /// Whether the caller is not an administrator, and so may not see all readers.
@@ -120,6 +128,7 @@ impl Status {
             "nodes": nodes,
             "nodes_connected": connected,
             "problems": self.problems,
+            "warnings": self.warnings,
             "readers_active": active,
             "readers": listed.iter().map(reader).collect::<Value>(),
         });
@@ -152,6 +161,7 @@ impl Status {
         let others = self.readers.iter().filter(|reader| reader.state() != ReaderState::UnmappedFields);
         let unmapped = others.filter_map(|reader| Some(format!("{}: {}", reader.name, reader.unmapped_summary()?)));
         facts.extend(unmapped.take(READERS_SHOWN).map(|text| ("unmapped fields", text)));
+        facts.extend(self.warnings.iter().map(|warning| ("warning", warning.clone())));
         facts.extend(self.problems.iter().map(|problem| ("problem", visible(problem).to_string())));
         print_facts(format, &facts, &object)?;
         if format == Format::Json || listed.is_empty() {
