@@ -84,3 +84,16 @@ def test_exported_schedules_work_in_an_empty_cluster_and_take_another_query(node
         copy.put("orders", [("k", {"n": 42})])
         copy.start("sql", "worker")
         eventually(lambda: any('"n":42' in row["data"] for row in copy.records("counts")))
+
+
+def test_a_worker_exits_when_its_secret_is_retired(tmp_path):
+    """Its supervisor then restarts it with the rotated secret."""
+    with closing(Cluster(tmp_path, 1, KEY)) as node:
+        node.run("stream", "create", "counts", "--shards", "1")
+        node.put("ready", [("k", {"n": 1})])
+        query = "SELECT count(*) AS n FROM ready"
+        node.run("sql", "schedule", "create", "totals", "--every", "1s", "--into", "counts", query)
+        worker = node.start("sql", "worker")
+        eventually(lambda: node.run("sql", "schedule", "describe", "totals")[0]["windows"])
+        (tmp_path / "key").write_text(f"aws_access_key_id = {KEY[0]}\naws_secret_access_key = {'1' * 40}\n")
+        assert worker.wait(timeout=120) != 0

@@ -21,6 +21,8 @@ use crate::log::Log;
 
 /// How soon a worker notices a new schedule, or one that another worker has left.
 const LOOK_INTERVAL_MS: u64 = 1_000;
+/// Consecutive refusals after which a worker exits. A single one may come from a node that does not know the key yet.
+const REFUSALS_MAX: u32 = 10;
 const RENEW_INTERVAL: Duration = Duration::from_millis(LEASE_MS / 3);
 
 /// Computes windows.
@@ -37,16 +39,19 @@ pub struct Worker {
     pub at_once: usize,
 }
 
+fn is_refused(error: &SqlError) -> bool {
+    matches!(error, SqlError::Call(error) if matches!(error.reason(), Some(Reason::Unauthenticated | Reason::PermissionDenied)))
+}
+
 impl Worker {
     /// Works until `stop`, and then finishes the windows that it has begun. It ends by itself only if the cluster refuses its
-    /// key at the start.
+    /// key at the start, or keeps refusing it later.
     pub async fn run(&self, stop: impl Future<Output = ()>) -> Result<(), SqlError> {
         let schedules = Schedules::of(&self.client);
-        let is_refused = |reason| matches!(reason, Reason::Unauthenticated | Reason::PermissionDenied);
-        if let Err(SqlError::Call(error)) = schedules.list().await.map_err(SqlError::from)
-            && error.reason().is_some_and(is_refused)
+        if let Err(error) = schedules.list().await.map_err(SqlError::from)
+            && is_refused(&error)
         {
-            return Err(error.into());
+            return Err(error);
         }
         let (mut running, mut names) = (FuturesUnordered::new(), BTreeSet::new());
         let mut last_taken = BTreeMap::new();
@@ -58,7 +63,8 @@ impl Worker {
                     names.remove(&name);
                     pause = Duration::ZERO;
                 }
-                mut waiting = self.look(&schedules, pause), if names.len() < self.at_once => {
+                waiting = self.look(&schedules, pause), if names.len() < self.at_once => {
+                    let mut waiting = waiting?;
                     let now = self.clock.now();
                     let mut next = now.0 + LOOK_INTERVAL_MS;
                     let listed: BTreeSet<_> = waiting.iter().map(|stored| &stored.schedule.name).collect();
@@ -81,11 +87,27 @@ impl Worker {
         Ok(())
     }
 
-    /// The schedules, after a pause.
-    async fn look(&self, schedules: &Schedules, pause: Duration) -> Vec<Stored> {
+    /// The schedules, after a pause. Fails if the access key no longer works, for example after a rotation, so that the
+    /// worker is restarted with its new credentials.
+    async fn look(&self, schedules: &Schedules, pause: Duration) -> Result<Vec<Stored>, SqlError> {
         tokio::time::sleep(pause).await;
-        let listed = schedules.list().await.unwrap_or_else(|error| vec![Err(error)]);
-        listed.into_iter().filter_map(|stored| stored.inspect_err(|error| tracing::warn!("{error}")).ok()).collect()
+        let mut refusals = 0;
+        let listed = loop {
+            let error = match schedules.list().await {
+                Ok(listed) => break listed,
+                Err(error) => SqlError::from(error),
+            };
+            tracing::warn!("{error}");
+            if !is_refused(&error) {
+                break Vec::new();
+            }
+            refusals += 1;
+            if refusals == REFUSALS_MAX {
+                return Err(error);
+            }
+            tokio::time::sleep(Duration::from_millis(LOOK_INTERVAL_MS)).await;
+        };
+        Ok(listed.into_iter().filter_map(|stored| stored.inspect_err(|error| tracing::warn!("{error}")).ok()).collect())
     }
 
     /// Returns the name of the schedule.
