@@ -14,7 +14,7 @@ imagePullSecrets: []
 # The base name of all Kubernetes objects, at most 40 characters. The comments below call it NAME. You cannot change it
 # later, because the volume claims are named after it. Default: the release name followed by -thalweg.
 fullnameOverride: ""
-# Labels to add to all objects, including pods.
+# Labels to add to all objects, including pods. Where a selector of the chart uses the same label, the chart's value wins.
 labels: {}
 
 # Settings for `thalweg server`, which are listed in docs/reference/settings.md. For example:
@@ -35,9 +35,19 @@ env: []
 
 accessKey:
   # A Secret with the cluster's first access key, which has full access. Its `credentials` entry is an AWS credentials
-  # file.
+  # file. If you change that entry, the nodes adopt the new key and retire the old one, without a restart.
   # Default: NAME-access-key, which is generated at installation and kept across upgrades.
   secretName: ""
+
+# Logins without stored secrets. Define the roles that tokens may assume under `apply.definitions`. Other issuers and the
+# console's single sign-on are settings under `config`: oidc_issuers, console_sso_issuer and console_sso_client_id.
+oidc:
+  # Accept the tokens of this Kubernetes cluster's service accounts, for roles with `issuer: kubernetes`.
+  serviceAccounts: false
+  # A Secret whose `secret` entry is the client secret for single sign-on.
+  clientSecretName: ""
+  # A Secret whose `ca.crt` entry is the CA of an issuer with a private certificate.
+  authoritySecretName: ""
 
 sealing:
   # A Secret whose `keys` entry contains the sealing keys, one per line with the newest last. They encrypt the cluster's
@@ -130,15 +140,30 @@ tls:
   clients: optional
 
 apply:
-  # Definitions of streams, queues, triggers and other resources, in the format of `thalweg export`. Write them here as
-  # YAML, or use --set-file apply.definitions=FILE. A job applies them after each installation and upgrade.
+  # Definitions of streams, access keys, roles and other resources, in the format of `thalweg export`. Write them here as
+  # YAML, or use --set-file apply.definitions=FILE. A job applies them after each installation, upgrade and rollback.
   definitions: null
   # A Secret with the environment variables that the definitions refer to.
   secretName: ""
-  # Delete everything that is not in the definitions, including streams and their records. Requires `allowLoss`.
+  # More such variables, in the format of a pod spec. Use them to read each access key from its application's Secret:
+  #   - {name: SHOP_SECRET, valueFrom: {secretKeyRef: {name: shop, key: AWS_SECRET_ACCESS_KEY}}}
+  env: []
+  # Delete everything that is not in the definitions, including streams and their records. Requires `confirmPlan` or
+  # `allowLoss`.
   prune: false
-  # Allow changes that delete records or reader positions, such as shortening a stream's retention.
+  # Confirm one plan that deletes records or reader positions, such as a shorter retention. Without a confirmation, the
+  # job fails, and its log shows the plan and the value to set here.
+  confirmPlan: ""
+  # Confirm every such plan, in this upgrade and in all later ones that keep this value.
   allowLoss: false
+
+# How the chart makes the cluster match `apply`, `backupSchedule` and `standby`.
+converge:
+  # How long the jobs wait until all nodes have restarted with the new values. With 0s, they do not wait.
+  rolloutTimeout: 1h
+  # Also restore earlier values after a rollback, except for changes that delete data. With `helm template` and Argo CD,
+  # this adds the Deployment NAME-converge. Set it to false if your image is older than 0.2.0.
+  onRollback: true
 
 backup:
   # The cron schedule for backing up all streams, for example "0 3 * * *". Empty: disabled.
@@ -155,7 +180,7 @@ backupSchedule:
   # The backup location, for example s3://backups/site-a. Empty: the chart does not change the cluster's schedule.
   to: ""
   every: 30s
-  # How long backups are kept. Reducing this time requires `apply.allowLoss`.
+  # How long backups are kept. Reducing this time requires `apply.confirmPlan` or `apply.allowLoss`.
   keep: 24h
   # The name of the connection that provides the storage's address and credentials. Define it in `apply.definitions`.
   # Empty: the connection named `default`.
@@ -254,7 +279,7 @@ merge:
   disruptionBudget: {}
   serviceAccount: {}
   certificate: {}
-  # The jobs that run as install and upgrade hooks.
+  # The jobs that run as hooks. `spec.template` also applies to the Deployment NAME-converge.
   jobs: {}
   backup: {}
   sqlWorkers: {}

@@ -42,6 +42,11 @@ async fn pods_lose_no_record_through_the_life_of_a_cluster() {
 }
 
 #[tokio::test]
+async fn a_cluster_converges_to_its_values() {
+    succeeds(HELM, "exec pytest test_converge.py test_selectors.py").await;
+}
+
+#[tokio::test]
 async fn pods_and_clients_meet_by_name_over_ipv6() {
     succeeds(HELM, "exec ./with-ipv6 pytest test_ipv6.py").await;
 }

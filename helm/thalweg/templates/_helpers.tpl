@@ -16,14 +16,20 @@ app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
+{{/* The labels of all objects. Here and on pods, a label that a selector uses takes precedence over the user's. */}}
 {{- define "thalweg.labels" -}}
-{{ include "thalweg.selector" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
-{{- with .Values.labels }}
-{{ toYaml . }}
+{{- $defaults := dict "app.kubernetes.io/version" .Chart.AppVersion "app.kubernetes.io/managed-by" .Release.Service -}}
+{{- $_ := set $defaults "helm.sh/chart" (printf "%s-%s" .Chart.Name .Chart.Version) -}}
+{{ merge (include "thalweg.selector" . | fromYaml) (.Values.labels | default dict) $defaults | toYaml }}
 {{- end }}
+
+{{/* The labels of the nodes' pods. They must not match the selector of one of the chart's Deployments. */}}
+{{- define "thalweg.nodeLabels" -}}
+{{- $labels := merge (include "thalweg.selector" . | fromYaml) (.Values.podLabels | default dict) (.Values.labels | default dict) -}}
+{{- if has (get $labels "app.kubernetes.io/component") (list "sql" "converge") -}}
+{{- $_ := unset $labels "app.kubernetes.io/component" -}}
+{{- end -}}
+{{ toYaml $labels }}
 {{- end }}
 
 {{/*
@@ -70,11 +76,11 @@ change with the number of replicas, and scaling up restarts none.
 
 {{/*
 The file of settings. Helm reads whole numbers as floating-point ones, which toToml would write as 1e+08,
-and `off` as false. The values have hosts as a text with commas, and the file needs a list.
+and `off` as false. The values have lists as strings with commas, and the file needs arrays.
 */}}
 {{- define "thalweg.toml" -}}
 {{- range $key, $value := .Values.config }}
-{{ $key }} = {{ if kindIs "float64" $value }}{{ int64 $value }}{{ else if and (has $key (list "auth" "console")) (not $value) }}"off"{{ else if has $key (list "outgoing_hosts" "outgoing_no_proxy") }}{{ nospace $value | splitList "," | compact | toJson }}{{ else }}{{ toJson $value }}{{ end }}
+{{ $key }} = {{ if kindIs "float64" $value }}{{ int64 $value }}{{ else if and (has $key (list "auth" "console")) (not $value) }}"off"{{ else if has $key (list "outgoing_hosts" "outgoing_no_proxy" "oidc_issuers" "console_sso_scopes") }}{{ nospace $value | splitList "," | compact | toJson }}{{ else }}{{ toJson $value }}{{ end }}
 {{- end }}
 {{- end }}
 
@@ -156,7 +162,8 @@ upgrade with `--reuse-values` from a chart without it.
 {{- $release := include "thalweg.name" $root -}}
 {{- $own := printf "%s-%s" $release .name -}}
 {{- $values := .values | default dict -}}
-{{- $isNew := not (lookup "apps/v1" "StatefulSet" $root.Release.Namespace $release) -}}
+{{- /* The StatefulSet alone is also missing while its claim template is being changed. */ -}}
+{{- $isNew := not (or (lookup "apps/v1" "StatefulSet" $root.Release.Namespace $release) (lookup "v1" "ConfigMap" $root.Release.Namespace $release)) -}}
 {{- if not (dig "enabled" true $values) -}}
 {{- else if $values.secretName -}}
 {{ $values.secretName }}
@@ -204,15 +211,40 @@ The labels of a job's pods. They must not match the selector of the nodes. By `p
 the nodes.
 */}}
 {{- define "thalweg.jobLabels" -}}
-app.kubernetes.io/component: {{ .component }}
-app.kubernetes.io/part-of: {{ include "thalweg.name" .root }}
-{{- with .root.Values.labels }}
-{{ toYaml . }}
-{{- end }}
+{{- $own := dict "app.kubernetes.io/component" .component "app.kubernetes.io/part-of" (include "thalweg.name" .root) -}}
+{{ merge $own (omit (.root.Values.labels | default dict) "app.kubernetes.io/name") | toYaml }}
 {{- end }}
 
 {{/*
-The pod of a job that runs one command of `thalweg` against the cluster: a dict of root, args, envFrom, mounts, volumes,
+The name of a job: a dict of root, component and spec. A job cannot change. Helm deletes the previous one first, but
+`kubectl apply` needs a new name for a new spec.
+*/}}
+{{- define "thalweg.jobName" -}}
+{{ include "thalweg.name" .root }}-{{ .component }}
+{{- if not (include "thalweg.seesCluster" .root) }}-{{ list .spec (.root.Values.merge).jobs | toJson | sha256sum | trunc 8 }}{{ end -}}
+{{- end }}
+
+{{/* The number of bytes in a Kubernetes quantity. The API server rewrites quantities, such as 1.5Gi to 1536Mi. */}}
+{{- define "thalweg.bytes" -}}
+{{- $number := regexFind "^[0-9.]+" (toString .) -}}
+{{- $units := dict "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 -}}
+{{ mulf $number (get $units (trimPrefix $number (toString .)) | default 1) | int64 }}
+{{- end }}
+
+{{/* The size that new claims of the existing StatefulSet request, if that is not `persistence.size`. */}}
+{{- define "thalweg.otherClaimSize" -}}
+{{- $name := include "thalweg.name" . -}}
+{{- $existing := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- if and $existing (not (((.Values.merge).statefulSet).spec).volumeClaimTemplates) -}}
+{{- range $existing.spec.volumeClaimTemplates -}}
+{{- $size := .spec.resources.requests.storage -}}
+{{- if and (eq .metadata.name "data") (ne (include "thalweg.bytes" $size) (include "thalweg.bytes" $.Values.persistence.size)) }}{{ $size }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/*
+The pod of a job that runs one command of `thalweg` against the cluster: a dict of root, args, env, envFrom, mounts, volumes,
 serviceAccount, restartPolicy and resources. With `alone`, its variables, the command needs no cluster, and no secret either. With `pod`, the spec of the
 running pods, it uses their secrets, because an upgrade may bring others.
 */}}
@@ -264,6 +296,7 @@ containers:
       - {name: THALWEG_TLS_CERTIFICATE, value: /etc/thalweg-tls/tls.crt}
       - {name: THALWEG_TLS_KEY, value: /etc/thalweg-tls/tls.key}
       {{- end }}
+      {{- with .env }}{{ toYaml . | nindent 6 }}{{ end }}
     {{- end }}
     {{- with .envFrom }}
     envFrom: {{- toYaml . | nindent 6 }}

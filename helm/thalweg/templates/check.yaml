@@ -18,8 +18,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  # A job cannot change. Helm deletes the last one first; `kubectl apply` needs another name for another job.
-  name: {{ include "thalweg.name" . }}-check{{ if not (include "thalweg.seesCluster" .) }}-{{ sha256sum $spec | trunc 8 }}{{ end }}
+  name: {{ include "thalweg.jobName" (dict "root" . "component" "check" "spec" $spec) }}
   labels: {{- include "thalweg.labels" . | nindent 4 }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade

@@ -24,6 +24,16 @@ Refuses upgrades that would report success and leave the cluster without majorit
 {{- end }}
 {{- end }}
 {{- end }}
+{{- /* A volume that is larger than requested does no harm, so NOTES.txt only reports that. */}}
+{{- with include "thalweg.otherClaimSize" . }}
+{{- $size := $.Values.persistence.size }}
+{{- if lt (include "thalweg.bytes" . | int64) (include "thalweg.bytes" $size | int64) }}
+{{- fail (printf "persistence.size=%s: new and replaced volumes of %s would still request %s, because Kubernetes does not allow changing a claim template. Run `kubectl -n %s delete statefulset %s --cascade=orphan` and repeat this upgrade. The pods keep running. To keep the size instead, set persistence.size=%s. See docs/operating/kubernetes.md, Growing the volumes." $size $name . $namespace $name .) }}
+{{- end }}
+{{- end }}
+{{- if and (.Values.oidc).clientSecretName (not .Values.config.console_sso_issuer) }}
+{{- fail "oidc.clientSecretName is for single sign-on: also set config.console_sso_issuer and config.console_sso_client_id." }}
+{{- end }}
 {{- /* A single node has no other that could refuse it. */}}
 {{- if and $existing (gt (int $existing.spec.replicas) 1) }}
 {{- $pod := $existing.spec.template.spec }}

@@ -7,7 +7,7 @@ metadata:
   {{- with .Values.serviceAccount.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
-# No node calls Kubernetes. Tokens for a cloud are mounted all the same.
+# Tokens for a cloud and for `oidc.serviceAccounts` are mounted all the same.
 automountServiceAccountToken: false
 {{- end }}
 {{- if (.Values.serviceAccount | default dict).create }}

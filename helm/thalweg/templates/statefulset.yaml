@@ -1,3 +1,30 @@
+{{- /* The secrets that only nodes need. Each volume is mounted at /etc/thalweg-NAME. */}}
+{{- define "thalweg.nodeVolumes" }}
+{{- with include "thalweg.sealingSecret" . }}
+- name: sealing-key
+  secret: {secretName: {{ . }}}
+{{- end }}
+{{- with include "thalweg.metricsSecret" . }}
+- name: metrics-token
+  secret: {secretName: {{ . }}}
+{{- end }}
+{{- with (.Values.oidc).authoritySecretName }}
+- name: oidc-authority
+  secret: {secretName: {{ . }}, items: [{key: ca.crt, path: ca.crt}]}
+{{- end }}
+{{- with (.Values.oidc).clientSecretName }}
+- name: oidc-client
+  secret: {secretName: {{ . }}}
+{{- end }}
+{{- if (.Values.oidc).serviceAccounts }}
+# The token names the issuer, and lets the node fetch its public keys from the API server.
+- name: kubernetes
+  projected:
+    sources:
+      - serviceAccountToken: {path: token, expirationSeconds: 3600}
+      - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+{{- end }}
+{{- end }}
 {{- define "thalweg.container" }}
 {{- $name := include "thalweg.name" . }}
 name: thalweg
@@ -42,6 +69,17 @@ env:
   - {name: THALWEG_TLS_NODES, value: {{ .Values.tls.nodes }}}
   - {name: THALWEG_TLS_CLIENTS, value: {{ .Values.tls.clients }}}
   {{- end }}
+  {{- if (.Values.oidc).serviceAccounts }}
+  - {name: THALWEG_OIDC_KUBERNETES_DIR, value: /etc/thalweg-kubernetes}
+  {{- end }}
+  {{- if (.Values.oidc).authoritySecretName }}
+  - {name: THALWEG_OIDC_AUTHORITY_FILE, value: /etc/thalweg-oidc-authority/ca.crt}
+  {{- end }}
+  {{- if (.Values.oidc).clientSecretName }}
+  - {name: THALWEG_CONSOLE_SSO_CLIENT_SECRET_FILE, value: /etc/thalweg-oidc-client/secret}
+  {{- end }}
+  # The node reports it at /readyz, so that jobs can wait for the end of a rollout.
+  - {name: DEPLOYMENT_REVISION, value: REVISION-PLACEHOLDER}
   {{- with .Values.logLevel }}
   - {name: THALWEG_LOG, value: {{ quote . }}}
   {{- end }}
@@ -67,15 +105,12 @@ volumeMounts:
   - {name: data, mountPath: /data}
   - {name: config, mountPath: /etc/thalweg, readOnly: true}
   {{- with include "thalweg.secretMounts" (include "thalweg.clientSecrets" . | fromYaml) }}{{ . | trim | nindent 2 }}{{ end }}
-  {{- if include "thalweg.sealingSecret" . }}
-  - {name: sealing-key, mountPath: /etc/thalweg-sealing-key, readOnly: true}
-  {{- end }}
-  {{- if include "thalweg.metricsSecret" . }}
-  - {name: metrics-token, mountPath: /etc/thalweg-metrics-token, readOnly: true}
+  {{- range include "thalweg.nodeVolumes" . | fromYamlArray }}
+  - {name: {{ .name }}, mountPath: /etc/thalweg-{{ .name }}, readOnly: true}
   {{- end }}
   {{- with .Values.volumeMounts }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end }}
-{{- define "thalweg.statefulSet" }}
+{{- define "thalweg.statefulSetWithoutRevision" }}
 {{- $name := include "thalweg.name" . }}
 {{- /* The claim template of an existing StatefulSet cannot change: an upgrade repeats it as it is. */}}
 {{- $existing := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
@@ -84,6 +119,9 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "thalweg.labels" . | nindent 4 }}
+  {{- with (.Values.apply).confirmPlan }}
+  annotations: {thalweg/confirmed-plan: {{ quote . }}}
+  {{- end }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
@@ -93,9 +131,7 @@ spec:
     matchLabels: {{- include "thalweg.selector" . | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "thalweg.selector" . | nindent 8 }}
-        {{- with merge (dict) .Values.podLabels (.Values.labels | default dict) }}{{ toYaml . | nindent 8 }}{{ end }}
+      labels: {{- include "thalweg.nodeLabels" . | nindent 8 }}
       annotations:
         thalweg/config: {{ include "thalweg.toml" . | sha256sum | trunc 16 | quote }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
@@ -144,14 +180,7 @@ spec:
         - name: config
           configMap: {name: {{ $name }}}
         {{- with include "thalweg.secretVolumes" (include "thalweg.clientSecrets" . | fromYaml) }}{{ . | trim | nindent 8 }}{{ end }}
-        {{- with include "thalweg.sealingSecret" . }}
-        - name: sealing-key
-          secret: {secretName: {{ . }}}
-        {{- end }}
-        {{- with include "thalweg.metricsSecret" . }}
-        - name: metrics-token
-          secret: {secretName: {{ . }}}
-        {{- end }}
+        {{- with include "thalweg.nodeVolumes" . }}{{ . | trim | nindent 8 }}{{ end }}
         {{- with .Values.volumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
     {{- if $existing }}
@@ -172,5 +201,13 @@ spec:
           requests: {storage: {{ .Values.persistence.size }}}
       status: {phase: Pending}
     {{- end }}
+{{- end }}
+{{- /* Changes exactly when the pods restart. */}}
+{{- define "thalweg.revision" -}}
+{{- $text := include "thalweg.merged" (dict "root" . "key" "statefulSet" "text" (include "thalweg.statefulSetWithoutRevision" .)) -}}
+pods-{{ (fromYaml $text).spec.template | toJson | sha256sum | trunc 12 }}
+{{- end }}
+{{- define "thalweg.statefulSet" }}
+{{- include "thalweg.statefulSetWithoutRevision" . | replace "REVISION-PLACEHOLDER" (include "thalweg.revision" .) }}
 {{- end }}
 {{- include "thalweg.merged" (dict "root" . "key" "statefulSet" "text" (include "thalweg.statefulSet" .)) }}

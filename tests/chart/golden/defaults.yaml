@@ -28,10 +28,10 @@ kind: ConfigMap
 metadata:
   name: streams-thalweg
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
 data:
   thalweg.toml: |
@@ -43,10 +43,10 @@ kind: PodDisruptionBudget
 metadata:
   name: streams-thalweg
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
 spec:
   maxUnavailable: 1
@@ -61,10 +61,10 @@ kind: NetworkPolicy
 metadata:
   name: streams-thalweg
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
 spec:
   podSelector:
@@ -88,10 +88,10 @@ kind: Secret
 metadata:
   name: streams-thalweg-access-key
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
   annotations:
     helm.sh/resource-policy: keep
@@ -106,10 +106,10 @@ kind: Secret
 metadata:
   name: streams-thalweg-sealing-key
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
   annotations:
     helm.sh/resource-policy: keep
@@ -122,10 +122,10 @@ kind: Secret
 metadata:
   name: streams-thalweg-metrics-token
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
   annotations:
     helm.sh/resource-policy: keep
@@ -138,10 +138,10 @@ kind: Secret
 metadata:
   name: streams-thalweg-authority
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
   annotations:
     helm.sh/resource-policy: keep
@@ -155,10 +155,10 @@ kind: Secret
 metadata:
   name: streams-thalweg-tls
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
   annotations:
     thalweg/made-from: (made at the installation)
@@ -174,10 +174,10 @@ kind: Service
 metadata:
   name: streams-thalweg
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
 spec:
   type: ClusterIP
@@ -194,10 +194,10 @@ kind: Service
 metadata:
   name: streams-thalweg-nodes
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
 spec:
   clusterIP: None
@@ -216,10 +216,10 @@ kind: StatefulSet
 metadata:
   name: streams-thalweg
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
 spec:
   serviceName: streams-thalweg-nodes
@@ -233,8 +233,8 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: thalweg
         app.kubernetes.io/instance: streams
+        app.kubernetes.io/name: thalweg
       annotations:
         thalweg/config: "8a5a0b9285fe0d44"
     spec:
@@ -295,6 +295,8 @@ spec:
             - {name: THALWEG_TLS_AUTHORITY, value: /etc/thalweg-tls/ca.crt}
             - {name: THALWEG_TLS_NODES, value: required}
             - {name: THALWEG_TLS_CLIENTS, value: optional}
+            # The node reports it at /readyz, so that jobs can wait for the end of a rollout.
+            - {name: DEPLOYMENT_REVISION, value: (revision)}
           ports:
             - {name: public, containerPort: 4567, protocol: TCP}
             - {name: peer, containerPort: 4568, protocol: TCP}

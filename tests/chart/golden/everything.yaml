@@ -9,6 +9,9 @@ Kafka clients in this Kubernetes cluster must use another port: bootstrap.server
 Kafka clients outside Kubernetes use bootstrap.servers=streams-thalweg-0.streams.example:4567 (you can add the other pods in the same format).
 The secret streams-key contains an admin access key. Create a separate access key for each application:
 `kubectl -n default exec streams-thalweg-0 -- thalweg admin access-key create --allow read,write --streams orders`
+Warning: apply.allowLoss lets this and later upgrades delete data. To confirm a single plan, use apply.confirmPlan instead.
+To see what the definitions changed, run `kubectl -n default logs job/streams-thalweg-apply`.
+After a rollback, the log of job/streams-thalweg-apply-rollback lists the drift: changes that were skipped because they delete data.
 
 Create a stream, write a record, and read it:
 
@@ -31,10 +34,10 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: streams-thalweg.default
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
 spec:
@@ -60,10 +63,10 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: streams-thalweg.default
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
 spec:
@@ -75,10 +78,10 @@ kind: PrometheusRule
 metadata:
   name: streams-thalweg
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
     release: prometheus
@@ -582,126 +585,73 @@ spec:
           for: 1m
           labels:
             severity: critical
---- # apply.yaml
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: streams-thalweg-definitions
-  labels:
-    app.kubernetes.io/name: thalweg
-    app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.2.0
-    owner: data
-# The bytes as they are, because `--set-file` may bring any encoding.
-binaryData:
-  definitions.yaml: (made at the installation)
----
-apiVersion: batch/v1
-kind: Job
-metadata:
-  # A job cannot change. Helm deletes the last one first; `kubectl apply` needs another name for another job.
-  name: streams-thalweg-apply
-  labels:
-    app.kubernetes.io/name: thalweg
-    app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.2.0
-    owner: data
-  annotations:
-    helm.sh/hook: post-install,post-upgrade
-    # After a failure the job stays, with the reason in its log.
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-spec:
-  # Nodes may still be starting. A mistake in the definitions is not tried again.
-  backoffLimit: 5
-  podFailurePolicy:
-    rules:
-      - {action: FailJob, onExitCodes: {operator: In, values: [2]}, onPodConditions: []}
-  template:
-    metadata:
-      labels:
-        app.kubernetes.io/component: apply
-        app.kubernetes.io/part-of: streams-thalweg
-        owner: data
-      annotations: {checksum/definitions: "67eedc9f25b280873415110fcfea22896edcde9a8e85e6f3e29b7880795c4224"}
-    spec:
-      restartPolicy: Never
-      enableServiceLinks: false
-      automountServiceAccountToken: false
-      imagePullSecrets:
-        - name: registry
-      nodeSelector:
-        disk: ssd
-      tolerations:
-        - effect: NoSchedule
-          key: dedicated
-          operator: Equal
-          value: streams
-      securityContext:
-        runAsNonRoot: true
-        seccompProfile: {type: RuntimeDefault}
-      containers:
-        - name: thalweg
-          image: registry.example/streams/thalweg@sha256:(made at the installation)
-          imagePullPolicy: Always
-          command: [thalweg]
-          args:
-            - apply
-            - /etc/thalweg-definitions/definitions.yaml
-            - --output
-            - table
-            - --timeout
-            - 4min
-            - --yes
-          env:
-            - {name: THALWEG_ENDPOINT, value: "streams-thalweg.default.svc:4567"}
-            - {name: THALWEG_INNER_DOMAIN, value: streams-thalweg-nodes.default.svc}
-            - {name: THALWEG_CREDENTIALS, value: /etc/thalweg-access-key/credentials}
-            - {name: THALWEG_TLS_AUTHORITY, value: /etc/thalweg-tls/ca.crt}
-            - {name: THALWEG_TLS_CERTIFICATE, value: /etc/thalweg-tls/tls.crt}
-            - {name: THALWEG_TLS_KEY, value: /etc/thalweg-tls/tls.key}
-          envFrom:
-            - secretRef:
-                name: set-up
-          # The reason of a failure is shown with the pod.
-          terminationMessagePolicy: FallbackToLogsOnError
-          resources:
-            requests: {cpu: 50m, memory: 64Mi}
-            limits: {memory: 512Mi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: access-key, mountPath: /etc/thalweg-access-key, readOnly: true}
-            - {name: tls, mountPath: /etc/thalweg-tls, readOnly: true}
-            - mountPath: /etc/thalweg-definitions
-              name: definitions
-            - mountPath: /tmp
-              name: tmp
-      volumes:
-        - name: access-key
-          secret: {secretName: streams-key}
-        - name: tls
-          secret: {secretName: streams-tls}
-        - configMap:
-            name: streams-thalweg-definitions
-          name: definitions
-        - emptyDir: {}
-          name: tmp
+        - alert: ThalwegQuotaThrottles
+          annotations:
+            description: '`thalweg quota describe {{ $labels.quota }}` shows the usage. Reduce
+              the traffic, or raise the limit.'
+            runbook_url: https://handbook.example/thalweg#thalwegquotathrottles
+            summary: The quota {{ $labels.quota }} keeps throttling {{ $labels.direction }}s
+          expr: max by (quota, direction) (rate(thalweg_quota_throttled_seconds_total{namespace="default",job="streams-thalweg-nodes"}[5m]))
+            > 0.25
+          for: 15m
+          labels:
+            severity: warning
+        - alert: ThalwegQuotaNearlyFull
+          annotations:
+            description: At the limit, they reject writes. Shorten their retention, or raise
+              the limit.
+            runbook_url: https://handbook.example/thalweg#thalwegquotanearlyfull
+            summary: The streams of the quota {{ $labels.quota }} use {{ $value | humanizePercentage
+              }} of their storage
+          expr: max by (quota) (thalweg_quota_used{namespace="default",job="streams-thalweg-nodes",resource="stored_bytes"})
+            / max by (quota) (thalweg_quota_limit{namespace="default",job="streams-thalweg-nodes",resource="stored_bytes"})
+            > 0.9
+          for: 5m
+          labels:
+            severity: warning
+        - alert: ThalwegAccessKeyExpiring
+          annotations:
+            description: Move its clients to a new access key and delete it, or extend it.
+            runbook_url: https://handbook.example/thalweg#thalwegaccesskeyexpiring
+            summary: The access key or role {{ $labels.key }} expires within a week, or has
+              expired
+          expr: min by (key) (thalweg_access_key_expiry_seconds{namespace="default",job="streams-thalweg-nodes"})
+            < 7 * 86400
+          for: 5m
+          labels:
+            severity: warning
+        - alert: ThalwegIssuerUnreachable
+          annotations:
+            description: Existing sessions continue, but new logins may fail. `thalweg status`
+              shows the cause.
+            runbook_url: https://handbook.example/thalweg#thalwegissuerunreachable
+            summary: Nodes cannot fetch the signing keys of {{ $labels.issuer }}
+          expr: min by (issuer) (thalweg_oidc_issuer_up{namespace="default",job="streams-thalweg-nodes"})
+            == 0
+          for: 10m
+          labels:
+            severity: warning
+        - alert: ThalwegCameraStopped
+          annotations:
+            description: '`thalweg video ls` shows when the last video arrived. Check the
+              camera and the program that uploads it.'
+            runbook_url: https://handbook.example/thalweg#thalwegcamerastopped
+            summary: The camera of {{ $labels.stream }} has stopped sending video
+          expr: max by (stream) (thalweg_video_stopped{namespace="default",job="streams-thalweg-nodes"})
+            == 1
+          for: 5m
+          labels:
+            severity: warning
 --- # backup.yaml
 apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: streams-thalweg-backup
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
 spec:
@@ -778,13 +728,12 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  # A job cannot change. Helm deletes the last one first; `kubectl apply` needs another name for another job.
   name: streams-thalweg-check
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
@@ -876,10 +825,10 @@ kind: ConfigMap
 metadata:
   name: streams-thalweg
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
 data:
@@ -899,16 +848,693 @@ data:
     reserve_bytes = "512MiB"
     retention_interval = "30s"
     segment_bytes = "64MiB"
+--- # converge.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: streams-thalweg-definitions
+  labels:
+    app.kubernetes.io/instance: streams
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: thalweg-0.2.0
+    owner: data
+# The bytes as they are, because `--set-file` may bring any encoding.
+binaryData:
+  definitions-67eedc9f.yaml: (made at the installation)
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: streams-thalweg-apply
+  labels:
+    app.kubernetes.io/instance: streams
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: thalweg-0.2.0
+    owner: data
+  annotations:
+    helm.sh/hook: post-install,post-upgrade
+    helm.sh/hook-weight: "0"
+    # The job stays until the next one replaces it, with the plan or the error in its log.
+    helm.sh/hook-delete-policy: before-hook-creation
+spec:
+  backoffLimit: 5
+  podFailurePolicy:
+    rules:
+      - {action: FailJob, onExitCodes: {"containerName":"rollout","operator":"In","values":[4]}, onPodConditions: []}
+      - {action: FailJob, onExitCodes: {"operator":"In","values":[2]}, onPodConditions: []}
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: apply
+        app.kubernetes.io/part-of: streams-thalweg
+        owner: data
+      annotations:
+        checksum/definitions: "(made at the installation)"
+    spec:
+      automountServiceAccountToken: false
+      containers:
+      - args:
+        - apply
+        - /etc/thalweg-definitions/definitions-67eedc9f.yaml
+        - --output
+        - table
+        - --timeout
+        - 4min
+        - --yes
+        command:
+        - thalweg
+        env:
+        - name: THALWEG_ENDPOINT
+          value: streams-thalweg.default.svc:4567
+        - name: THALWEG_INNER_DOMAIN
+          value: streams-thalweg-nodes.default.svc
+        - name: THALWEG_CREDENTIALS
+          value: /etc/thalweg-access-key/credentials
+        - name: THALWEG_TLS_AUTHORITY
+          value: /etc/thalweg-tls/ca.crt
+        - name: THALWEG_TLS_CERTIFICATE
+          value: /etc/thalweg-tls/tls.crt
+        - name: THALWEG_TLS_KEY
+          value: /etc/thalweg-tls/tls.key
+        - name: THALWEG_CONFIRM_HINT
+          value: repeat the upgrade with apply.confirmPlan={}.1
+        - name: SHOP
+          valueFrom:
+            secretKeyRef:
+              key: secret
+              name: shop
+        envFrom:
+        - secretRef:
+            name: set-up
+        image: registry.example/streams/thalweg@sha256:(made at the installation)
+        imagePullPolicy: Always
+        name: thalweg
+        resources:
+          limits:
+            memory: 512Mi
+          requests:
+            cpu: 50m
+            memory: 64Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - mountPath: /etc/thalweg-access-key
+          name: access-key
+          readOnly: true
+        - mountPath: /etc/thalweg-tls
+          name: tls
+          readOnly: true
+        - mountPath: /etc/thalweg-definitions
+          name: definitions
+        - mountPath: /tmp
+          name: tmp
+      enableServiceLinks: false
+      imagePullSecrets:
+      - name: registry
+      initContainers:
+      - args:
+        - stream
+        - check
+        - --wait
+        - 2h
+        - --hint
+        - see `kubectl -n default rollout status statefulset/streams-thalweg`
+        - streams-thalweg-0.streams-thalweg-nodes.default.svc
+        command:
+        - thalweg
+        env:
+        - name: THALWEG_ENDPOINT
+          value: streams-thalweg.default.svc:4567
+        - name: THALWEG_INNER_DOMAIN
+          value: streams-thalweg-nodes.default.svc
+        - name: THALWEG_CREDENTIALS
+          value: /etc/thalweg-access-key/credentials
+        - name: THALWEG_TLS_AUTHORITY
+          value: /etc/thalweg-tls/ca.crt
+        - name: THALWEG_TLS_CERTIFICATE
+          value: /etc/thalweg-tls/tls.crt
+        - name: THALWEG_TLS_KEY
+          value: /etc/thalweg-tls/tls.key
+        - name: THALWEG_ROLLOUT_REVISION
+          value: (revision)
+        image: registry.example/streams/thalweg@sha256:(made at the installation)
+        imagePullPolicy: Always
+        name: rollout
+        resources:
+          limits:
+            memory: 512Mi
+          requests:
+            cpu: 50m
+            memory: 64Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - mountPath: /etc/thalweg-access-key
+          name: access-key
+          readOnly: true
+        - mountPath: /etc/thalweg-tls
+          name: tls
+          readOnly: true
+      nodeSelector:
+        disk: ssd
+      restartPolicy: Never
+      securityContext:
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
+      tolerations:
+      - effect: NoSchedule
+        key: dedicated
+        operator: Equal
+        value: streams
+      volumes:
+      - name: access-key
+        secret:
+          secretName: streams-key
+      - name: tls
+        secret:
+          secretName: streams-tls
+      - configMap:
+          name: streams-thalweg-definitions
+        name: definitions
+      - emptyDir: {}
+        name: tmp
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: streams-thalweg-schedule
+  labels:
+    app.kubernetes.io/instance: streams
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: thalweg-0.2.0
+    owner: data
+  annotations:
+    helm.sh/hook: post-install,post-upgrade
+    helm.sh/hook-weight: "1"
+    # The job stays until the next one replaces it, with the plan or the error in its log.
+    helm.sh/hook-delete-policy: before-hook-creation
+spec:
+  backoffLimit: 5
+  podFailurePolicy:
+    rules:
+      - {action: FailJob, onExitCodes: {"containerName":"rollout","operator":"In","values":[4]}, onPodConditions: []}
+      - {action: FailJob, onExitCodes: {"operator":"In","values":[2,4]}, onPodConditions: []}
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: schedule
+        app.kubernetes.io/part-of: streams-thalweg
+        owner: data
+      annotations:
+        checksum/definitions: "(made at the installation)"
+    spec:
+      automountServiceAccountToken: false
+      containers:
+      - args:
+        - backup
+        - schedule
+        - put
+        - s3://backups/site-b
+        - --output
+        - table
+        - --timeout
+        - 2min
+        - --every
+        - 10s
+        - --keep
+        - 7d
+        - --connection
+        - lake
+        - --yes
+        command:
+        - thalweg
+        env:
+        - name: THALWEG_ENDPOINT
+          value: streams-thalweg.default.svc:4567
+        - name: THALWEG_INNER_DOMAIN
+          value: streams-thalweg-nodes.default.svc
+        - name: THALWEG_CREDENTIALS
+          value: /etc/thalweg-access-key/credentials
+        - name: THALWEG_TLS_AUTHORITY
+          value: /etc/thalweg-tls/ca.crt
+        - name: THALWEG_TLS_CERTIFICATE
+          value: /etc/thalweg-tls/tls.crt
+        - name: THALWEG_TLS_KEY
+          value: /etc/thalweg-tls/tls.key
+        - name: THALWEG_CONFIRM_HINT
+          value: repeat the upgrade with apply.confirmPlan={}.1
+        image: registry.example/streams/thalweg@sha256:(made at the installation)
+        imagePullPolicy: Always
+        name: thalweg
+        resources:
+          limits:
+            memory: 512Mi
+          requests:
+            cpu: 50m
+            memory: 64Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - mountPath: /etc/thalweg-access-key
+          name: access-key
+          readOnly: true
+        - mountPath: /etc/thalweg-tls
+          name: tls
+          readOnly: true
+      enableServiceLinks: false
+      imagePullSecrets:
+      - name: registry
+      initContainers:
+      - args:
+        - stream
+        - check
+        - --wait
+        - 2h
+        - --hint
+        - see `kubectl -n default rollout status statefulset/streams-thalweg`
+        - streams-thalweg-0.streams-thalweg-nodes.default.svc
+        command:
+        - thalweg
+        env:
+        - name: THALWEG_ENDPOINT
+          value: streams-thalweg.default.svc:4567
+        - name: THALWEG_INNER_DOMAIN
+          value: streams-thalweg-nodes.default.svc
+        - name: THALWEG_CREDENTIALS
+          value: /etc/thalweg-access-key/credentials
+        - name: THALWEG_TLS_AUTHORITY
+          value: /etc/thalweg-tls/ca.crt
+        - name: THALWEG_TLS_CERTIFICATE
+          value: /etc/thalweg-tls/tls.crt
+        - name: THALWEG_TLS_KEY
+          value: /etc/thalweg-tls/tls.key
+        - name: THALWEG_ROLLOUT_REVISION
+          value: (revision)
+        image: registry.example/streams/thalweg@sha256:(made at the installation)
+        imagePullPolicy: Always
+        name: rollout
+        resources:
+          limits:
+            memory: 512Mi
+          requests:
+            cpu: 50m
+            memory: 64Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - mountPath: /etc/thalweg-access-key
+          name: access-key
+          readOnly: true
+        - mountPath: /etc/thalweg-tls
+          name: tls
+          readOnly: true
+      nodeSelector:
+        disk: ssd
+      restartPolicy: Never
+      securityContext:
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
+      tolerations:
+      - effect: NoSchedule
+        key: dedicated
+        operator: Equal
+        value: streams
+      volumes:
+      - name: access-key
+        secret:
+          secretName: streams-key
+      - name: tls
+        secret:
+          secretName: streams-tls
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: streams-thalweg-apply-rollback
+  labels:
+    app.kubernetes.io/instance: streams
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: thalweg-0.2.0
+    owner: data
+  annotations:
+    helm.sh/hook: post-rollback
+    helm.sh/hook-weight: "0"
+    # The job stays until the next one replaces it, with the plan or the error in its log.
+    helm.sh/hook-delete-policy: before-hook-creation
+spec:
+  backoffLimit: 5
+  podFailurePolicy:
+    rules:
+      - {action: FailJob, onExitCodes: {"containerName":"rollout","operator":"In","values":[4]}, onPodConditions: []}
+      - {action: FailJob, onExitCodes: {"operator":"In","values":[2]}, onPodConditions: []}
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: apply-rollback
+        app.kubernetes.io/part-of: streams-thalweg
+        owner: data
+      annotations:
+        checksum/definitions: "(made at the installation)"
+    spec:
+      automountServiceAccountToken: false
+      containers:
+      - args:
+        - apply
+        - /etc/thalweg-definitions/definitions-67eedc9f.yaml
+        - --output
+        - table
+        - --timeout
+        - 4min
+        - --no-loss
+        command:
+        - thalweg
+        env:
+        - name: THALWEG_ENDPOINT
+          value: streams-thalweg.default.svc:4567
+        - name: THALWEG_INNER_DOMAIN
+          value: streams-thalweg-nodes.default.svc
+        - name: THALWEG_CREDENTIALS
+          value: /etc/thalweg-access-key/credentials
+        - name: THALWEG_TLS_AUTHORITY
+          value: /etc/thalweg-tls/ca.crt
+        - name: THALWEG_TLS_CERTIFICATE
+          value: /etc/thalweg-tls/tls.crt
+        - name: THALWEG_TLS_KEY
+          value: /etc/thalweg-tls/tls.key
+        - name: THALWEG_CONFIRM_HINT
+          value: repeat the upgrade with apply.confirmPlan={}.1
+        - name: SHOP
+          valueFrom:
+            secretKeyRef:
+              key: secret
+              name: shop
+        envFrom:
+        - secretRef:
+            name: set-up
+        image: registry.example/streams/thalweg@sha256:(made at the installation)
+        imagePullPolicy: Always
+        name: thalweg
+        resources:
+          limits:
+            memory: 512Mi
+          requests:
+            cpu: 50m
+            memory: 64Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - mountPath: /etc/thalweg-access-key
+          name: access-key
+          readOnly: true
+        - mountPath: /etc/thalweg-tls
+          name: tls
+          readOnly: true
+        - mountPath: /etc/thalweg-definitions
+          name: definitions
+        - mountPath: /tmp
+          name: tmp
+      enableServiceLinks: false
+      imagePullSecrets:
+      - name: registry
+      initContainers:
+      - args:
+        - stream
+        - check
+        - --wait
+        - 2h
+        - --hint
+        - see `kubectl -n default rollout status statefulset/streams-thalweg`
+        - streams-thalweg-0.streams-thalweg-nodes.default.svc
+        command:
+        - thalweg
+        env:
+        - name: THALWEG_ENDPOINT
+          value: streams-thalweg.default.svc:4567
+        - name: THALWEG_INNER_DOMAIN
+          value: streams-thalweg-nodes.default.svc
+        - name: THALWEG_CREDENTIALS
+          value: /etc/thalweg-access-key/credentials
+        - name: THALWEG_TLS_AUTHORITY
+          value: /etc/thalweg-tls/ca.crt
+        - name: THALWEG_TLS_CERTIFICATE
+          value: /etc/thalweg-tls/tls.crt
+        - name: THALWEG_TLS_KEY
+          value: /etc/thalweg-tls/tls.key
+        - name: THALWEG_ROLLOUT_REVISION
+          value: (revision)
+        image: registry.example/streams/thalweg@sha256:(made at the installation)
+        imagePullPolicy: Always
+        name: rollout
+        resources:
+          limits:
+            memory: 512Mi
+          requests:
+            cpu: 50m
+            memory: 64Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - mountPath: /etc/thalweg-access-key
+          name: access-key
+          readOnly: true
+        - mountPath: /etc/thalweg-tls
+          name: tls
+          readOnly: true
+      nodeSelector:
+        disk: ssd
+      restartPolicy: Never
+      securityContext:
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
+      tolerations:
+      - effect: NoSchedule
+        key: dedicated
+        operator: Equal
+        value: streams
+      volumes:
+      - name: access-key
+        secret:
+          secretName: streams-key
+      - name: tls
+        secret:
+          secretName: streams-tls
+      - configMap:
+          name: streams-thalweg-definitions
+        name: definitions
+      - emptyDir: {}
+        name: tmp
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: streams-thalweg-schedule-rollback
+  labels:
+    app.kubernetes.io/instance: streams
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: thalweg-0.2.0
+    owner: data
+  annotations:
+    helm.sh/hook: post-rollback
+    helm.sh/hook-weight: "1"
+    # The job stays until the next one replaces it, with the plan or the error in its log.
+    helm.sh/hook-delete-policy: before-hook-creation
+spec:
+  backoffLimit: 5
+  podFailurePolicy:
+    rules:
+      - {action: FailJob, onExitCodes: {"containerName":"rollout","operator":"In","values":[4]}, onPodConditions: []}
+      - {action: FailJob, onExitCodes: {"operator":"In","values":[2,4]}, onPodConditions: []}
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: schedule-rollback
+        app.kubernetes.io/part-of: streams-thalweg
+        owner: data
+      annotations:
+        checksum/definitions: "(made at the installation)"
+    spec:
+      automountServiceAccountToken: false
+      containers:
+      - args:
+        - backup
+        - schedule
+        - put
+        - s3://backups/site-b
+        - --output
+        - table
+        - --timeout
+        - 2min
+        - --every
+        - 10s
+        - --keep
+        - 7d
+        - --connection
+        - lake
+        - --no-loss
+        command:
+        - thalweg
+        env:
+        - name: THALWEG_ENDPOINT
+          value: streams-thalweg.default.svc:4567
+        - name: THALWEG_INNER_DOMAIN
+          value: streams-thalweg-nodes.default.svc
+        - name: THALWEG_CREDENTIALS
+          value: /etc/thalweg-access-key/credentials
+        - name: THALWEG_TLS_AUTHORITY
+          value: /etc/thalweg-tls/ca.crt
+        - name: THALWEG_TLS_CERTIFICATE
+          value: /etc/thalweg-tls/tls.crt
+        - name: THALWEG_TLS_KEY
+          value: /etc/thalweg-tls/tls.key
+        - name: THALWEG_CONFIRM_HINT
+          value: repeat the upgrade with apply.confirmPlan={}.1
+        image: registry.example/streams/thalweg@sha256:(made at the installation)
+        imagePullPolicy: Always
+        name: thalweg
+        resources:
+          limits:
+            memory: 512Mi
+          requests:
+            cpu: 50m
+            memory: 64Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - mountPath: /etc/thalweg-access-key
+          name: access-key
+          readOnly: true
+        - mountPath: /etc/thalweg-tls
+          name: tls
+          readOnly: true
+      enableServiceLinks: false
+      imagePullSecrets:
+      - name: registry
+      initContainers:
+      - args:
+        - stream
+        - check
+        - --wait
+        - 2h
+        - --hint
+        - see `kubectl -n default rollout status statefulset/streams-thalweg`
+        - streams-thalweg-0.streams-thalweg-nodes.default.svc
+        command:
+        - thalweg
+        env:
+        - name: THALWEG_ENDPOINT
+          value: streams-thalweg.default.svc:4567
+        - name: THALWEG_INNER_DOMAIN
+          value: streams-thalweg-nodes.default.svc
+        - name: THALWEG_CREDENTIALS
+          value: /etc/thalweg-access-key/credentials
+        - name: THALWEG_TLS_AUTHORITY
+          value: /etc/thalweg-tls/ca.crt
+        - name: THALWEG_TLS_CERTIFICATE
+          value: /etc/thalweg-tls/tls.crt
+        - name: THALWEG_TLS_KEY
+          value: /etc/thalweg-tls/tls.key
+        - name: THALWEG_ROLLOUT_REVISION
+          value: (revision)
+        image: registry.example/streams/thalweg@sha256:(made at the installation)
+        imagePullPolicy: Always
+        name: rollout
+        resources:
+          limits:
+            memory: 512Mi
+          requests:
+            cpu: 50m
+            memory: 64Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - mountPath: /etc/thalweg-access-key
+          name: access-key
+          readOnly: true
+        - mountPath: /etc/thalweg-tls
+          name: tls
+          readOnly: true
+      nodeSelector:
+        disk: ssd
+      restartPolicy: Never
+      securityContext:
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
+      tolerations:
+      - effect: NoSchedule
+        key: dedicated
+        operator: Equal
+        value: streams
+      volumes:
+      - name: access-key
+        secret:
+          secretName: streams-key
+      - name: tls
+        secret:
+          secretName: streams-tls
 --- # dashboard.yaml
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: streams-thalweg-dashboard
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
     grafana: "yes"
@@ -1547,6 +2173,501 @@ data:
             }
           ],
           "description": "Running more workers than shards does not increase throughput."
+        },
+        {
+          "id": 19,
+          "type": "timeseries",
+          "title": "Tiering: delay",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 0,
+            "y": 72,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "s",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "max by (stream) (thalweg_tiering_behind_seconds{namespace=\"$namespace\",job=\"$job\"})",
+              "legendFormat": "{{stream}}"
+            }
+          ],
+          "description": "How long records have waited to move to object storage. While this grows, the local disks fill up."
+        },
+        {
+          "id": 20,
+          "type": "timeseries",
+          "title": "Tiering: bytes written and read",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 12,
+            "y": 72,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "Bps",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "sum(rate(thalweg_tiering_written_bytes_total{namespace=\"$namespace\",job=\"$job\"}[$__rate_interval]))",
+              "legendFormat": "written"
+            },
+            {
+              "refId": "B",
+              "expr": "sum(rate(thalweg_tiering_read_bytes_total{namespace=\"$namespace\",job=\"$job\"}[$__rate_interval]))",
+              "legendFormat": "read"
+            }
+          ],
+          "description": "Traffic between the nodes and the object storage."
+        },
+        {
+          "id": 21,
+          "type": "timeseries",
+          "title": "Tiering: stored bytes",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 0,
+            "y": 80,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "bytes",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "sum by (stream) (thalweg_stream_tiered_bytes{namespace=\"$namespace\",job=\"$job\"}) > 0",
+              "legendFormat": "{{stream}}"
+            }
+          ],
+          "description": "The size of each stream in object storage."
+        },
+        {
+          "id": 22,
+          "type": "timeseries",
+          "title": "Tiering: errors",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 12,
+            "y": 80,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "ops",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "sum by (operation) (rate(thalweg_tiering_errors_total{namespace=\"$namespace\",job=\"$job\"}[$__rate_interval]))",
+              "legendFormat": "{{operation}}"
+            }
+          ],
+          "description": "`thalweg tiering describe` shows the cause."
+        },
+        {
+          "id": 23,
+          "type": "timeseries",
+          "title": "Backups: age of the last scheduled backup",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 0,
+            "y": 88,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "s",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "max(thalweg_backup_age_seconds{namespace=\"$namespace\",job=\"$job\"})",
+              "legendFormat": "age"
+            },
+            {
+              "refId": "B",
+              "expr": "max(thalweg_backup_interval_seconds{namespace=\"$namespace\",job=\"$job\"})",
+              "legendFormat": "interval"
+            }
+          ],
+          "description": "The age should stay near the interval. `thalweg backup schedule describe` shows any error."
+        },
+        {
+          "id": 24,
+          "type": "timeseries",
+          "title": "Standby: time behind the source",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 12,
+            "y": 88,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "s",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "max(thalweg_standby_behind_seconds{namespace=\"$namespace\",job=\"$job\"})",
+              "legendFormat": "behind"
+            }
+          ],
+          "description": "A failover now would lose the records written in this time."
+        },
+        {
+          "id": 25,
+          "type": "timeseries",
+          "title": "Kafka: requests",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 0,
+            "y": 96,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "reqps",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "sum by (request) (rate(thalweg_kafka_requests_total{namespace=\"$namespace\",job=\"$job\"}[$__rate_interval]))",
+              "legendFormat": "{{request}}"
+            }
+          ],
+          "description": "Kafka groups appear in the panels for consumer groups."
+        },
+        {
+          "id": 26,
+          "type": "timeseries",
+          "title": "Kafka: errors",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 12,
+            "y": 96,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "ops",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "sum by (request, reason) (rate(thalweg_kafka_errors_total{namespace=\"$namespace\",job=\"$job\"}[$__rate_interval]))",
+              "legendFormat": "{{request}}: {{reason}}"
+            }
+          ],
+          "description": "Some errors, such as REBALANCE_IN_PROGRESS, are normal steps of the protocol."
+        },
+        {
+          "id": 27,
+          "type": "timeseries",
+          "title": "Quotas: traffic and limits",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 0,
+            "y": 104,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "Bps",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "sum by (quota, direction) (rate(thalweg_quota_bytes_total{namespace=\"$namespace\",job=\"$job\"}[$__rate_interval]))",
+              "legendFormat": "{{quota}}: {{direction}}"
+            },
+            {
+              "refId": "B",
+              "expr": "max by (quota, resource) (thalweg_quota_limit{namespace=\"$namespace\",job=\"$job\",resource=~\".*_per_second\"})",
+              "legendFormat": "{{quota}}: limit of {{resource}}"
+            }
+          ],
+          "description": "Uncompressed bytes through all APIs."
+        },
+        {
+          "id": 28,
+          "type": "timeseries",
+          "title": "Quotas: time throttled",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 12,
+            "y": 104,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "percentunit",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "max by (quota, direction) (rate(thalweg_quota_throttled_seconds_total{namespace=\"$namespace\",job=\"$job\"}[$__rate_interval]))",
+              "legendFormat": "{{quota}}: {{direction}}"
+            }
+          ],
+          "description": "The share of time in which a quota throttled clients, on the node where it did so most."
+        },
+        {
+          "id": 29,
+          "type": "timeseries",
+          "title": "Quotas: storage, streams and shards used",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 0,
+            "y": 112,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "percentunit",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "max by (quota, resource) (thalweg_quota_used{namespace=\"$namespace\",job=\"$job\"}) / max by (quota, resource) (thalweg_quota_limit{namespace=\"$namespace\",job=\"$job\"})",
+              "legendFormat": "{{quota}}: {{resource}}"
+            }
+          ],
+          "description": "At 100%, the cluster rejects further writes, streams or shards."
+        },
+        {
+          "id": 30,
+          "type": "timeseries",
+          "title": "Shared pools: clients held back",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 12,
+            "y": 112,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "ops",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "sum by (pool, tenant) (rate(thalweg_memory_pool_held_back_total{namespace=\"$namespace\",job=\"$job\"}[$__rate_interval])) > 0",
+              "legendFormat": "{{tenant}}: {{pool}}"
+            }
+          ],
+          "description": "Requests that waited for a pool that all clients share, or were refused, by access key or address."
+        },
+        {
+          "id": 31,
+          "type": "timeseries",
+          "title": "Access keys: time until expiry",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 0,
+            "y": 120,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "s",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "clamp_min(min by (key) (thalweg_access_key_expiry_seconds{namespace=\"$namespace\",job=\"$job\"}), 0)",
+              "legendFormat": "{{key}}"
+            }
+          ],
+          "description": "Access keys and roles that have an expiry and were used recently."
+        },
+        {
+          "id": 32,
+          "type": "timeseries",
+          "title": "Token issuers: reachable",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 12,
+            "y": 120,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "none",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "min by (issuer) (thalweg_oidc_issuer_up{namespace=\"$namespace\",job=\"$job\"})",
+              "legendFormat": "{{issuer}}"
+            }
+          ],
+          "description": "0 while any node cannot fetch the issuer's signing keys."
+        },
+        {
+          "id": 33,
+          "type": "timeseries",
+          "title": "Token exchanges",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 0,
+            "y": 128,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "reqps",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "sum by (outcome) (rate(thalweg_oidc_exchanges_total{namespace=\"$namespace\",job=\"$job\"}[$__rate_interval]))",
+              "legendFormat": "{{outcome}}"
+            }
+          ],
+          "description": "The audit log names the failed check of each refused token."
+        },
+        {
+          "id": 34,
+          "type": "timeseries",
+          "title": "Video: age of the newest fragment",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 12,
+            "y": 128,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "s",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "max by (stream) (thalweg_video_newest_fragment_age_seconds{namespace=\"$namespace\",job=\"$job\"})",
+              "legendFormat": "{{stream}}"
+            }
+          ],
+          "description": "For a live camera, this stays near the length of one fragment."
         }
       ]
     }
@@ -1557,10 +2678,10 @@ kind: PodDisruptionBudget
 metadata:
   name: streams-thalweg
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
 spec:
@@ -1577,10 +2698,10 @@ kind: Ingress
 metadata:
   name: streams-thalweg
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
@@ -1606,10 +2727,10 @@ kind: NetworkPolicy
 metadata:
   name: streams-thalweg
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
 spec:
@@ -1639,114 +2760,21 @@ spec:
             matchLabels:
               app.kubernetes.io/name: thalweg
               app.kubernetes.io/instance: streams
---- # second-site.yaml
----
-apiVersion: batch/v1
-kind: Job
-metadata:
-  # A job cannot change. Helm deletes the last one first; `kubectl apply` needs another name for another job.
-  name: streams-thalweg-schedule
-  labels:
-    app.kubernetes.io/name: thalweg
-    app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: thalweg-0.2.0
-    owner: data
-  annotations:
-    helm.sh/hook: post-install,post-upgrade
-    # After `apply`, which creates the connection.
-    helm.sh/hook-weight: "2"
-    # After a failure the job stays, with the reason in its log.
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-spec:
-  # Nodes may still be starting. A wrong value, or a cluster that cannot be a standby, is not tried again.
-  backoffLimit: 5
-  podFailurePolicy:
-    rules:
-      - {action: FailJob, onExitCodes: {operator: In, values: [2, 4]}, onPodConditions: []}
-  template:
-    metadata:
-      labels:
-        app.kubernetes.io/component: schedule
-        app.kubernetes.io/part-of: streams-thalweg
-        owner: data
-    spec:
-      restartPolicy: Never
-      enableServiceLinks: false
-      automountServiceAccountToken: false
-      imagePullSecrets:
-        - name: registry
-      nodeSelector:
-        disk: ssd
-      tolerations:
-        - effect: NoSchedule
-          key: dedicated
-          operator: Equal
-          value: streams
-      securityContext:
-        runAsNonRoot: true
-        seccompProfile: {type: RuntimeDefault}
-      containers:
-        - name: thalweg
-          image: registry.example/streams/thalweg@sha256:(made at the installation)
-          imagePullPolicy: Always
-          command: [thalweg]
-          args:
-            - backup
-            - schedule
-            - put
-            - s3://backups/site-b
-            - --every
-            - 10s
-            - --keep
-            - 7d
-            - --yes
-            - --output
-            - table
-            - --timeout
-            - 2min
-            - --connection
-            - lake
-          env:
-            - {name: THALWEG_ENDPOINT, value: "streams-thalweg.default.svc:4567"}
-            - {name: THALWEG_INNER_DOMAIN, value: streams-thalweg-nodes.default.svc}
-            - {name: THALWEG_CREDENTIALS, value: /etc/thalweg-access-key/credentials}
-            - {name: THALWEG_TLS_AUTHORITY, value: /etc/thalweg-tls/ca.crt}
-            - {name: THALWEG_TLS_CERTIFICATE, value: /etc/thalweg-tls/tls.crt}
-            - {name: THALWEG_TLS_KEY, value: /etc/thalweg-tls/tls.key}
-          # The reason of a failure is shown with the pod.
-          terminationMessagePolicy: FallbackToLogsOnError
-          resources:
-            requests: {cpu: 50m, memory: 64Mi}
-            limits: {memory: 512Mi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: access-key, mountPath: /etc/thalweg-access-key, readOnly: true}
-            - {name: tls, mountPath: /etc/thalweg-tls, readOnly: true}
-      volumes:
-        - name: access-key
-          secret: {secretName: streams-key}
-        - name: tls
-          secret: {secretName: streams-tls}
 --- # service-account.yaml
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: streams
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
     example.org/role: backups
-# No node calls Kubernetes. Tokens for a cloud are mounted all the same.
+# Tokens for a cloud and for `oidc.serviceAccounts` are mounted all the same.
 automountServiceAccountToken: false
 --- # service-monitor.yaml
 apiVersion: monitoring.coreos.com/v1
@@ -1754,10 +2782,10 @@ kind: ServiceMonitor
 metadata:
   name: streams-thalweg
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
     release: prometheus
@@ -1789,10 +2817,10 @@ kind: Service
 metadata:
   name: streams-thalweg
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
@@ -1815,10 +2843,10 @@ kind: Service
 metadata:
   name: streams-thalweg-nodes
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
 spec:
@@ -1840,10 +2868,10 @@ kind: Service
 metadata:
   name: streams-thalweg-0
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
@@ -1868,10 +2896,10 @@ kind: Service
 metadata:
   name: streams-thalweg-1
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
@@ -1896,10 +2924,10 @@ kind: Service
 metadata:
   name: streams-thalweg-2
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
@@ -1924,10 +2952,10 @@ kind: Service
 metadata:
   name: streams-thalweg-3
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
@@ -1952,10 +2980,10 @@ kind: Service
 metadata:
   name: streams-thalweg-4
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
   annotations:
@@ -1979,10 +3007,10 @@ kind: Deployment
 metadata:
   name: streams-thalweg-sql
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
 spec:
@@ -2056,11 +3084,13 @@ spec:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
+  annotations:
+    thalweg/confirmed-plan: plan-0123456789ab
   labels:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
     owner: data
   name: streams-thalweg
@@ -2146,6 +3176,12 @@ spec:
           value: optional
         - name: THALWEG_TLS_CLIENTS
           value: certificate
+        - name: THALWEG_OIDC_KUBERNETES_DIR
+          value: /etc/thalweg-kubernetes
+        - name: THALWEG_OIDC_AUTHORITY_FILE
+          value: /etc/thalweg-oidc-authority/ca.crt
+        - name: DEPLOYMENT_REVISION
+          value: (revision)
         - name: THALWEG_LOG
           value: info,thalweg_raft=debug
         - name: TZ
@@ -2220,6 +3256,12 @@ spec:
         - mountPath: /etc/thalweg-metrics-token
           name: metrics-token
           readOnly: true
+        - mountPath: /etc/thalweg-oidc-authority
+          name: oidc-authority
+          readOnly: true
+        - mountPath: /etc/thalweg-kubernetes
+          name: kubernetes
+          readOnly: true
         - mountPath: /notes
           name: notes
       enableServiceLinks: false
@@ -2263,6 +3305,23 @@ spec:
       - name: metrics-token
         secret:
           secretName: streams-metrics
+      - name: oidc-authority
+        secret:
+          items:
+          - key: ca.crt
+            path: ca.crt
+          secretName: issuer-authority
+      - name: kubernetes
+        projected:
+          sources:
+          - serviceAccountToken:
+              expirationSeconds: 3600
+              path: token
+          - configMap:
+              items:
+              - key: ca.crt
+                path: ca.crt
+              name: kube-root-ca.crt
       - configMap:
           name: notes
         name: notes

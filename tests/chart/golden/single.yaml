@@ -23,10 +23,10 @@ kind: ConfigMap
 metadata:
   name: streams-thalweg
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
 data:
   thalweg.toml: |
@@ -38,10 +38,10 @@ kind: Service
 metadata:
   name: streams-thalweg
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
 spec:
   type: ClusterIP
@@ -58,10 +58,10 @@ kind: Service
 metadata:
   name: streams-thalweg-nodes
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
 spec:
   clusterIP: None
@@ -80,10 +80,10 @@ kind: StatefulSet
 metadata:
   name: streams-thalweg
   labels:
-    app.kubernetes.io/name: thalweg
     app.kubernetes.io/instance: streams
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: thalweg
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: thalweg-0.2.0
 spec:
   serviceName: streams-thalweg-nodes
@@ -97,8 +97,8 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: thalweg
         app.kubernetes.io/instance: streams
+        app.kubernetes.io/name: thalweg
       annotations:
         thalweg/config: "f1563528955b8316"
     spec:
@@ -151,6 +151,8 @@ spec:
             - {name: THALWEG_SEEDS, value: "streams-thalweg-0.streams-thalweg-nodes.default.svc:4568"}
             # Empty where Kubernetes (before 1.35) does not put the machine's zone on its pods.
             - {name: THALWEG_ZONE, valueFrom: {fieldRef: {apiVersion: v1, fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
+            # The node reports it at /readyz, so that jobs can wait for the end of a rollout.
+            - {name: DEPLOYMENT_REVISION, value: (revision)}
           ports:
             - {name: public, containerPort: 4567, protocol: TCP}
             - {name: peer, containerPort: 4568, protocol: TCP}

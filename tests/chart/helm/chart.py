@@ -90,6 +90,25 @@ def manifests(
     return [found for text in texts for found in yaml.safe_load_all(text) if found]
 
 
+def render_without_cluster(values: Mapping[str, Any]) -> dict[str, str]:
+    """What `helm template` and Argo CD render."""
+    with Chart.load(CHART) as chart:
+        return chart.render(dict(values), name=RELEASE, namespace=NAMESPACE)
+
+
+def templated(values: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """The objects of `helm template`, for a user who has created the secrets."""
+    secrets = {name: {"secretName": "own"} for name in ("accessKey", "tls", "sealing", "metricsToken")}
+    texts = [text for name, text in render_without_cluster({**secrets, **values}).items() if name.endswith(".yaml")]
+    return [found for text in texts for found in yaml.safe_load_all(text) if found]
+
+
+def hooks(event: str, among: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """The jobs that Helm runs at an event, in its order."""
+    jobs = [job for job in among if job["kind"] == "Job" and event in job["metadata"]["annotations"]["helm.sh/hook"]]
+    return sorted(jobs, key=lambda job: int(job["metadata"]["annotations"].get("helm.sh/hook-weight", 0)))
+
+
 def of_kind(kind: str, among: list[dict[str, Any]]) -> dict[str, Any]:
     """The only object of this kind."""
     (found,) = [manifest for manifest in among if manifest["kind"] == kind]

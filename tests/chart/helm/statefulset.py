@@ -12,6 +12,7 @@ Names of pods are replaced by their addresses in the environment, in place of a 
 Holds: a process ends with this one (`setpriv --pdeathsig`), and only processes that were started here are signalled.
 """
 
+import base64
 import http.client
 import re
 import shutil
@@ -24,7 +25,7 @@ from typing import Any
 
 import trustme
 
-from chart import ADDRESSES, NAMESPACE, NETWORK_WITH_NAMES, binary, environment, files, of_kind
+from chart import ADDRESSES, NAMESPACE, NETWORK_WITH_NAMES, binary, environment, files, hooks, of_kind
 
 # Generous, because test machines are busy; it takes 2 to 10 seconds on an idle one.
 READY_SECONDS_MAX = 120
@@ -261,6 +262,55 @@ class StatefulSet:
         assert job["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade"
         (container,) = job["spec"]["template"]["spec"]["containers"]
         return self.pods[0].run(*(self._here(argument) for argument in container["args"]))
+
+    def start_container(self, container: dict[str, Any], manifests: list[dict[str, Any]]) -> subprocess.Popen[str]:
+        """Starts a container of a job, with its variables and definitions, and the credentials of the first pod."""
+        folder = self.folder / "definitions"
+        shutil.rmtree(folder, ignore_errors=True)
+        folder.mkdir()
+        for found in manifests:
+            for name, data in found.get("binaryData", {}).items():
+                (folder / name).write_bytes(base64.b64decode(data))
+        paths = {"definitions": folder} | {name: self.pods[0].folder / name for name in ("access-key", "tls")}
+
+        def here(text: str) -> str:
+            for mount in container["volumeMounts"]:
+                if mount["name"] in paths:
+                    text = text.replace(mount["mountPath"], str(paths[mount["name"]]))
+            return self._here(text)
+
+        variables: dict[str, str] = {}
+        for source in container.get("envFrom", []):
+            variables |= self.secrets[source["secretRef"]["name"]]
+        for variable in container["env"]:
+            entry = variable.get("valueFrom", {}).get("secretKeyRef")
+            value = self.secrets[entry["name"]][entry["key"]] if entry else here(variable["value"])
+            variables[variable["name"]] = value
+        variables["THALWEG_ENDPOINT"] = f"{self.pods[0].host}:4567"
+        return subprocess.Popen(
+            ["setpriv", "--pdeathsig", "KILL", binary(), *map(here, container["args"])],
+            env=environment(variables),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
+
+    def run_container(self, container: dict[str, Any], manifests: list[dict[str, Any]]) -> str:
+        """The log of a container, which must succeed."""
+        process = self.start_container(container, manifests)
+        try:
+            log, _ = process.communicate(timeout=READY_SECONDS_MAX)
+        finally:
+            process.kill()
+        assert process.returncode == 0, log
+        return log
+
+    def run_jobs(self, event: str, manifests: list[dict[str, Any]]) -> str:
+        """Runs the hooks of an event, and returns their logs."""
+        pods = [job["spec"]["template"]["spec"] for job in hooks(event, manifests)]
+        containers = [each for pod in pods for each in pod.get("initContainers", []) + pod["containers"]]
+        return "".join(self.run_container(container, manifests) for container in containers)
 
     def close(self) -> None:
         """Ends all processes."""

@@ -10,7 +10,6 @@ import kubernetes_validate
 import pytest
 import yaml
 from cryptography import x509
-from helm_python.chart import Chart
 from helm_python.errors import HelmRenderError
 
 from chart import (
@@ -25,6 +24,7 @@ from chart import (
     of_kind,
     read_values,
     render,
+    render_without_cluster,
     settings,
 )
 
@@ -49,6 +49,8 @@ def test_rendered_as_reviewed(file: Path) -> None:
     rendered = "".join(f"--- # {name}\n{text.strip()}\n" for name, text in sorted(parts))
     for made in re.findall(r"(?:[0-9A-Za-z+/]{27}=|[0-9A-Za-z+/=]{40,})(?=\"?$)", rendered, re.MULTILINE):
         rendered = rendered.replace(made, "(made at the installation)")
+    # It depends on the name and the version of the image, which packaging/names changes.
+    rendered = re.sub(r"pods-[0-9a-f]{12}", "(revision)", rendered)
     golden = GOLDEN / file.name
     if "UPDATE_GOLDEN" in os.environ:
         golden.write_text(rendered)
@@ -145,14 +147,6 @@ def test_an_upgrade_changes_only_what_kubernetes_lets_change() -> None:
     assert all(spec == fixed[0] for spec in fixed)
 
 
-def test_an_upgrade_keeps_the_claims_as_they_were_installed() -> None:
-    """The size of new volumes in the values does not make Kubernetes refuse the upgrade."""
-    installed = manifests({"persistence": {"size": "7Gi"}})
-    upgraded = manifests({"persistence": {"size": "50Gi"}}, installed)
-    claims = [of_kind("StatefulSet", found)["spec"]["volumeClaimTemplates"] for found in (installed, upgraded)]
-    assert claims[0] == claims[1]
-
-
 def test_an_upgrade_keeps_the_keys_and_the_authority() -> None:
     """Clients and running nodes trust the certificates and keys of later upgrades, and nodes open their volumes."""
     installed = manifests()
@@ -230,12 +224,6 @@ def test_the_server_checks_its_settings_before_anything_changes() -> None:
     assert refused.returncode == 2
     assert "minuts" in refused.stderr
     assert not [found for found in manifests() if found["kind"] == "Job"]
-
-
-def render_without_cluster(values: dict[str, Any]) -> dict[str, str]:
-    """What `helm template` and Argo CD render."""
-    with Chart.load(CHART) as chart:
-        return chart.render(values, name="streams", namespace="default")
 
 
 def test_without_a_cluster_each_missing_secret_is_named() -> None:

@@ -1,11 +1,11 @@
 """The pods of the chart through the life of a cluster, while records are written."""
 
-import base64
 import json
 import re
 import shlex
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -157,21 +157,54 @@ def test_nodes_use_tls_with_each_other(tmp_path: Path) -> None:
         cluster.close()
 
 
-def test_the_job_applies_definitions_given_as_values_or_as_a_file(cluster: StatefulSet, tmp_path: Path) -> None:
+def test_the_job_applies_definitions_given_as_values_or_as_a_file(cluster: StatefulSet) -> None:
     """The arguments and the file of the job, with the variable of its secret."""
     as_values = {"streams": {"a": {"max_size": 5_000_000_000}}, "functions": {"f": {"secret": {"env": "KEY"}}}}
     as_file = "\ufeffstreams:\r\n  a: {max_size: 5GB}\r\n"
-    for values, last in [
+    cluster.secrets["set-up"] = {"KEY": "k" * 32}
+    for values, step in [
         ({"definitions": as_values, "secretName": "set-up"}, "+ create stream a\n    max_size: 5GB\n"),
         ({"definitions": as_file, "prune": True, "allowLoss": True}, "- delete function f\n    LOST: its settings\n"),
     ]:
-        made = {found["metadata"]["name"]: found for found in manifests({"apply": values})}
-        (pod,) = [found["spec"]["template"]["spec"] for found in made.values() if found["kind"] == "Job"]
-        (volume,) = [volume for volume in pod["volumes"] if "configMap" in volume]
-        for name, data in made[volume["configMap"]["name"]]["binaryData"].items():
-            (tmp_path / name).write_bytes(base64.b64decode(data))
-        (container,) = pod["containers"]
-        (folder,) = [mount["mountPath"] for mount in container["volumeMounts"] if mount["name"] == volume["name"]]
-        has_secret = container.get("envFrom") == [{"secretRef": {"name": "set-up"}}]
-        arguments = [argument.replace(folder, str(tmp_path)) for argument in container["args"]]
-        assert cluster.pods[0].run(*arguments, variables={"KEY": "k" * 32} if has_secret else {}).endswith(last)
+        assert step in cluster.run_jobs("post-upgrade", manifests({"apply": values}, cluster.manifests))
+
+
+def status(pod: Pod) -> str:
+    """The output of `thalweg status`, also if something needs attention."""
+    try:
+        return pod.run("status", "-o", "table")
+    except AssertionError as failed:
+        return str(failed)
+
+
+def test_a_drained_node_is_no_problem_even_after_it_is_marked_dead(tmp_path: Path) -> None:
+    """Neither `status` nor the alert for missing nodes expects it back."""
+    values = {"config": {"node_dead_after": "5s"}}
+    with closing(StatefulSet(manifests({**values, "replicas": 4}), tmp_path)) as cluster:
+        cluster.wait_ready()
+        first = cluster.pods[0]
+        first.run("stream", "create", STREAM, "--shards", "2")
+        three = manifests(values, cluster.manifests)
+        cluster.run_hook(three)
+        cluster.upgrade(three)
+        wait_until("the node is gone", lambda: not all(node["connected"] for node in nodes(first)))
+        assert "all is well" in status(first)
+        wait_until("the node is marked dead", lambda: "dead" in first.run("admin", "events").lower())
+        assert re.search(r"all is well.*3 of 3 connected", status(first), re.DOTALL)
+        wait_until("two peers are expected", lambda: "\nthalweg_peers_expected 2\n" in first.metrics())
+
+
+def test_status_does_not_advise_restarting_a_node_that_was_replaced(cluster: StatefulSet) -> None:
+    """Its volume is lost, and another node has its address."""
+    first, _, lost = cluster.pods
+    first.run("stream", "create", STREAM)
+    lost.kill()
+    lost.lose_volume()
+    cluster.restart(lost)
+
+    def is_replaced() -> bool:
+        return sorted(node["connected"] for node in nodes(first)) == [False, True, True, True]
+
+    wait_until("a new node has taken the address", is_replaced)
+    said = status(first)
+    assert "has been replaced by node" in said and "out of contact" not in said, said

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from chart import manifests
+from chart import hooks, manifests
 from statefulset import Pod, StatefulSet, wait_until
 
 
@@ -25,8 +25,7 @@ def site(folder: Path) -> Iterator[Pod]:
 
 def run_hooks(pod: Pod, values: dict[str, Any]) -> None:
     """Runs the jobs of an installation or upgrade, in Helm's order."""
-    jobs = [found for found in manifests(values) if found["kind"] == "Job"]
-    for job in sorted(jobs, key=lambda job: int(job["metadata"]["annotations"]["helm.sh/hook-weight"])):
+    for job in hooks("post-upgrade", manifests(values)):
         (container,) = job["spec"]["template"]["spec"]["containers"]
         pod.run(*container["args"])
 

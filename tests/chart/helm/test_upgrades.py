@@ -10,9 +10,7 @@ from helm_python.errors import HelmRenderError
 
 from chart import CHART, VALUES, manifests, of_kind, render
 
-# The values of the first released chart, with their defaults.
-RELEASED = VALUES.parent / "values-0.1.0.yaml"
-# Those of each released chart.
+# The values of each released chart, with their defaults.
 RELEASES = sorted(VALUES.parent.glob("values-*.yaml"))
 NAME = "streams-thalweg"
 
@@ -30,21 +28,21 @@ def reused(default: Any, released: Any) -> Any:
     return {key: reused(value, released[key]) if key in released else None for key, value in default.items()}
 
 
-def test_an_upgrade_may_reuse_the_values_of_the_released_chart() -> None:
+@pytest.mark.parametrize("release", RELEASES, ids=lambda file: file.stem)
+def test_an_upgrade_may_reuse_the_values_of_the_released_chart(release: Path) -> None:
     """It knows none of the values that were added since, and means the same as their defaults."""
-    defaults, released = (yaml.safe_load(file.read_text()) for file in (CHART / "values.yaml", RELEASED))
+    defaults, released = (yaml.safe_load(file.read_text()) for file in (CHART / "values.yaml", release))
     values = reused(defaults, released)
-    assert values["merge"] is None
-    assert values["tls"]["issuerRef"] is None
     del values["tls"]["hosts"]
     installed = with_status(manifests(), 3)
     assert manifests(values, installed) == manifests({}, installed)
     everything: dict[str, dict[str, Any]] = {
         "external": {"domain": "streams.example"},
         "serviceMonitor": {"enabled": True},
+        "apply": {"definitions": {"streams": {"orders": {}}}},
     }
     for key, value in everything.items():
-        values[key] = {**values[key], **value}
+        values[key] = {**(values[key] or {}), **value}
     # The domain makes a new certificate each time.
     both = [[found for found in manifests(given, installed) if not _is_tls(found)] for given in (values, everything)]
     assert both[0] == both[1]
@@ -109,6 +107,32 @@ def test_another_storage_class_is_refused_with_the_command_that_changes_it() -> 
     with pytest.raises(HelmRenderError, match="the default class"):
         manifests({"persistence": {"storageClass": "fast"}}, manifests())
     assert manifests({}, installed)
+
+
+def sized(size: str) -> dict[str, Any]:
+    """Values with this size of volumes."""
+    return {"persistence": {"size": size}}
+
+
+def test_a_larger_size_is_refused_with_the_command_that_makes_it_possible() -> None:
+    """A replaced volume would get the old size. The command must not make an old release look like a new one."""
+    installed = [found for found in manifests() if not found["metadata"]["name"].endswith("-sealing-key")]
+    with pytest.raises(HelmRenderError, match=rf"still request 20Gi.*delete statefulset {NAME} --cascade=orphan"):
+        manifests(sized("50Gi"), installed)
+    upgraded = manifests(sized("50Gi"), [found for found in installed if found["kind"] != "StatefulSet"])
+    (claim,) = of_kind("StatefulSet", upgraded)["spec"]["volumeClaimTemplates"]
+    assert claim["spec"]["resources"]["requests"] == {"storage": "50Gi"}
+    assert "sealing" not in str(upgraded)
+
+
+@pytest.mark.parametrize(
+    ("has", "wants", "warns"), [("1536Mi", "1.5Gi", False), ("1Ti", "1024Gi", False), ("1Ti", "20Gi", True)]
+)
+def test_an_equal_or_smaller_size_keeps_the_claim_template(has: str, wants: str, warns: bool) -> None:
+    """Kubernetes would refuse a changed template. The notes report a size that does not take effect."""
+    installed = manifests(sized(has))
+    assert of_kind("StatefulSet", manifests(sized(wants), installed)) == of_kind("StatefulSet", installed)
+    assert (f"still request {has}" in render(sized(wants), installed)["NOTES.txt"]) == warns
 
 
 def secret(name: str, *authorities: str) -> dict[str, Any]:

@@ -63,7 +63,11 @@ apply:
   definitions: {streams: {orders: {shards: 4}}}
   secretName: set-up
   prune: false
+  env: [{name: SHOP, valueFrom: {secretKeyRef: {name: shop, key: secret}}}]
+  confirmPlan: plan-0123456789ab
   allowLoss: true
+converge: {rolloutTimeout: 2h}
+oidc: {serviceAccounts: true, authoritySecretName: issuer-authority}
 podLabels: {team: data}
 podAnnotations: {example.org/note: kept}
 nodeSelector: {disk: ssd}
