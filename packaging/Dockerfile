@@ -1,4 +1,4 @@
-# An image of Thalweg, from a checkout: docker build -f packaging/Dockerfile -t thalweg:0.1.0 .
+# An image of Thalweg, from a checkout: docker build -f packaging/Dockerfile -t thalweg:VERSION .
 # `make dist` makes a smaller one without Docker.
 FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends libclang-14-dev && rm -rf /var/lib/apt/lists/*

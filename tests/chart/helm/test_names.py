@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -70,6 +71,15 @@ def test_the_checkout_carries_its_names(tmp_path: Path) -> None:
     """A run changes nothing. If this fails, run `packaging/names`; it says what to do about places that are gone."""
     before = texts(copy_to(tmp_path))
     assert put_names(tmp_path) == before
+
+
+def test_the_version_must_exceed_that_of_the_last_release(tmp_path: Path) -> None:
+    """With the same tag and `IfNotPresent`, an upgrade may keep the old image."""
+    version = tomllib.loads((copy_to(tmp_path) / "packaging/names.lock").read_text())["version"]
+    for released, is_accepted in ((version, False), ("100.0.0", False), ("0.1.10", True), ("0.2.0-rc.1", True)):
+        (tmp_path / "packaging/last-release").write_text(f"{released}\n")
+        done = subprocess.run([tmp_path / "packaging/names"], capture_output=True, text=True, check=False)
+        assert (done.returncode == 0, "raise the version" in done.stderr) == (is_accepted, not is_accepted), released
 
 
 def test_a_second_run_changes_nothing_and_the_way_back_is_open(tmp_path: Path) -> None:
