@@ -135,5 +135,11 @@ fn headers(parts: &Parts) -> Vec<(&str, &[u8])> {
     let authority = parts.uri.authority().map(|authority| authority.as_str().as_bytes()).or(host);
     headers.extend(authority.filter(|_| host.is_none()).map(|authority| (HOST.as_str(), authority)));
     headers.extend(authority.map(|authority| (AUTHORITY, authority)));
+    if parts.uri.path() == "/putMedia" {
+        // AWS's C producer signs these headers, which HTTP/2 and proxies remove because they describe one connection.
+        let usual = [("connection", "keep-alive"), ("transfer-encoding", "chunked")];
+        let removed = usual.into_iter().filter(|(name, _)| !parts.headers.contains_key(*name));
+        headers.extend(removed.map(|(name, value)| (name, value.as_bytes())));
+    }
     headers
 }
