@@ -11,6 +11,7 @@
  * @property {number} bytes
  * @property {boolean} isKey Whether a decoder can begin with it.
  * @property {string} configuration
+ * @property {string | null} recording Equal in fragments that were recorded without interruption.
  *
  * @typedef {object} Segment
  * @property {Fragment} fragment
@@ -57,6 +58,7 @@ class Refusal extends Error {
  * @param {Fragment} next
  */
 function gapBetween(before, next) {
+  if (next.recording && next.recording === before.recording) return 0;
   const byCamera = next.filmed - before.filmed - (before.end - before.start);
   if (Math.abs(byCamera) < GAP_MS_MIN) return 0;
   return [next.start - before.end, byCamera].find((ms) => ms >= GAP_MS_MIN) ?? 0;
@@ -150,7 +152,7 @@ export class Playback {
   trouble = "";
   /** @type {{configuration: string, reason: string} | undefined} The codecs that are being skipped. */
   refused;
-  /** @type {Fragment | undefined} The first that was listed. */
+  /** @type {Fragment | undefined} The first to show. Earlier ones only provide its key frame. */
   first;
   /** @type {Fragment | undefined} The last that could not be decoded. */
   damaged;
@@ -228,9 +230,9 @@ export class Playback {
     if (this.refused) await this.#sleep(POLL_MS);
     const last = this.#listed.at(-1);
     const { body } = await this.#fetch("video-fragments", last ? { after: last.number } : { at: String(this.#at ?? "") });
-    /** @type {{now: number, fragments: Fragment[]}} */
-    const { now, fragments } = JSON.parse(new TextDecoder().decode(body));
-    this.first ??= fragments.at(0);
+    /** @type {{now: number, fragments: Fragment[], wanted: Fragment | null}} */
+    const { now, fragments, wanted } = JSON.parse(new TextDecoder().decode(body));
+    this.first ??= wanted ?? fragments.at(0);
     for (const fragment of fragments) {
       const isRepeated = this.#listed.some(({ filmed, bytes }) => filmed === fragment.filmed && bytes === fragment.bytes);
       if (fragment.bytes > 0 && !isRepeated) this.#queue.push(fragment);
@@ -313,9 +315,12 @@ export class Playback {
     movie.sequence += 1;
     this.#queue.shift();
     this.refused = undefined;
+    if (fragment.number === this.first?.number) {
+      const at = this.#at ?? 0;
+      const timeS = this.#appended.startS + (fragment.start < at && at < fragment.end ? (at - fragment.start) / 1000 : 0);
+      if (timeS > 0) this.#video.currentTime = timeS;
+    }
     if (movie.sequence > 1) return;
-    const at = this.#at ?? 0;
-    if (fragment === this.first && fragment.start < at && at < fragment.end) this.#video.currentTime = (at - fragment.start) / 1000;
     this.#progress.at = performance.now();
     this.setPaused(this.isPaused);
   }

@@ -5,11 +5,15 @@
 mod clip;
 mod feed;
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use axum::response::Response;
 use futures::future::BoxFuture;
 use http::StatusCode;
+use thalweg_access::tenant_name;
 use thalweg_client::{StreamDescription, UnixMillis};
+use thalweg_memory::Share;
 use thalweg_video::{Reader, transfer};
 
 pub(crate) use self::clip::Downloads;
@@ -67,9 +71,17 @@ fn plain(status: StatusCode, message: &str) -> Answer {
     Answer::new(status, "text/plain; charset=utf-8", text::plain(message))
 }
 
+fn tenant(visit: &Visit) -> Arc<str> {
+    tenant_name(visit.viewer.key.as_deref(), Some(visit.viewer.peer)).unwrap_or_default()
+}
+
+fn memory(visit: &Visit) -> Share {
+    visit.console.parts().video_memory.for_tenant(&tenant(visit))
+}
+
 /// The status and the headers of `head`, with a body that is read while it is sent.
 fn streamed(visit: &Visit, head: Answer, source: transfer::Source) -> Response {
-    let pieces = transfer::start(source, visit.console.parts().video_memory.clone());
+    let pieces = transfer::start(source, memory(visit));
     head.into_response().map(|_| Body::from_stream(pieces))
 }
 
@@ -81,7 +93,7 @@ pub(crate) fn reader(visit: &Visit, stream: &StreamDescription) -> Result<Reader
             "`{name}` is not a video stream: `thalweg video put` creates one under a new name"
         )));
     }
-    Ok(Reader::new(&visit.client, &stream.name, stream.id, visit.console.parts().video_memory.clone()))
+    Ok(Reader::new(&visit.client, &stream.name, stream.id, memory(visit)))
 }
 
 /// From when until when a stream has video, by the clock of the cluster.

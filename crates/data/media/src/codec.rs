@@ -1,7 +1,7 @@
 //! The codecs that are played, with their names for browsers and their descriptions in MP4.
 
 use mp4_atom::esds::{DecoderConfig, DecoderSpecific, EsDescriptor};
-use mp4_atom::{Atom, Audio, Avc1, Avcc, Codec, Decode, Esds, Hvc1, Hvcc, Mp4a, Visual};
+use mp4_atom::{Atom, Avc1, Avcc, Codec, Decode, Esds, Hvc1, Hvcc, Mp4a, Visual};
 
 use crate::{Header, MatroskaError, TICKS_PER_SECOND, Track, TrackKind};
 
@@ -11,6 +11,14 @@ const AAC: &str = "A_AAC";
 const AAC_OBJECT_TYPE: u8 = 0x40;
 const AUDIO_STREAM_TYPE: u8 = 5;
 const AAC_RATE_MAX: u32 = 96_000;
+/// The sample rates of AAC, by their index in the settings of a decoder.
+const AAC_RATES: [u32; 12] =
+    [96_000, 88_200, 64_000, 48_000, 44_100, 32_000, 24_000, 22_050, 16_000, 12_000, 11_025, 8_000];
+const AAC_LOW_COMPLEXITY: u16 = 2;
+/// Frames of AAC-LC without any spectral data.
+const SILENT_MONO: &[u8] = &[0x01, 0x18, 0x20, 0x07];
+const SILENT_STEREO: &[u8] = &[0x21, 0x10, 0x04, 0x60, 0x8C, 0x1C];
+const H264_HIGH_PROFILE: u8 = 100;
 
 /// Why a fragment cannot become MP4. It can still be read as Matroska.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,8 +34,8 @@ pub enum PlayError {
     InvalidPrivateData,
     /// Its frames do not fit MP4.
     #[error(
-        "cannot play back frames with Matroska lacing or content encoding, or with gaps of hours between them: remux \
-         the video with ffmpeg"
+        "cannot play back compressed or encrypted tracks, laced video, or frames with gaps of hours between them: \
+         remux the video with ffmpeg"
     )]
     Frames,
     /// It is no fragment.
@@ -35,7 +43,24 @@ pub enum PlayError {
     Content(#[from] MatroskaError),
 }
 
+/// Whether MP4 has an audio track beside its video. A browser cannot add or remove a track while it plays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Audio {
+    /// If the fragment has one.
+    AsRecorded,
+    /// Never.
+    Omitted,
+    /// Always. A fragment without one gets silence in this format.
+    Filled {
+        /// Samples per second.
+        rate: u32,
+        /// 1 for mono.
+        channels: u16,
+    },
+}
+
 /// A track that is played.
+#[derive(Clone)]
 pub(crate) struct Played {
     pub(crate) number: u64,
     pub(crate) kind: TrackKind,
@@ -43,6 +68,24 @@ pub(crate) struct Played {
     /// As RFC 6381 has it.
     pub(crate) name: String,
     pub(crate) entry: Codec,
+    /// For a track that was not recorded, the frame that fills it.
+    pub(crate) filler: Option<&'static [u8]>,
+}
+
+impl Played {
+    pub(crate) fn silence(rate: u32, channels: u16) -> Option<Played> {
+        let index = AAC_RATES.iter().position(|known| *known <= rate).unwrap_or(AAC_RATES.len() - 1);
+        let rate = AAC_RATES[index];
+        let channels = channels.clamp(1, 2);
+        let private = (AAC_LOW_COMPLEXITY << 11) | ((index as u16) << 7) | (channels << 3);
+        let (name, entry) = aac(rate, channels, &private.to_be_bytes())?;
+        let filler = Some(if channels == 1 { SILENT_MONO } else { SILENT_STEREO });
+        Some(Played { number: 0, kind: TrackKind::Audio { rate, channels }, timescale: rate, name, entry, filler })
+    }
+
+    pub(crate) fn is_video(&self) -> bool {
+        matches!(self.kind, TrackKind::Video { .. })
+    }
 }
 
 impl Header {
@@ -70,6 +113,11 @@ impl Track {
         }
     }
 
+    /// Whether it is H.264 with more than 8 bits or 4:2:0 colours, which few browsers and devices decode.
+    pub fn has_rare_profile(&self) -> bool {
+        self.codec == H264 && self.private.get(1).is_some_and(|profile| *profile > H264_HIGH_PROFILE)
+    }
+
     pub(crate) fn played(&self) -> Result<Played, PlayError> {
         let private = &self.private[..];
         let (timescale, described) = match self.kind {
@@ -86,7 +134,9 @@ impl Track {
             _ if self.is_encoded => Err(PlayError::Frames),
             _ if private.is_empty() => Err(PlayError::MissingPrivateData),
             None => Err(PlayError::InvalidPrivateData),
-            Some((name, entry)) => Ok(Played { number: self.number, kind: self.kind, timescale, name, entry }),
+            Some((name, entry)) => {
+                Ok(Played { number: self.number, kind: self.kind, timescale, name, entry, filler: None })
+            }
         }
     }
 }
@@ -124,7 +174,7 @@ fn aac(rate: u32, channel_count: u16, private: &[u8]) -> Option<(String, Codec)>
         ..DecoderConfig::default()
     };
     let sample_rate = u16::try_from(rate).unwrap_or(0).into();
-    let audio = Audio { data_reference_index: 1, channel_count, sample_size: 16, sample_rate };
+    let audio = mp4_atom::Audio { data_reference_index: 1, channel_count, sample_size: 16, sample_rate };
     let esds = Esds { es_desc: EsDescriptor { dec_config, ..EsDescriptor::default() } };
     Some((name, Codec::Mp4a(Mp4a { audio, esds, btrt: None, taic: None })))
 }

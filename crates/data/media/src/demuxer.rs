@@ -1,7 +1,7 @@
 //! Reads Matroska as it arrives, one element of a segment or of a cluster at a time.
 //!
 //! Holds: the events do not depend on how the input is divided. An element is refused by its head if it is too large, and one
-//! that is skipped takes no memory.
+//! that is skipped takes no memory. Input that continues without frames is refused.
 
 use std::sync::Arc;
 
@@ -13,6 +13,10 @@ use crate::{FRAGMENT_BYTES_MAX, HEADER_BYTES_MAX, Header};
 
 /// After a larger element, the buffer is allocated anew.
 const KEPT_BUFFER_BYTES: usize = 64 * 1024;
+/// Limits on the input between two frames. The bytes allow for attachments, and for the index at the end of a file.
+const FRAMELESS_CLUSTERS_MAX: u32 = 16;
+const FRAMELESS_ELEMENTS_MAX: u32 = 1_000;
+const FRAMELESS_BYTES_MAX: u64 = 128 << 20;
 
 pub(crate) enum Event {
     /// The body of an element of tags.
@@ -44,6 +48,14 @@ struct Heading {
     tracks: Vec<u8>,
 }
 
+/// The input since the last frame.
+#[derive(Default)]
+struct Frameless {
+    clusters: u32,
+    elements: u32,
+    bytes: u64,
+}
+
 #[derive(Default)]
 pub(crate) struct Demuxer {
     buffer: BytesMut,
@@ -53,6 +65,7 @@ pub(crate) struct Demuxer {
     heading: Heading,
     header: Option<Arc<Header>>,
     cluster: Option<OpenCluster>,
+    frameless: Frameless,
 }
 
 /// What one element has led to.
@@ -68,15 +81,28 @@ impl Demuxer {
     }
 
     pub(crate) fn buffered_bytes(&self) -> usize {
-        self.buffer.len()
+        let Heading { ebml, info, tracks } = &self.heading;
+        self.buffer.len() + ebml.len() + info.len() + tracks.len()
+    }
+
+    /// Notes that the last block contained a frame.
+    pub(crate) fn note_frame(&mut self) {
+        self.frameless = Frameless::default();
     }
 
     /// `None` if it needs more input, or has read all.
     pub(crate) fn next_event(&mut self) -> Result<Option<Event>, MatroskaError> {
         loop {
+            let Frameless { clusters, elements, bytes } = self.frameless;
+            if clusters > FRAMELESS_CLUSTERS_MAX || elements > FRAMELESS_ELEMENTS_MAX || bytes > FRAMELESS_BYTES_MAX {
+                return Err(MatroskaError::NoFrames);
+            }
             match self.advance()? {
-                Progress::Event(event) => return Ok(Some(event)),
-                Progress::Silent => {}
+                Progress::Event(event) => {
+                    self.frameless.elements += u32::from(matches!(event, Event::Tags(_)));
+                    return Ok(Some(event));
+                }
+                Progress::Silent => self.frameless.elements += 1,
                 Progress::NeedsInput if self.has_ended => return self.last_event(),
                 Progress::NeedsInput => return Ok(None),
             }
@@ -117,6 +143,7 @@ impl Demuxer {
             id::SEGMENT => self.buffer.advance(head.len),
             id::CLUSTER if head.size > Some(FRAGMENT_BYTES_MAX as u64) => return Err(MatroskaError::TooLarge),
             id::CLUSTER => {
+                self.frameless.clusters += 1;
                 self.buffer.advance(head.len);
                 self.cluster = Some(OpenCluster { left_bytes: head.size, known: None });
             }
@@ -135,7 +162,8 @@ impl Demuxer {
                 self.header = None;
             }
             other if is_beside_clusters(other) || matches!(other, id::VOID | id::CRC) => {
-                self.skipped_bytes = whole_bytes(head)?
+                self.skipped_bytes = whole_bytes(head)?;
+                self.frameless.bytes += self.skipped_bytes;
             }
             _ => return Err(Invalid("a segment has an unknown element")),
         }
@@ -176,6 +204,7 @@ impl Demuxer {
 
     fn take(&mut self, bytes: u64) -> Option<Bytes> {
         let whole = (self.buffer.len() as u64 >= bytes).then(|| self.buffer.split_to(bytes as usize).freeze())?;
+        self.frameless.bytes += bytes;
         if whole.len() > KEPT_BUFFER_BYTES.max(self.buffer.len()) {
             self.buffer = BytesMut::from(&self.buffer[..]);
         }

@@ -22,7 +22,8 @@ const LONGEST_TICKS: i64 = 20 * SECOND;
 pub enum Cutting {
     /// With its cluster. A cluster with an error is dropped.
     AtClusters,
-    /// At the first key frame after a second, or after 20 seconds. The frames before an error are kept.
+    /// At the first key frame after a second, after 20 seconds, or where the timestamps jump. The frames
+    /// before an error are kept.
     AtKeyFrames,
 }
 
@@ -39,6 +40,15 @@ pub struct Facts {
     pub frame_bytes: u32,
 }
 
+/// A time within a fragment in which no track has frames.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Pause {
+    /// When it begins, from the first frame of the fragment.
+    pub offset_ms: u32,
+    /// 0 if there is no pause.
+    pub length_ms: u32,
+}
+
 /// A complete fragment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewFragment {
@@ -50,6 +60,14 @@ pub struct NewFragment {
     pub header: Arc<Header>,
     /// Its times.
     pub facts: Facts,
+    /// Whether it is the first of its input, or the timestamps jump before it.
+    pub follows_jump: bool,
+    /// Whether a jump of the timestamps has ended it.
+    pub precedes_jump: bool,
+    /// Its longest pause. Only [`Cutting::AtClusters`] leaves pauses within fragments.
+    pub pause: Pause,
+    /// When its last frame [arrived](Fragmenter::push_at).
+    pub arrived_ms: Option<u64>,
     /// A file of Matroska.
     pub content: Bytes,
 }
@@ -68,6 +86,9 @@ pub struct Fragmenter {
     cutting: Cutting,
     demuxer: Demuxer,
     pace: Pace,
+    /// The header of the last frame of the lead track.
+    lead_header: Option<Arc<Header>>,
+    arrived_ms: Option<u64>,
     /// For the next fragment.
     tags: Vec<u8>,
     open: Option<OpenFragment>,
@@ -83,6 +104,9 @@ struct OpenFragment {
     blocks: usize,
     times: Times,
     facts: Facts,
+    precedes_jump: bool,
+    pause: Pause,
+    arrived_ms: Option<u64>,
 }
 
 impl OpenFragment {
@@ -107,6 +131,8 @@ impl Fragmenter {
             cutting,
             demuxer: Demuxer::default(),
             pace: Pace::default(),
+            lead_header: None,
+            arrived_ms: None,
             tags: Vec::new(),
             open: None,
             steps: VecDeque::new(),
@@ -116,6 +142,12 @@ impl Fragmenter {
 
     /// Takes input. Call [`next_step`](Self::next_step) until it has none.
     pub fn push(&mut self, bytes: &[u8]) {
+        self.push_at(bytes, None);
+    }
+
+    /// Takes input with the time at which it arrived.
+    pub fn push_at(&mut self, bytes: &[u8], arrived_ms: Option<u64>) {
+        self.arrived_ms = arrived_ms;
         self.demuxer.push(bytes);
     }
 
@@ -165,14 +197,24 @@ impl Fragmenter {
     }
 
     fn add(&mut self, Cluster { header, timestamp }: Cluster, block: &Block<'_>) -> Result<(), MatroskaError> {
-        if !header.tracks.iter().any(|track| track.number == block.track) {
-            return Err(MatroskaError::UnknownTrack(block.track));
+        let track = header.tracks.iter().find(|track| track.number == block.track);
+        let kind = track.ok_or(MatroskaError::UnknownTrack(block.track))?.kind;
+        if !block.frame.is_empty() {
+            self.demuxer.note_frame();
         }
         let timestamp = block.timestamp(timestamp);
         let ticks = header.ticks(timestamp)?;
         let is_lead = block.track == header.lead().number;
         // GStreamer marks no frame of sound.
         let is_key = block.is_key || !matches!(header.lead().kind, TrackKind::Video { .. });
+        let is_timed = is_lead || kind != TrackKind::Other;
+        let declared = header.lead().frame_ticks;
+        let before = if is_lead { self.lead_header.replace(header.clone()) } else { None };
+        let begins_file = is_key && before.is_some_and(|before| !Arc::ptr_eq(&before, &header));
+        let paused_since = self.pace.paused_since(ticks, declared).filter(|_| is_timed);
+        if paused_since.is_some() || (is_lead && self.pace.falls_to(ticks, declared, begins_file)) {
+            self.jump(ticks, paused_since);
+        }
         if let Some(open) = self.open.as_ref().filter(|_| self.cutting == Cutting::AtKeyFrames) {
             if !Arc::ptr_eq(&open.cluster.header, &header) || open.offset_for(block, timestamp).is_none() {
                 self.close(None);
@@ -186,12 +228,38 @@ impl Fragmenter {
         let open = self.open.as_mut().expect("a fragment has begun");
         block.write(open.offset_for(block, timestamp).ok_or(MatroskaError::TooLarge)?, &mut open.content);
         open.blocks += 1;
+        open.arrived_ms = self.arrived_ms;
+        if is_timed {
+            self.pace.observe(ticks, is_lead);
+        }
         open.facts.frame_bytes += block.frame.len() as u32;
         if is_lead {
             open.facts.starts_with_key_frame |= is_key && open.times.frames.is_empty();
             open.times.frames.push(ticks);
         }
         Ok(())
+    }
+
+    /// Ends the open fragment before a jump to `ticks`. A cluster that has to stay whole records the pause instead.
+    fn jump(&mut self, ticks: i64, paused_since: Option<i64>) {
+        if let Some(open) = &mut self.open {
+            match (self.cutting, open.times.frames.first().copied()) {
+                (Cutting::AtClusters, Some(first)) => {
+                    let millis = |ticks: i64| u32::try_from(ticks / (SECOND / 1_000)).unwrap_or(0);
+                    let pause = paused_since
+                        .map(|since| Pause { offset_ms: millis(since - first), length_ms: millis(ticks - since) });
+                    open.pause = pause.filter(|pause| pause.length_ms > open.pause.length_ms).unwrap_or(open.pause);
+                    return;
+                }
+                (Cutting::AtKeyFrames, first) if first.is_some() || paused_since.is_some() => {
+                    open.precedes_jump = true;
+                    self.close(None);
+                }
+                // The fragment has at most the audio that precedes the first frame after the jump.
+                _ => {}
+            }
+        }
+        self.pace.restart(ticks);
     }
 
     fn begin(&mut self, cluster: Cluster) -> Result<(), MatroskaError> {
@@ -207,21 +275,36 @@ impl Fragmenter {
             [header.bytes.clone(), std::mem::take(&mut self.tags), ebml::element(id::CLUSTER, &[])].concat();
         let body_at = content.len();
         content.extend(ebml::element(id::TIMESTAMP, &timestamp.to_be_bytes()));
-        self.open = Some(OpenFragment { cluster, content, body_at, blocks: 0, times, facts: Facts::default() });
+        self.open = Some(OpenFragment {
+            cluster,
+            content,
+            body_at,
+            blocks: 0,
+            times,
+            facts: Facts::default(),
+            precedes_jump: false,
+            pause: Pause::default(),
+            arrived_ms: self.arrived_ms,
+        });
         Ok(())
     }
 
     fn close(&mut self, next: Option<i64>) {
-        let Some(OpenFragment { cluster, mut content, body_at, times, facts, .. }) = self.open.take() else { return };
+        let Some(open) = self.open.take() else { return };
+        let OpenFragment { cluster, mut content, body_at, times, facts, precedes_jump, pause, arrived_ms, .. } = open;
         let size = ebml::size(content.len() - body_at);
         content[body_at - size.len()..body_at].copy_from_slice(&size);
         let timecode_ms = (times.cluster / (SECOND / 1_000)).cast_unsigned();
-        let (origin_ticks, duration_ticks) = self.pace.measure(Times { next, ..times });
+        let extent = self.pace.measure(Times { next, ..times }, facts.starts_with_key_frame);
         self.steps.push_back(Step::Whole(NewFragment {
             timecode: cluster.timestamp.cast_unsigned(),
             timecode_ms,
             header: cluster.header,
-            facts: Facts { origin_ticks, duration_ticks, ..facts },
+            facts: Facts { origin_ticks: extent.origin, duration_ticks: extent.duration, ..facts },
+            follows_jump: extent.follows_jump,
+            precedes_jump,
+            pause,
+            arrived_ms,
             content: content.into(),
         }));
     }

@@ -14,6 +14,8 @@ const SECONDS_MAX: i128 = 253_402_300_800;
 pub struct Header {
     pub(crate) tracks: Vec<Track>,
     scale_ns: u64,
+    /// How long the input is, if its muxer knew that in advance. Stored fragments omit it.
+    pub duration_ms: Option<u64>,
     /// The beginning of each fragment.
     pub(crate) bytes: Vec<u8>,
 }
@@ -75,7 +77,9 @@ impl Header {
         bytes.push(UNKNOWN_SIZE);
         bytes.extend(element(id::INFO, &ebml::without(info, &[id::DURATION])?));
         bytes.extend(element(id::TRACKS, &ebml::without(entries, &[])?));
-        Ok(Header { tracks, scale_ns, bytes })
+        let duration_ms =
+            child(info, id::DURATION)?.and_then(float).map(|units| (units * scale_ns as f64 / 1e6) as u64);
+        Ok(Header { tracks, scale_ns, duration_ms: duration_ms.filter(|millis| *millis > 0), bytes })
     }
 
     /// At least one.

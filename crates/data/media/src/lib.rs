@@ -1,4 +1,4 @@
-//! Cuts Matroska into fragments, and puts their frames into fragmented MP4. Pure.
+//! Cuts Matroska into fragments, and puts their frames into MP4. Pure.
 //!
 //! ```text
 //!   bytes ──► demuxer: headers, tags, blocks ──► fragmenter ──► content, facts ──► MP4: init, segment
@@ -7,7 +7,8 @@
 //!
 //! Holds: no frame is changed, and memory grows only with bytes that have arrived.
 //!
-//! Read in this order: [`ebml`], [`header`], [`block`], [`demuxer`], [`timing`], [`fragmenter`], [`codec`], [`mp4`].
+//! Read in this order: [`ebml`], [`header`], [`block`], [`demuxer`], [`timing`], [`fragmenter`], [`codec`], [`mp4`],
+//! [`regular`].
 
 mod block;
 mod codec;
@@ -18,13 +19,15 @@ mod header;
 #[cfg(test)]
 mod media_test;
 mod mp4;
+mod regular;
 mod tags;
 mod timing;
 
-pub use codec::PlayError;
-pub use fragmenter::{Cutting, Facts, Fragmenter, NewFragment, Step};
+pub use codec::{Audio, PlayError};
+pub use fragmenter::{Cutting, Facts, Fragmenter, NewFragment, Pause, Step};
 pub use header::{Header, Track, TrackKind};
 pub use mp4::Movie;
+pub use regular::RegularMp4;
 pub use tags::{AWS_TAG_PREFIX, cluster_offset, tags_element};
 pub use timing::TICKS_PER_SECOND;
 
@@ -52,6 +55,9 @@ pub enum MatroskaError {
     /// A frame belongs to no track.
     #[error("a frame refers to track {0}, which is not defined in the header")]
     UnknownTrack(u64),
+    /// It continues without frames.
+    #[error("the Matroska data continues without any frames: check the program that writes it")]
+    NoFrames,
     /// A time is out of range.
     #[error("a timestamp is beyond the year 9999")]
     Timestamp,

@@ -1,6 +1,6 @@
 //! Generated Matroska, whole, cut and damaged, on its way to MP4.
 
-use mp4_atom::{Decode, Moof, TrunSamples};
+use mp4_atom::{Decode, Moof, Moov, StszSamples, TrunSamples};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -113,7 +113,58 @@ fn played(fragments: &[NewFragment]) -> Vec<Picture> {
     pictures
 }
 
+/// Reads the pictures of a regular file back.
+fn indexed(file: &[u8], mut index: &[u8]) -> Vec<Picture> {
+    let track = Moov::decode(&mut index).unwrap().trak.remove(0);
+    let table = track.mdia.minf.stbl;
+    let StszSamples::Different { sizes } = table.stsz.samples else { panic!("no sizes") };
+    let mut steps = table.stts.entries.iter().flat_map(|run| vec![run.sample_delta; run.sample_count as usize]);
+    let offsets = table.ctts.unwrap().entries;
+    let mut offsets = offsets.iter().flat_map(|run| vec![run.sample_offset; run.sample_count as usize]);
+    let key_frames = table.stss.unwrap().entries;
+    let mut ticks = -(track.edts.unwrap().elst.unwrap().entries[0].media_time.unwrap() as i64);
+    let mut pictures = Vec::new();
+    for (chunk, at) in table.stsc.entries.iter().zip(table.co64.unwrap().entries) {
+        let mut rest = &file[at as usize..];
+        for _ in 0..chunk.samples_per_chunk {
+            let data = rest.split_off(..sizes[pictures.len()] as usize).unwrap().to_vec();
+            let millis = (ticks + offsets.next().filter(|offset| *offset >= 0).unwrap()) / 90;
+            pictures.push(Picture { millis, is_key: key_frames.contains(&(pictures.len() as u32 + 1)), data });
+            ticks += i64::from(steps.next().unwrap());
+        }
+    }
+    pictures
+}
+
 proptest! {
+    #[test]
+    fn a_regular_file_has_the_same_pictures_at_the_same_times((pictures, file) in recordings(60), cutting in 0..2_usize) {
+        let mut regular = RegularMp4::default();
+        let mut bytes = RegularMp4::head(0);
+        for NewFragment { content, facts, .. } in fragments(&file, CUTTINGS[cutting], 1_000).0 {
+            bytes.extend(regular.append(&Movie::new(&content).unwrap(), &facts).unwrap());
+        }
+        prop_assert_eq!(indexed(&bytes, &regular.index().unwrap()), pictures);
+    }
+
+    #[test]
+    fn each_frame_is_in_one_part_of_its_fragment((_, file) in recordings(30), count in 1..6_u16) {
+        for NewFragment { content, facts, .. } in fragments(&file, Cutting::AtKeyFrames, 1_000).0 {
+            let samples = |count: u16| {
+                let mut tracks = [Vec::new(), Vec::new()];
+                for nth in 0..count {
+                    let segment = Movie::new(&content).unwrap().part(&facts, nth, count).segment(&facts, 1, 7).unwrap();
+                    for traf in Moof::decode(&mut &segment[..]).unwrap().traf {
+                        let TrunSamples::Explicit(samples) = &traf.trun[0].samples else { panic!("no samples") };
+                        tracks[traf.tfhd.track_id as usize - 1].extend(samples.iter().map(|one| (one.size, one.cts)));
+                    }
+                }
+                tracks
+            };
+            prop_assert_eq!(samples(count), samples(1));
+        }
+    }
+
     #[test]
     fn pictures_keep_their_bytes_and_times_however_they_are_cut((pictures, file) in recordings(100), piece in 1..300_usize) {
         for cutting in CUTTINGS {
@@ -151,6 +202,8 @@ proptest! {
                     let _ = movie.segment(&Facts { origin_ticks: forged.0, ..facts }, 0, 0);
                     let _ = movie.segment(&Facts { duration_ticks: forged.1, ..facts }, 0, forged.2 / 3);
                     prop_assert!(movie.init().is_ok());
+                    let mut regular = RegularMp4::default();
+                    let _ = regular.append(&movie, &facts).and_then(|_| regular.index());
                 }
             }
         }
@@ -176,4 +229,24 @@ fn a_fragment_keeps_the_tags_of_its_producer_but_none_of_aws() {
     assert!(content[..cluster_offset(&content).unwrap()].ends_with(&tags_element([("door", "open")])));
     assert_eq!(Movie::new(&content).unwrap().codecs(), "avc1.64001f,mp4a.40.2");
     assert_eq!(fragments(&content, Cutting::AtClusters, 100).0[0].content, content);
+}
+
+#[test]
+fn each_kind_of_lacing_is_unpacked() {
+    let cases: [(u8, &[u8], [usize; 3]); 3] =
+        [(2, &[255, 45, 2], [300, 2, 7]), (4, &[], [5, 5, 5]), (6, &[0x41, 44, 0xBD], [300, 298, 7])];
+    for (flags, lengths, sizes) in cases {
+        let frames: Vec<Vec<u8>> = (0..).zip(sizes).map(|(byte, size)| vec![byte; size]).collect();
+        let whole = element(id::SIMPLE_BLOCK, &[&[0x82, 0, 0, flags, 2][..], lengths, &frames.concat()].concat());
+        assert_eq!(block::Block::read(ebml::Element::read(&whole).unwrap()).unwrap().frames().unwrap(), frames);
+    }
+}
+
+#[test]
+fn an_outage_ends_a_fragment_or_is_recorded_in_its_cluster() {
+    let pictures = [0, 40, 8_040, 8_080].map(|millis| Picture { millis, is_key: millis == 0, data: vec![1] });
+    let file = [heading(), cluster(&pictures, true)].concat();
+    let cut = fragments(&file, Cutting::AtKeyFrames, 100).0;
+    assert_eq!(Vec::from_iter(cut.iter().map(|one| (one.follows_jump, one.facts.duration_ticks))), [(true, 7_200); 2]);
+    assert_eq!(fragments(&file, Cutting::AtClusters, 100).0[0].pause, Pause { offset_ms: 40, length_ms: 8_000 });
 }

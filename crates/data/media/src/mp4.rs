@@ -2,6 +2,8 @@
 //!
 //! Holds: the pictures of a segment fill exactly the duration of its [`Facts`], because some players stall at a seam.
 
+use std::ops::Range;
+
 use mp4_atom::{
     Dinf, Dref, DrefEntry, Edts, Elst, ElstEntry, Encode, FourCC, Ftyp, Hdlr, Mdhd, Mdia, Mfhd, Minf, Moof, Moov, Mvex,
     Mvhd, Stbl, Stsd, Tfdt, Tfhd, Tkhd, Traf, Trak, Trex, Trun, TrunEntry, TrunSamples,
@@ -10,9 +12,9 @@ use mp4_atom::{
 use crate::block::Block;
 use crate::codec::Played;
 use crate::ebml::{self, Element, Head, id};
-use crate::timing::{picture_times, sound_times};
+use crate::timing::{AAC_FRAME_SAMPLES, picture_times, sound_times};
 use crate::{
-    FRAGMENT_FRAMES_MAX, Facts, Header, MatroskaError, PlayError, TICKS_PER_SECOND, TrackKind, cluster_offset,
+    Audio, FRAGMENT_FRAMES_MAX, Facts, Header, MatroskaError, PlayError, TICKS_PER_SECOND, TrackKind, cluster_offset,
 };
 
 const INDEPENDENT_SAMPLE: u32 = 0x0200_0000;
@@ -26,15 +28,17 @@ const BOX_HEAD_BYTES: usize = 8;
 /// A fragment that can be played.
 pub struct Movie<'a> {
     header: Header,
-    tracks: Vec<Played>,
+    pub(crate) tracks: Vec<Played>,
     cluster: &'a [u8],
+    /// The decoding times of the frames in its segment, from the origin of the fragment.
+    part: Range<i64>,
 }
 
-struct Frame<'a> {
+pub(crate) struct Frame<'a> {
     /// When it is shown, from the origin of the fragment.
-    ticks: i32,
-    is_key: bool,
-    data: &'a [u8],
+    pub(crate) ticks: i32,
+    pub(crate) is_key: bool,
+    pub(crate) data: &'a [u8],
 }
 
 impl From<mp4_atom::Error> for PlayError {
@@ -59,7 +63,36 @@ impl<'a> Movie<'a> {
     pub fn new(content: &'a [u8]) -> Result<Movie<'a>, PlayError> {
         let header = Header::of_content(content)?;
         let tracks = header.played_tracks().map(|track| track.played()).collect::<Result<_, _>>()?;
-        Ok(Movie { header, tracks, cluster: Element::read(&content[cluster_offset(content)?..])?.body })
+        Ok(Movie {
+            header,
+            tracks,
+            cluster: Element::read(&content[cluster_offset(content)?..])?.body,
+            part: i64::MIN..i64::MAX,
+        })
+    }
+
+    /// Omits or adds the audio track beside video.
+    #[must_use]
+    pub fn with_audio(mut self, audio: Audio) -> Movie<'a> {
+        match audio {
+            Audio::Omitted => self.tracks.truncate(1),
+            Audio::Filled { rate, channels } if self.tracks.iter().all(Played::is_video) => {
+                self.tracks.extend(Played::silence(rate, channels));
+            }
+            Audio::Filled { .. } | Audio::AsRecorded => {}
+        }
+        self
+    }
+
+    /// Limits its segment to one of `count` equally long parts, counted from 0. Each frame is in exactly one part.
+    #[must_use]
+    pub fn part(self, facts: &Facts, nth: u16, count: u16) -> Movie<'a> {
+        let boundary = |nth: i64| match nth {
+            0 => i64::MIN,
+            _ if nth >= i64::from(count) => i64::MAX,
+            _ => i64::from(facts.duration_ticks) * nth / i64::from(count),
+        };
+        Movie { part: boundary(nth.into())..boundary(i64::from(nth) + 1), ..self }
     }
 
     /// Its tracks.
@@ -77,13 +110,7 @@ impl<'a> Movie<'a> {
         let count = self.tracks.len() as u32;
         let trex = |track_id| Trex { track_id, default_sample_description_index: 1, ..Trex::default() };
         let moov = Moov {
-            mvhd: Mvhd {
-                timescale: TICKS_PER_SECOND,
-                rate: 1.into(),
-                volume: 1.into(),
-                next_track_id: count + 1,
-                ..Mvhd::default()
-            },
+            mvhd: mvhd(count),
             mvex: Some(Mvex { mehd: None, trex: (1..=count).map(trex).collect() }),
             trak: (1..).zip(&self.tracks).map(|(track_id, track)| trak(track_id, track)).collect(),
             ..Moov::default()
@@ -100,10 +127,10 @@ impl<'a> Movie<'a> {
         let mut moof = Moof { mfhd: Mfhd { sequence_number }, traf: Vec::new() };
         let mut runs = Vec::new();
         for (track_id, track) in (1..).zip(&self.tracks) {
-            let frames = self.frames(track, facts)?;
+            let mut frames = self.frames(track, facts, start_ticks)?;
+            let run = samples(track, &mut frames, facts, start_ticks, &self.part);
+            let (base_media_decode_time, samples) = run.ok_or(PlayError::Frames)?;
             if !frames.is_empty() {
-                let (base_media_decode_time, samples) =
-                    samples(track, &frames, facts, start_ticks).ok_or(PlayError::Frames)?;
                 moof.traf.push(Traf {
                     tfhd: Tfhd { track_id, default_base_is_moof: true, ..Tfhd::default() },
                     tfdt: Some(Tfdt { base_media_decode_time }),
@@ -129,7 +156,16 @@ impl<'a> Movie<'a> {
         Ok(segment)
     }
 
-    fn frames(&self, track: &Played, facts: &Facts) -> Result<Vec<Frame<'a>>, PlayError> {
+    /// Fails unless all its frames can be put into MP4.
+    pub fn check_frames(&self, facts: &Facts) -> Result<(), PlayError> {
+        self.tracks.iter().try_for_each(|track| self.frames(track, facts, 0).map(drop))
+    }
+
+    pub(crate) fn frames(&self, track: &Played, facts: &Facts, start_ticks: u64) -> Result<Vec<Frame<'a>>, PlayError> {
+        if let Some(data) = track.filler {
+            let times = filler_times(track, facts, start_ticks).take(FRAGMENT_FRAMES_MAX);
+            return Ok(times.map(|ticks| Frame { ticks, is_key: true, data }).collect());
+        }
         let timestamp = ebml::number(self.cluster, id::TIMESTAMP)?.and_then(|number| number.try_into().ok());
         let timestamp = timestamp.ok_or(MatroskaError::Timestamp)?;
         let mut frames = Vec::new();
@@ -137,24 +173,55 @@ impl<'a> Movie<'a> {
             let block = Block::read(element?)?;
             if block.track == track.number {
                 let ticks = self.header.ticks(block.timestamp(timestamp))?.saturating_sub(facts.origin_ticks);
-                let ticks = ticks.try_into().ok().filter(|_| !block.is_laced).ok_or(PlayError::Frames)?;
-                frames.push(Frame { ticks, is_key: block.is_key, data: block.frame });
+                let ticks = i32::try_from(ticks).map_err(|_| PlayError::Frames)?;
+                // Laced frames share a timestamp, which is enough only for audio.
+                let laced = block.frames().filter(|laced| laced.len() == 1 || !track.is_video());
+                let laced = laced.filter(|laced| frames.len() + laced.len() <= FRAGMENT_FRAMES_MAX);
+                let frame = |data| Frame { ticks, is_key: block.is_key, data };
+                frames.extend(laced.ok_or(PlayError::Frames)?.into_iter().map(frame));
             }
         }
         Ok(frames)
     }
 }
 
-/// When the first frame is decoded, and the entries of all. `None` if a time is out of range.
-fn samples(track: &Played, frames: &[Frame<'_>], facts: &Facts, start_ticks: u64) -> Option<(u64, Vec<TrunEntry>)> {
-    let is_picture = matches!(track.kind, TrackKind::Video { .. });
+/// When the silent frames of a fragment begin. They are aligned to the timeline, so that segments join without a gap.
+fn filler_times(track: &Played, facts: &Facts, start_ticks: u64) -> impl Iterator<Item = i32> + use<> {
+    let rate = u128::from(track.timescale);
+    let frame = AAC_FRAME_SAMPLES as u128 * u128::from(TICKS_PER_SECOND);
+    let start = u128::from(start_ticks);
+    let end = start + u128::from(facts.duration_ticks);
+    ((start * rate).div_ceil(frame)..(end * rate).div_ceil(frame))
+        .map(move |nth| ((nth * frame).div_ceil(rate) - start) as i32)
+}
+
+/// Keeps the frames that are decoded within `part`. Returns when the first one is decoded, and the entries of all, or
+/// `None` if a time is out of range.
+fn samples(
+    track: &Played,
+    frames: &mut Vec<Frame<'_>>,
+    facts: &Facts,
+    start_ticks: u64,
+    part: &Range<i64>,
+) -> Option<(u64, Vec<TrunEntry>)> {
+    if frames.is_empty() {
+        return Some((0, Vec::new()));
+    }
+    let is_picture = track.is_video();
     let start = i64::try_from(start_ticks).ok().filter(|start| *start < i64::MAX / 2)? + DELAY_TICKS;
     let shown = frames.iter().map(|frame| i64::from(frame.ticks));
-    let times = if is_picture {
+    let times: Vec<i64> = if is_picture {
         picture_times(shown.collect(), facts.duration_ticks).into_iter().map(|time| start + time).collect()
     } else {
         sound_times(shown.map(|ticks| scaled(start + ticks, track)))
     };
+    let [first, end] = [part.start, part.end].map(|ticks| {
+        let boundary = scaled(start + ticks.clamp(i64::MIN / 4, i64::MAX / 4), track);
+        times[..frames.len()].partition_point(|time| *time < boundary)
+    });
+    frames.truncate(end);
+    frames.drain(..first);
+    let times = &times[first..];
     let entry = |(frame, pair): (&Frame<'_>, &[i64])| {
         Some(TrunEntry {
             duration: Some((pair[1] - pair[0]).try_into().ok()?),
@@ -167,11 +234,15 @@ fn samples(track: &Played, frames: &[Frame<'_>], facts: &Facts, start_ticks: u64
 }
 
 /// Ticks in the unit of a track.
-fn scaled(ticks: i64, track: &Played) -> i64 {
+pub(crate) fn scaled(ticks: i64, track: &Played) -> i64 {
     (i128::from(ticks) * i128::from(track.timescale) / i128::from(TICKS_PER_SECOND)) as i64
 }
 
-fn trak(track_id: u32, track: &Played) -> Trak {
+pub(crate) fn mvhd(tracks: u32) -> Mvhd {
+    Mvhd { timescale: TICKS_PER_SECOND, rate: 1.into(), volume: 1.into(), next_track_id: tracks + 1, ..Mvhd::default() }
+}
+
+pub(crate) fn trak(track_id: u32, track: &Played) -> Trak {
     let mut tkhd = Tkhd { track_id, enabled: true, in_movie: true, ..Tkhd::default() };
     let mut minf = Minf {
         dinf: Dinf { dref: Dref { entries: vec![DrefEntry::Url(Default::default())] } },

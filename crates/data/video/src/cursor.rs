@@ -11,7 +11,7 @@ use thalweg_client::Position;
 use thalweg_types::{SequenceNumber, ShardId};
 
 use crate::log::Records;
-use crate::record::{Entry, Fragment, PART_BYTES};
+use crate::record::{Entry, Fragment, Marks, PART_BYTES};
 use crate::seek::Selection;
 use crate::{Reader, VideoError};
 
@@ -30,6 +30,7 @@ pub struct Cursor {
     page_bytes: u32,
     /// The last `begin` that it has read.
     begun: Option<(u128, SequenceNumber)>,
+    marks: Option<Marks>,
     selection: Option<Selection>,
     /// Fragments in a row that were after the selection.
     later: u32,
@@ -39,7 +40,16 @@ pub struct Cursor {
 
 impl Cursor {
     pub(crate) fn new(reader: Reader, records: Records) -> Cursor {
-        Cursor { reader, records, page_bytes: ONE_BATCH, begun: None, selection: None, later: 0, second_start: None }
+        Cursor {
+            reader,
+            records,
+            page_bytes: ONE_BATCH,
+            begun: None,
+            marks: None,
+            selection: None,
+            later: 0,
+            second_start: None,
+        }
     }
 
     /// Continues at this log index if the selection ends before it.
@@ -51,6 +61,17 @@ impl Cursor {
     #[must_use]
     pub fn within(self, selection: Selection) -> Cursor {
         Cursor { selection: Some(selection), ..self }
+    }
+
+    /// The selection within which it lists.
+    pub fn selection(&self) -> Option<Selection> {
+        self.selection
+    }
+
+    /// Goes back, so that this fragment is the next one.
+    pub(crate) fn rewind(&mut self, fragment: &Fragment) {
+        self.records = Records::new(self.reader.log.clone(), fragment.number.shard(), Position::At(fragment.number));
+        self.later = 0;
     }
 
     /// Whether it has passed its selection.
@@ -81,7 +102,8 @@ impl Cursor {
     async fn next_stored(&mut self, wait: Duration) -> Result<Option<Fragment>, VideoError> {
         while let Some(record) = self.records.next(self.page_bytes, wait).await? {
             match Entry::decode(&record) {
-                Some(Entry::Begin { id, bytes }) => {
+                Some(Entry::Begin { id, bytes, marks }) => {
+                    self.marks = marks;
                     self.begun = Some((id, record.sequence_number));
                     self.page_bytes = if bytes <= SMALL_FRAGMENT_BYTES { PAGE_BYTES } else { ONE_BATCH };
                     if bytes > SMALL_FRAGMENT_BYTES && self.records.buffered.is_empty() {
@@ -89,11 +111,14 @@ impl Cursor {
                     }
                 }
                 Some(Entry::End(fragment)) => {
-                    if self.begun == Some((fragment.id, fragment.begin)) || self.reader.has_begin(&fragment).await? {
+                    if self.begun == Some((fragment.id, fragment.begin)) {
+                        return Ok(Some(Fragment { marks: self.marks, ..fragment }));
+                    }
+                    if let Some(fragment) = self.reader.with_begin(fragment).await? {
                         return Ok(Some(fragment));
                     }
                 }
-                Some(Entry::Part { .. }) => {}
+                Some(Entry::Part { .. } | Entry::Finish) => {}
                 None => self.page_bytes = PAGE_BYTES,
             }
         }

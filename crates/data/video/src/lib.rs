@@ -6,9 +6,12 @@
 //! Holds: `end` is written after the other records are acknowledged, and only `end` makes a fragment visible. Its sequence
 //! number is the number of the fragment.
 //!
-//! Read in this order: [`record`], [`upload`], [`log`], [`cursor`], [`reader`], [`seek`], [`timeline`], [`play`], [`transfer`].
+//! Read in this order: [`record`], [`dating`], [`upload`], [`log`], [`cursor`], [`reader`], [`seek`], [`lead_in`],
+//! [`timeline`], [`play`], [`transfer`], [`state`].
 
 mod cursor;
+mod dating;
+mod lead_in;
 mod log;
 mod play;
 mod reader;
@@ -16,15 +19,18 @@ mod reader;
 mod reader_test;
 mod record;
 mod seek;
+mod state;
 mod timeline;
 pub mod transfer;
 mod upload;
 
 pub use cursor::Cursor;
-pub use play::{Clip, Init};
+pub use dating::{Timecodes, may_be_live};
+pub use play::{Clip, Init, RegularClip};
 pub use reader::{Reader, VideoError};
-pub use record::Fragment;
+pub use record::{Fragment, Marks};
 pub use seek::{Selection, Start, TimeSource};
+pub use state::{Source, SourceState};
 pub use thalweg_media as media;
 pub use timeline::{Placed, Timeline};
-pub use upload::{Ack, Timecodes, Upload, UploadError, UploadOptions};
+pub use upload::{Ack, Upload, UploadError, UploadOptions, finish_recording};

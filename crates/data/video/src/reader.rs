@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_client::{Client, Position, ReadError, Reason};
-use thalweg_media::PlayError;
+use thalweg_media::{Audio, PlayError};
 use thalweg_memory::{Reservation, Share};
 use thalweg_types::{SequenceNumber, StreamId, StreamName};
 
@@ -29,6 +29,9 @@ pub enum VideoError {
     /// Other readers hold the memory.
     #[error("the memory budget for video playback is exhausted: try again")]
     Busy,
+    /// The index of a regular MP4 file does not fit into the memory.
+    #[error("the clip has too many frames for a regular MP4 file: export a shorter period, or fragmented MP4")]
+    TooLong,
     /// It cannot become MP4.
     #[error(transparent)]
     Play(#[from] PlayError),
@@ -39,12 +42,13 @@ pub enum VideoError {
 pub struct Reader {
     pub(crate) log: Arc<dyn Log>,
     pub(crate) memory: Share,
+    pub(crate) audio: Audio,
 }
 
 /// Bytes with their reservation.
 pub(crate) struct Counted {
     pub(crate) bytes: Vec<u8>,
-    memory: Reservation,
+    pub(crate) memory: Reservation,
 }
 
 impl AsRef<[u8]> for Counted {
@@ -63,13 +67,23 @@ impl From<Counted> for Bytes {
 impl Reader {
     /// It does nothing until it is asked.
     pub fn new(client: &Client, name: &StreamName, stream: StreamId, memory: Share) -> Reader {
-        Reader { log: Arc::new(ClusterLog { client: client.clone(), routing: client.routing(name), stream }), memory }
+        Reader {
+            log: Arc::new(ClusterLog { client: client.clone(), routing: client.routing(name), stream }),
+            memory,
+            audio: Audio::AsRecorded,
+        }
+    }
+
+    /// Sets whether its inits and segments have an audio track.
+    #[must_use]
+    pub fn with_audio(self, audio: Audio) -> Reader {
+        Reader { audio, ..self }
     }
 
     /// The fragment with this number.
     pub async fn fragment(&self, number: SequenceNumber) -> Result<Fragment, VideoError> {
         match self.entry(number).await? {
-            Some(Entry::End(fragment)) if self.has_begin(&fragment).await? => Ok(fragment),
+            Some(Entry::End(fragment)) => self.with_begin(fragment).await?.ok_or(VideoError::NoFragment(number)),
             _ => Err(VideoError::NoFragment(number)),
         }
     }
@@ -104,9 +118,15 @@ impl Reader {
         Ok(Counted { bytes, memory })
     }
 
-    /// Records expire in their order, so a fragment is whole while its first one exists.
-    pub(crate) async fn has_begin(&self, fragment: &Fragment) -> Result<bool, VideoError> {
-        Ok(self.entry(fragment.begin).await? == Some(Entry::Begin { id: fragment.id, bytes: fragment.bytes }))
+    /// Adds the marks from the fragment's first record. Records expire in their order, so the fragment is whole while
+    /// that record exists.
+    pub(crate) async fn with_begin(&self, fragment: Fragment) -> Result<Option<Fragment>, VideoError> {
+        Ok(match self.entry(fragment.begin).await? {
+            Some(Entry::Begin { id, bytes, marks }) if id == fragment.id && bytes == fragment.bytes => {
+                Some(Fragment { marks, ..fragment })
+            }
+            _ => None,
+        })
     }
 
     async fn entry(&self, number: SequenceNumber) -> Result<Option<Entry>, VideoError> {

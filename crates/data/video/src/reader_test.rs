@@ -25,6 +25,9 @@ struct MemoryLog {
     open_shard: u32,
     /// How long before its arrival the next fragment was recorded.
     delay_ms: u64,
+    /// Further properties of the next fragment.
+    marks: Option<Marks>,
+    lacks_key_frame: bool,
     read_bytes: AtomicUsize,
 }
 
@@ -53,7 +56,13 @@ impl MemoryLog {
             producer_time: begin.arrived.minus_ms(self.delay_ms),
             bytes: bytes as u32,
             configuration: 7,
-            facts: Facts { origin_ticks: -1, duration_ticks: 270_000, starts_with_key_frame: true, frame_bytes: 9 },
+            facts: Facts {
+                origin_ticks: -1,
+                duration_ticks: 270_000,
+                starts_with_key_frame: !self.lacks_key_frame,
+                frame_bytes: 9,
+            },
+            marks: self.marks,
             id,
             begin: begin.sequence_number,
         };
@@ -62,7 +71,7 @@ impl MemoryLog {
     }
 
     fn write(&mut self, id: u128, bytes: usize) -> Fragment {
-        let entries = Entry::before_end(id, &vec![0; bytes].into());
+        let entries = Entry::before_end(id, &vec![0; bytes].into(), self.marks);
         let records: Vec<_> = entries.iter().map(|entry| self.append(entry.encode())).collect();
         self.end(id, &records[0], bytes)
     }
@@ -133,7 +142,7 @@ fn interleave(log: &mut MemoryLog, steps: Vec<(u8, usize)>) -> Vec<(Fragment, By
             (19, _) => log.open_shard += 1,
             (_, None) => {
                 let content = Bytes::from(vec![id as u8; bytes]);
-                let mut entries = VecDeque::from(Entry::before_end(id, &content));
+                let mut entries = VecDeque::from(Entry::before_end(id, &content, None));
                 writers.insert(writer, (id, log.append(entries.pop_front().unwrap().encode()), content, entries));
             }
             (_, Some((id, begin, content, entries))) => match entries.pop_front() {
@@ -160,7 +169,7 @@ proptest! {
         log.records.drain(..expired.min(log.records.len()));
         let gone: Vec<_> = written.extract_if(.., |(one, _)| one.begin.raft_index() <= expired as u64).collect();
         let expected: Vec<Fragment> = written.iter().map(|(fragment, _)| *fragment).collect();
-        let reader = Reader { log: Arc::new(log), memory: Share::new(1) };
+        let reader = Reader { log: Arc::new(log), memory: Share::new(1), audio: media::Audio::AsRecorded };
         tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(async {
             assert_eq!(all(reader.cursor(Start::Oldest).await).await, expected);
             assert_eq!(reader.newest(count).await.unwrap(), expected[expected.len().saturating_sub(count)..]);
@@ -196,7 +205,7 @@ async fn a_minute_is_found_without_reading_the_video_around_it() {
     let mut log = MemoryLog::default();
     let written: Vec<_> = (0..5_000).map(|id| log.write(id, 10_000)).collect();
     let log = Arc::new(log);
-    let reader = Reader { log: log.clone(), memory: Share::new(1) };
+    let reader = Reader { log: log.clone(), memory: Share::new(1), audio: media::Audio::AsRecorded };
     let from = UnixMillis(written[3_000].producer_time.0 + 1);
     let minute =
         Selection { source: TimeSource::Producer, from, until: Some(UnixMillis(from.0 + 60_000)), overlapping: true };
@@ -212,7 +221,7 @@ async fn a_late_upload_of_old_footage_does_not_hide_live_footage() {
         log.delay_ms = if (900..1_500).contains(&id) { 2_700_000 } else { 0 };
         written.push(log.write(id, 10));
     }
-    let reader = Reader { log: Arc::new(log), memory: Share::new(1) };
+    let reader = Reader { log: Arc::new(log), memory: Share::new(1), audio: media::Audio::AsRecorded };
     for (live, count) in [(400, 2), (700, 1), (890, 1), (1_700, 1)] {
         let from = written[live].producer_time;
         let selection = Selection { source: TimeSource::Producer, from, until: Some(from), overlapping: false };
@@ -239,4 +248,86 @@ fn the_stored_form_stays() {
     let facts = [&[0, 0, 0, 0, 0, 0, 3, 232, 0, 0, 0, 0, 0, 0, 0, 7][..], &[255; 8], &[0, 4, 30, 176, 0, 0, 0, 9, 1]];
     let expected = [head(1, 1), [head(2, 0), vec![0]].concat(), [head(3, 1), facts.concat(), begin.into()].concat()];
     assert_eq!(log.records.iter().map(|record| record.data.to_vec()).collect::<Vec<_>>(), expected);
+}
+
+fn reader_of(log: MemoryLog) -> Reader {
+    Reader { log: Arc::new(log), memory: Share::new(1), audio: media::Audio::AsRecorded }
+}
+
+#[test]
+fn marks_only_extend_the_first_record_so_that_earlier_releases_ignore_them() {
+    let mut plain = MemoryLog::default();
+    let key_frame = plain.write(5, 1).number;
+    let pause = media::Pause { offset_ms: 2, length_ms: 3 };
+    let marks = Some(Marks { recording: 9, key_frame: Some(key_frame), is_live: true, pause });
+    let mut marked = MemoryLog { marks, ..MemoryLog::default() };
+    marked.write(5, 1);
+    let added = [0, 0, 0, 0, 0, 0, 0, 9, 1, 0, 0, 0, 2, 0, 0, 0, 3];
+    assert_eq!(marked.records[0].data, [&plain.records[0].data[..], &added, key_frame.to_string().as_bytes()].concat());
+    assert_eq!(marked.records[2].data, plain.records[2].data);
+}
+
+#[tokio::test]
+async fn playback_starts_at_the_preceding_key_frame_with_and_without_marks() {
+    for has_marks in [true, false] {
+        let mut log = MemoryLog::default();
+        let mut written: Vec<Fragment> = Vec::new();
+        for nth in 0..60 {
+            log.lacks_key_frame = nth % 30 > 0;
+            let key_frame = written.get(nth / 30 * 30).map(|key| key.number);
+            log.marks = has_marks.then_some(Marks { key_frame, ..Marks::default() });
+            written.push(log.write(nth as u128, 10));
+        }
+        let reader = reader_of(log);
+        assert_eq!(reader.newest_key_fragment().await.unwrap(), Some(written[30]));
+        for (nth, fragment) in written.iter().enumerate() {
+            let from = UnixMillis(fragment.producer_time.0 + 500);
+            for source in [TimeSource::Producer, TimeSource::Server] {
+                for overlapping in [true, false] {
+                    let selection = Selection { source, from, until: Some(from), overlapping };
+                    assert_eq!(all(reader.select_playable(selection).await).await, written[nth / 30 * 30..=nth]);
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn only_a_live_source_that_has_not_finished_can_stop() {
+    use SourceState::{Live, Recorded, Stopped};
+    for (is_live, is_finished, restores, states) in [
+        (true, false, 0, [Live, Stopped]),
+        (true, true, 0, [Recorded; 2]),
+        (true, false, 1, [Recorded; 2]),
+        (false, false, 0, [Recorded; 2]),
+    ] {
+        let mut log = MemoryLog { marks: Some(Marks { is_live, ..Marks::default() }), ..MemoryLog::default() };
+        log.write(1, 1);
+        log.append(if is_finished { Entry::Finish.encode() } else { "foreign".into() });
+        log.open_shard += restores;
+        let source = reader_of(log).source().await.unwrap().unwrap();
+        assert_eq!([10_000, 60_000].map(|now| source.state(UnixMillis(now))), states);
+    }
+}
+
+#[test]
+fn missing_pictures_interrupt_video_and_an_election_does_not() {
+    let first = MemoryLog::default().write(1, 1);
+    let fragment = |recording: Option<u64>, filmed: u64, arrived: u64| Fragment {
+        marks: recording.map(|recording| Marks { recording, is_live: true, ..Marks::default() }),
+        producer_time: UnixMillis(filmed * 1_000),
+        server_time: UnixMillis(arrived * 1_000),
+        ..first
+    };
+    for (recording, filmed, arrived, continues) in [
+        (Some(1), 13, 111, true),
+        (Some(2), 13, 103, true),
+        (Some(2), 13, 111, false),
+        (Some(2), 21, 103, false),
+        (None, 13, 111, true),
+        (None, 21, 111, false),
+        (None, 0, 103, false),
+    ] {
+        assert_eq!(fragment(recording, filmed, arrived).continues(&fragment(Some(1), 10, 100)), continues);
+    }
 }

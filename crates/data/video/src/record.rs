@@ -2,25 +2,69 @@
 //!
 //! ```text
 //!   "TWVF" version:u8 kind:u8 id:u128, and then, with numbers in big-endian order:
-//!   1 begin   bytes:u32
+//!   1 begin   bytes:u32 [recording:u64 live:u8 pause_offset_ms:u32 pause_ms:u32 key_frame:digits]
 //!   2 part    ordinal:u32 content
 //!   3 end     bytes:u32 producer_ms:u64 configuration:u64 origin:i64 duration:u32 frame_bytes:u32 key:u8 begin:digits
+//!   4 finish  0:u32
 //! ```
+//! The [`Marks`] in brackets and `finish` came with feature level 5. Earlier releases ignore both, and so still play all
+//! video. The marks are in `begin` because those releases would reject a longer `end`.
+//!
 //! Holds: any other record is foreign, and readers skip it.
 
 use bytes::{Buf, BufMut, Bytes};
 use thalweg_client::UserRecord;
-use thalweg_media::{CONTENT_BYTES_MAX, Facts, TICKS_PER_SECOND};
+use thalweg_media::{CONTENT_BYTES_MAX, Facts, Pause, TICKS_PER_SECOND};
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
 const MAGIC_AND_VERSION: &[u8] = b"TWVF\x01";
 const BEGIN: u8 = 1;
 const PART: u8 = 2;
 const END: u8 = 3;
+const FINISH: u8 = 4;
+const NUMBER_DIGITS: usize = 56;
 /// The content of each part but the last. A record of any stream may have 1 MiB.
 pub(crate) const PART_BYTES: usize = 1_000_000;
 /// The end of the year 9999.
 pub(crate) const PRODUCER_MS_MAX: u64 = 253_402_300_799_999;
+
+/// Two recordings are shown as one if their producer times meet so closely, and the second arrived without a longer delay.
+const SEAM_MS_MAX: u64 = 1_000;
+const SEAM_DELAY_MS_MAX: u64 = 2_000;
+
+/// What the upload of a fragment knew about its context.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Marks {
+    /// Equal in fragments that were recorded without interruption. It changes with each upload, outage and clock jump.
+    pub recording: u64,
+    /// The nearest earlier fragment of its upload that starts with a key frame, unless it starts with one itself.
+    pub key_frame: Option<SequenceNumber>,
+    /// Whether the video was arriving in real time.
+    pub is_live: bool,
+    /// An outage within the fragment.
+    pub pause: Pause,
+}
+
+impl Marks {
+    fn encode(self) -> Vec<u8> {
+        let mut data = self.recording.to_be_bytes().to_vec();
+        data.put_u8(self.is_live.into());
+        data.put_u32(self.pause.offset_ms);
+        data.put_u32(self.pause.length_ms);
+        data.extend(self.key_frame.map_or_else(|| "-".repeat(NUMBER_DIGITS), |number| number.to_string()).bytes());
+        data
+    }
+
+    /// Ignores further bytes, so that a later release can add fields.
+    fn decode(mut data: &[u8], begin: SequenceNumber) -> Option<Marks> {
+        Some(Marks {
+            recording: data.try_get_u64().ok()?,
+            is_live: data.try_get_u8().ok()? != 0,
+            pause: Pause { offset_ms: data.try_get_u32().ok()?, length_ms: data.try_get_u32().ok()? },
+            key_frame: str::from_utf8(data.get(..NUMBER_DIGITS)?).ok()?.parse().ok().filter(|number| *number < begin),
+        })
+    }
+}
 
 /// What is known of a stored fragment without its content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +81,8 @@ pub struct Fragment {
     pub configuration: u64,
     /// Its times, and whether it starts with a key frame.
     pub facts: Facts,
+    /// `None` if a release before feature level 5 wrote it.
+    pub marks: Option<Marks>,
     pub(crate) id: u128,
     pub(crate) begin: SequenceNumber,
 }
@@ -46,6 +92,19 @@ impl Fragment {
     pub fn duration_ms(&self) -> u64 {
         let per_ms = u64::from(TICKS_PER_SECOND / 1_000);
         (u64::from(self.facts.duration_ticks) + per_ms / 2) / per_ms
+    }
+
+    /// Whether no video is missing between an earlier fragment and this one. Timestamps decide only between recordings,
+    /// because a producer may renew its connection without losing a frame, and for fragments without marks.
+    pub fn continues(&self, before: &Fragment) -> bool {
+        let times_meet = (before.producer_time.0 + before.duration_ms()).abs_diff(self.producer_time.0) <= SEAM_MS_MAX;
+        match before.marks.zip(self.marks) {
+            Some((earlier, own)) if earlier.recording == own.recording => true,
+            Some((earlier, _)) if earlier.is_live => {
+                times_meet && self.server_start().minus_ms(SEAM_DELAY_MS_MAX) <= before.server_time
+            }
+            _ => times_meet,
+        }
     }
 
     /// Whether it is stored before this log index.
@@ -64,22 +123,25 @@ pub(crate) enum Entry {
     Begin {
         id: u128,
         bytes: u32,
+        marks: Option<Marks>,
     },
     Part {
         id: u128,
         ordinal: u32,
         content: Bytes,
     },
-    /// Its number and its server time are those of the record, and are not encoded.
+    /// Its number and its server time are those of the record, and its marks are those of `Begin`.
     End(Fragment),
+    /// The live source has ended on purpose.
+    Finish,
 }
 
 impl Entry {
     /// The records of a fragment before its end.
-    pub(crate) fn before_end(id: u128, content: &Bytes) -> Vec<Entry> {
+    pub(crate) fn before_end(id: u128, content: &Bytes, marks: Option<Marks>) -> Vec<Entry> {
         let parts = (0..).zip(content.chunks(PART_BYTES));
         let parts = parts.map(|(ordinal, part)| Entry::Part { id, ordinal, content: content.slice_ref(part) });
-        [Entry::Begin { id, bytes: content.len() as u32 }].into_iter().chain(parts).collect()
+        [Entry::Begin { id, bytes: content.len() as u32, marks }].into_iter().chain(parts).collect()
     }
 
     pub(crate) fn encode(&self) -> Bytes {
@@ -87,7 +149,10 @@ impl Entry {
             [MAGIC_AND_VERSION, &[kind], &id.to_be_bytes(), &number.to_be_bytes()].concat()
         };
         Bytes::from(match self {
-            Entry::Begin { id, bytes } => head(BEGIN, id, bytes),
+            Entry::Begin { id, bytes, marks } => {
+                [head(BEGIN, id, bytes), marks.map(Marks::encode).unwrap_or_default()].concat()
+            }
+            Entry::Finish => head(FINISH, &0, &0),
             Entry::Part { id, ordinal, content } => [&head(PART, id, ordinal)[..], content].concat(),
             Entry::End(Fragment { id, bytes, producer_time, configuration, facts, begin, .. }) => {
                 let mut data = head(END, id, bytes);
@@ -110,13 +175,15 @@ impl Entry {
         let id = data.try_get_u128().ok()?;
         let number = data.try_get_u32().ok().filter(|number| *number as usize <= CONTENT_BYTES_MAX)?;
         Some(match kind {
-            BEGIN => Entry::Begin { id, bytes: number },
+            BEGIN => Entry::Begin { id, bytes: number, marks: Marks::decode(data, record.sequence_number) },
+            FINISH => Entry::Finish,
             PART => Entry::Part { id, ordinal: number, content: record.data.slice_ref(data) },
             END => Entry::End(Fragment {
                 id,
                 bytes: number,
                 number: record.sequence_number,
                 server_time: record.arrived,
+                marks: None,
                 producer_time: UnixMillis(data.try_get_u64().ok().filter(|millis| *millis <= PRODUCER_MS_MAX)?),
                 configuration: data.try_get_u64().ok()?,
                 facts: Facts {

@@ -104,10 +104,23 @@ impl Reader {
 
     /// Up to so many of the newest fragments, in their order.
     pub async fn newest(&self, count: usize) -> Result<Vec<Fragment>, VideoError> {
+        self.newest_before(None, count).await
+    }
+
+    /// The same among the fragments before a number.
+    pub(crate) async fn newest_before(
+        &self,
+        before: Option<SequenceNumber>,
+        count: usize,
+    ) -> Result<Vec<Fragment>, VideoError> {
         let mut newest = VecDeque::new();
         let mut shards = self.log.shards().await?;
+        shards.retain(|shard| before.is_none_or(|before| *shard <= before.shard()));
         while let Some(shard) = shards.pop().filter(|_| newest.len() < count) {
-            let mut end = self.end_index(shard).await?;
+            let mut end = match before.filter(|before| before.shard() == shard) {
+                Some(before) => before.raft_index(),
+                None => self.end_index(shard).await?,
+            };
             let mut entries = (count as u64 - 1) * FRAGMENT_ENTRIES + 1;
             while end > 0 && newest.len() < count {
                 let start = end.saturating_sub(entries);

@@ -22,6 +22,7 @@ const PIECE_BYTES: usize = 64 * 1024;
 const STALL_MAX: Duration = Duration::from_secs(30);
 /// How long a fragment may hold memory for which another reader waits. It is shorter than that reader's patience.
 const CONTENDED_HOLD_MAX: Duration = Duration::from_secs(8);
+const CONTENDED_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Fragments, each of which is read when the one before it has been sent.
 pub type Source = BoxStream<'static, Result<Bytes, VideoError>>;
@@ -52,6 +53,11 @@ pub async fn send(parts: &[&[u8]], sender: &mpsc::Sender<Bytes>, memory: &Share)
     let contended = async {
         sleep(CONTENDED_HOLD_MAX).await;
         memory.wanted().await;
+        // A tenant that floods the share must not end the transfers of tenants that hold little.
+        while !memory.has_fair_share() {
+            sleep(CONTENDED_CHECK_INTERVAL).await;
+            memory.wanted().await;
+        }
     };
     tokio::select! {
         biased;
@@ -111,6 +117,16 @@ mod tests {
         drop(memory.reserve(1).await);
         assert_eq!(began.elapsed().as_secs(), CONTENDED_HOLD_MAX.as_secs());
         assert!(body.try_collect::<Vec<_>>().await.is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_client_outlasts_the_flood_of_another_tenant() {
+        let memory = Share::new(100 * FRAGMENT_BYTES);
+        let [modest, greedy] = ["modest", "greedy"].map(|tenant| memory.for_tenant(tenant));
+        let body = start(source(&modest), modest);
+        let _held = greedy.reserve(60 * FRAGMENT_BYTES).await;
+        assert!(timeout(STALL_MAX / 2, greedy.reserve(60 * FRAGMENT_BYTES)).await.is_err());
+        assert!(body.try_collect::<Vec<_>>().await.is_ok());
     }
 
     #[tokio::test]

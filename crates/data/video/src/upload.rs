@@ -3,32 +3,23 @@
 //! Holds: a fragment is acknowledged as persisted only when all its records are committed. Input is held only within the
 //! share of the memory, and an upload never waits for memory, because uploads could wait for each other.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use md5::{Digest, Md5};
 use thalweg_client::{Client, ProduceError, Producer, Routing};
-use thalweg_media::{Cutting, Fragmenter, Header, MatroskaError, NewFragment, Step};
+use thalweg_media::{Cutting, Fragmenter, MatroskaError, NewFragment, Step, TICKS_PER_SECOND};
 use thalweg_memory::{Reservation, Share};
 use thalweg_types::{Record, SequenceNumber, StreamId, StreamName, UnixMillis};
 
-use crate::record::{Entry, Fragment, PRODUCER_MS_MAX};
+use crate::dating::{Dating, Timecodes, Timing};
+use crate::record::{Entry, Fragment, Marks, PRODUCER_MS_MAX};
 
 const PARTITION_KEY: &str = "video";
 const RECORDS_IN_FLIGHT: usize = 4;
-/// For headers and buffers. Memory is reserved in such steps too.
-const UPLOAD_BYTES: usize = 256 * 1024;
+/// Memory is reserved in such steps, as input arrives.
+const STEP_BYTES: usize = 16 * 1024;
 /// A frame is copied into its fragment, and a part into its record.
 const COPIES: usize = 2;
-
-/// How the timestamps of clusters become producer times.
-#[derive(Clone, Copy, Debug)]
-pub enum Timecodes {
-    /// They count from this time, which is 0 for absolute ones.
-    Since(UnixMillis),
-    /// The first fragment begins at this time. If they fall, time goes on after the last fragment.
-    FirstAt(UnixMillis),
-}
 
 /// The settings of an upload.
 #[derive(Clone, Debug)]
@@ -50,8 +41,8 @@ pub struct UploadOptions {
 pub enum Ack {
     /// It has begun.
     Buffering,
-    /// It is whole, and has these tracks.
-    Received(Arc<Header>),
+    /// It is whole.
+    Received(NewFragment),
     /// It is committed. Its server time is exact to a second.
     Persisted(Fragment),
 }
@@ -64,8 +55,8 @@ pub enum UploadError {
     Input(#[from] MatroskaError),
     /// The fragment is not written, and may be sent again.
     #[error(
-        "video uploads exceed their memory budget of {limit_bytes} bytes: send shorter fragments, or give the node \
-         more memory"
+        "this client's uploads exceed its part of the {limit_bytes} bytes of memory for video uploads: send shorter \
+         fragments, or give the node more memory"
     )]
     Memory {
         /// The share.
@@ -87,24 +78,20 @@ pub struct Upload {
     received: Option<NewFragment>,
     timecode: Option<u64>,
     is_between_fragments: bool,
-    /// The last fragment, and its timecode in milliseconds.
-    last: Option<(Fragment, u64)>,
+    dating: Dating,
+    last: Option<Fragment>,
 }
 
 impl Upload {
     /// An upload into this incarnation of a stream. The caller has checked that it is a video stream.
-    pub fn new(
-        client: &Client,
-        name: &StreamName,
-        stream: StreamId,
-        options: UploadOptions,
-    ) -> Result<Upload, UploadError> {
-        let reserved = options.memory.try_reserve(UPLOAD_BYTES).ok_or_else(|| lacks(&options.memory))?;
+    pub fn new(client: &Client, name: &StreamName, stream: StreamId, options: UploadOptions) -> Upload {
+        let reserved = options.memory.empty();
         // With one record a batch, a reader can jump from `begin` to `end`.
         let producer = client.producer(name).since(stream).batch_records(1).compressed(false);
         let producer = producer.delivery_deadline(options.deadline).build();
         let fragmenter = Fragmenter::new(options.cutting);
-        Ok(Upload {
+        Upload {
+            dating: Dating::new(options.timecodes),
             producer,
             routing: client.routing(name),
             stream,
@@ -115,15 +102,23 @@ impl Upload {
             timecode: None,
             is_between_fragments: true,
             last: None,
-        })
+        }
     }
 
-    /// Takes input.
-    pub fn push(&mut self, bytes: &[u8]) -> Result<(), UploadError> {
-        let memory = &self.options.memory;
-        let more = self.needed_bytes(bytes.len()).saturating_sub(self.reserved.bytes());
-        self.reserved.merge(memory.try_reserve(more).ok_or_else(|| lacks(memory))?);
-        self.fragmenter.push(bytes);
+    /// Takes input with the time of its arrival, which a file does not have.
+    pub fn push(&mut self, bytes: &[u8], arrived: Option<UnixMillis>) -> Result<(), UploadError> {
+        if !self.reserved.try_grow(self.needed_bytes(bytes.len())) {
+            return Err(UploadError::Memory { limit_bytes: self.options.memory.limit_bytes() });
+        }
+        self.fragmenter.push_at(bytes, arrived.map(|time| time.0));
+        Ok(())
+    }
+
+    /// Records that a live source has ended on purpose. Call it after the last acknowledgement.
+    pub async fn finish(&self) -> Result<(), ProduceError> {
+        if self.dating.is_live() {
+            self.append(vec![Entry::Finish]).await?;
+        }
         Ok(())
     }
 
@@ -146,7 +141,7 @@ impl Upload {
     pub async fn next_ack(&mut self) -> Result<Option<Ack>, UploadError> {
         if let Some(new) = self.received.take() {
             let fragment = self.write(&new).await?;
-            self.last = Some((fragment, new.timecode_ms));
+            self.last = Some(fragment);
             self.reserved.resize(self.needed_bytes(0));
             return Ok(Some(Ack::Persisted(fragment)));
         }
@@ -160,36 +155,47 @@ impl Upload {
                 self.timecode = Some(timecode);
                 Ack::Buffering
             }
-            Step::Whole(new) => Ack::Received(self.received.insert(new).header.clone()),
+            Step::Whole(new) => Ack::Received(self.received.insert(new).clone()),
         }))
     }
 
     fn needed_bytes(&self, further: usize) -> usize {
-        UPLOAD_BYTES + (COPIES * (self.fragmenter.buffered_bytes() + further)).next_multiple_of(UPLOAD_BYTES)
+        (COPIES * (self.fragmenter.buffered_bytes() + further)).next_multiple_of(STEP_BYTES)
     }
 
-    fn producer_time(&self, timecode_ms: u64) -> Result<UnixMillis, MatroskaError> {
-        let millis = match (self.options.timecodes, self.last) {
-            (Timecodes::Since(start), _) => start.0.saturating_add(timecode_ms),
-            (Timecodes::FirstAt(start), None) => start.0,
-            (Timecodes::FirstAt(_), Some((last, before))) if timecode_ms > before => {
-                last.producer_time.0 + timecode_ms - before
-            }
-            (Timecodes::FirstAt(_), Some((last, _))) => last.producer_time.0 + last.duration_ms(),
-        };
-        (millis <= PRODUCER_MS_MAX).then_some(UnixMillis(millis)).ok_or(MatroskaError::Timestamp)
+    /// The fragment with the key frame that the next fragment of this configuration may depend on.
+    fn key_frame(&self, configuration: u64) -> Option<SequenceNumber> {
+        let last = self.last.filter(|last| last.configuration == configuration)?;
+        if last.facts.starts_with_key_frame { Some(last.number) } else { last.marks?.key_frame }
     }
 
-    async fn write(&self, new: &NewFragment) -> Result<Fragment, UploadError> {
-        let producer_time = self.producer_time(new.timecode_ms)?;
-        let id = self.last.map_or(self.options.random, |(last, _)| last.id.wrapping_add(1));
-        let begin = self.append(Entry::before_end(id, &new.content)).await?;
+    async fn write(&mut self, new: &NewFragment) -> Result<Fragment, UploadError> {
+        let dated = self.dating.date(Timing {
+            timecode: new.timecode_ms.cast_signed(),
+            duration: (new.facts.duration_ticks / (TICKS_PER_SECOND / 1_000)).into(),
+            arrived: new.arrived_ms.map(u64::cast_signed),
+            follows_jump: new.follows_jump,
+            precedes_jump: new.precedes_jump,
+        });
+        let producer_ms = u64::try_from(dated.producer_ms).ok().filter(|millis| *millis <= PRODUCER_MS_MAX);
+        let producer_time = UnixMillis(producer_ms.ok_or(MatroskaError::Timestamp)?);
+        let id = self.last.map_or(self.options.random, |last| last.id.wrapping_add(1));
+        let configuration = u128::from_be_bytes(Md5::digest(new.header.configuration()).into()) as u64;
+        let continued = self.last.and_then(|last| last.marks).filter(|_| !dated.starts_recording);
+        let marks = Some(Marks {
+            recording: continued.map_or(id as u64, |marks| marks.recording),
+            key_frame: self.key_frame(configuration).filter(|_| !new.facts.starts_with_key_frame),
+            is_live: dated.is_live,
+            pause: new.pause,
+        });
+        let begin = self.append(Entry::before_end(id, &new.content, marks)).await?;
         let fragment = Fragment {
             number: begin,
             server_time: UnixMillis(0),
             producer_time,
             bytes: new.content.len() as u32,
-            configuration: u128::from_be_bytes(Md5::digest(new.header.configuration()).into()) as u64,
+            configuration,
+            marks,
             facts: new.facts,
             id,
             begin,
@@ -216,6 +222,14 @@ impl Upload {
     }
 }
 
-fn lacks(memory: &Share) -> UploadError {
-    UploadError::Memory { limit_bytes: memory.limit_bytes() }
+/// Records that no further video is expected in a stream, until a live source writes to it again.
+pub async fn finish_recording(
+    client: &Client,
+    name: &StreamName,
+    stream: StreamId,
+    deadline: Duration,
+) -> Result<(), ProduceError> {
+    let producer = client.producer(name).since(stream).delivery_deadline(deadline).build();
+    producer.send(Record::new(PARTITION_KEY, Entry::Finish.encode())).await?.await?;
+    Ok(())
 }

@@ -1,7 +1,7 @@
 //! `thalweg video`: records cameras into video streams, and cuts clips from them.
 //!
 //! [`put`] writes what [`input`] has read ahead. [`ls`] and [`clip`] read the fragments of a [`period`], and describe them
-//! as [`ranges`].
+//! as [`ranges`]. [`sources`] reports the cameras that have stopped.
 
 mod clip;
 mod input;
@@ -9,6 +9,7 @@ mod ls;
 mod period;
 mod put;
 mod ranges;
+pub(super) mod sources;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -41,6 +42,8 @@ pub(crate) enum VideoCommand {
     Ls(ls::LsArgs),
     /// Export a period of video as MP4
     Clip(clip::ClipArgs),
+    /// Mark a recording as finished, so that its camera is no longer reported as stopped
+    Finish(sources::FinishArgs),
 }
 
 /// Runs the command.
@@ -48,6 +51,7 @@ pub(crate) async fn run(command: VideoCommand) -> anyhow::Result<ExitCode> {
     match command {
         VideoCommand::Put(args) => put::run(args).await,
         VideoCommand::Ls(args) => interruptible(ls::run(args)).await,
+        VideoCommand::Finish(args) => interruptible(sources::finish(args)).await,
         VideoCommand::Clip(args) => clip::run(args).await.map(|()| ExitCode::SUCCESS),
     }
 }
@@ -83,9 +87,13 @@ fn with_video(stream: StreamDescription) -> Result<StreamDescription, Failure> {
     Err(Failure::new(Exit::Conflict, text))
 }
 
-async fn reader(cluster: &Connection, name: &StreamName) -> anyhow::Result<Reader> {
+async fn existing(cluster: &Connection, name: &StreamName) -> anyhow::Result<StreamDescription> {
     let missing = format!("stream `{name}` does not exist: `thalweg video ls` lists the video streams");
-    let stream = find(cluster, name).await?.ok_or(Failure::new(Exit::NotFound, missing))?;
+    Ok(find(cluster, name).await?.ok_or(Failure::new(Exit::NotFound, missing))?)
+}
+
+async fn reader(cluster: &Connection, name: &StreamName) -> anyhow::Result<Reader> {
+    let stream = existing(cluster, name).await?;
     Ok(Reader::new(cluster.watcher(), name, stream.id, Share::new(MEMORY_BYTES)))
 }
 

@@ -1,11 +1,9 @@
 //! What a node keeps about its requests for video: their bounds, their counts, and the playlists of players.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use parking_lot::Mutex;
-use thalweg_memory::{Budget, Purpose};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use thalweg_memory::{Budget, Purpose, Reservation, Share};
 
 use super::Exception;
 use super::ack::ErrorId;
@@ -39,30 +37,33 @@ impl VideoCounts {
     }
 }
 
-/// A bound on open requests.
+/// A bound on open requests, of which no tenant can take all.
 pub(super) struct Slots {
     what: &'static str,
-    all: usize,
-    free: Arc<Semaphore>,
+    pool: Share,
 }
 
 impl Slots {
-    fn new(what: &'static str, share_bytes: usize) -> Slots {
-        let all = (share_bytes / BYTES_PER_REQUEST).clamp(1, REQUESTS_MAX);
-        Slots { what, all, free: Arc::new(Semaphore::new(all)) }
+    fn new(what: &'static str, pool: &'static str, memory: &Budget, purpose: Purpose) -> Slots {
+        let all = (memory.share(purpose).limit_bytes() / BYTES_PER_REQUEST).clamp(1, REQUESTS_MAX);
+        Slots { what, pool: memory.pool(pool, all) }
     }
 
-    pub(super) fn take(&self) -> Result<OwnedSemaphorePermit, Exception> {
-        let Slots { what, all, free } = self;
-        free.clone().try_acquire_owned().map_err(|_| {
+    pub(super) fn take(&self, tenant: &str) -> Result<Reservation, Exception> {
+        let own = self.pool.for_tenant(tenant);
+        own.try_reserve(1).ok_or_else(|| {
             Exception::too_many_connections(format!(
-                "This node has reached its maximum of {all} video {what}: use another node."
+                "This client has {} open video {}, which is all that it may have of this node's {}: close some, or \
+                 use another node.",
+                own.tenant_bytes(),
+                self.what,
+                own.limit_bytes()
             ))
         })
     }
 
     fn taken(&self) -> usize {
-        self.all - self.free.available_permits()
+        self.pool.used_bytes()
     }
 }
 
@@ -77,8 +78,8 @@ pub(crate) struct Activity {
 impl Activity {
     pub(crate) fn new(memory: &Budget) -> Activity {
         Activity {
-            uploads: Slots::new("uploads", memory.share(Purpose::VideoUploads).limit_bytes()),
-            readers: Slots::new("readers", memory.share(Purpose::VideoPlayback).limit_bytes()),
+            uploads: Slots::new("uploads", "video_upload_requests", memory, Purpose::VideoUploads),
+            readers: Slots::new("readers", "video_read_requests", memory, Purpose::VideoPlayback),
             playlists: Playlists::default(),
             counts: Mutex::default(),
         }

@@ -50,7 +50,9 @@ fn refused(call: &Call, error: &CallError) -> Exception {
     match error.refusal() {
         Some(Refusal::VideoVersion { .. }) => version_mismatch(),
         Some(Refusal::TooManyTags { .. }) => usual.named("TagsPerResourceExceededLimitException"),
-        Some(Refusal::ShardLimit { .. }) => usual.named("AccountStreamLimitExceededException"),
+        Some(Refusal::ShardLimit { .. } | Refusal::QuotaExceeded { .. }) => {
+            usual.named("AccountStreamLimitExceededException")
+        }
         Some(Refusal::StreamExists { .. }) => {
             Exception::new(usual.kind, usual.message + " Video streams and data streams share one namespace.")
         }

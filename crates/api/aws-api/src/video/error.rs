@@ -53,6 +53,7 @@ impl From<VideoError> for Exception {
             }
             VideoError::Read(error) => failure::of_read(&error).into(),
             VideoError::Busy => Exception::new(ErrorKind::ServiceUnavailable, text),
+            VideoError::TooLong => Exception::invalid(text),
             VideoError::NoFragment(_) => Exception::not_found(text),
             VideoError::Play(error) => Exception::invalid(excerpt(text)).named(match error {
                 PlayError::Codec(_) => "UnsupportedStreamMediaTypeException",

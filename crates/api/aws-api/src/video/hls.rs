@@ -15,8 +15,11 @@ use ::http::header::CONTENT_LENGTH;
 use ::http::request::Parts;
 use bytes::Bytes;
 use serde_json::json;
+use thalweg_access::Flow;
 use thalweg_aws_protocol::ErrorKind;
+use thalweg_catalog::FeatureLevel;
 use thalweg_types::{SequenceNumber, UnixMillis};
+use thalweg_video::media::{Audio, TrackKind};
 use thalweg_video::{Fragment, Reader, Start, Timeline, VideoError};
 
 use super::input::{PlaybackMode, Shown, TimeRange, required, within};
@@ -30,8 +33,8 @@ use crate::http::PageSize;
 use crate::http::query::field;
 use crate::resources::freshness::bring_up_to_date;
 pub(super) use cache::Playlists;
-use playlist::{Playlist, Segment};
-use token::{Granted, Session, Token, Viewer, refused};
+use playlist::{Playlist, Segment, target_secs};
+use token::{Granted, Session, Token, Tracks, Viewer, refused};
 
 const M3U8: &str = "application/vnd.apple.mpegurl";
 const EXPIRES_SECS_MIN: u32 = 300;
@@ -41,9 +44,11 @@ const LIVE_SEGMENTS: u32 = 5;
 const ON_DEMAND_SEGMENTS: u32 = 1_000;
 const SEGMENTS_MAX: u32 = 5_000;
 /// Most bytes of the lines of one segment.
-const ENTRY_BYTES: u32 = 512;
-/// Among so many of the newest fragments, a live session looks for a key frame.
-const KEY_FRAME_SEARCH: usize = 200;
+const ENTRY_BYTES: u32 = 640;
+/// A session that grows chooses its target duration and its tracks from so many fragments.
+const PREVIEW_SEGMENTS: u32 = 100;
+/// In so many configurations, a new session looks for audio.
+const PREVIEW_CONFIGURATIONS: usize = 16;
 /// After so long, no fragment with an earlier server time appears any more.
 const SETTLED_MS: u64 = 5_000;
 /// How long a replay waits for a producer that has stopped before the end of the range.
@@ -61,47 +66,77 @@ pub(super) async fn begin(reading: Reading, input: &Input, endpoint: &str) -> An
     let usual = if mode == PlaybackMode::OnDemand { ON_DEMAND_SEGMENTS } else { LIVE_SEGMENTS };
     let segments = input.max_media_playlist_fragment_results.unwrap_or(usual);
     let segments = within("MaxMediaPlaylistFragmentResults", segments, 1..=SEGMENTS_MAX)?;
-    let range = input.range()?;
-    let first = first_fragment(reader, mode, range, segments).await?.ok_or_else(Exception::nothing_to_play)?;
+    reading.target.check_quota(Flow::Read)?;
+    let mut range = input.range()?;
+    let first = first_fragment(reader, mode, &mut range, segments).await?.ok_or_else(Exception::nothing_to_play)?;
     // A player would not show why the codecs are refused.
     reader.init(&first).await?;
     let has_dates = input.display_fragment_timestamp == Some(Shown::Always);
-    let mut playlist =
-        Playlist::new(Session { mode, first: first.number, range, segments, has_dates, began: call.now });
+    let session = Session { mode, first: first.number, range, segments, has_dates, began: call.now, target_secs: None };
+    let previewed = if mode == PlaybackMode::OnDemand { segments } else { PREVIEW_SEGMENTS };
+    let mut playlist = Playlist::new(Session { mode: PlaybackMode::OnDemand, segments: previewed, ..session });
+    extend(reader, &mut playlist, call.now).await?;
+    let preview = playlist.segments();
+    // Earlier releases would ignore the target and the tracks, and so serve other segments for the same URL.
+    let is_upgraded = gateway.catalog().feature_level() >= FeatureLevel::OWNERSHIP;
     if mode == PlaybackMode::OnDemand {
-        extend(reader, &mut playlist, call.now).await?;
         playlist.fix_length();
+    } else {
+        let longest = preview.iter().map(|segment| target_secs(segment.duration_ticks)).max();
+        playlist = Playlist::new(Session { target_secs: longest.filter(|_| is_upgraded), ..session });
     }
     let expires = UnixMillis(call.now.0 + u64::from(expires_secs) * 1_000);
-    let viewer = Viewer::new(&gateway.catalog(), stream.id, call.principal.as_deref(), expires);
+    let mut viewer = Viewer::new(&gateway.catalog(), stream.id, call.principal.as_deref(), expires);
+    if is_upgraded {
+        viewer.tracks = Some(tracks_of(reader, preview).await?);
+    }
     let link = viewer.link(&gateway.token_key()?, PlayerFile::Master, Granted::Session(playlist.session));
-    gateway.video().playlists.get_or(stream.id, playlist);
+    gateway.video().playlists.get_or(&reading.target.tenant, stream.id, playlist);
     Ok(respond(json!({"HLSStreamingSessionURL": format!("{endpoint}{HLS_FOLDER}{link}")})))
 }
 
+/// A session has audio if any of these segments has.
+async fn tracks_of(reader: &Reader, mut segments: Vec<Segment>) -> Result<Tracks, VideoError> {
+    segments.sort_by_key(|segment| segment.configuration);
+    segments.dedup_by_key(|segment| segment.configuration);
+    segments.truncate(PREVIEW_CONFIGURATIONS);
+    for segment in segments {
+        let second = match reader.init(&reader.fragment(segment.number).await?).await {
+            Err(VideoError::Play(_)) => None,
+            init => init?.header.played_tracks().nth(1).map(|track| track.kind),
+        };
+        if let Some(TrackKind::Audio { rate, channels }) = second {
+            return Ok(Tracks::WithAudio(rate, channels));
+        }
+    }
+    Ok(Tracks::One)
+}
+
+/// Also widens the range to all fragments that a player needs for it.
 async fn first_fragment(
     reader: &Reader,
     mode: PlaybackMode,
-    range: TimeRange,
+    range: &mut TimeRange,
     segments: u32,
 ) -> Result<Option<Fragment>, Exception> {
-    let can_begin = |fragment: &Fragment| Timeline::default().place(*fragment).is_some();
-    let range = match mode {
+    let mut cursor = match mode {
         PlaybackMode::Live if range.from.or(range.until).is_some() => {
             return Err(Exception::invalid("A TimestampRange needs the PlaybackMode ON_DEMAND or LIVE_REPLAY."));
         }
         PlaybackMode::Live => {
-            let recent = reader.newest(segments as usize).await?.into_iter().find(can_begin);
-            return Ok(if recent.is_some() {
-                recent
-            } else {
-                reader.newest(KEY_FRAME_SEARCH).await?.into_iter().rfind(can_begin)
-            });
+            let Some(recent) = reader.newest(segments as usize).await?.first().copied() else { return Ok(None) };
+            reader.cursor(Start::At(reader.key_fragment(recent).await?.number)).await?
         }
-        PlaybackMode::LiveReplay => required("A TimestampRange with StartTimestamp", range.from.and(Some(range)))?,
-        PlaybackMode::OnDemand => range.closed()?,
+        PlaybackMode::LiveReplay => {
+            required("A TimestampRange with StartTimestamp", range.from)?;
+            reader.select_playable(range.selection()).await?
+        }
+        PlaybackMode::OnDemand => reader.select_playable(range.closed()?.selection()).await?,
     };
-    let mut cursor = reader.select(range.selection()).await?;
+    if let Some(widened) = cursor.selection() {
+        range.from = Some(widened.from);
+        range.until = widened.until;
+    }
     Ok(cursor.next_on(&mut Timeline::default(), Duration::ZERO).await?.map(|placed| placed.fragment))
 }
 
@@ -153,7 +188,11 @@ pub(super) fn token_of(gateway: &Gateway, parts: &Parts) -> Result<Token, Except
 /// Answers a player.
 pub(super) async fn serve(gateway: &Gateway, call: &Call, file: PlayerFile, Token(viewer, granted): Token) -> Answer {
     let reading = authorized(gateway, call, &viewer).await?.read()?;
-    let reader = &reading.reader;
+    let reader = &viewer_reader(&reading, &viewer);
+    if matches!(file, PlayerFile::Init | PlayerFile::Segment) {
+        // Players give up after a throttling error, but tolerate a slow response.
+        reading.target.await_quota(Flow::Read).await;
+    }
     let bytes = match (file, granted) {
         (PlayerFile::Master | PlayerFile::Playlist, Granted::Session(session)) => {
             return serve_playlist(&reading, &viewer, session, file).await;
@@ -161,6 +200,9 @@ pub(super) async fn serve(gateway: &Gateway, call: &Call, file: PlayerFile, Toke
         (PlayerFile::Init, Granted::Init(number, configuration)) => init(reader, number, configuration).await?,
         (PlayerFile::Segment, Granted::Segment(number, sequence, start_ticks)) => {
             reader.segment(&reader.fragment(number).await?, sequence, start_ticks).await?
+        }
+        (PlayerFile::Segment, Granted::Part(number, sequence, start_ticks, nth, count)) => {
+            reader.segment_part(&reader.fragment(number).await?, sequence, start_ticks, nth, count).await?
         }
         _ => return Err(refused("is for another file")),
     };
@@ -170,6 +212,14 @@ pub(super) async fn serve(gateway: &Gateway, call: &Call, file: PlayerFile, Toke
     });
     response.headers_mut().insert(CONTENT_LENGTH, length.into());
     Ok(response)
+}
+
+fn viewer_reader(reading: &Reading, viewer: &Viewer) -> Reader {
+    reading.reader.clone().with_audio(match viewer.tracks {
+        None => Audio::AsRecorded,
+        Some(Tracks::One) => Audio::Omitted,
+        Some(Tracks::WithAudio(rate, channels)) => Audio::Filled { rate, channels },
+    })
 }
 
 async fn authorized(gateway: &Gateway, call: &Call, viewer: &Viewer) -> Result<Target, Exception> {
@@ -197,7 +247,7 @@ async fn init(reader: &Reader, number: SequenceNumber, configuration: u64) -> Re
 
 async fn serve_playlist(reading: &Reading, viewer: &Viewer, session: Session, file: PlayerFile) -> Answer {
     let Reading { target: Target { gateway, call, .. }, reader, .. } = reading;
-    let shared = gateway.video().playlists.get_or(viewer.stream, Playlist::new(session));
+    let shared = gateway.video().playlists.get_or(&reading.target.tenant, viewer.stream, Playlist::new(session));
     let mut playlist = shared.lock().await;
     extend(reader, &mut playlist, call.now).await?;
     if session.mode == PlaybackMode::OnDemand && !playlist.has_ended {
@@ -210,10 +260,10 @@ async fn serve_playlist(reading: &Reading, viewer: &Viewer, session: Session, fi
     let link = |file, granted| viewer.link(&key, file, granted);
     if file == PlayerFile::Master {
         let fragment = reader.fragment(playlist.first_fragment()).await?;
-        let codecs = reader.init(&fragment).await?.codecs;
+        let codecs = viewer_reader(reading, viewer).init(&fragment).await?.codecs;
         return Ok(outflow::uncached(M3U8, playlist.master(&codecs, link).into()));
     }
-    let memory = gateway.answers(call).room(PageSize { bytes: session.segments * ENTRY_BYTES, records: 0 }).await?;
+    let memory = gateway.answers(call).room(PageSize { bytes: playlist.entries * ENTRY_BYTES, records: 0 }).await?;
     let text = Bytes::from(playlist.media(link));
     let length = text.len();
     let mut response = outflow::uncached(M3U8, memory.body(text));

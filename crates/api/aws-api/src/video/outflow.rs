@@ -11,6 +11,7 @@ use axum::body::Body;
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use thalweg_access::Flow;
 use thalweg_aws_protocol::ErrorKind;
 use thalweg_memory::Share;
 use thalweg_proto::grant::Grant;
@@ -114,8 +115,9 @@ impl Reading {
 
     /// Sends video, and counts it.
     pub(super) async fn send(&self, out: &mut Outflow, parts: &[&[u8]]) -> Result<(), Exception> {
-        out.send(parts).await?;
         let bytes: usize = parts.iter().map(|part| part.len()).sum();
+        self.target.charge(Flow::Read, bytes);
+        out.send(parts).await?;
         self.target.gateway.video().count(|counts| counts.outgoing_bytes += bytes as u64);
         Ok(())
     }

@@ -13,12 +13,12 @@ use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
 use futures::stream::Peekable;
 use futures::{Stream, StreamExt};
+use thalweg_access::Flow;
 use thalweg_aws_protocol::ErrorKind;
 use thalweg_memory::{Purpose, Reservation};
 use thalweg_types::UnixMillis;
 use thalweg_video::media::Cutting;
-use thalweg_video::{Ack, Timecodes, Upload, UploadOptions};
-use tokio::sync::OwnedSemaphorePermit;
+use thalweg_video::{Ack, Timecodes, Upload, UploadError, UploadOptions};
 use tokio::time::{Instant, timeout};
 
 use super::ack::{self, ErrorId, Failure};
@@ -64,21 +64,22 @@ pub(super) struct Uploading {
     target: Target,
     upload: Upload,
     wants_progress: bool,
-    _slot: OwnedSemaphorePermit,
-    _signed_body: Reservation,
+    _slot: Reservation,
+    signed_body: Reservation,
 }
 
 impl Uploading {
     /// `signed_bytes` are in memory already, because the signature covers them.
     pub(super) fn accept(target: Target, parts: &Parts, signed_bytes: usize) -> Result<Uploading, Exception> {
         target.check_serves()?;
+        target.check_quota(Flow::Write)?;
         if parts.headers.contains_key("x-amz-decoded-content-length") {
             return Err(Exception::invalid(
                 "PutMedia does not accept an aws-chunked body: send plain Matroska as UNSIGNED-PAYLOAD.",
             ));
         }
-        let Target { gateway, call, stream, .. } = &target;
-        let memory = gateway.config().memory.share(Purpose::VideoUploads);
+        let Target { gateway, call, stream, tenant, .. } = &target;
+        let memory = gateway.config().memory.share(Purpose::VideoUploads).for_tenant(tenant);
         let options = UploadOptions {
             cutting: Cutting::AtClusters,
             timecodes: Timecodes::Since(origin(parts, call.now)?),
@@ -90,18 +91,17 @@ impl Uploading {
             gateway.video().count_error(ErrorId::Archival);
             Exception::too_many_connections(why)
         };
-        let _slot = gateway.video().uploads.take().map_err(|error| full(error.message))?;
+        let _slot = gateway.video().uploads.take(tenant).map_err(|error| full(error.message))?;
         let lacking = || {
             full(
                 "The signed body does not fit in the memory budget for uploads: send it as UNSIGNED-PAYLOAD."
                     .to_owned(),
             )
         };
-        let _signed_body = memory.try_reserve(signed_bytes).ok_or_else(lacking)?;
-        let upload =
-            Upload::new(gateway.client(), &stream.name, stream.id, options).map_err(|error| full(error.to_string()))?;
+        let signed_body = memory.try_reserve(signed_bytes).ok_or_else(lacking)?;
+        let upload = Upload::new(gateway.client(), &stream.name, stream.id, options);
         let wants_progress = !matches!(header(parts, "x-amzn-fragment-acknowledgment-required"), Some("0" | "false"));
-        Ok(Uploading { target, upload, wants_progress, _slot, _signed_body })
+        Ok(Uploading { target, upload, wants_progress, _slot, signed_body })
     }
 
     pub(super) async fn answer(self, parts: &Parts, body: Body) -> Response<Body> {
@@ -109,7 +109,7 @@ impl Uploading {
         if parts.headers.contains_key(EXPECT) {
             let _ = timeout(CONTINUE_WAIT, Pin::new(&mut input).peek()).await;
         }
-        let memory = self.target.gateway.config().memory.share(Purpose::VideoUploads).clone();
+        let memory = self.signed_body.share().clone();
         outflow::spawn("application/json", memory, |out| self.run(input, out))
     }
 
@@ -135,8 +135,9 @@ impl Uploading {
         loop {
             match timeout(IDLE_INTERVAL, input.next()).await {
                 Ok(Some(Ok(bytes))) => {
+                    let arrived = self.target.gateway.now();
                     for piece in bytes.chunks(PIECE_BYTES) {
-                        self.upload.push(piece)?;
+                        self.upload.push(piece, Some(arrived))?;
                         self.acknowledge(out).await?;
                     }
                     idle_since = Instant::now();
@@ -144,7 +145,8 @@ impl Uploading {
                 Ok(Some(Err(error))) => return Err(lost(format!("the upload was interrupted: {error}"))),
                 Ok(None) => {
                     self.upload.end();
-                    return self.acknowledge(out).await;
+                    self.acknowledge(out).await?;
+                    return self.upload.finish().await.map_err(|error| UploadError::Write(error).into());
                 }
                 Err(_) if idle_since.elapsed() < IDLE_MAX => out.send_line(ack::IDLE).await?,
                 Err(_) if self.upload.timecode().is_none() => return Ok(()),
@@ -157,6 +159,7 @@ impl Uploading {
     async fn acknowledge(&mut self, out: &mut Outflow) -> Result<(), Failure> {
         while let Some(ack) = self.upload.next_ack().await? {
             if let Ack::Persisted(fragment) = &ack {
+                self.target.charge(Flow::Write, fragment.bytes as usize);
                 self.target.gateway.video().count(|counts| {
                     counts.fragments += 1;
                     counts.incoming_bytes += u64::from(fragment.bytes);
@@ -164,6 +167,9 @@ impl Uploading {
             }
             if self.wants_progress {
                 out.send_line(&ack::progress(&ack, self.upload.timecode())).await?;
+            }
+            if matches!(ack, Ack::Buffering) {
+                self.target.await_quota(Flow::Write).await;
             }
         }
         Ok(())

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use thalweg_access::Flow;
 use thalweg_aws_protocol::ErrorKind;
 use thalweg_aws_protocol::token::{BadToken, Listing};
 use thalweg_types::{SequenceNumber, UnixMillis};
@@ -22,6 +23,8 @@ const MATROSKA: &str = "video/webm";
 pub(super) const MP4: &str = "video/mp4";
 /// Of a page, and of a list in a request.
 const FRAGMENTS_MAX: u32 = 1_000;
+/// `GetClip` checks so many fragments before it responds. AWS allows 200 in a clip.
+const CHECKED_FRAGMENTS_MAX: u32 = 10_000;
 /// How long `GetMedia` waits for the next fragment, and how long one read does.
 const FOLLOW_FOR: Duration = Duration::from_secs(30);
 const READ_WAIT: Duration = Duration::from_secs(5);
@@ -63,6 +66,7 @@ fn described(fragment: &Fragment) -> Value {
 }
 
 pub(super) async fn media(reading: Reading, input: &Input) -> Answer {
+    reading.target.check_quota(Flow::Read)?;
     let mut cursor = start(&reading, required("StartSelector", input.start_selector)?).await?;
     // A bad start is refused before the answer begins.
     let first = cursor.next(Duration::ZERO).await?;
@@ -83,11 +87,11 @@ async fn start(Reading { reader, target, .. }: &Reading, selector: StartSelector
     };
     let start = match selector.start_selector_type {
         StartType::Earliest => Start::Oldest,
-        StartType::Now => reader.newest(1).await?.pop().map_or(Start::Oldest, |newest| Start::At(newest.number)),
+        StartType::Now => reader.newest_key_fragment().await?.map_or(Start::Oldest, |newest| Start::At(newest.number)),
         StartType::FragmentNumber => after("AfterFragmentNumber", selector.after_fragment_number)?,
         StartType::ContinuationToken => after("ContinuationToken", selector.continuation_token)?,
-        StartType::ServerTimestamp => return Ok(reader.select(since(TimeSource::Server)?).await?),
-        StartType::ProducerTimestamp => return Ok(reader.select(since(TimeSource::Producer)?).await?),
+        StartType::ServerTimestamp => return Ok(reader.select_playable(since(TimeSource::Server)?).await?),
+        StartType::ProducerTimestamp => return Ok(reader.select_playable(since(TimeSource::Producer)?).await?),
     };
     Ok(reader.cursor(start).await?)
 }
@@ -120,6 +124,7 @@ async fn await_next(cursor: &mut Cursor) -> Result<Option<Fragment>, VideoError>
 }
 
 pub(super) fn listed_media(reading: Reading, input: &Input) -> Answer {
+    reading.target.check_quota(Flow::Read)?;
     let numbers = required("Fragments", input.fragments.clone())?;
     within("The number of Fragments", numbers.len() as u32, 1..=FRAGMENTS_MAX)?;
     Ok(outflow::spawn(MATROSKA, reading.memory.clone(), |mut out| async move {
@@ -142,6 +147,7 @@ async fn send_listed(reading: &Reading, numbers: Vec<SequenceNumber>, out: &mut 
 }
 
 async fn send_fragment(reading: &Reading, fragment: &Fragment, out: &mut Outflow) -> Result<(), Exception> {
+    reading.target.await_quota(Flow::Read).await;
     let content = reading.reader.content(fragment).await?;
     let (head, cluster) = content.split_at(cluster_offset(&content).map_err(|error| VideoError::Play(error.into()))?);
     let time = |time: UnixMillis| format!("{}.{:03}", time.secs(), time.0 % 1_000);
@@ -179,9 +185,29 @@ async fn end_matroska(outcome: Result<(), Exception>, out: &mut Outflow) -> End 
     outcome.into()
 }
 
+async fn open_clip(reading: &Reading, selection: Selection) -> Result<Clip, Exception> {
+    Clip::open(reading.reader.select_playable(selection).await?).await?.ok_or_else(Exception::nothing_to_play)
+}
+
+fn check_unchanged(clip: &Clip) -> Result<(), Exception> {
+    let Some(changed) = clip.changed_at else { return Ok(()) };
+    let text = format!(
+        "The codec private data or the tracks are not consistent between all fragments. They change at fragment {} \
+         (producer timestamp {}, server timestamp {}): request one clip before it, and one from it on.",
+        changed.number,
+        seconds(changed.producer_time),
+        seconds(changed.server_time)
+    );
+    Err(Exception::invalid(text).named("InvalidCodecPrivateDataException"))
+}
+
 pub(super) async fn clip(reading: Reading, input: &Input) -> Answer {
-    let cursor = reading.reader.select(input.range()?.closed()?.selection()).await?;
-    let mut clip = Clip::open(cursor).await?.ok_or_else(Exception::nothing_to_play)?;
+    reading.target.check_quota(Flow::Read)?;
+    let selection = input.range()?.closed()?.selection();
+    let mut listed = open_clip(&reading, selection).await?;
+    while listed.next_placed().await?.is_some_and(|placed| placed.sequence < CHECKED_FRAGMENTS_MAX) {}
+    check_unchanged(&listed)?;
+    let mut clip = open_clip(&reading, selection).await?;
     // Frames that cannot be played are refused before the answer begins.
     let mut next = clip.next_segment().await?;
     Ok(outflow::spawn(MP4, reading.memory.clone(), |mut out| async move {
@@ -191,9 +217,10 @@ pub(super) async fn clip(reading: Reading, input: &Input) -> Answer {
             while let Some((_, segment)) = next.take() {
                 reading.send(&mut out, &[&segment]).await?;
                 drop(segment);
+                reading.target.await_quota(Flow::Read).await;
                 next = clip.next_segment().await?;
             }
-            Ok(())
+            check_unchanged(&clip)
         };
         reading.guard(gone, work).await.into()
     }))

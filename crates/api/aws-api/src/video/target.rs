@@ -4,14 +4,13 @@
 
 use std::sync::Arc;
 
-use thalweg_access::OneOf;
+use thalweg_access::{Flow, Meter, OneOf, key_of_signer, tenant_name};
 use thalweg_aws_protocol::ErrorKind;
 use thalweg_aws_protocol::error::excerpt;
 use thalweg_catalog::{Catalog, Stream, StreamStatus, VideoSettings};
-use thalweg_memory::{Purpose, Share};
+use thalweg_memory::{Purpose, Reservation, Share};
 use thalweg_types::{StreamId, StreamName, UnixMillis};
 use thalweg_video::Reader;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::input::{Direction, required};
 use super::{Exception, Input, SERVICE, VideoOperation};
@@ -82,6 +81,8 @@ pub(super) struct Target {
     pub(super) call: Call,
     pub(super) stream: Arc<Stream>,
     pub(super) video: VideoSettings,
+    pub(super) meter: Meter,
+    pub(super) tenant: Arc<str>,
     actions: OneOf,
 }
 
@@ -90,7 +91,7 @@ pub(super) struct Reading {
     pub(super) target: Target,
     pub(super) reader: Reader,
     pub(super) memory: Share,
-    _slot: OwnedSemaphorePermit,
+    _slot: Reservation,
 }
 
 impl Target {
@@ -137,7 +138,9 @@ impl Target {
         let video = stream.settings.video.clone().ok_or_else(|| {
             Exception::not_found(format!("The stream {name} is not a video stream: choose another name for video."))
         })?;
-        Ok(Target { gateway: gateway.clone(), call: call.clone(), stream, video, actions })
+        let tenant = tenant_name(call.principal.as_deref(), call.peer).unwrap_or_default();
+        let meter = gateway.access().meter(call.principal.as_deref().map(key_of_signer));
+        Ok(Target { gateway: gateway.clone(), call: call.clone(), stream, video, meter, tenant, actions })
     }
 
     /// Refuses a stream that cannot be written and read.
@@ -151,11 +154,26 @@ impl Target {
         }
     }
 
+    /// Refuses a new request while a quota is exceeded.
+    pub(super) fn check_quota(&self, flow: Flow) -> Result<(), Exception> {
+        let checked = self.meter.check(flow, &self.stream.name);
+        checked.map_err(|throttle| Exception::new(ErrorKind::Throttling, throttle.to_string()))
+    }
+
+    /// Slows an open request down to its quotas. Call it between fragments, when the request holds little memory.
+    pub(super) async fn await_quota(&self, flow: Flow) {
+        self.meter.wait(flow, &self.stream.name).await;
+    }
+
+    pub(super) fn charge(&self, flow: Flow, bytes: usize) {
+        let _ = self.meter.charge(flow, &self.stream.name, bytes);
+    }
+
     pub(super) fn read(self) -> Result<Reading, Exception> {
         self.check_serves()?;
         let Target { gateway, stream, .. } = &self;
-        let _slot = gateway.video().readers.take()?;
-        let memory = gateway.config().memory.share(Purpose::VideoPlayback).clone();
+        let _slot = gateway.video().readers.take(&self.tenant)?;
+        let memory = gateway.config().memory.share(Purpose::VideoPlayback).for_tenant(&self.tenant);
         let reader = Reader::new(gateway.client(), &stream.name, stream.id, memory.clone());
         Ok(Reading { target: self, reader, memory, _slot })
     }

@@ -121,11 +121,12 @@ async fn trouble_of_the_node_makes_producers_send_again() {
 #[tokio::test(start_paused = true)]
 async fn a_node_refuses_uploads_and_readers_beyond_its_bounds() {
     let gateway = gateway();
-    let take = || gateway.video().uploads.take().or_else(|_| gateway.video().readers.take()).ok();
+    let take = || gateway.video().uploads.take("someone").or_else(|_| gateway.video().readers.take("someone")).ok();
     let _all = Vec::from_iter(std::iter::from_fn(take));
     for request in [silent_upload(), signed("/listFragments", None, BodyHash::of(NAMED.as_bytes()), NAMED)] {
         assert_eq!(gateway.serve(request).await.headers()["x-amzn-errortype"], "ConnectionLimitExceededException");
     }
+    assert!(gateway.video().uploads.take("other").is_ok() && gateway.video().readers.take("other").is_ok());
 }
 
 #[tokio::test(start_paused = true)]

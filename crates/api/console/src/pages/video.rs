@@ -109,8 +109,9 @@ fn clip(visit: &Visit, name: &StreamName, from: UnixMillis) -> Markup {
                 label { "From" input name="from" value=(from) required spellcheck="false" autocomplete="off"; }
                 label.length { "Length" input name="for" value=(CLIP_LENGTH) required spellcheck="false" autocomplete="off"; }
                 button { "Download" }
+                button name="format" value="regular" title="Regular MP4, which video editors and simple players need" { "Download for editing" }
             }
         }
-        (parts::commands(&[command.between("", " > clip.mp4"), put(visit, name, FROM_CAMERA)]))
+        (parts::commands(&[command.between("", " -o clip.mp4"), put(visit, name, FROM_CAMERA)]))
     }
 }

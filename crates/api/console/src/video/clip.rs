@@ -1,9 +1,8 @@
 //! A range of time as a file: MP4, or Matroska if its codec is not played.
 //!
 //! Holds: a file has one configuration of codecs. If the range has several, the viewer gets a list of files, and not a file
-//! that ends early. At most [`DOWNLOADS_MAX`] clips are read at a time.
+//! that ends early. At most [`DOWNLOADS_MAX`] clips are read at a time for one access key.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::Response;
@@ -12,10 +11,10 @@ use futures::{StreamExt, stream};
 use maud::html;
 use thalweg_client::{StreamName, UnixMillis};
 use thalweg_input::{duration, time};
-use thalweg_video::media::{PlayError, cluster_offset};
+use thalweg_memory::{Reservation, Share};
+use thalweg_video::media::{PlayError, RegularMp4, cluster_offset};
 use thalweg_video::transfer::Source;
-use thalweg_video::{Clip, Cursor, Fragment, Reader, Selection, Start, TimeSource, Timeline, VideoError};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use thalweg_video::{Clip, Cursor, Fragment, Reader, RegularClip, Selection, Start, TimeSource, Timeline, VideoError};
 
 use super::streamed;
 use crate::answer::{Answer, PageError};
@@ -26,25 +25,28 @@ use crate::view::units;
 use crate::visit::Visit;
 
 const DOWNLOADS_MAX: usize = 4;
+const NODE_DOWNLOADS_MAX: usize = 32;
+const PADDING_PIECE_BYTES: u64 = 64 * 1024;
 /// The range is listed before the download begins, within the time of a page.
 const LENGTH_MAX: Duration = Duration::from_secs(3_600);
 const FILES_MAX: usize = 50;
 
 /// The clips that a node is sending.
-pub(crate) struct Downloads(Arc<Semaphore>);
+pub(crate) struct Downloads(Share);
 
 impl Default for Downloads {
     fn default() -> Downloads {
-        Downloads(Arc::new(Semaphore::new(DOWNLOADS_MAX)))
+        Downloads(Share::new(NODE_DOWNLOADS_MAX))
     }
 }
 
 impl Downloads {
-    fn begin(&self) -> Result<OwnedSemaphorePermit, PageError> {
-        self.0.clone().try_acquire_owned().map_err(|_| {
+    fn begin(&self, tenant: &str) -> Result<Reservation, PageError> {
+        let own = self.0.for_tenant(tenant);
+        own.try_reserve(1).filter(|_| own.tenant_bytes() <= DOWNLOADS_MAX).ok_or_else(|| {
             PageError::unavailable(format!(
-                "this node is already sending {DOWNLOADS_MAX} clips: try again when one is done, or use `thalweg \
-                 video clip`"
+                "this node is already sending {} clips: try again when one is done, or use `thalweg video clip`",
+                own.used_bytes()
             ))
         })
     }
@@ -55,18 +57,24 @@ pub(super) async fn download(visit: &Visit) -> Result<Response, PageError> {
     let name = visit.query.stream()?;
     let reader = super::reader(visit, &visit.client.streams().describe(&name).await?)?;
     let selection = selection(visit, &reader).await?;
-    let permit = visit.console.downloads().begin()?;
+    let permit = visit.console.downloads().begin(&super::tenant(visit))?;
+    let listing = reader.select_playable(selection).await?;
+    let widened = listing.selection().unwrap_or(selection);
     let first = match visit.query.parsed("first")? {
         Some(number) => reader.fragment(number).await?,
-        None => match first_fragments(reader.select(selection).await?).await?.as_slice() {
+        None => match first_fragments(listing).await?.as_slice() {
             [] => return Err(no_video()),
             [only] => *only,
             several => return Ok(files(visit, &name, selection.from, several).into_response()),
         },
     };
-    let cursor = reader.cursor(Start::At(first.number)).await?.within(selection);
+    let cursor = reader.cursor(Start::At(first.number)).await?.within(widened);
     let playable = reader.segment(&first, 1, 0).await.map(drop);
     let (extension, source) = match playable {
+        Ok(()) if visit.query.get("format") == Some("regular") => {
+            let listing = reader.cursor(Start::At(first.number)).await?.within(widened);
+            ("mp4", Regular::source(listing, cursor, permit).await?)
+        }
         Ok(()) => ("mp4", mp4(Clip::open(cursor).await?.ok_or_else(no_video)?, permit)),
         Err(VideoError::Play(_)) => {
             let file = Matroska { reader, cursor, timeline: Timeline::default(), head: Vec::new(), _permit: permit };
@@ -132,13 +140,55 @@ fn files(visit: &Visit, name: &StreamName, from: UnixMillis, firsts: &[Fragment]
     Frame::of_stream(name, "video", "Clip").around(visit, content)
 }
 
-fn mp4(clip: Clip, permit: OwnedSemaphorePermit) -> Source {
+fn mp4(clip: Clip, permit: Reservation) -> Source {
     let init = stream::iter([Ok(clip.init.bytes.clone())]);
     let segments = stream::try_unfold((clip, permit), |(mut clip, permit)| async move {
         let next = clip.next_segment().await?;
         Ok::<_, VideoError>(next.map(|(_, segment)| (segment, (clip, permit))))
     });
     init.chain(segments).boxed()
+}
+
+/// A regular MP4 file. Its head must announce the size of its frames, and the list of fragments gives only an upper
+/// bound, because it includes tracks that are not played. Padding fills the difference.
+struct Regular {
+    clip: Clip,
+    /// `None` when its index has been sent.
+    file: Option<RegularClip>,
+    left_fragments: u32,
+    left_bytes: u64,
+    _permit: Reservation,
+}
+
+impl Regular {
+    /// Both cursors list the same fragments.
+    async fn source(listing: Cursor, cursor: Cursor, permit: Reservation) -> Result<Source, PageError> {
+        let mut listed = Clip::open(listing).await?.ok_or_else(no_video)?;
+        let clip = Clip::open(cursor).await?.ok_or_else(no_video)?;
+        let file = Some(RegularClip::new(&clip));
+        let mut regular = Regular { clip, file, left_fragments: 0, left_bytes: 0, _permit: permit };
+        while let Some(placed) = listed.next_placed().await? {
+            regular.left_fragments += 1;
+            regular.left_bytes += u64::from(placed.fragment.facts.frame_bytes);
+        }
+        let head = stream::iter([Ok(Bytes::from(RegularMp4::head(regular.left_bytes)))]);
+        Ok(head.chain(stream::try_unfold(regular, Regular::next_piece)).boxed())
+    }
+
+    async fn next_piece(mut self) -> Result<Option<(Bytes, Regular)>, VideoError> {
+        let Some(mut file) = self.file.take() else { return Ok(None) };
+        let piece = if self.left_fragments > 0 {
+            self.left_fragments -= 1;
+            file.next_frames(&mut self.clip).await?.ok_or(PlayError::Frames)?.1
+        } else if self.left_bytes > 0 {
+            Bytes::from(vec![0; self.left_bytes.min(PADDING_PIECE_BYTES) as usize])
+        } else {
+            return Ok(Some((file.index()?, self)));
+        };
+        self.left_bytes = self.left_bytes.checked_sub(piece.len() as u64).ok_or(PlayError::Frames)?;
+        self.file = Some(file);
+        Ok(Some((piece, self)))
+    }
 }
 
 /// Fragments as they are stored.
@@ -148,7 +198,7 @@ struct Matroska {
     timeline: Timeline,
     /// What stood before the last cluster. It is repeated only if it changes, because many players stop at a second one.
     head: Vec<u8>,
-    _permit: OwnedSemaphorePermit,
+    _permit: Reservation,
 }
 
 impl Matroska {

@@ -18,8 +18,6 @@ use crate::visit::Visit;
 
 /// The first picture waits for a list, so lists are short.
 const LISTED_MAX: usize = 8;
-/// Among so many of the newest fragments, live video looks for a key frame.
-const KEY_FRAME_SEARCH_MAX: usize = 64;
 
 /// Reads the incarnation that the page has shown. The API authorizes each read.
 async fn reader(visit: &Visit) -> Result<Reader, PageError> {
@@ -37,23 +35,28 @@ pub(super) async fn span(visit: &Visit) -> Result<Response, PageError> {
     Ok(json_response(&span.map_or(Value::Null, |span| json!({ "oldest": span.oldest.0, "newest": span.newest.0 }))))
 }
 
-/// The fragments `after` a number, or those from the time `at` on. If there is none at that time or later, the newest.
+/// The fragments `after` a number, or those from the key frame before the time `at`. If there is no video at that time
+/// or later, those from the newest key frame.
 pub(super) async fn fragments(visit: &Visit) -> Result<Response, PageError> {
     let reader = reader(visit).await?;
     let mut listed = Vec::new();
+    let mut wanted = None;
     if let Some(number) = visit.query.parsed("after")? {
         listed = list(reader.cursor(Start::After(number)).await?).await?;
     } else {
         if let Some(from) = visit.query.parsed("at")?.map(UnixMillis) {
             let selection = Selection { source: TimeSource::Server, from, until: None, overlapping: true };
-            listed = list(reader.select(selection).await?).await?;
+            wanted = reader.select(selection).await?.next(Duration::ZERO).await?;
+            listed = list(reader.select_playable(selection).await?).await?;
         }
-        if listed.is_empty() {
-            listed = since_last_key_frame(&reader).await?;
+        if listed.is_empty()
+            && let Some(key) = reader.newest_key_fragment().await?
+        {
+            listed = list(reader.cursor(Start::At(key.number)).await?).await?;
         }
     }
     let listed: Vec<_> = listed.iter().map(describe).collect();
-    Ok(json_response(&json!({ "now": visit.now.0, "fragments": listed })))
+    Ok(json_response(&json!({ "now": visit.now.0, "fragments": listed, "wanted": wanted.as_ref().map(describe) })))
 }
 
 async fn list(mut cursor: Cursor) -> Result<Vec<Fragment>, VideoError> {
@@ -63,17 +66,6 @@ async fn list(mut cursor: Cursor) -> Result<Vec<Fragment>, VideoError> {
         listed.push(fragment);
     }
     Ok(listed)
-}
-
-async fn since_last_key_frame(reader: &Reader) -> Result<Vec<Fragment>, VideoError> {
-    let mut newest = Vec::new();
-    for count in [1, KEY_FRAME_SEARCH_MAX] {
-        newest = reader.newest(count).await?;
-        if let Some(index) = newest.iter().rposition(|fragment| fragment.facts.starts_with_key_frame) {
-            return Ok(newest.split_off(index));
-        }
-    }
-    Ok(newest)
 }
 
 /// Numbers of more than 53 bits are text, because scripts would round them.
@@ -86,6 +78,7 @@ fn describe(fragment: &Fragment) -> Value {
         "ticks": fragment.facts.duration_ticks,
         "bytes": fragment.facts.frame_bytes,
         "isKey": fragment.facts.starts_with_key_frame,
+        "recording": fragment.marks.map(|marks| marks.recording.to_string()),
         "configuration": fragment.configuration.to_string(),
     })
 }

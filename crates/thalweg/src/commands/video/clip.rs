@@ -2,20 +2,22 @@
 //!
 //! Holds: a file is created only if there is video for it. A clip that ends before the stored video of its period is an error.
 
-use std::io::IsTerminal;
+use std::fs::File;
+use std::io::{IsTerminal, Write};
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
 use thalweg_cli::signals::asked_to_end;
 use thalweg_types::{Clock, SystemClock};
-use thalweg_video::{Clip, Selection};
-use tokio::fs::File;
+use thalweg_video::media::RegularMp4;
+use thalweg_video::{Clip, RegularClip, Selection};
 use tokio::io::AsyncWriteExt;
 
 use super::period::{PeriodArgs, Stored, VideoClock, said_empty};
-use super::ranges::Range;
+use super::ranges::Ranges;
 use super::{reader, said_length, warn_of_unplayed_tracks};
 use crate::cli::ConnectArgs;
 use crate::exit::{Exit, Failure};
@@ -25,13 +27,15 @@ use crate::output::tell;
 
 /// Times of arrival vary, so a clip may differ from its period by so much without a remark.
 const TOLERANCE_MS: u64 = 3_000;
+const FAILED: &str = "cannot write the clip";
 
 /// Arguments of `thalweg video clip`.
 #[derive(Args, Debug)]
 #[command(mut_arg("from", |from| from.required(true)), after_help = "\
-A clip consists of whole fragments, so it may begin earlier and end later than requested. Gaps are skipped.
+A clip begins at the preceding key frame and consists of whole fragments, so it may be longer than requested. Gaps are \
+skipped. With -o, the clip is a regular MP4 file; on standard output, it is fragmented MP4.
 Examples:
-  thalweg video clip door --from 14:05 --for 2m > visitor.mp4
+  thalweg video clip door --from 14:05 --for 2m -o visitor.mp4
   thalweg video clip door --from 'yesterday 22:00+01:00' --until 23:00+01:00 -o night.mp4
   thalweg video clip door --from -30s | ffplay -")]
 pub(crate) struct ClipArgs {
@@ -42,6 +46,9 @@ pub(crate) struct ClipArgs {
     /// The file to write [default: standard output]
     #[arg(short, long, alias = "file", value_name = "FILE", value_parser = parse_path)]
     output: Option<PathBuf>,
+    /// Write fragmented MP4 to the file, which can then be played while it is being written
+    #[arg(long)]
+    fragmented: bool,
     #[command(flatten)]
     connect: ConnectArgs,
 }
@@ -55,8 +62,9 @@ fn parse_path(given: &str) -> Result<PathBuf, &'static str> {
 /// What a clip has so far.
 #[derive(Default)]
 struct Covered {
-    range: Option<Range>,
-    gaps: u64,
+    ranges: Ranges,
+    /// A regular file that still lacks its index.
+    regular: Option<(RegularClip, File)>,
     bytes: u64,
 }
 
@@ -66,7 +74,9 @@ pub(super) async fn run(args: ClipArgs) -> anyhow::Result<()> {
         outcome = cut(&args, &mut covered) => outcome,
         () = asked_to_end() => Err(Failure::new(Exit::Interrupted, "interrupted").into()),
     };
-    let Some(range) = covered.range else { return outcome.map(drop) };
+    // A clip that ends early needs its index too.
+    covered.write_index().context(FAILED)?;
+    let Some(range) = covered.ranges.total() else { return outcome.map(drop) };
     let said = format!(
         "{} of video from {} until {}",
         said_length(range.duration_ms),
@@ -75,8 +85,9 @@ pub(super) async fn run(args: ClipArgs) -> anyhow::Result<()> {
     );
     let selection = outcome.with_context(|| format!("the clip ends early, with {said}"))?;
     tell(&format!("wrote {said}, {}", human::bytes(covered.bytes)));
-    if covered.gaps > 0 {
-        tell(&format!("gaps skipped: {}; `thalweg video ls {}` shows them", covered.gaps, args.stream));
+    let gaps = covered.ranges.all.len() - 1;
+    if gaps > 0 {
+        tell(&format!("gaps skipped: {gaps}; `thalweg video ls {}` shows them", args.stream));
     }
     let missing_before = range.from.0.saturating_sub(selection.from.0);
     let missing_after = selection.until.map_or(0, |until| until.0.saturating_sub(range.until.0));
@@ -107,14 +118,18 @@ async fn cut(args: &ClipArgs, covered: &mut Covered) -> anyhow::Result<Selection
     let stored = cluster.wait(&doing, Stored::read(&reader, clock)).await?;
     let stored = stored.ok_or_else(|| Failure::new(Exit::NotFound, said_empty(name)))?;
     let selection = args.period.selection(&stored, stored.from, now)?;
-    let clip = cluster.wait(&doing, async { Clip::open(reader.select(selection).await?).await }).await?;
+    let clip = cluster.wait(&doing, async { Clip::open(reader.select_playable(selection).await?).await }).await?;
     let mut clip = clip.ok_or_else(|| Failure::new(Exit::NotFound, stored.said_instead(name)))?;
     warn_of_unplayed_tracks(&clip.init.header);
     let file = match path {
-        Some(path) => File::create(path).await.with_context(|| format!("cannot create `{}`", path.display()))?,
-        None => File::from_std(std::io::stdout().as_fd().try_clone_to_owned()?.into()),
+        Some(path) => File::create(path).with_context(|| format!("cannot create `{}`", path.display()))?,
+        None => File::from(std::io::stdout().as_fd().try_clone_to_owned()?),
     };
-    cluster.wait(&doing, covered.copy(&mut clip, file, clock)).await?;
+    if path.is_some() && !args.fragmented && file.metadata()?.is_file() {
+        cluster.wait(&doing, covered.copy_regular(&mut clip, file, clock)).await?;
+    } else {
+        cluster.wait(&doing, covered.copy(&mut clip, file.into(), clock)).await?;
+    }
     let Some(changed) = clip.changed_at else { return Ok(selection) };
     let text = format!(
         "the codecs or the resolution change at that point: export the rest to another file with `{}`",
@@ -124,19 +139,35 @@ async fn cut(args: &ClipArgs, covered: &mut Covered) -> anyhow::Result<Selection
 }
 
 impl Covered {
-    async fn copy(&mut self, clip: &mut Clip, mut file: File, clock: VideoClock) -> anyhow::Result<()> {
-        const FAILED: &str = "cannot write the clip";
-        self.write(&mut file, &clip.init.bytes).await.context(FAILED)?;
-        while let Some((placed, segment)) = clip.next_segment().await? {
-            self.write(&mut file, &segment).await.context(FAILED)?;
-            let next = Range::of(&placed.fragment, clock);
-            self.gaps += u64::from(self.range.is_some_and(|range| !range.is_continued_by(&next)));
-            self.range = Some(self.range.map_or(next, |range| range.joined(next)));
+    /// The writes block, so that a signal cannot leave a fragment in the index that is not in the file.
+    async fn copy_regular(&mut self, clip: &mut Clip, file: File, clock: VideoClock) -> anyhow::Result<()> {
+        let (regular, file) = self.regular.insert((RegularClip::new(clip), file));
+        file.write_all(&RegularMp4::head(0)).context(FAILED)?;
+        while let Some((placed, frames)) = regular.next_frames(clip).await? {
+            file.write_all(&frames).context(FAILED)?;
+            self.ranges.add(placed.fragment, clock);
         }
         Ok(())
     }
 
-    async fn write(&mut self, file: &mut File, bytes: &[u8]) -> std::io::Result<()> {
+    fn write_index(&mut self) -> anyhow::Result<()> {
+        let Some((regular, mut file)) = self.regular.take() else { return Ok(()) };
+        file.write_all_at(&RegularMp4::head(regular.data_bytes()), 0)?;
+        file.write_all(&regular.index()?)?;
+        self.bytes = file.metadata()?.len();
+        Ok(())
+    }
+
+    async fn copy(&mut self, clip: &mut Clip, mut file: tokio::fs::File, clock: VideoClock) -> anyhow::Result<()> {
+        self.write(&mut file, &clip.init.bytes).await.context(FAILED)?;
+        while let Some((placed, segment)) = clip.next_segment().await? {
+            self.write(&mut file, &segment).await.context(FAILED)?;
+            self.ranges.add(placed.fragment, clock);
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, file: &mut tokio::fs::File, bytes: &[u8]) -> std::io::Result<()> {
         self.bytes += bytes.len() as u64;
         file.write_all(bytes).await?;
         file.flush().await

@@ -5,14 +5,18 @@
 use std::io::IsTerminal;
 use std::os::fd::AsFd;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::Context;
 use thalweg_memory::{Reservation, Share};
-use thalweg_video::media::{Cutting, Fragmenter};
+use thalweg_types::{Clock, SystemClock, UnixMillis};
+use thalweg_video::may_be_live;
+use thalweg_video::media::{Cutting, Fragmenter, Step, TICKS_PER_SECOND};
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
+use tokio::time::{Instant, timeout_at};
 
 use crate::exit::Failure;
 
@@ -22,10 +26,15 @@ const FILE_BUFFER_BYTES: usize = 1 << 20;
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Most bytes up to the end of the first frame.
 const BEGINNING_BYTES_MAX: usize = 64 << 20;
+/// How long a pipe is observed to tell a camera from a file.
+const OBSERVE_FOR: Duration = Duration::from_secs(3);
 const EXAMPLE: &str = "`ffmpeg -i SOURCE -c:v copy -c:a aac -f matroska - | thalweg video put NAME`";
 
+/// Bytes, and when they were read.
+pub(super) type Piece = (Vec<u8>, UnixMillis);
+
 /// Bytes that wait, with their part of the buffer.
-type Chunk = std::io::Result<(Vec<u8>, Reservation)>;
+type Chunk = std::io::Result<(Piece, Reservation)>;
 
 /// A pipe or a file that a task reads.
 pub(super) struct Input {
@@ -57,24 +66,53 @@ impl Input {
     }
 
     /// `None` at its end. Cancel safe.
-    pub(super) async fn next(&mut self) -> anyhow::Result<Option<Vec<u8>>> {
+    pub(super) async fn next(&mut self) -> anyhow::Result<Option<Piece>> {
         Ok(self.chunks.recv().await.transpose().context("cannot read the input")?.map(|(bytes, _)| bytes))
     }
 
+    /// Reads on for a moment after the `beginning`, and returns whether the video arrives no faster than a camera's.
+    pub(super) async fn seems_live(&mut self, beginning: &mut Vec<Piece>) -> anyhow::Result<bool> {
+        let deadline = Instant::now() + OBSERVE_FOR;
+        let mut fragmenter = Fragmenter::new(Cutting::AtKeyFrames);
+        beginning.iter().for_each(|(bytes, _)| fragmenter.push(bytes));
+        let mut played_ms = 0;
+        let mut read_bytes = 0;
+        loop {
+            while let Ok(Some(step)) = fragmenter.next_step() {
+                if let Step::Whole(fragment) = step {
+                    played_ms += u64::from(fragment.facts.duration_ticks / (TICKS_PER_SECOND / 1_000));
+                }
+            }
+            if !self.is_pipe
+                || read_bytes > BEGINNING_BYTES_MAX
+                || !may_be_live(played_ms, OBSERVE_FOR.as_millis() as u64)
+            {
+                return Ok(false);
+            }
+            let Ok(next) = timeout_at(deadline, self.next()).await else { return Ok(true) };
+            let Some((bytes, arrived)) = next? else { return Ok(false) };
+            fragmenter.push(&bytes);
+            read_bytes += bytes.len();
+            beginning.push((bytes, arrived));
+        }
+    }
+
     /// Reads until it has a frame of Matroska, and returns all that it has read.
-    pub(super) async fn beginning(&mut self) -> anyhow::Result<Vec<u8>> {
+    pub(super) async fn beginning(&mut self) -> anyhow::Result<Vec<Piece>> {
         let mut fragmenter = Fragmenter::new(Cutting::AtKeyFrames);
         let mut beginning = Vec::new();
-        while beginning.len() < BEGINNING_BYTES_MAX
-            && let Some(bytes) = self.next().await?
+        let mut read_bytes = 0;
+        while read_bytes < BEGINNING_BYTES_MAX
+            && let Some((bytes, arrived)) = self.next().await?
         {
             fragmenter.push(&bytes);
-            beginning.extend(bytes);
+            read_bytes += bytes.len();
+            beginning.push((bytes, arrived));
             if fragmenter.next_step().map_err(|error| Failure::usage(error.to_string()))?.is_some() {
                 return Ok(beginning);
             }
         }
-        let problem = match beginning.len() {
+        let problem = match read_bytes {
             0 => "the input is empty".to_owned(),
             bytes => format!("the input has no frame in its first {bytes} bytes"),
         };
@@ -88,7 +126,9 @@ async fn read_ahead(mut file: File, buffer: Share, chunks: mpsc::UnboundedSender
     loop {
         let chunk = match file.read(&mut bytes).await {
             Ok(0) => return,
-            Ok(count) => Ok((bytes[..count].to_vec(), buffer.reserve(count + size_of::<Chunk>()).await)),
+            Ok(count) => {
+                Ok(((bytes[..count].to_vec(), SystemClock.now()), buffer.reserve(count + size_of::<Chunk>()).await))
+            }
             Err(error) => Err(error),
         };
         let has_failed = chunk.is_err();

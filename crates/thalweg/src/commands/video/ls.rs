@@ -9,10 +9,10 @@ use thalweg_client::{StreamDescription, StreamName, StreamStatus};
 use thalweg_memory::Share;
 use thalweg_types::{Clock, SystemClock};
 use thalweg_video::media::Header;
-use thalweg_video::{Fragment, Reader, Selection, Timeline, VideoError};
+use thalweg_video::{Fragment, Reader, Selection, Source, Timeline, VideoError};
 
 use super::period::{PeriodArgs, Stored, VideoClock, said_empty};
-use super::ranges::Range;
+use super::ranges::{Range, Ranges};
 use super::{MEMORY_BYTES, reader, said_length, said_tracks};
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::commands::stream::{and_tiered, said_size};
@@ -63,18 +63,21 @@ async fn list_streams(cluster: &Connection, args: &LsArgs) -> anyhow::Result<()>
         contents(Reader::new(&cluster.client(), &stream.name, stream.id, memory.clone()), args.period.clock)
     };
     let reading = futures::stream::iter(&streams).map(read).buffered(STREAMS_IN_FLIGHT).collect::<Vec<_>>();
-    let mut listing = Listing::new(&["STREAM", "CODECS", "SIZE", "NEWEST", "OLDEST", "RETENTION"]);
+    let mut listing = Listing::new(&["STREAM", "CODECS", "SIZE", "NEWEST", "OLDEST", "RETENTION", "STATE"]);
     for (stream, contents) in streams.iter().zip(cluster.wait("reading the streams", reading).await) {
         let error = contents.as_ref().err().map(ToString::to_string);
         if let Some(error) = &error {
             tell(&format!("warning: cannot read `{}`: {error}", stream.name));
         }
-        let (stored, codecs) = contents.ok().flatten().unzip();
+        let contents = contents.ok().flatten();
+        let state = contents.as_ref().map(|(_, _, source)| source.state(SystemClock.now()).name());
+        let (stored, codecs) = contents.map(|(stored, codecs, _)| (stored, codecs)).unzip();
         let (oldest, newest) = stored.map(|stored| (instant(stored.from), instant(stored.until))).unzip();
         let size = sizes.get(&stream.id);
         let limit = stream.settings.size_limit;
         let object = json!({
             "stream": stream.name.as_str(),
+            "state": state,
             "oldest": oldest,
             "newest": newest,
             "codecs": codecs,
@@ -87,7 +90,15 @@ async fn list_streams(cluster: &Connection, args: &LsArgs) -> anyhow::Result<()>
         let [codecs, newest, oldest] = [codecs, newest, oldest].map(|cell| cell.unwrap_or_else(|| absent.to_owned()));
         let size = said_size(size, limit) + if limit.is_none() { ", no limit" } else { "" } + &and_tiered(size);
         listing.push(
-            vec![stream.name.to_string(), codecs, size, newest, oldest, human::hours(stream.retention_hours)],
+            vec![
+                stream.name.to_string(),
+                codecs,
+                size,
+                newest,
+                oldest,
+                human::hours(stream.retention_hours),
+                state.unwrap_or(absent).to_owned(),
+            ],
             object,
         );
     }
@@ -97,11 +108,11 @@ async fn list_streams(cluster: &Connection, args: &LsArgs) -> anyhow::Result<()>
     Ok(listing.print(args.output.format())?)
 }
 
-/// The times of a stream, and the tracks of its newest fragment.
-async fn contents(reader: Reader, clock: VideoClock) -> anyhow::Result<Option<(Stored, String)>> {
+/// The times of a stream, the tracks of its newest fragment, and its source.
+async fn contents(reader: Reader, clock: VideoClock) -> anyhow::Result<Option<(Stored, String, Source)>> {
     let Some(stored) = Stored::read(&reader, clock).await? else { return Ok(None) };
     let header = Header::of_content(&reader.content(&stored.newest).await?)?;
-    Ok(Some((stored, said_tracks(&header))))
+    Ok(reader.source().await?.map(|source| (stored, said_tracks(&header), source)))
 }
 
 async fn list_ranges(cluster: &Connection, name: &StreamName, args: &LsArgs) -> anyhow::Result<()> {
@@ -131,19 +142,17 @@ async fn read_ranges(
     selection: Selection,
     clock: VideoClock,
 ) -> Result<(Vec<Range>, Option<Fragment>), VideoError> {
-    let mut cursor = reader.select(selection).await?;
+    let mut cursor = reader.select_playable(selection).await?;
     let mut timeline = Timeline::default();
-    let mut ranges: Vec<Range> = Vec::new();
+    let mut ranges = Ranges::default();
     for _ in 0..FRAGMENTS_MAX {
-        let Some(fragment) = cursor.next(Duration::ZERO).await? else { return Ok((ranges, None)) };
+        let Some(fragment) = cursor.next(Duration::ZERO).await? else { return Ok((ranges.all, None)) };
         // The list shows what a clip would have.
-        if timeline.place(fragment).is_some() {
-            let next = Range::of(&fragment, clock);
-            let last = ranges.pop_if(|last| last.is_continued_by(&next));
-            ranges.push(last.map_or(next, |last| last.joined(next)));
+        if timeline.place(fragment).is_some() && selection.has(&fragment) {
+            ranges.add(fragment, clock);
         }
     }
-    Ok((ranges, cursor.next(Duration::ZERO).await?))
+    Ok((ranges.all, cursor.next(Duration::ZERO).await?))
 }
 
 fn listing(ranges: &[Range]) -> Listing {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use futures::FutureExt;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde_json::json;
@@ -18,12 +19,13 @@ use thalweg_client::{CallError, CreateStream, Reason, StreamDescription, StreamS
 use thalweg_input::duration;
 use thalweg_memory::Share;
 use thalweg_types::{Clock, SystemClock, UnixMillis};
-use thalweg_video::media::{Cutting, Header, MatroskaError};
+use thalweg_video::media::{Cutting, Header, MatroskaError, Movie, NewFragment};
 use thalweg_video::{Ack, Reader, Timecodes, Upload, UploadError, UploadOptions};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-use super::input::Input;
+use super::input::{Input, Piece};
 use super::{CHECK_TIMEOUT, MEMORY_BYTES, find, said_length, said_tracks, warn_of_unplayed_tracks, with_video};
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::connection::Connection;
@@ -42,6 +44,8 @@ const SILENCE: Duration = Duration::from_secs(30);
 const PIPE_GRACE: Duration = Duration::from_secs(3);
 /// How long the command then waits for the cluster before it prints that it does.
 const SILENT_WAIT: Duration = Duration::from_secs(1);
+/// Input has its declared length if at most this much is missing.
+const LENGTH_TOLERANCE_MS: u64 = 1_000;
 
 /// Arguments of `thalweg video put`.
 #[derive(Args, Debug)]
@@ -110,7 +114,6 @@ pub(super) async fn run(args: PutArgs) -> anyhow::Result<ExitCode> {
     };
     let Written { fragments, bytes, duration_ms } = written;
     let is_interrupted = interruption.get() != Interruption::None;
-    let is_cut = |error: &anyhow::Error| matches!(error.downcast_ref(), Some(UploadError::Input(MatroskaError::Cut)));
     let is_complete = match outcome {
         Ok(()) => interruption.get() != Interruption::InputCut,
         Err(error) if is_interrupted && is_cut(&error) => false,
@@ -126,6 +129,10 @@ pub(super) async fn run(args: PutArgs) -> anyhow::Result<ExitCode> {
         json!({ "stream": args.stream.as_str(), "fragments": fragments, "bytes": bytes, "duration_ms": duration_ms });
     print_facts(args.output.format(), &facts, &object)?;
     Ok(if is_complete { ExitCode::SUCCESS } else { Exit::Interrupted.into() })
+}
+
+fn is_cut(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(UploadError::Input(MatroskaError::Cut)))
 }
 
 /// Ends the input soon after the first signal, and returns at the second.
@@ -152,10 +159,12 @@ async fn record(args: &PutArgs, mut input: Input, written: &mut Written) -> anyh
         Some(stream) => stored_until(&cluster, stream).await.unwrap_or_default(),
         None => UnixMillis(0),
     };
-    let beginning = warn_of_silence(input.beginning()).await?;
+    let mut beginning = warn_of_silence(input.beginning()).await?;
+    let now = SystemClock.now();
+    let follows_stored = stored_until > now && !input.seems_live(&mut beginning).await?;
     let options = UploadOptions {
         cutting: Cutting::AtKeyFrames,
-        timecodes: Timecodes::FirstAt(SystemClock.now().max(stored_until)),
+        timecodes: Timecodes::FirstAt(if follows_stored { stored_until } else { now }),
         deadline: args.connect.patience(args.deadline, DEADLINE_DEFAULT),
         random: StdRng::from_os_rng().random(),
         memory: Share::new(MEMORY_BYTES),
@@ -165,8 +174,9 @@ async fn record(args: &PutArgs, mut input: Input, written: &mut Written) -> anyh
         None => create(&cluster, args).await?,
     };
     warn_of_settings(&stream, args);
-    let upload = Upload::new(cluster.watcher(), &stream.name, stream.id, options)?;
-    let recording = Recording { upload, header: None, written }.write_all(beginning, input);
+    let upload = Upload::new(cluster.watcher(), &stream.name, stream.id, options);
+    let recording =
+        Recording { upload, header: None, has_frames: false, has_warned: false, written }.write_all(beginning, input);
     cluster.attend(format!("writing to `{}`", args.stream), recording).await
 }
 
@@ -234,15 +244,35 @@ struct Recording<'a> {
     upload: Upload,
     /// That of the last fragment.
     header: Option<Arc<Header>>,
+    /// Whether a frame has arrived, and whether a warning about frames was printed, since the tracks last changed.
+    has_frames: bool,
+    has_warned: bool,
     written: &'a mut Written,
 }
 
 impl Recording<'_> {
-    async fn write_all(mut self, beginning: Vec<u8>, mut input: Input) -> anyhow::Result<()> {
-        let mut next = Ok(Some(beginning));
-        while let Ok(Some(bytes)) = &next {
-            self.upload.push(bytes)?;
+    async fn write_all(mut self, beginning: Vec<Piece>, mut input: Input) -> anyhow::Result<()> {
+        let mut ctrl_c = signal(SignalKind::interrupt())?;
+        let outcome = self.write_input(beginning, &mut input).await;
+        // The input also ends when ffmpeg loses its camera, so its end alone does not finish a recording.
+        let declared_ms = self.header.as_ref().and_then(|header| header.duration_ms);
+        let is_whole = declared_ms.is_some_and(|declared| declared <= self.written.duration_ms + LENGTH_TOLERANCE_MS);
+        if (is_whole || ctrl_c.recv().now_or_never().is_some()) && outcome.as_ref().err().is_none_or(is_cut) {
+            self.upload.finish().await?;
+        }
+        outcome
+    }
+
+    async fn write_input(&mut self, beginning: Vec<Piece>, input: &mut Input) -> anyhow::Result<()> {
+        let mut beginning = beginning.into_iter();
+        let mut next = Ok(beginning.next());
+        while let Ok(Some((bytes, arrived))) = &next {
+            self.upload.push(bytes, input.is_pipe.then_some(*arrived))?;
             self.write_whole_fragments().await?;
+            if let Some(piece) = beginning.next() {
+                next = Ok(Some(piece));
+                continue;
+            }
             next = match timeout(STALL, input.next()).await {
                 Ok(next) => next,
                 Err(_) => {
@@ -257,18 +287,37 @@ impl Recording<'_> {
         next.and(self.write_whole_fragments().await)
     }
 
+    fn warn_unless_playable(&mut self, NewFragment { header, facts, content, .. }: NewFragment) {
+        if self.header.as_ref().is_none_or(|last| last.tracks() != header.tracks()) {
+            tell(&format!("recording {}", said_tracks(&header)));
+            warn_of_unplayed_tracks(&header);
+            if header.lead().has_rare_profile() {
+                tell("warning: many browsers and players cannot decode this H.264 profile (ffmpeg: -pix_fmt yuv420p)");
+            }
+            self.has_frames = false;
+            self.has_warned = false;
+        }
+        self.header = Some(header);
+        if !self.has_frames && facts.duration_ticks > 0 {
+            self.has_frames = true;
+            if !facts.starts_with_key_frame {
+                tell("warning: the video does not begin with a key frame, and cannot be played before the first one");
+            }
+        }
+        if !self.has_warned
+            && let Ok(Err(error)) = Movie::new(&content).map(|movie| movie.check_frames(&facts))
+        {
+            tell(&format!("warning: clips cannot be created from this video: {error}"));
+            self.has_warned = true;
+        }
+    }
+
     async fn write_whole_fragments(&mut self) -> anyhow::Result<()> {
         loop {
             match self.upload.next_ack().await {
                 Ok(None) => return Ok(()),
                 Ok(Some(Ack::Buffering)) => {}
-                Ok(Some(Ack::Received(header))) => {
-                    if self.header.as_ref().is_none_or(|last| last.tracks() != header.tracks()) {
-                        tell(&format!("recording {}", said_tracks(&header)));
-                        warn_of_unplayed_tracks(&header);
-                    }
-                    self.header = Some(header);
-                }
+                Ok(Some(Ack::Received(fragment))) => self.warn_unless_playable(fragment),
                 Ok(Some(Ack::Persisted(fragment))) => {
                     self.written.fragments += 1;
                     self.written.bytes += u64::from(fragment.bytes);

@@ -1,14 +1,10 @@
 //! Joins fragments to ranges without a gap. Pure.
-//!
-//! The producer's times decide whether pictures are missing, because times of arrival also differ after an election.
 
 use thalweg_types::UnixMillis;
 use thalweg_video::Fragment;
 
 use super::period::VideoClock;
 
-/// A smaller step in the producer's times is no gap.
-const STEP_MS_MAX: u64 = 1_000;
 /// A longer delay ends a range although no picture is missing, because a clip of that time would be empty.
 const DELAY_MS_MAX: u64 = 30_000;
 
@@ -21,59 +17,65 @@ pub(super) struct Range {
     pub(super) duration_ms: u64,
     pub(super) fragments: u64,
     pub(super) bytes: u64,
-    producer_from: UnixMillis,
-    producer_until: UnixMillis,
-    configuration: u64,
 }
 
 impl Range {
-    pub(super) fn of(fragment: &Fragment, clock: VideoClock) -> Range {
-        Range {
-            from: clock.start(fragment),
-            until: clock.end(fragment),
-            duration_ms: fragment.duration_ms(),
-            fragments: 1,
-            bytes: fragment.bytes.into(),
-            producer_from: fragment.producer_time,
-            producer_until: VideoClock::Producer.end(fragment),
-            configuration: fragment.configuration,
-        }
-    }
-
-    pub(super) fn is_continued_by(&self, next: &Range) -> bool {
-        self.configuration == next.configuration
-            && self.producer_until.0.abs_diff(next.producer_from.0) <= STEP_MS_MAX
-            && next.from.minus_ms(DELAY_MS_MAX) <= self.until
-    }
-
-    pub(super) fn joined(self, next: Range) -> Range {
+    fn joined(self, next: Range) -> Range {
         Range {
             from: self.from,
-            producer_from: self.producer_from,
+            until: next.until,
             duration_ms: self.duration_ms + next.duration_ms,
             fragments: self.fragments + next.fragments,
             bytes: self.bytes + next.bytes,
-            ..next
         }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// The ranges of a series of fragments.
+#[derive(Default)]
+pub(super) struct Ranges {
+    pub(super) all: Vec<Range>,
+    last: Option<Fragment>,
+    /// How much later than usual the last fragment arrived.
+    late_ms: u64,
+}
 
-    fn second(filmed: u64, arrived: u64) -> Range {
-        let [producer_from, producer_until, from, until] =
-            [filmed, filmed + 1, arrived, arrived + 1].map(|seconds| UnixMillis(seconds * 1_000));
-        Range { from, until, producer_from, producer_until, ..Range::default() }
+impl Ranges {
+    pub(super) fn add(&mut self, fragment: Fragment, clock: VideoClock) {
+        let from = clock.start(&fragment);
+        let until = clock.end(&fragment);
+        let duration_ms = fragment.duration_ms();
+        let mut range = Range { from, until, duration_ms, fragments: 1, bytes: fragment.bytes.into() };
+        let mut after_pause = None;
+        if let Some(pause) = fragment.marks.map(|marks| marks.pause).filter(|pause| pause.length_ms > 0) {
+            range.duration_ms = pause.offset_ms.into();
+            range.until = UnixMillis(from.0 + range.duration_ms);
+            let duration_ms = duration_ms.saturating_sub(range.duration_ms + u64::from(pause.length_ms));
+            after_pause = Some(Range { from: until.minus_ms(duration_ms), until, duration_ms, ..Range::default() });
+        }
+        let last = self.last.replace(fragment);
+        let continues = last.is_some_and(|last| {
+            last.configuration == fragment.configuration
+                && fragment.continues(&last)
+                && from.minus_ms(DELAY_MS_MAX) <= clock.end(&last)
+        });
+        match (last, self.all.last_mut()) {
+            (Some(last), _) if continues => self.late_ms = (self.late_ms + from.0).saturating_sub(clock.end(&last).0),
+            (Some(last), Some(before)) => {
+                // ffmpeg delivers the last frames before an outage only after it, which would hide the gap.
+                let missing_ms = fragment.producer_time.0.saturating_sub(VideoClock::Producer.end(&last).0);
+                let earliest = before.until.minus_ms(std::mem::take(&mut self.late_ms));
+                before.until = from.minus_ms(missing_ms).clamp(earliest, before.until);
+            }
+            _ => {}
+        }
+        let continued = self.all.pop_if(|_| continues);
+        self.all.push(continued.map_or(range, |continued| continued.joined(range)));
+        self.all.extend(after_pause);
     }
 
-    #[test]
-    fn missing_pictures_end_a_range_and_an_election_does_not() {
-        let range = second(10, 100).joined(second(11, 101));
-        assert!(range.is_continued_by(&second(12, 110)));
-        for next in [second(15, 105), second(0, 102), second(12, 200), Range { configuration: 1, ..second(12, 102) }] {
-            assert!(!range.is_continued_by(&next), "{next:?}");
-        }
+    /// All of them together.
+    pub(super) fn total(&self) -> Option<Range> {
+        self.all.iter().copied().reduce(Range::joined)
     }
 }

@@ -19,7 +19,15 @@ fn number(index: u32) -> SequenceNumber {
 }
 
 fn session(mode: PlaybackMode, segments: u32) -> Session {
-    Session { mode, first: number(1), range: TimeRange::default(), segments, has_dates: true, began: UnixMillis(0) }
+    Session {
+        mode,
+        first: number(1),
+        range: TimeRange::default(),
+        segments,
+        has_dates: true,
+        began: UnixMillis(0),
+        target_secs: None,
+    }
 }
 
 /// Segments with these durations and configurations.
@@ -35,6 +43,7 @@ fn laid(all: Vec<(u64, u64)>) -> Vec<Segment> {
             start_ticks,
             duration_ticks,
             bytes: 1,
+            is_key: sequence % 4 == 1,
             date: UnixMillis(7),
         }
     };
@@ -74,6 +83,20 @@ fn as_played(text: &str) -> BTreeMap<u32, String> {
 }
 
 proptest! {
+    #[test]
+    fn a_live_playlist_keeps_its_target_duration_its_entries_and_a_key_frame(all in segments(), window in 1..6_u32) {
+        let mut live = Playlist::new(Session { target_secs: Some(1), ..session(PlaybackMode::Live, window) });
+        let mut seen = BTreeMap::new();
+        for stored in 1..=all.len() {
+            let text = text_at(&mut live, &all[..stored], 0);
+            prop_assert!(text.contains("#EXT-X-TARGETDURATION:1\n") && live.segments()[0].is_key);
+            for (sequence, entry) in as_played(&text) {
+                prop_assert_eq!(seen.entry(sequence).or_insert(entry.clone()).clone(), entry);
+            }
+        }
+        prop_assert!(seen.keys().copied().eq(1..=seen.len() as u32));
+    }
+
     #[test]
     fn a_sliding_playlist_is_always_the_end_of_the_whole_one(all in segments(), window in 1..6_usize) {
         let whole = text_at(&mut Playlist::new(session(PlaybackMode::OnDemand, all.len() as u32)), &all, 0);
@@ -155,10 +178,18 @@ fn a_session_ends_with_its_key_even_if_another_gets_the_same_id() {
 #[test]
 fn the_cache_is_bounded_and_keeps_what_is_in_use() {
     let playlists = Playlists::default();
-    let get =
-        |id| Arc::downgrade(&playlists.get_or(StreamId(id), Playlist::new(session(PlaybackMode::Live, SEGMENTS_MAX))));
+    let modest =
+        Arc::downgrade(&playlists.get_or("modest", StreamId(0), Playlist::new(session(PlaybackMode::Live, 5))));
+    let get = |id| {
+        Arc::downgrade(&playlists.get_or(
+            "greedy",
+            StreamId(id),
+            Playlist::new(session(PlaybackMode::Live, SEGMENTS_MAX)),
+        ))
+    };
     let all: Vec<_> = (0..100).flat_map(|id| [get(id), get(0)]).step_by(2).collect();
     let kept = all.iter().filter(|playlist| playlist.strong_count() > 0).count();
     assert!(kept * SEGMENTS_MAX as usize * size_of::<Segment>() <= cache::BYTES_MAX);
     assert_eq!([0, 1, 99].map(|id| all[id].strong_count()), [1, 0, 1]);
+    assert_eq!(modest.strong_count(), 1);
 }

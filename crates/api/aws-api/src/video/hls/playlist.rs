@@ -1,6 +1,7 @@
 //! The segments of a session, and the texts of its playlists. Pure.
 //!
 //! Holds: a segment keeps its number, its URL, its init and its count of discontinuities while the playlist slides.
+//! The target duration of a session never changes: a longer fragment is listed in several parts.
 
 use std::collections::VecDeque;
 
@@ -16,6 +17,15 @@ use crate::video::route::PlayerFile;
 const SECOND: u64 = TICKS_PER_SECOND as u64;
 /// Players begin so many segments before the end of a live playlist, so a replay has them at once.
 const LEAD_SEGMENTS: u32 = 3;
+/// How many fragments a playlist keeps beyond its length, so that it begins with a key frame.
+pub(super) const LEAD_IN_MAX: usize = 32;
+/// Most parts of one fragment, and most entries by which parts lengthen a playlist.
+const PARTS_MAX: u16 = 256;
+
+/// The shortest target duration that allows a segment.
+pub(super) fn target_secs(duration_ticks: u64) -> u32 {
+    ((duration_ticks + SECOND / 2) / SECOND).max(1) as u32
+}
 
 /// What a playlist keeps of a [`Placed`] fragment.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +36,7 @@ pub(super) struct Segment {
     pub(super) start_ticks: u64,
     pub(super) duration_ticks: u64,
     pub(super) bytes: u32,
+    pub(super) is_key: bool,
     pub(super) date: UnixMillis,
 }
 
@@ -38,6 +49,7 @@ impl Segment {
             start_ticks,
             duration_ticks: fragment.facts.duration_ticks.into(),
             bytes: fragment.bytes,
+            is_key: fragment.facts.starts_with_key_frame,
             date: if by_producer { fragment.producer_time } else { fragment.server_start() },
         }
     }
@@ -53,6 +65,9 @@ pub(super) struct Playlist {
     /// Changes of the codecs up to that segment.
     discontinuities: u32,
     longest_ticks: u64,
+    /// The entries before the window, and in it.
+    dropped_entries: u32,
+    pub(super) entries: u32,
     /// How far a replay is ahead of its clock.
     lead_ticks: u64,
 }
@@ -67,6 +82,8 @@ impl Playlist {
             init: session.first,
             discontinuities: 0,
             longest_ticks: 0,
+            dropped_entries: 0,
+            entries: 0,
             lead_ticks: 0,
         }
     }
@@ -101,13 +118,41 @@ impl Playlist {
         }
         self.has_ended = self.session.mode == PlaybackMode::OnDemand && segment.sequence == self.session.segments;
         self.window.push_back(segment);
-        if self.window.len() > self.session.segments as usize
-            && let Some(gone) = self.window.pop_front()
-            && gone.configuration != self.window[0].configuration
-        {
+        self.entries += u32::from(self.parts(&segment));
+        for _ in 0..self.surplus() {
+            self.drop_first();
+        }
+        while self.entries > self.session.segments + u32::from(PARTS_MAX) {
+            self.drop_first();
+        }
+    }
+
+    /// How many fragments at the start of the window are no longer needed.
+    fn surplus(&self) -> usize {
+        let beyond = self.window.len().saturating_sub(self.session.segments as usize);
+        let key = (beyond.saturating_sub(LEAD_IN_MAX)..=beyond).rfind(|at| self.window[*at].is_key);
+        key.filter(|_| self.session.target_secs.is_some()).unwrap_or(beyond)
+    }
+
+    fn drop_first(&mut self) {
+        let Some(gone) = self.window.pop_front() else { return };
+        let parts = u32::from(self.parts(&gone));
+        self.entries -= parts;
+        self.dropped_entries += parts;
+        if gone.configuration != self.window[0].configuration {
             self.init = self.window[0].number;
             self.discontinuities += 1;
         }
+    }
+
+    fn parts(&self, segment: &Segment) -> u16 {
+        let exceeded = self.session.target_secs.filter(|target| *target < target_secs(segment.duration_ticks));
+        let parts = exceeded.map_or(1, |target| segment.duration_ticks.div_ceil(u64::from(target) * SECOND));
+        parts.min(PARTS_MAX.into()) as u16
+    }
+
+    pub(super) fn segments(&self) -> Vec<Segment> {
+        self.window.iter().copied().collect()
     }
 
     /// Ends a new session on demand with what it has, so that later fragments change it on no node.
@@ -126,8 +171,8 @@ impl Playlist {
     pub(super) fn media(&self, link: impl Fn(PlayerFile, Granted) -> String) -> String {
         let mut text = format!(
             "#EXTM3U\n#EXT-X-VERSION:7\n#EXT-X-TARGETDURATION:{}\n#EXT-X-MEDIA-SEQUENCE:{}\n",
-            ((self.longest_ticks + SECOND / 2) / SECOND).max(1),
-            self.window.front().map_or(1, |first| first.sequence),
+            self.session.target_secs.unwrap_or(target_secs(self.longest_ticks)),
+            self.dropped_entries + 1,
         );
         if self.session.mode == PlaybackMode::OnDemand {
             text += "#EXT-X-PLAYLIST-TYPE:VOD\n";
@@ -149,9 +194,16 @@ impl Playlist {
                 let date = Timestamp::from_millisecond(segment.date.0.cast_signed()).unwrap_or(Timestamp::MAX);
                 text += &format!("#EXT-X-PROGRAM-DATE-TIME:{date:.3}\n");
             }
-            let url =
-                link(PlayerFile::Segment, Granted::Segment(segment.number, segment.sequence, segment.start_ticks));
-            text += &format!("#EXTINF:{:.6},\n{url}\n", segment.duration_ticks as f64 / SECOND as f64);
+            let Segment { number, sequence, start_ticks, duration_ticks, .. } = *segment;
+            let parts = self.parts(segment);
+            let seconds = duration_ticks as f64 / SECOND as f64 / f64::from(parts);
+            for nth in 0..parts {
+                let granted = match parts {
+                    1 => Granted::Segment(number, sequence, start_ticks),
+                    _ => Granted::Part(number, sequence, start_ticks, nth, parts),
+                };
+                text += &format!("#EXTINF:{seconds:.6},\n{}\n", link(PlayerFile::Segment, granted));
+            }
         }
         if self.has_ended {
             text += "#EXT-X-ENDLIST\n";

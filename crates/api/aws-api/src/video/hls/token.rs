@@ -30,6 +30,17 @@ pub(super) struct Viewer {
     /// Identifies the key's secret, so that replacing a leaked secret also ends the URLs that were made with it.
     #[serde(default, rename = "f", skip_serializing_if = "Option::is_none")]
     fingerprint: Option<String>,
+    /// The tracks of the whole session. `None` below feature level 5.
+    #[serde(default)]
+    pub(super) tracks: Option<Tracks>,
+}
+
+/// The tracks that a player receives, whichever were recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Tracks {
+    One,
+    /// The sample rate and the channels of the audio.
+    WithAudio(u32, u16),
 }
 
 /// What a token opens.
@@ -41,6 +52,8 @@ pub(super) enum Granted {
     Init(SequenceNumber, u64),
     /// A fragment, its sequence, and its start in ticks.
     Segment(SequenceNumber, u32, u64),
+    /// The same, and which of how many parts of the fragment.
+    Part(SequenceNumber, u32, u64, u16, u16),
 }
 
 /// All that a playlist follows from, besides the log.
@@ -53,6 +66,9 @@ pub(super) struct Session {
     pub(super) segments: u32,
     pub(super) has_dates: bool,
     pub(super) began: UnixMillis,
+    /// The target duration of a playlist that grows. `None` on demand, and below feature level 5.
+    #[serde(default)]
+    pub(super) target_secs: Option<u32>,
 }
 
 pub(super) fn refused(why: &str) -> Exception {
@@ -85,7 +101,7 @@ fn fingerprint(catalog: &Catalog, key: &str) -> Option<String> {
 impl Viewer {
     pub(super) fn new(catalog: &Catalog, stream: StreamId, key: Option<&str>, expires: UnixMillis) -> Viewer {
         let fingerprint = key.and_then(|id| fingerprint(catalog, id));
-        Viewer { stream, key: key.map(|id| (id.to_owned(), created(catalog, id))), expires, fingerprint }
+        Viewer { stream, key: key.map(|id| (id.to_owned(), created(catalog, id))), expires, fingerprint, tracks: None }
     }
 
     /// The relative URL of a file.
