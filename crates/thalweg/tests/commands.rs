@@ -1,5 +1,6 @@
 //! The commands as processes, one module a subject.
 
+mod access_keys;
 mod acknowledging;
 mod applying;
 mod backups;

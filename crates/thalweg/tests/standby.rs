@@ -99,6 +99,9 @@ async fn a_site_is_followed_opened_and_completed_and_each_mistake_is_named() {
     assert!(!b.ok(&["export"]).contains("orders"));
     std::fs::write(&file, "backup_schedule: {default: {to: 'file:///own'}}").unwrap();
     assert_eq!(typed(&b, &format!("apply {} --prune", file.display())).len(), 1);
+    std::fs::write(file.with_file_name("secret"), "hush").unwrap();
+    std::fs::write(&file, "access_keys: {app: {secret: {file: secret}}}").unwrap();
+    assert_eq!(typed(&b, &format!("apply {}", file.display())).len(), 1);
     refused(&b, "standby follow file:///typo", 2, "has no backup");
     let remainder = format!("standby remainder --source-endpoint {}", a.endpoint());
     refused(&b, &remainder, 4, "not open");

@@ -42,3 +42,6 @@ pub fn expired(catalog: &Catalog, signer: &str, now: UnixMillis) -> Option<Revok
     let at = SessionId::parse(signer).filter(|_| key.trust.is_some())?.expires_at;
     (at <= now).then(|| Revoked::SessionExpired { role: key.id.clone(), at })
 }
+
+#[cfg(test)]
+mod keys_test;

@@ -4,6 +4,7 @@
 
 mod aws_requests;
 mod grpc_requests;
+mod key_changes;
 mod walk;
 mod world;
 

@@ -178,3 +178,34 @@ fn a_deferred_retention_is_rounded_as_in_the_kafka_api() {
     }
     assert!(refusal("", &deferring("-2"), false).contains("retention.ms=-2"));
 }
+
+#[test]
+fn an_empty_list_never_grants_a_key_everything() {
+    let key = |settings: &str| format!("access_keys: {{k: {{secret: {{env: SET}}, {settings}}}}}");
+    for empty in ["allow: []", "allow: ''", "allow: null"] {
+        assert_eq!(plan("", &key(empty), false).unwrap().steps[0].after["restricted"], true, "{empty}");
+    }
+    for empty in ["streams: []", "streams: ','", "groups: null"] {
+        assert!(refusal("", &key(empty), false).contains("is empty"), "{empty}");
+    }
+    assert!(refusal("", &key("expires: 90d"), false).contains("write a date"));
+    let role = "roles: {r: {issuer: kubernetes, audience: a, subjects: app, claims: {groups: []}}}";
+    assert!(refusal("", role, false).contains("has no pattern"));
+}
+
+#[test]
+fn a_key_exports_and_prunes_only_its_own_names_of_every_kind() {
+    let mut present = Present::default();
+    for team in ["a-x", "b-x"] {
+        for kind in Kind::ALL.into_iter().filter(|kind| !kind.is_key()) {
+            let name =
+                if matches!(kind, Kind::Consumer | Kind::Group) { format!("{team}/reader") } else { team.to_owned() };
+            present.entries.insert((kind, name), serde_json::json!({"stream": team, "into": team}));
+        }
+    }
+    present.caller =
+        Some(thalweg_client::AccessKeyDescription { streams: Some(["a-*".to_owned()].into()), ..Default::default() });
+    let steps = Plan::new(&Definitions::default(), &present, true).unwrap().steps;
+    assert!(steps.len() >= 10 && steps.iter().all(|step| step.name.starts_with("a-x")));
+    assert!(!present.to_file().contains("b-x"));
+}

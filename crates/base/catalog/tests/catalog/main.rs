@@ -1,6 +1,7 @@
 //! The promises of the catalog, with one file for each. The support module builds clusters and simulates
 //! the nodes. No test needs a clock, a disk or a network.
 
+mod access_keys;
 mod changes;
 mod consumer_groups;
 mod expiry;
