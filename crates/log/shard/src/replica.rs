@@ -147,11 +147,24 @@ impl Replica {
         tag: Option<ProducerTag>,
         timeout: Duration,
     ) -> Result<Appended, AppendError> {
+        self.append_metered(batch, tag, &thalweg_quotas::Meter::default(), timeout).await
+    }
+
+    /// As [`Replica::append`], within the quotas of a caller.
+    pub(crate) async fn append_metered(
+        &self,
+        batch: Bytes,
+        tag: Option<ProducerTag>,
+        meter: &thalweg_quotas::Meter,
+        timeout: Duration,
+    ) -> Result<Appended, AppendError> {
         let deadline = Instant::now() + timeout;
-        self.submit(batch, tag, timeout).await?.outcome(deadline - Instant::now()).await.map_err(|error| match error {
-            AppendError::Timeout { .. } => AppendError::Timeout { waited: timeout },
-            error => error,
-        })
+        self.submit_metered(batch, tag, meter, timeout).await?.outcome(deadline - Instant::now()).await.map_err(
+            |error| match error {
+                AppendError::Timeout { .. } => AppendError::Timeout { waited: timeout },
+                error => error,
+            },
+        )
     }
 
     /// Puts one batch into the shard's queue, behind those submitted before.
@@ -161,10 +174,21 @@ impl Replica {
         tag: Option<ProducerTag>,
         timeout: Duration,
     ) -> Result<SubmittedAppend, AppendError> {
+        self.submit_metered(batch, tag, &thalweg_quotas::Meter::default(), timeout).await
+    }
+
+    /// As [`Replica::submit`], within the quotas of a caller.
+    pub(crate) async fn submit_metered(
+        &self,
+        batch: Bytes,
+        tag: Option<ProducerTag>,
+        meter: &thalweg_quotas::Meter,
+        timeout: Duration,
+    ) -> Result<SubmittedAppend, AppendError> {
         if self.is_removed() {
             return Err(AppendError::NotLeader { leader: None });
         }
-        let submitted = tokio::time::timeout(timeout, self.appender.submit(batch, tag)).await;
+        let submitted = tokio::time::timeout(timeout, self.appender.submit(batch, tag, meter)).await;
         submitted.unwrap_or(Err(AppendError::Timeout { waited: timeout }))
     }
 

@@ -8,6 +8,7 @@ mod cursor;
 mod leader;
 mod load;
 mod merged;
+mod metered_tail;
 mod partition;
 mod position;
 mod queue;

@@ -52,6 +52,11 @@ pub fn is_compressed(batch: &[u8]) -> bool {
     BatchFormat::is_compressed(batch)
 }
 
+/// Bytes of all data, keys and attributes in a batch with this many records, before compression.
+pub fn counted_bytes(batch: &[u8], record_count: usize) -> usize {
+    uncompressed_len(batch).saturating_sub(HEADER_BYTES + record_count * super::frame::RECORD_HEADER_BYTES)
+}
+
 /// Length that a batch has without compression and offsets, by its header, which may be damaged.
 pub fn uncompressed_len(batch: &[u8]) -> usize {
     match batch.get(RECORD_BYTES_AT..RECORD_BYTES_AT + 4) {

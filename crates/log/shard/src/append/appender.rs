@@ -10,6 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_catalog::{Catalog, FeatureLevel, ReplicaSpec};
 use thalweg_memory::{Purpose, Reservation, Share};
+use thalweg_quotas::{Flow, Meter};
 use thalweg_raft::{Group, GroupStatus};
 use thalweg_types::{BatchError, BatchOffsets, Clock, NodeId, RecordBatch, Run, UnixMillis};
 use tokio::sync::{MutexGuard, OwnedSemaphorePermit, Semaphore, watch};
@@ -208,8 +209,13 @@ impl Appender {
     }
 
     /// Puts a batch into the shard's queue. Batches submitted one after the other keep that order.
-    pub(crate) async fn submit(&self, batch: Bytes, tag: Option<ProducerTag>) -> Result<SubmittedAppend, AppendError> {
-        let admitted = match self.admit(RecordBatch::parse(batch)?) {
+    pub(crate) async fn submit(
+        &self,
+        batch: Bytes,
+        tag: Option<ProducerTag>,
+        meter: &Meter,
+    ) -> Result<SubmittedAppend, AppendError> {
+        let admitted = match self.admit(RecordBatch::parse(batch)?, meter) {
             Err(refused) if tag.is_none() => return Err(refused),
             admitted => admitted,
         };
@@ -218,7 +224,7 @@ impl Appender {
         let order = pin!(self.order.lock());
         let mut turn = QueueTurn { appender: self, unsettled: tag, _order: None };
         turn._order = Some(order.await);
-        let submitted = self.submit_in_order(admitted, tag, opens_until).await;
+        let submitted = self.submit_in_order(admitted, tag, meter, opens_until).await;
         if !submitted.as_ref().is_err_and(AppendError::is_temporary) {
             turn.unsettled = None;
         }
@@ -243,7 +249,7 @@ impl Appender {
         if batch.record_count() != merged.record_count() as usize {
             return Err(BatchError::Malformed("its record count differs from that of the merged batches").into());
         }
-        let admitted = self.admit(batch)?;
+        let admitted = self.admit(batch, &Meter::default())?;
         let _order = self.order.lock().await;
         let term = self.leading_term()?;
         self.check_merged(term, &merged)?;
@@ -269,13 +275,14 @@ impl Appender {
     /// Checks a batch, and reserves its bytes from here on. If a batch with a tag is refused, its tag is
     /// still checked in its turn, without the bytes. An earlier attempt may have been written when the
     /// limits were different.
-    fn admit(&self, batch: RecordBatch) -> Result<Admitted, AppendError> {
+    fn admit(&self, batch: RecordBatch, meter: &Meter) -> Result<Admitted, AppendError> {
         let spec = self.spec.borrow().clone();
         admit(&batch, &spec)?;
         let tally = spec.topic.as_ref().map(|shard| Tally::of(&batch, shard)).transpose();
         let tally = tally.map_err(|keys| AppendError::WrongShard { keys, range: spec.range })?;
         let permits = self.reserve_bytes(batch.bytes().len())?;
         if self.status.borrow().leader == Some(self.node_id) {
+            meter.check(Flow::Write, &spec.stream)?;
             self.node.size_gate.admit(&spec, batch.bytes().len())?;
         }
         if self.status.borrow().leading {
@@ -290,6 +297,7 @@ impl Appender {
         &self,
         admitted: Result<Admitted, AppendError>,
         tag: Option<ProducerTag>,
+        meter: &Meter,
         opens_until: Instant,
     ) -> Result<SubmittedAppend, AppendError> {
         if let Some(answer) = self.answer_if_sealed(tag) {
@@ -320,7 +328,11 @@ impl Appender {
             }
             BatchDecision::Propose => {}
         }
-        self.propose(term, admitted?, tag, None).await.map(|(submitted, _)| submitted)
+        let admitted = admitted?;
+        // Only now is the batch known to be new: a quota counts neither duplicates nor batches that are out of order.
+        let stream = self.spec.borrow().stream.clone();
+        meter.admit(Flow::Write, &stream, admitted.batch.counted_bytes())?;
+        self.propose(term, admitted, tag, None).await.map(|(submitted, _)| submitted)
     }
 
     /// The answer to a batch if the shard is sealed. This is cheap while the shard takes batches.

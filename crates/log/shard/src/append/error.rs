@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use thalweg_quotas::Throttle;
 use thalweg_types::{BatchError, HashRange, NodeId, Partition, SequenceNumber, StreamName, UnixMillis};
 
 use crate::command::NotUpgraded;
@@ -72,6 +73,9 @@ pub enum AppendError {
         /// The limit.
         limit_bytes: usize,
     },
+    /// The writer has exceeded the rate of a quota.
+    #[error(transparent)]
+    OverRate(#[from] Throttle),
     /// The stream has reached its size limit.
     #[error(
         "stream `{stream}` is full: it holds {bytes} bytes, and its size limit is {limit_bytes}; free space with \
@@ -129,7 +133,7 @@ impl AppendError {
             AppendError::OutOfOrder { .. } | AppendError::TooOld { .. } | AppendError::Closed => false,
             AppendError::Internal | AppendError::StreamFull { .. } => false,
             AppendError::NotLeader { .. } | AppendError::Throttled { .. } | AppendError::DiskFull => true,
-            AppendError::NotUpgraded(_) | AppendError::SizeUnknown => true,
+            AppendError::NotUpgraded(_) | AppendError::SizeUnknown | AppendError::OverRate(_) => true,
             AppendError::Unavailable { .. } | AppendError::Timeout { .. } | AppendError::OutcomeUnknown { .. } => true,
         }
     }

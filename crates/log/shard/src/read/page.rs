@@ -1,7 +1,7 @@
 //! One page: whole batches from a cursor, how far behind the reader is, and whether the shard ends there.
 
 use bytes::Bytes;
-use thalweg_types::compression::uncompressed_len;
+use thalweg_types::compression::{counted_bytes, uncompressed_len};
 use thalweg_types::{ShardId, UnixMillis};
 use tokio::time::Instant;
 
@@ -50,6 +50,11 @@ pub struct Page {
 }
 
 impl Page {
+    /// The bytes that count towards a quota.
+    pub(crate) fn counted_bytes(&self) -> usize {
+        self.batches.iter().map(|read| counted_bytes(&read.batch, read.facts.record_count as usize)).sum()
+    }
+
     /// Whether a waiting reader should get this page.
     pub(crate) fn ends_the_wait(&self) -> bool {
         !self.batches.is_empty() || self.end.is_some()

@@ -44,6 +44,25 @@ impl Tail {
         Tail { subscription: Some(subscription), ..self }
     }
 
+    /// Where the next page begins.
+    pub(crate) fn position(&self) -> ReadPosition {
+        self.pages.next
+    }
+
+    /// Sets where the next page begins, and its size.
+    pub(crate) fn seek(&mut self, next: ReadPosition, max_bytes: usize) {
+        self.pages.next = next;
+        self.pages.max_bytes = max_bytes;
+    }
+
+    /// Drops a page that will not be sent, and returns its memory.
+    pub(crate) fn discard(&self, page: Page) {
+        drop(page);
+        if let Some(memory) = &self.pages.memory {
+            drop(memory.encoded(0));
+        }
+    }
+
     /// The next page; an empty one if nothing came within `wait`. Must not be called after an error.
     pub(crate) async fn next_page(&mut self, wait: Duration) -> Result<Page, ReadError> {
         let Some(subscription) = &mut self.subscription else { return self.pages.next(wait).await };

@@ -17,6 +17,7 @@ use thalweg_proto::errors::WireError;
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::v1::append_stream_response::Outcome;
 use thalweg_proto::v1::{AppendFailure, AppendRequest, AppendResponse, AppendStreamRequest, AppendStreamResponse};
+use thalweg_quotas::Meter;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
@@ -54,6 +55,7 @@ type Responses = mpsc::Sender<Result<AppendStreamResponse, Status>>;
 pub(super) async fn run(
     api: RecordApi,
     permit: CallerPermit,
+    meter: Meter,
     mut calls: Streaming<AppendStreamRequest>,
     responses: Responses,
 ) {
@@ -69,7 +71,7 @@ pub(super) async fn run(
         if queues.len() >= BATCHES_MAX && !queues.contains_key(&shard) {
             queues.retain(|_, queue| queue.is_busy());
         }
-        let queue = queues.entry(shard).or_insert_with(|| ShardQueue::open(&api, &permit, &responses));
+        let queue = queues.entry(shard).or_insert_with(|| ShardQueue::open(&api, &permit, &meter, &responses));
         let permits = StreamPermits { _in_queue: queue.permits.clone(), _in_call: [batch_permit, byte_permits] };
         if queue.appends.send(QueuedAppend { request_id, append, permits }).await.is_err() {
             return;
@@ -78,9 +80,9 @@ pub(super) async fn run(
 }
 
 impl ShardQueue {
-    fn open(api: &RecordApi, permit: &CallerPermit, responses: &Responses) -> ShardQueue {
+    fn open(api: &RecordApi, permit: &CallerPermit, meter: &Meter, responses: &Responses) -> ShardQueue {
         let (appends, receiver) = mpsc::channel(BATCHES_MAX);
-        tokio::spawn(run_queue(api.clone(), permit.clone(), receiver, responses.clone()));
+        tokio::spawn(run_queue(api.clone(), permit.clone(), meter.clone(), receiver, responses.clone()));
         ShardQueue { appends, permits: Arc::default() }
     }
 
@@ -95,6 +97,7 @@ impl ShardQueue {
 async fn run_queue(
     api: RecordApi,
     permit: CallerPermit,
+    meter: Meter,
     mut appends: mpsc::Receiver<QueuedAppend>,
     responses: Responses,
 ) {
@@ -103,7 +106,7 @@ async fn run_queue(
     while open || !pending.is_empty() {
         tokio::select! {
             queued = appends.recv(), if open => match queued {
-                Some(queued) => pending.push_back(submit(&api, &permit, queued).await),
+                Some(queued) => pending.push_back(submit(&api, &permit, &meter, queued).await),
                 None => open = false,
             },
             // The permits are returned after the answer was sent, so that a caller that does not read its
@@ -117,6 +120,7 @@ async fn run_queue(
 async fn submit(
     api: &RecordApi,
     permit: &CallerPermit,
+    meter: &Meter,
     queued: QueuedAppend,
 ) -> impl Future<Output = (AppendStreamResponse, StreamPermits)> + use<> {
     let QueuedAppend { request_id, mut append, permits } = queued;
@@ -126,7 +130,7 @@ async fn submit(
     let submitted = match api.check_append(permit, append) {
         Err(error) => Err(error),
         Ok(append) => {
-            let submitted = append.replica.submit(append.batch, append.tag, append.timeout).await;
+            let submitted = append.replica.submit_metered(append.batch, append.tag, meter, append.timeout).await;
             Ok((append.replica, append.timeout, submitted))
         }
     };

@@ -15,11 +15,13 @@ use thalweg_proto::v1::{
     AppendRequest, AppendResponse, AppendStreamRequest, AppendStreamResponse, ChargeRequest, ChargeResponse,
     ReadRequest, ReadResponse, ShardLimits, TailRequest, TailResponse, TieredRecords,
 };
+use thalweg_quotas::{Flow, Meter};
 use thalweg_types::BatchFormat;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::metered_tail::MeteredTail;
 use super::position::Accepted;
 use super::wire::ErrorMapper;
 use super::{Directory, append_stream, position, tail_stream, wire};
@@ -131,26 +133,42 @@ impl RecordApi {
         error
     }
 
-    async fn append_one(&self, permit: &CallerPermit, request: AppendRequest) -> Result<AppendResponse, WireError> {
+    async fn append_one(
+        &self,
+        permit: &CallerPermit,
+        meter: &Meter,
+        request: AppendRequest,
+    ) -> Result<AppendResponse, WireError> {
         let since = Instant::now();
         let append = self.check_append(permit, request)?;
-        let outcome = append.replica.append(append.batch, append.tag, append.timeout).await;
+        let outcome = append.replica.append_metered(append.batch, append.tag, meter, append.timeout).await;
         self.append_answer(&append.replica, since, outcome)
     }
 
     async fn read_one(
         &self,
         permit: &CallerPermit,
+        meter: &Meter,
         memory: Option<Unsent>,
         request: ReadRequest,
     ) -> Result<ReadResponse, WireError> {
         let replica = self.replica(permit, RecordUse::Read, request.shard.as_ref())?;
         let start = position::start_position(request.position.as_ref())?;
         let wait = Duration::from_millis(u64::from(request.wait_ms)).min(READ_WAIT_MAX);
-        let max_bytes = page_bytes(request.max_bytes, READ_BYTES);
+        let stream = replica.spec().stream.clone();
+        // Clients read at `Latest` to find the end of a shard, which costs nothing.
+        if start != StartPosition::Latest {
+            meter.check(Flow::Read, &stream)?;
+        }
+        let max_bytes = meter.page_bytes(&stream, page_bytes(request.max_bytes, READ_BYTES));
         let page =
             async { replica.tail(replica.resolve(start).await?, max_bytes).within(memory).next_page(wait).await };
         let page = page.await.map_err(|error| self.read_error(&replica, error))?;
+        match start {
+            // A retry would begin after these records.
+            StartPosition::Latest => meter.pay(Flow::Read, &stream, page.counted_bytes()).await,
+            _ => meter.admit(Flow::Read, &stream, page.counted_bytes())?,
+        }
         // Read after the page, so that it covers every batch before the end that a backup receives.
         let has_large_headers = replica.state().with(|state| state.has_large_headers());
         let has_deleted_records = replica.state().with(|state| !state.start_offsets().is_empty());
@@ -188,6 +206,7 @@ impl RecordApi {
     async fn open_tail(
         &self,
         permit: CallerPermit,
+        meter: Meter,
         memory: Option<Unsent>,
         request: TailRequest,
     ) -> Result<Responses<TailResponse>, WireError> {
@@ -208,6 +227,7 @@ impl RecordApi {
             }
         };
         let tail = tail.await.map_err(|error| self.read_error(&replica, error))?;
+        let tail = MeteredTail { tail, meter, stream: replica.spec().stream.clone(), max_bytes };
         let stream = replica.spec().stream_id;
         let check = move || {
             let record_use = if name.is_empty() { RecordUse::Read } else { RecordUse::Subscribe(&name) };
@@ -262,7 +282,8 @@ impl RecordService for RecordApi {
     type TailStream = Responses<TailResponse>;
 
     async fn append(&self, request: Request<AppendRequest>) -> Result<Response<AppendResponse>, Status> {
-        let answer = self.append_one(&CallerPermit::of(&request), request.into_inner()).await;
+        let answer =
+            self.append_one(&CallerPermit::of(&request), &Meter::of(request.extensions()), request.into_inner()).await;
         Ok(Response::new(answer.map_err(|error| self.count(error))?))
     }
 
@@ -271,14 +292,23 @@ impl RecordService for RecordApi {
         request: Request<Streaming<AppendStreamRequest>>,
     ) -> Result<Response<Self::AppendStreamStream>, Status> {
         let (responses, mut receiver) = mpsc::channel(append_stream::BATCHES_MAX);
-        tokio::spawn(append_stream::run(self.clone(), CallerPermit::of(&request), request.into_inner(), responses));
+        let meter = Meter::of(request.extensions());
+        tokio::spawn(append_stream::run(
+            self.clone(),
+            CallerPermit::of(&request),
+            meter,
+            request.into_inner(),
+            responses,
+        ));
         let responses = futures::stream::poll_fn(move |context| receiver.poll_recv(context));
         Ok(Response::new(Box::pin(responses)))
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Result<Response<ReadResponse>, Status> {
         let memory = request.extensions().get().cloned();
-        let answer = self.read_one(&CallerPermit::of(&request), memory, request.into_inner()).await;
+        let answer = self
+            .read_one(&CallerPermit::of(&request), &Meter::of(request.extensions()), memory, request.into_inner())
+            .await;
         Ok(Response::new(answer.map_err(|error| self.count(error))?))
     }
 
@@ -289,7 +319,9 @@ impl RecordService for RecordApi {
 
     async fn tail(&self, request: Request<TailRequest>) -> Result<Response<Self::TailStream>, Status> {
         let memory = request.extensions().get().cloned();
-        let answer = self.open_tail(CallerPermit::of(&request), memory, request.into_inner()).await;
+        let answer = self
+            .open_tail(CallerPermit::of(&request), Meter::of(request.extensions()), memory, request.into_inner())
+            .await;
         Ok(Response::new(answer.map_err(|error| self.count(error))?))
     }
 }

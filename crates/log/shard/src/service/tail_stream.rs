@@ -12,10 +12,10 @@ use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::TailResponse;
 use tonic::Status;
 
+use super::metered_tail::{MeteredTail, TailError};
 use super::position;
 use super::position::Accepted;
 use super::record::RecordApi;
-use crate::read::Tail;
 use crate::replica::Replica;
 
 struct OpenTail<C> {
@@ -23,7 +23,7 @@ struct OpenTail<C> {
     check: C,
     api: RecordApi,
     replica: Arc<Replica>,
-    tail: Tail,
+    tail: MeteredTail,
     accepted: Accepted,
     timeout: Duration,
 }
@@ -38,7 +38,7 @@ impl<C> Drop for OpenTail<C> {
 pub(super) fn pages(
     api: RecordApi,
     replica: Arc<Replica>,
-    tail: Tail,
+    tail: MeteredTail,
     accepted: Accepted,
     check: impl Fn() -> Result<(), WireError> + Send,
 ) -> impl Stream<Item = Result<TailResponse, Status>> + Send {
@@ -48,7 +48,10 @@ pub(super) fn pages(
         |open| async {
             let mut open = open?;
             let page = open.tail.next_page(open.timeout).await;
-            let page = page.map_err(|error| open.api.read_error(&open.replica, error));
+            let page = page.map_err(|error| match error {
+                TailError::Read(error) => open.api.read_error(&open.replica, error),
+                TailError::Throttled(throttle) => throttle.into(),
+            });
             match page.and_then(|page| (open.check)().map(|()| page)) {
                 Ok(page) => {
                     open.timeout = open.api.host.options().tail_heartbeat;

@@ -34,6 +34,7 @@ impl ErrorMapper<'_> {
                 let children: Vec<String> = self.spec.children.iter().map(|shard| shard.0.to_string()).collect();
                 wire.with(META_CHILDREN, children.join(","))
             }
+            AppendError::OverRate(throttle) => throttle.into(),
             AppendError::NotUpgraded(refused) => not_upgraded(wire.reason, refused.what),
             AppendError::OutOfOrder { expected, .. } => wire.with(META_EXPECTED, expected.to_string()),
             AppendError::WrongShard { range, .. } => wire.with(META_RANGE, range.to_string()),
@@ -105,7 +106,7 @@ fn append_reason(error: &AppendError) -> Reason {
         AppendError::NotLeader { .. } => Reason::NotLeader,
         AppendError::Closed => Reason::ShardClosed,
         AppendError::OutOfOrder { .. } => Reason::OutOfOrder,
-        AppendError::Throttled { .. } | AppendError::SizeUnknown => Reason::Throttled,
+        AppendError::Throttled { .. } | AppendError::SizeUnknown | AppendError::OverRate(_) => Reason::Throttled,
         AppendError::StreamFull { .. } => Reason::LimitExceeded,
         AppendError::DiskFull => Reason::DiskFull,
         AppendError::Unavailable { .. } | AppendError::NotUpgraded(_) => Reason::Unavailable,
