@@ -1097,7 +1097,7 @@ func (x *TieredRecords) GetFirstIndex() uint64 {
 type ChargeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Shard *ShardRef              `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
-	// The stream's limits, as in the client's routing image.
+	// The stream's limits, as the calling node knows them. For other callers the leader uses the stream's settings.
 	Limits *ShardLimits `protobuf:"bytes,2,opt,name=limits,proto3" json:"limits,omitempty"`
 	// Size of the data and partition key of each record to be written, in order.
 	RecordBytes []uint32 `protobuf:"varint,3,rep,packed,name=record_bytes,json=recordBytes,proto3" json:"record_bytes,omitempty"`

@@ -15,6 +15,9 @@ use std::time::Instant;
 
 use thalweg_types::Bucket;
 
+/// The debt beyond which reads are not charged: ten of the largest pages.
+const READ_DEBT_BYTES_MAX: f64 = 100.0 * 1024.0 * 1024.0;
+
 /// Units a second; infinite where there is no limit.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Rates {
@@ -71,7 +74,10 @@ impl Allowance {
         if allowance.rates != *rates {
             **allowance = Allowance::unused(rates, now);
         }
-        allowance.read_bytes.take(charge.bytes_read as f64);
+        // Pages that were read at the same time may add up, but charges alone must not block readers indefinitely.
+        if allowance.read_bytes.content() > -READ_DEBT_BYTES_MAX {
+            allowance.read_bytes.take(charge.bytes_read as f64);
+        }
         let refused =
             (0u32..).zip(&charge.records).filter(|(_, bytes)| !allowance.allows_record(f64::from(**bytes), now));
         Charged {

@@ -193,12 +193,20 @@ impl RecordApi {
         Ok(ReadResponse { write_load_percent, tiered, first_extended_index, has_large_headers, ..response })
     }
 
-    fn charge_one(&self, permit: &CallerPermit, request: ChargeRequest) -> Result<ChargeResponse, WireError> {
+    fn charge_one(
+        &self,
+        permit: &CallerPermit,
+        meter: &Meter,
+        request: ChargeRequest,
+    ) -> Result<ChargeResponse, WireError> {
         // A charge takes from what others may write or read, so it needs the same right.
         let record_use = if request.record_bytes.is_empty() { RecordUse::Read } else { RecordUse::Append };
         let replica = self.replica(permit, record_use, request.shard.as_ref())?;
-        let rates = rates(&request.limits.unwrap_or_default());
-        let charge = Charge { records: request.record_bytes, reads: request.reads, bytes_read: request.bytes_read };
+        // Changed limits reset the buckets, so only a node may state them. Its catalog may be newer than this one.
+        let limits = if meter.is_exempt() { request.limits.unwrap_or_default() } else { limits_of(&replica)? };
+        let rates = rates(&limits);
+        let bytes_read = request.bytes_read.min(PAGE_BYTES_MAX as u64);
+        let charge = Charge { records: request.record_bytes, reads: request.reads, bytes_read };
         let charged = replica.charge(&rates, &charge).map_err(|error| self.read_error(&replica, error))?;
         Ok(ChargeResponse { refused_records: charged.refused_records, read_refused: charged.read_refused })
     }
@@ -261,6 +269,13 @@ fn subscriber(name: String) -> Result<Option<String>, WireError> {
     }
 }
 
+fn limits_of(replica: &Replica) -> Result<ShardLimits, WireError> {
+    let catalog = replica.node().catalog();
+    let stream = catalog.as_ref().and_then(|catalog| catalog.stream_by_id(replica.spec().stream_id));
+    let unknown = || WireError::new(Reason::Unavailable, "this node does not know the stream's limits yet: try again");
+    Ok(thalweg_proto::wire::to_shard_limits(&stream.ok_or_else(unknown)?.settings.limits.shard_limits()))
+}
+
 fn rates(limits: &ShardLimits) -> Rates {
     let bytes = |limit: Option<u64>| limit.map_or(f64::INFINITY, |limit| limit as f64);
     let count = |limit: Option<u32>| limit.map_or(f64::INFINITY, f64::from);
@@ -313,7 +328,8 @@ impl RecordService for RecordApi {
     }
 
     async fn charge(&self, request: Request<ChargeRequest>) -> Result<Response<ChargeResponse>, Status> {
-        let answer = self.charge_one(&CallerPermit::of(&request), request.into_inner());
+        let answer =
+            self.charge_one(&CallerPermit::of(&request), &Meter::of(request.extensions()), request.into_inner());
         Ok(Response::new(answer.map_err(|error| self.count(error))?))
     }
 
