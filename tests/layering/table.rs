@@ -68,7 +68,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row {
         name: "consumer-groups",
         floor: 3,
-        uses: &["types", "catalog", "proto", "sql-filter", "client", "node-handles"],
+        uses: &["types", "catalog", "quotas", "proto", "sql-filter", "client", "node-handles"],
     },
     Row { name: "jobs", floor: 3, uses: &["types", "catalog", "proto", "consumer-groups", "node-handles"] },
     Row {
@@ -126,11 +126,11 @@ pub(crate) const TABLE: &[Row] = &[
         floor: 3,
         uses: &["types", "memory", "catalog", "proto", "client", "node-handles", "health"],
     },
-    Row { name: "queues", floor: 3, uses: &["types", "catalog", "proto", "client", "node-handles", "jobs"] },
+    Row { name: "queues", floor: 3, uses: &["types", "catalog", "quotas", "proto", "client", "node-handles", "jobs"] },
     Row {
         name: "record-api",
         floor: 3,
-        uses: &["types", "memory", "catalog", "proto", "sql-filter", "client", "node-handles"],
+        uses: &["types", "memory", "catalog", "quotas", "proto", "sql-filter", "client", "node-handles"],
     },
     Row { name: "kafka", floor: 3, uses: &["types", "memory", "catalog", "proto", "access", "client", "node-handles"] },
     Row {
@@ -174,6 +174,7 @@ const SERVER_BUILDS: &[&str] = &[
     "input",
     "proto",
     "catalog",
+    "quotas",
     "wal",
     "memory",
     "lease-tables",

@@ -10,6 +10,7 @@ use thalweg_proto::errors::WireError;
 use thalweg_proto::origin::Origin;
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::v1::{PutRequest, PutResponse};
+use thalweg_quotas::Meter;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -17,7 +18,7 @@ use tonic::{Status, Streaming};
 
 use crate::request::{bytes_of, failure};
 use crate::service::{Shared, stopped};
-use crate::size::Pace;
+use crate::size::{Pace, is_reduced};
 use crate::turns::Turns;
 
 /// Most requests of a call that are being written. Further ones wait.
@@ -27,13 +28,14 @@ const REQUESTS_MAX: usize = 16;
 pub(crate) fn serve(
     shared: Arc<Shared>,
     permit: CallerPermit,
+    meter: Meter,
     memory: Share,
     requests: Streaming<PutRequest>,
 ) -> mpsc::Receiver<Result<PutResponse, Status>> {
     let (responses, receiver) = mpsc::channel(REQUESTS_MAX);
     tokio::spawn(Origin::current().run(async move {
         let ended = tokio::select! {
-            ended = run(&shared, &permit, &memory, requests, &responses) => ended,
+            ended = run(&shared, &permit, &meter, &memory, requests, &responses) => ended,
             () = responses.closed() => Ok(()),
             error = stopped(&shared.node) => Err(error),
         };
@@ -47,6 +49,7 @@ pub(crate) fn serve(
 async fn run(
     shared: &Arc<Shared>,
     permit: &CallerPermit,
+    meter: &Meter,
     memory: &Share,
     mut requests: Streaming<PutRequest>,
     responses: &mpsc::Sender<Result<PutResponse, Status>>,
@@ -65,12 +68,12 @@ async fn run(
         let (number, now) = (request.number, Instant::now());
         let is_fast = pace.is_fast_with(request.records.iter().map(bytes_of).sum(), now - last_arrival);
         last_arrival = now;
-        match shared.accept(permit, memory, request, &turns).await {
+        match shared.accept(permit, meter, memory, request, &turns).await {
             Ok(write) => {
                 let (responses, origin) = (responses.clone(), Origin::current());
                 writes.spawn(origin.run(async move {
                     let mut response = write.await;
-                    response.advised = response.advised.filter(|_| is_fast);
+                    response.advised = response.advised.filter(|size| is_fast || is_reduced(size));
                     let _ = responses.send(Ok(response)).await;
                 }));
             }

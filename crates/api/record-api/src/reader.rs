@@ -1,9 +1,10 @@
 //! One Follow call: the records of a stream or a shard, from a position on. Packed records are unpacked, unless the client
 //! asks for whole ones.
 
+use thalweg_catalog::Stream;
 use thalweg_client::{
     BatchStart, Checkpoint, Client, ConsumeError, ConsumerBuilder, EndPosition, RoutingError, ShardProgress,
-    StartPosition, UserRecordBatch, UserRecordConsumer,
+    StartPosition, UserRecord, UserRecordBatch, UserRecordConsumer,
 };
 use thalweg_memory::Unsent;
 use thalweg_node_handles::NodeHandles;
@@ -14,6 +15,7 @@ use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::{
     FollowEnd, FollowPosition, FollowRequest, FollowResponse, GroupStart, WorkRecord, follow_end, group_start,
 };
+use thalweg_quotas::{Flow, Meter};
 use thalweg_sql_filter::Filter;
 use thalweg_types::{RecordView, ShardId, StreamId, UnixMillis};
 use tokio::sync::mpsc;
@@ -42,6 +44,7 @@ pub(crate) fn buffer_bytes(memory: Option<&Unsent>) -> usize {
 pub(crate) async fn serve(
     node: NodeHandles,
     permit: CallerPermit,
+    meter: Meter,
     buffer_bytes: usize,
     request: FollowRequest,
 ) -> Result<mpsc::Receiver<Result<FollowResponse, Status>>, WireError> {
@@ -75,7 +78,7 @@ pub(crate) async fn serve(
     tokio::spawn(async move {
         let reading = async {
             let _ = responses.send(Ok(first)).await;
-            read(&client, consumer, stream.id, filter.as_ref(), &permit, &responses).await
+            read(&client, consumer, &stream, filter.as_ref(), &permit, &meter, &responses).await
         };
         let ended = tokio::select! {
             ended = reading => ended,
@@ -104,15 +107,16 @@ fn first_response(consumer: &UserRecordConsumer, stream: StreamId) -> FollowResp
 async fn read(
     client: &Client,
     mut consumer: UserRecordConsumer,
-    stream: StreamId,
+    stream: &Stream,
     filter: Option<&Filter>,
     permit: &CallerPermit,
+    meter: &Meter,
     responses: &mpsc::Sender<Result<FollowResponse, Status>>,
 ) -> Result<(), WireError> {
     let mut checked = Instant::now();
     loop {
         let Ok(next) = tokio::time::timeout(PERMIT_INTERVAL, consumer.next()).await else {
-            permit.check(stream, RecordUse::Read)?;
+            permit.check(stream.id, RecordUse::Read)?;
             // The client learns why nothing comes, and continues at its positions.
             match client.read_trouble().filter(WireError::is_tiered) {
                 Some(error) => return Err(error),
@@ -120,12 +124,16 @@ async fn read(
             }
         };
         let Some(batch) = next else { return Ok(()) };
-        for mut response in of_batch(batch.map_err(to_wire)?).into_responses(stream) {
+        let batch = batch.map_err(to_wire)?;
+        // Records count before the filter, because the node has read them.
+        let bytes = batch.records.iter().map(UserRecord::counted_bytes).sum();
+        meter.pay(Flow::Read, &stream.name, bytes).await;
+        for mut response in of_batch(batch).into_responses(stream.id) {
             if let Some(filter) = filter {
                 apply(filter, &mut response);
             }
             if checked.elapsed() > PERMIT_INTERVAL {
-                permit.check(stream, RecordUse::Read)?;
+                permit.check(stream.id, RecordUse::Read)?;
                 checked = Instant::now();
             }
             if responses.send(Ok(response)).await.is_err() {

@@ -17,6 +17,7 @@ use thalweg_proto::v1::{
     FollowRequest, FollowResponse, PutRequest, PutResponse, PutResult, PutSize, SeekPartitionRequest,
     SeekPartitionResponse,
 };
+use thalweg_quotas::{Flow, Meter};
 use thalweg_types::BatchFormat;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
@@ -29,6 +30,8 @@ use crate::{put_stream, reader, seek, size};
 
 /// Largest message: 10 MiB of records and their frames.
 const MESSAGE_BYTES_MAX: usize = 12 * 1024 * 1024;
+/// The part of its timeout for which a request waits for a quota. The rest is left for the write.
+const QUOTA_WAIT_PART: f64 = 0.9;
 
 /// Answers clients.
 #[derive(Clone)]
@@ -55,6 +58,7 @@ impl Shared {
     pub(crate) async fn accept(
         self: &Arc<Self>,
         permit: &CallerPermit,
+        meter: &Meter,
         memory: &Share,
         request: PutRequest,
         turns: &Turns,
@@ -77,7 +81,16 @@ impl Shared {
             put.refuse(BatchFormat::LargeHeaders);
         }
         let bytes = put.records.iter().map(|one| one.whole().counted_bytes()).sum::<usize>();
-        let advised = self.advice(&stream);
+        // Client libraries treat a refusal as final, so the request waits, and its call reads no further request.
+        let arrived = Instant::now();
+        if tokio::time::timeout(put.timeout.mul_f64(QUOTA_WAIT_PART), meter.pay(Flow::Write, &stream.name, bytes))
+            .await
+            .is_err()
+        {
+            meter.admit(Flow::Write, &stream.name, bytes)?;
+        }
+        put.timeout = put.timeout.saturating_sub(arrived.elapsed());
+        let advised = meter.request_bytes(&stream.name).and_then(size::reduced).or_else(|| self.advice(&stream));
         let response = move |results| PutResponse {
             number,
             results,
@@ -164,8 +177,9 @@ impl PlainRecordService for PlainRecordApi {
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let memory = self.0.memory_of(&request);
+        let meter = Meter::of(request.extensions());
         let (permit, request) = (CallerPermit::of(&request), request.into_inner());
-        Ok(Response::new(self.0.accept(&permit, &memory, request, &Turns::default()).await?.await))
+        Ok(Response::new(self.0.accept(&permit, &meter, &memory, request, &Turns::default()).await?.await))
     }
 
     async fn put_stream(
@@ -175,6 +189,7 @@ impl PlainRecordService for PlainRecordApi {
         let mut responses = put_stream::serve(
             self.0.clone(),
             CallerPermit::of(&request),
+            Meter::of(request.extensions()),
             self.0.memory_of(&request),
             request.into_inner(),
         );
@@ -184,7 +199,9 @@ impl PlainRecordService for PlainRecordApi {
     async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
         let permit = CallerPermit::of(&request);
         let buffer_bytes = reader::buffer_bytes(request.extensions().get());
-        let mut responses = reader::serve(self.0.node.clone(), permit, buffer_bytes, request.into_inner()).await?;
+        let meter = Meter::of(request.extensions());
+        let mut responses =
+            reader::serve(self.0.node.clone(), permit, meter, buffer_bytes, request.into_inner()).await?;
         Ok(Response::new(Box::pin(futures::stream::poll_fn(move |context| responses.poll_recv(context)))))
     }
 

@@ -13,6 +13,8 @@ use thalweg_types::limits::RECORD_BYTES_MAX;
 
 /// What client libraries send without advice.
 const USUAL: PutSize = PutSize { records: 2_000, bytes: 4 * 1024 * 1024 };
+/// The smallest advice. A quota charges at least 1 KiB per request.
+const REDUCED_BYTES_MIN: u32 = 2 * 1024;
 /// Leaves room in a batch for the frames of its records.
 const LARGEST: PutSize = PutSize { records: 10_000, bytes: 8 * 1024 * 1024 };
 /// Larger batches save little, and a member of a consumer group gets them unopened only up to 1 MiB.
@@ -48,6 +50,17 @@ pub(crate) fn advice(shards: usize, limits: ShardLimits, level: FeatureLevel, ro
         bytes: shards.saturating_mul(FOR_A_SHARD.bytes).clamp(USUAL.bytes, LARGEST.bytes),
     };
     (level >= FeatureLevel::LARGE_REQUESTS && has_room && !is_throttled && size != USUAL).then_some(size)
+}
+
+/// The size of requests under a quota, if `bytes` is below the usual size. After a larger request the next one would wait
+/// so long that the client gives up on the node.
+pub(crate) fn reduced(bytes: usize) -> Option<PutSize> {
+    let bytes = u32::try_from(bytes).ok()?.max(REDUCED_BYTES_MIN);
+    Some(PutSize { bytes, ..USUAL }).filter(is_reduced)
+}
+
+pub(crate) fn is_reduced(size: &PutSize) -> bool {
+    size.bytes < USUAL.bytes
 }
 
 /// Whether a call brings its requests fast enough for larger ones. A slow network or cluster must get small ones.

@@ -28,6 +28,11 @@ pub struct UnopenedBatch {
 }
 
 impl UnopenedBatch {
+    /// Bytes of all its data, keys and attributes, before compression.
+    pub fn counted_bytes(&self) -> usize {
+        thalweg_types::compression::counted_bytes(&self.bytes, self.summary.record_count as usize)
+    }
+
     /// Its records.
     pub fn open(&self) -> Result<Vec<ConsumedRecord>, BatchError> {
         Ok(self.open_with_headers()?.into_iter().map(Into::into).collect())

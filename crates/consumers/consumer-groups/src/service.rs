@@ -15,6 +15,7 @@ use thalweg_proto::v1::{
     SeekGroupResponse, WorkRequest, WorkResponse,
 };
 use thalweg_proto::wire;
+use thalweg_quotas::Meter;
 use thalweg_sql_filter::Filter;
 use thalweg_types::{ReaderCounts, StreamName, visible};
 use tonic::{Request, Response, Status, Streaming};
@@ -208,7 +209,7 @@ impl GroupService for ConsumerGroupApi {
 
     async fn work(&self, request: Request<Streaming<WorkRequest>>) -> Result<Response<Self::WorkStream>, Status> {
         let permit = CallerPermit::of(&request);
-        let mut responses = work::serve(self.0.clone(), permit, request.into_inner());
+        let mut responses = work::serve(self.0.clone(), permit, Meter::of(request.extensions()), request.into_inner());
         let responses = futures::stream::poll_fn(move |context| responses.poll_recv(context));
         Ok(Response::new(Box::pin(responses)))
     }

@@ -12,6 +12,7 @@ use thalweg_proto::errors::WireError;
 use thalweg_proto::receipt::RECEIPTS_MAX;
 use thalweg_proto::v1::settle_request::What;
 use thalweg_proto::v1::{self, ReceiveRequest, ReceiveResponse, ReceivedRecord, WorkRecord};
+use thalweg_quotas::{Flow, Meter};
 use thalweg_types::{HashRange, ShardId};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -31,7 +32,11 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(200);
 const UNPACKED_BYTES_MAX: usize = 12 * 1024 * 1024;
 
 impl QueueApi {
-    pub(crate) async fn receive_records(&self, request: ReceiveRequest) -> Result<ReceiveResponse, WireError> {
+    pub(crate) async fn receive_records(
+        &self,
+        meter: &Meter,
+        request: ReceiveRequest,
+    ) -> Result<ReceiveResponse, WireError> {
         let limit = if request.limit == 0 { LIMIT_DEFAULT } else { request.limit };
         let wait_ms = if request.wait_ms == 0 { WAIT_MS_DEFAULT } else { request.wait_ms };
         in_range("limit", limit.into(), 1..=RECEIPTS_MAX as u64)?;
@@ -39,7 +44,7 @@ impl QueueApi {
         in_range("visibility_ms", request.visibility_ms.unwrap_or(0), 0..=VISIBILITY_MS_MAX)?;
         let request = ReceiveRequest { limit, ..request };
         let deadline = Instant::now() + Duration::from_millis(wait_ms);
-        let response = self.wait_for_records(&request, deadline).await?;
+        let response = self.wait_for_records(meter, &request, deadline).await?;
         if !request.dead_letters {
             self.counts.count(&request.queue, |served| {
                 served.received += response.records.len() as u64;
@@ -51,6 +56,7 @@ impl QueueApi {
 
     async fn wait_for_records(
         &self,
+        meter: &Meter,
         request: &ReceiveRequest,
         deadline: Instant,
     ) -> Result<ReceiveResponse, WireError> {
@@ -68,6 +74,23 @@ impl QueueApi {
                 time_limit_ms,
                 full: watch.with(|supply| !supply.full().is_empty()),
             };
+            // The wait comes before the records are taken, so that it does not use up their visibility timeout.
+            let stream = image.stream.name.clone();
+            if !is_late && meter.applies_to(&stream) {
+                if meter.check(Flow::Read, &stream).is_err() {
+                    // Passes the wake-up on to a receive that may have another quota.
+                    watch.with(|_| ());
+                }
+                tokio::select! {
+                    biased;
+                    _ = tokio::time::timeout_at(deadline, meter.wait(Flow::Read, &stream)) => {}
+                    () = async { drop(calls_end.wait_for(Option::is_some).await) } => is_late = true,
+                }
+                // The queue may have been paused or deleted meanwhile.
+                if catalog.has_changed().unwrap_or(false) && Instant::now() < deadline {
+                    continue;
+                }
+            }
             if is_late || Instant::now() >= deadline {
                 return Ok(respond(Vec::new()));
             }
@@ -78,7 +101,10 @@ impl QueueApi {
                 let taking = Taking { image, watch: watch.clone(), shard, request: request.clone(), visibility_ms };
                 tokio::spawn(taking.run(self.clone(), answer));
                 match taken.await {
-                    Ok(records) if !records.is_empty() => return Ok(respond(records)),
+                    Ok(records) if !records.is_empty() => {
+                        meter.charge(Flow::Read, &stream, counted_bytes(&records));
+                        return Ok(respond(records));
+                    }
                     _ => continue,
                 }
             }
@@ -90,6 +116,15 @@ impl QueueApi {
             }
         }
     }
+}
+
+/// The bytes that count towards a quota.
+fn counted_bytes(deliveries: &[ReceivedRecord]) -> usize {
+    let bytes = |record: &WorkRecord| {
+        let attributes = attributes::of_work(record).map_or(0, |attributes| attributes.counted_bytes());
+        record.data.len() + record.partition_key.len() + attributes
+    };
+    deliveries.iter().flat_map(|delivery| &delivery.records).map(bytes).sum()
 }
 
 /// One call to the leader of a shard. It goes on if the caller has gone.

@@ -16,6 +16,7 @@ use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::v1::queue_service_server::{QueueService, QueueServiceServer};
 use thalweg_proto::v1::settle_request::What;
 use thalweg_proto::v1::*;
+use thalweg_quotas::Meter;
 use tonic::{Request, Response, Status};
 
 use crate::image::QueueImage;
@@ -144,7 +145,7 @@ impl QueueService for QueueApi {
     }
 
     async fn receive(&self, request: Request<ReceiveRequest>) -> Answer<ReceiveResponse> {
-        Ok(Response::new(self.receive_records(request.into_inner()).await?))
+        Ok(Response::new(self.receive_records(&Meter::of(request.extensions()), request.into_inner()).await?))
     }
 
     async fn ack(&self, request: Request<AckRequest>) -> Answer<ReceiptsResponse> {

@@ -161,7 +161,10 @@ impl GrpcAccess {
         let named = named_key(request.headers());
         let note = AuditNote::attach(&mut request);
         match self.check_caller(request).await {
-            Ok(Authorized { request, key, stream, end }) => {
+            Ok(Authorized { mut request, key, stream, end }) => {
+                // With `auth = off` no key is verified, but what a front has counted must not be counted again.
+                let of_node = named.as_deref().filter(|named| *named == NODE_KEY);
+                request.extensions_mut().insert(self.access.meter(key.as_deref().or(of_node)));
                 let tenant = self.assign_tenant(&request, key.as_deref());
                 let answer = origin.run(grpc_answers::serve(services, request, tenant));
                 let response = match end {

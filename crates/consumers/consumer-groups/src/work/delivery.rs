@@ -9,6 +9,7 @@ use thalweg_client::{HashRange, Position, TailError, TailOptions, UnopenedBatch,
 use thalweg_proto::attributes;
 use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{Batch, WorkRecord};
+use thalweg_quotas::Flow;
 use thalweg_sql_filter::Filter;
 use thalweg_types::{BatchError, BatchSummary, SequenceNumber};
 use tokio::sync::SemaphorePermit;
@@ -78,6 +79,8 @@ impl Lease {
                 Err(error) => return error.to_string(),
             };
             position = Position::Index(page.next_index);
+            let bytes = counted_bytes(&page.records, &unopened);
+            self.meter.pay(Flow::Read, &stream.name, bytes).await;
             self.deliver(page.records, filter.as_ref(), page.millis_behind_latest).await;
             if let Err(error) = self.deliver_unopened(unopened.into(), page.millis_behind_latest).await {
                 return error.to_string();
@@ -243,6 +246,12 @@ impl Lease {
 /// How much later than the last record of a message the newest one of its page has arrived; at least 1 if more are waiting.
 fn millis_until(newest_ms: u64, last_ms: u64, waiting: &VecDeque<impl Waiting>) -> u64 {
     newest_ms.saturating_sub(last_ms).max(u64::from(!waiting.is_empty()))
+}
+
+/// The bytes that count towards a quota.
+fn counted_bytes(records: &[UserRecord], unopened: &[UnopenedBatch]) -> usize {
+    let unopened = unopened.iter().map(UnopenedBatch::counted_bytes);
+    records.iter().map(UserRecord::counted_bytes).chain(unopened).sum()
 }
 
 /// The room that the records of a batch take.

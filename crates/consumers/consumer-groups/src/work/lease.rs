@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{self, Ack, AdvanceCursorRequest, Leased};
+use thalweg_quotas::Meter;
 use thalweg_types::{SequenceNumber, ShardId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -35,6 +36,7 @@ pub(super) struct Lease {
     pub(super) opens_batches: bool,
     /// Whether the client accepts records with large headers.
     pub(super) accepts_large_headers: bool,
+    pub(super) meter: Meter,
     pub(super) outbox: Outbox,
     pub(super) progress: Mutex<Progress>,
     pub(super) changed: Notify,

@@ -14,6 +14,7 @@ use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::work_request;
 use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{AdviseRequest, AdviseResponse, Finished, Join, Lost, MemberState, Release, WorkRequest};
+use thalweg_quotas::Meter;
 use thalweg_types::ShardId;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -46,10 +47,15 @@ const UNACKED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 const MEMBER_BYTES_MAX: usize = 128;
 
 /// Serves a call in a task of its own, and returns its responses.
-pub(crate) fn serve(context: Arc<Context>, permit: CallerPermit, requests: Streaming<WorkRequest>) -> Responses {
+pub(crate) fn serve(
+    context: Arc<Context>,
+    permit: CallerPermit,
+    meter: Meter,
+    requests: Streaming<WorkRequest>,
+) -> Responses {
     let (outbox, responses) = Outbox::new();
     tokio::spawn(async move {
-        if let Err(error) = join(context, permit, requests, outbox.clone()).await {
+        if let Err(error) = join(context, permit, meter, requests, outbox.clone()).await {
             outbox.fail(error).await;
         }
     });
@@ -59,6 +65,7 @@ pub(crate) fn serve(context: Arc<Context>, permit: CallerPermit, requests: Strea
 async fn join(
     context: Arc<Context>,
     permit: CallerPermit,
+    meter: Meter,
     mut requests: Streaming<WorkRequest>,
     mut outbox: Outbox,
 ) -> Result<(), WireError> {
@@ -85,6 +92,7 @@ async fn join(
     let session = MemberSession {
         context,
         permit,
+        meter,
         join,
         began_ms,
         call_id,
@@ -124,6 +132,7 @@ enum SessionEnd {
 struct MemberSession {
     context: Arc<Context>,
     permit: CallerPermit,
+    meter: Meter,
     join: Join,
     began_ms: u64,
     call_id: u64,
@@ -370,6 +379,7 @@ impl MemberSession {
                 whole_records: self.join.whole_records,
                 opens_batches: self.join.opens_batches,
                 accepts_large_headers: self.join.accepts_large_headers,
+                meter: self.meter.clone(),
                 outbox: self.outbox.clone(),
                 progress: Default::default(),
                 changed: Notify::new(),
