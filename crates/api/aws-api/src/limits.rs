@@ -11,7 +11,8 @@ mod control;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use thalweg_aws_protocol::{ApiError, Struct, texts};
+use thalweg_access::{Meter, Throttle};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, texts};
 use thalweg_catalog::{LimitsProfile, ShardLimits, Stream};
 use thalweg_client::{Charge, Charged};
 use thalweg_types::{Record, ShardId};
@@ -35,6 +36,16 @@ fn limits_of(stream: &Stream) -> Option<ShardLimits> {
 /// The rate in bytes per second at which an enhanced fan-out consumer is served, if it is limited.
 pub(crate) fn fan_out_rate(stream: &Stream) -> Option<u64> {
     limits_of(stream)?.read_bytes_per_second
+}
+
+/// Counts the traffic of a request against the quotas.
+pub(crate) fn meter(gateway: &Gateway, call: &Call) -> Meter {
+    gateway.access().meter(call.principal.as_deref())
+}
+
+/// The error for a request that has exceeded the rate of a quota. Each operation has its own `kind` for throttling.
+pub(crate) fn over_quota(kind: ErrorKind, throttle: &Throttle) -> ApiError {
+    ApiError::new(kind, format!("Rate exceeded: {throttle}."))
 }
 
 /// The rate limits of control operations, if they are enabled.

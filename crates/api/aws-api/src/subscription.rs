@@ -17,7 +17,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use thalweg_access::{Flow, Meter};
 use thalweg_aws_protocol::{ApiError, ErrorKind, Format, Struct, Value, codec, event, texts};
 use thalweg_catalog::{Catalog, ConsumerRef, FanOutConsumer, Stream};
 use thalweg_client::{ReadPage, Tail, TailError};
@@ -56,6 +58,7 @@ pub(crate) struct Subscription {
     tail: Tail,
     next: Next,
     pace: Pace,
+    meter: Meter,
     ends: Instant,
 }
 
@@ -128,6 +131,8 @@ impl Registration {
 enum Next {
     Hello(Box<ReadPage>),
     Event(Box<ReadPage>),
+    /// A page that waits for a quota. The future keeps its place among the waiting readers.
+    Unpaid(BoxFuture<'static, ReadPage>),
     Page,
     Nothing,
 }
@@ -158,7 +163,13 @@ impl Subscription {
         };
         let next = Next::Hello(Box::new(first));
         let (ends, pace) = (now + gateway.subscription_life(), Pace::of(&stream, now));
-        Subscription { gateway, stream, shard, consumer, standing, tail, next, pace, ends }
+        Subscription { gateway, stream, shard, consumer, standing, tail, next, pace, meter: Meter::default(), ends }
+    }
+
+    /// Keeps the pages after the first one to the quotas of the caller.
+    pub(crate) fn metered(mut self, meter: Meter) -> Subscription {
+        self.meter = meter;
+        self
     }
 
     /// The frames of the subscription, in pieces. A separate task creates each frame when the previous ones have
@@ -214,6 +225,7 @@ impl Subscription {
                 Some(event::initial_response())
             }
             Next::Event(page) => self.event(*page).await,
+            Next::Unpaid(page) => self.event_when_paid(page).await,
             // Checked first, because a page that is ready would win against any deadline.
             Next::Page if Instant::now() >= self.ends => None,
             Next::Page => {
@@ -230,6 +242,10 @@ impl Subscription {
                     came = tokio::time::timeout_at(until, page) => Ok(came),
                 };
                 match came {
+                    Ok(Ok(Some(Ok(page)))) if self.meter.applies_to(&self.stream.name) => {
+                        let paying = paid_page(self.meter.clone(), self.stream.clone(), page);
+                        self.event_when_paid(Box::pin(paying)).await
+                    }
                     Ok(Ok(Some(Ok(page)))) => self.event(page).await,
                     // If the stream is deleted, the tail only reports that it was not found.
                     Ok(Ok(Some(Err(error)))) => Some(match self.standing.check() {
@@ -242,6 +258,23 @@ impl Subscription {
                 }
             }
             Next::Nothing => None,
+        }
+    }
+
+    /// The event for a page once its quotas allow it, or an empty event if one is due before.
+    async fn event_when_paid(&mut self, mut page: BoxFuture<'static, ReadPage>) -> Option<Bytes> {
+        let until = (self.pace.told + PAUSED_EVERY).min(self.ends);
+        let paid = tokio::time::timeout_at(until, &mut page).await;
+        match (self.standing.check(), paid) {
+            (Err(gone), _) => Some(self.end(&gone)),
+            (Ok(()), Ok(page)) => self.event(page).await,
+            (Ok(()), Err(_)) if until < self.ends => {
+                self.next = Next::Unpaid(page);
+                // A lag of zero would tell the consumer that it has all records.
+                self.pace.last.1 = self.pace.last.1.max(1);
+                Some(self.empty_event())
+            }
+            (Ok(()), Err(_)) => None,
         }
     }
 
@@ -323,6 +356,11 @@ impl Subscription {
         };
         self.end(&why)
     }
+}
+
+async fn paid_page(meter: Meter, stream: Arc<Stream>, page: ReadPage) -> ReadPage {
+    meter.pay(Flow::Read, &stream.name, read::bytes(&page.records)).await;
+    page
 }
 
 /// Sends a piece of a frame that has held its memory since `since`. There is no time limit, unless the node is full

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use thalweg_access::{Flow, Throttle};
 use thalweg_aws_protocol::token::{ShardIteratorToken, TokenPosition};
 use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, Value, texts};
 use thalweg_catalog::{Catalog, Shard, Stream};
@@ -34,13 +35,15 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
     let catalog = gateway.catalog();
     let (stream, shard) = shard_of(&catalog, call, &token)?;
     check_arn(call, stream, &input)?;
+    let meter = limits::meter(gateway, call);
+    meter.check(Flow::Read, &stream.name).map_err(over_quota)?;
     limits::admit_read(gateway, call, stream, shard.id).await.inspect_err(|_| {
         gateway.counts().count(&stream.name, shard.id, |counts| counts.read_throttled += 1);
     })?;
     call.end_dry_run(input.flag("DryRun"))?;
     let records = input.int("Limit").map_or(RECORDS_MAX, |limit| limit as usize);
     let wanted = if records <= SMALL_PAGE.records { SMALL_PAGE.bytes } else { PAGE_BYTES_MAX };
-    let wanted = PageSize { bytes: wanted, records };
+    let wanted = PageSize { bytes: meter.page_bytes(&stream.name, wanted as usize) as u32, records };
     let position = read::position(shard, token.position);
     let read = |size: PageSize| async move {
         let options = ReadOptions { incarnation: Some(stream.id), max_bytes: size.bytes, ..ReadOptions::default() };
@@ -53,6 +56,13 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
     let (room, PageSize { records: limit, .. }, mut page) =
         page.map_err(|error| refused(&gateway.catalog(), call, &token, error))?;
 
+    // A page contains whole batches, and other requests may have used the quota meanwhile.
+    let sizes = page.records.iter().take(limit).map(|record| record.data.len() + record.partition_key.len());
+    let limit = match meter.admit_first(Flow::Read, &stream.name, sizes) {
+        Ok(()) => limit,
+        Err((0, throttle)) => return Err(over_quota(throttle)),
+        Err((admitted, _)) => admitted,
+    };
     let unread = page.records.get(limit).cloned();
     page.records.truncate(limit);
     limits::note_read(gateway, stream, shard.id, read::bytes(&page.records)).await;
@@ -74,6 +84,10 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
     let issued = call.now.max(UnixMillis(token.issued.0 + 1));
     let next = ShardIteratorToken { position, issued, ..token };
     Ok(HandlerOutput::Page(output.with("NextShardIterator", next.seal(&key)), room))
+}
+
+fn over_quota(throttle: Throttle) -> ApiError {
+    limits::over_quota(ErrorKind::ProvisionedThroughputExceeded, &throttle)
 }
 
 /// How far the end of a page is behind the newest record, in milliseconds. Zero means that all records have been

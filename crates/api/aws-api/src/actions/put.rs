@@ -6,6 +6,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use bytes::Bytes;
+use thalweg_access::Flow;
 use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, Value, texts, validate};
 use thalweg_catalog::{Distribution, Stream};
 use thalweg_client::producers::BUFFER_BYTES;
@@ -108,19 +109,31 @@ pub(crate) fn written(position: RecordPosition) -> Struct {
         .with("ShardId", position.shard.to_string())
 }
 
-/// The errors for records that exceed the stream's limits, by the index of the record.
+/// The errors for records that exceed a quota or the stream's limits, by the index of the record. A quota refuses only
+/// the last records of a request, so their retry keeps the order.
 pub(crate) async fn charge(
     gateway: &Gateway,
     call: &Call,
     stream: &Stream,
     records: &[Record],
 ) -> BTreeMap<usize, ApiError> {
-    let refused = limits::admit_writes(gateway, stream, records).await.into_iter();
+    let meter = limits::meter(gateway, call);
+    let mut errors = BTreeMap::new();
+    if let Err((admitted, throttle)) =
+        meter.admit_first(Flow::Write, &stream.name, records.iter().map(Record::counted_bytes))
+    {
+        let error = limits::over_quota(ErrorKind::ProvisionedThroughputExceeded, &throttle);
+        errors.extend((admitted..records.len()).map(|place| (place, error.clone())));
+    }
+    let admitted = &records[..records.len() - errors.len()];
+    let refused = limits::admit_writes(gateway, stream, admitted).await.into_iter();
     let throttled = refused.map(|(place, shard)| {
+        meter.refund(Flow::Write, &stream.name, records[place].counted_bytes());
         gateway.counts().count(&stream.name, shard, |counts| counts.write_throttled += 1);
         (place, texts::write_throttled(shard, &stream.name, &call.account))
     });
-    throttled.collect()
+    errors.extend(throttled);
+    errors
 }
 
 /// Counts the written records of a request with their bytes, once for each shard.

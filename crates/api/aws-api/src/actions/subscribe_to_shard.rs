@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use thalweg_access::{Flow, Throttle};
 use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, texts};
 use thalweg_catalog::{FanOutConsumer, Shard, Stream};
 use thalweg_client::{Position, ReadPage, Subscriber, Tail, TailError, TailOptions};
@@ -37,12 +38,18 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
         id: gateway.ids().number(),
     };
     let max_bytes = limits::fan_out_rate(&stream).map_or(EVENT_BYTES, event_bytes);
+    let meter = limits::meter(gateway, call);
+    let over_quota = |throttle: Throttle| limits::over_quota(ErrorKind::LimitExceeded, &throttle);
+    // Checked first, so that a refused call does not take over the consumer's running subscription.
+    meter.check(Flow::Read, &stream.name).map_err(over_quota)?;
+    let max_bytes = meter.page_bytes(&stream.name, max_bytes as usize) as u32;
     let (incarnation, subscriber) = (Some(stream.id), Some(subscriber));
     let options = TailOptions { incarnation, subscriber, max_bytes, heartbeats: true };
     let mut tail = gateway.client().tail(&stream.name, shard.id, position, options);
     let first = accepted(call, &stream, shard, &consumer, &mut tail).await?;
+    meter.admit(Flow::Read, &stream.name, read::bytes(&first.records)).map_err(over_quota)?;
     let subscription = Subscription::begin(gateway.clone(), &stream, shard.id, consumer, tail, first, Instant::now());
-    Ok(HandlerOutput::Events(subscription.frames(EventMemory::of(gateway, call), revoked)))
+    Ok(HandlerOutput::Events(subscription.metered(meter).frames(EventMemory::of(gateway, call), revoked)))
 }
 
 /// The event size for a consumer with a rate limit: the bytes of one second, if batches are that small.

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use thalweg_access::Flow;
 use thalweg_aws_protocol::{ApiError, ErrorKind, Operation, Struct, Value};
 use thalweg_client::Rejection;
 use thalweg_client::queue::ReceivedRecord;
@@ -16,12 +17,12 @@ use tokio::time::{sleep, timeout};
 
 use super::find::{self, Found};
 use super::rules;
-use crate::Gateway;
 use crate::actions::put::NO_PARTITION_KEY;
 use crate::authorization::authorize::revocation;
 use crate::call::Call;
 use crate::http::PageSize;
 use crate::output::HandlerOutput;
+use crate::{Gateway, limits};
 
 /// Default number of records of an answer.
 const LIMIT: usize = 10;
@@ -66,6 +67,10 @@ pub(crate) fn check_size(operation: Operation, bytes: usize) -> Result<(), ApiEr
 
 pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: &Struct) -> Result<HandlerOutput, ApiError> {
     let queue = find::named(gateway, call, input)?;
+    let meter = limits::meter(gateway, call);
+    meter
+        .check(Flow::Read, &queue.stream.name)
+        .map_err(|throttle| limits::over_quota(ErrorKind::Throttling, &throttle))?;
     let received = wait_for_records(gateway, call, &queue, input).await?;
     if received.is_empty() {
         return Ok(answer(received).into());
@@ -73,6 +78,7 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: &Struct) -> Re
     // The native call names the queue by its name, so these may be records of a later queue, and of another stream.
     let is_same = queue.is_in(&gateway.catalog());
     if is_same && let Some(room) = gateway.answers(call).room_now(size(&received)) {
+        meter.charge(Flow::Read, &queue.stream.name, size(&received).bytes as usize);
         return Ok(HandlerOutput::Page(answer(received), room));
     }
     let receipts = received.into_iter().map(|record| record.receipt).collect();
