@@ -6,7 +6,7 @@
 //!                                   └─► loss: events for deletions, whichever API asks for them
 //! ```
 //! The rules are those of [`SizeLimit`](thalweg_catalog::SizeLimit). Holds: nothing travels between nodes unless a stream
-//! has a limit or a caller asks.
+//! has a limit or a quota, or a caller asks.
 
 pub(crate) mod limits;
 mod loss;
@@ -135,6 +135,9 @@ impl Sizes {
             }
             if request.after_trim {
                 self.host.size_gate().withdraw(stream.id);
+                if let Some(quota) = catalog.quota_of_stream(&stream.name) {
+                    self.host.size_gate().withdraw_quota(&quota.name);
+                }
             }
         }
         sizes

@@ -1,4 +1,4 @@
-//! Keeps streams to their size limits.
+//! Keeps streams to their size limits, and to those of their quotas.
 //!
 //! Every node measures the streams that have a limit, and grants its own leaders their share of the room. The node that
 //! leads the controller also drops the oldest records, and reports full streams.
@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_catalog::{ByteSpan, CatalogOperation, SizeLimit, Stream, StreamNote};
+use thalweg_catalog::{ByteSpan, Catalog, CatalogOperation, Quota, SizeLimit, Stream, StreamNote, WhenFull};
 use thalweg_controller::Problems;
 use thalweg_proto::v1::MeasureShardsRequest;
-use thalweg_shard::SizeGrant;
+use thalweg_shard::{QuotaGrant, SizeGrant};
 use thalweg_types::{NodeId, StreamId, UnixMillis};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -39,8 +39,7 @@ impl Sizes {
         loop {
             let catalog = self.catalog();
             if revision.replace(catalog.revision()) != Some(catalog.revision()) {
-                let has_limit = |stream: &&Arc<Stream>| stream.serves() && stream.settings.size_limit.is_some();
-                streams = catalog.streams().filter(has_limit).cloned().collect();
+                streams = measured_streams(&catalog);
             }
             known = self.measure(&streams, MeasureShardsRequest::default()).await.or_earlier(known, &streams);
             let limited = |stream: Arc<Stream>| {
@@ -48,6 +47,8 @@ impl Sizes {
             };
             let limited: Vec<Limited> = streams.iter().cloned().filter_map(limited).collect();
             self.host.size_gate().grant(limited.iter().map(|it| (it.stream.id, self.grant(it, &known))).collect());
+            let of_quota = |quota: &Arc<Quota>| (quota.name.clone(), self.quota_grant(&catalog, quota, &known));
+            self.host.size_gate().grant_quotas(catalog.quotas().map(of_quota).collect());
             results.send_replace(limited);
             if timeout(INTERVAL, self.host.size_gate().exhausted()).await.is_ok() {
                 sleep(PAUSE).await;
@@ -56,13 +57,29 @@ impl Sizes {
     }
 
     fn grant(&self, Limited { stream, limit, bytes }: &Limited, known: &Measured) -> SizeGrant {
-        let image = self.image.borrow().clone();
-        let leaders: BTreeSet<NodeId> = stream.open_shards().filter_map(|shard| image.leader(shard.group)).collect();
-        let in_flight: u64 = self.led(stream).iter().map(|replica| replica.in_flight_bytes()).sum();
-        let share_bytes = limit.share(*bytes, leaders.len()).saturating_sub(in_flight);
+        let share_bytes = self.share(*limit, *bytes, &[stream]);
         let shards = stream.visible_shards().map(|shard| shard.id);
         let unmeasured = shards.filter(|shard| !known.0.contains_key(&(stream.id, *shard))).collect();
         SizeGrant { limit: *limit, stream_bytes: *bytes, share_bytes, unmeasured }
+    }
+
+    fn quota_grant(&self, catalog: &Catalog, quota: &Quota, known: &Measured) -> QuotaGrant {
+        let streams = catalog.streams_of_quota(quota);
+        let stored_bytes = streams.iter().map(|stream| known.size(stream).bytes).sum();
+        let limit_bytes = quota.limits.stored_bytes;
+        let share = |bytes| self.share(SizeLimit { bytes, when_full: WhenFull::Refuse }, stored_bytes, &streams);
+        let shards = streams.iter().flat_map(|stream| stream.visible_shards().map(|shard| (stream.id, shard.id)));
+        let unmeasured = shards.filter(|shard| !known.0.contains_key(shard)).collect();
+        QuotaGrant { limit_bytes, stored_bytes, share_bytes: limit_bytes.map_or(0, share), unmeasured }
+    }
+
+    /// What this node may accept for streams that together hold `bytes`.
+    fn share(&self, limit: SizeLimit, bytes: u64, streams: &[&Arc<Stream>]) -> u64 {
+        let image = self.image.borrow().clone();
+        let shards = streams.iter().flat_map(|stream| stream.open_shards());
+        let leaders: BTreeSet<NodeId> = shards.filter_map(|shard| image.leader(shard.group)).collect();
+        let led = streams.iter().flat_map(|stream| self.led(stream));
+        limit.share(bytes, leaders.len()).saturating_sub(led.map(|replica| replica.in_flight_bytes()).sum())
     }
 
     /// Acts on the measurements while this node leads the controller.
@@ -98,6 +115,14 @@ impl Sizes {
             tracing::warn!(stream = %stream.name, %error, "cannot drop the oldest records yet; trying again");
         }
     }
+}
+
+/// The streams that have a size limit or a quota. A quota without a size limit still reports its usage.
+fn measured_streams(catalog: &Catalog) -> Vec<Arc<Stream>> {
+    let has_limit = |stream: &&Arc<Stream>| stream.settings.size_limit.is_some();
+    let of_quotas = catalog.quotas().flat_map(|quota| catalog.streams_of_quota(quota));
+    let all = catalog.streams().filter(has_limit).chain(of_quotas.filter(|stream| !has_limit(stream)));
+    all.filter(|stream| stream.serves()).cloned().collect()
 }
 
 impl Measured {

@@ -89,6 +89,19 @@ pub enum AppendError {
         /// Its limit.
         limit_bytes: u64,
     },
+    /// The streams of a quota have reached its size limit.
+    #[error(
+        "quota `{quota}` is full: its streams hold {bytes} bytes, and its size limit is {limit_bytes}; free space with \
+         `thalweg stream trim`, or ask an administrator to run `thalweg quota change {quota} --max-size`"
+    )]
+    QuotaFull {
+        /// The quota.
+        quota: String,
+        /// The size of its streams.
+        bytes: u64,
+        /// Its limit.
+        limit_bytes: u64,
+    },
     /// The node has to measure the stream before it accepts more.
     #[error("the node is checking the stream against its size limit: try again shortly")]
     SizeUnknown,
@@ -131,7 +144,7 @@ impl AppendError {
         match self {
             AppendError::Batch(_) | AppendError::RecordTooLarge { .. } | AppendError::WrongShard { .. } => false,
             AppendError::OutOfOrder { .. } | AppendError::TooOld { .. } | AppendError::Closed => false,
-            AppendError::Internal | AppendError::StreamFull { .. } => false,
+            AppendError::Internal | AppendError::StreamFull { .. } | AppendError::QuotaFull { .. } => false,
             AppendError::NotLeader { .. } | AppendError::Throttled { .. } | AppendError::DiskFull => true,
             AppendError::NotUpgraded(_) | AppendError::SizeUnknown | AppendError::OverRate(_) => true,
             AppendError::Unavailable { .. } | AppendError::Timeout { .. } | AppendError::OutcomeUnknown { .. } => true,

@@ -107,7 +107,7 @@ fn append_reason(error: &AppendError) -> Reason {
         AppendError::Closed => Reason::ShardClosed,
         AppendError::OutOfOrder { .. } => Reason::OutOfOrder,
         AppendError::Throttled { .. } | AppendError::SizeUnknown | AppendError::OverRate(_) => Reason::Throttled,
-        AppendError::StreamFull { .. } => Reason::LimitExceeded,
+        AppendError::StreamFull { .. } | AppendError::QuotaFull { .. } => Reason::LimitExceeded,
         AppendError::DiskFull => Reason::DiskFull,
         AppendError::Unavailable { .. } | AppendError::NotUpgraded(_) => Reason::Unavailable,
         AppendError::TooOld { .. } => Reason::TooOld,
