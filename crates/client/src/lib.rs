@@ -79,7 +79,7 @@ pub mod worker;
 // Applications name these modules without their folders.
 pub use admin::{
     access_keys, backup, cluster, deliveries, describe, events, fan_out, functions, groups, history, ownership, queues,
-    readers, sizes, standby, streams, tiering, traffic, triggers,
+    quotas, readers, sizes, standby, streams, tiering, traffic, triggers,
 };
 #[doc(hidden)]
 pub use fronts::{cursors, numbered, partitions, producers};

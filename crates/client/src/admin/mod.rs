@@ -18,6 +18,7 @@ mod kcl;
 pub mod ownership;
 mod problems;
 pub mod queues;
+pub mod quotas;
 pub mod readers;
 pub mod sizes;
 pub mod standby;

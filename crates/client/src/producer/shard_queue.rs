@@ -203,7 +203,10 @@ impl ShardQueue {
                 self.leave_out_attributes(at, now, limits);
             }
             AppendFailureKind::Elsewhere(hint) => self.switch_node(hint.as_deref(), now),
-            AppendFailureKind::Later => self.pause(now),
+            AppendFailureKind::Later => match &error {
+                ProduceError::Refused(refusal) => self.pause_as_told(refusal, now),
+                _ => self.pause(now),
+            },
             AppendFailureKind::Closed => self.seal(at, now),
             AppendFailureKind::Gap if alone => self.forgotten_by_shard(at, now, fresh),
             AppendFailureKind::Gap => self.pause(now),
@@ -268,6 +271,15 @@ impl ShardQueue {
             let delay = self.backoff.next();
             self.delay(delay, now);
         }
+    }
+
+    /// Obeys the delay of a quota. The backoff only adds jitter: if it grew, the shard that has waited longest would
+    /// always come last.
+    fn pause_as_told(&mut self, refusal: &WireError, now: Instant) {
+        let Some(told) = refusal.retry_after() else { return self.pause(now) };
+        self.backoff.reset();
+        let delay = told + self.backoff.next();
+        self.delay(delay, now);
     }
 
     /// Batches in flight together fail together. Only the first failure counts.

@@ -28,6 +28,8 @@ use crate::user_record::{PartitionOffset, UserRecord};
 
 /// How long a second node may take after an empty page that may lack records.
 const SECOND_NODE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a read waits for a quota, in addition to its timeout.
+const QUOTA_WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// Where in a shard to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -221,7 +223,8 @@ fn offsets_of(batch: &RecordBatch) -> impl Iterator<Item = PartitionOffset> {
 }
 
 impl Client {
-    /// Reads one page of a shard, from any replica that answers within `request_timeout`.
+    /// Reads one page of a shard, from any replica that answers within `request_timeout`. While a quota throttles
+    /// the client, the read waits for up to five more minutes.
     pub async fn read_page(
         &self,
         stream: &StreamName,
@@ -390,7 +393,9 @@ impl PageRequest<'_> {
     async fn ask_replicas(&self) -> Result<Option<v1::ReadResponse>, ReadError> {
         let PageRequest { client, routing, shard, options, .. } = *self;
         let timeout = client.request_timeout() + options.wait;
-        let deadline = Instant::now() + timeout;
+        let mut deadline = Instant::now() + timeout;
+        // A person who browses records would rather see the reason than wait.
+        let quota_deadline = if self.skips_leader { deadline } else { deadline + QUOTA_WAIT_MAX };
         let mut backoff = Backoff::seeded(client.random().seed());
         let (mut hint, mut missing_since, mut asked) = (None, None, Vec::new());
         let (mut needs_leader, mut of_storage) = (self.position == Position::Latest, None::<Arc<WireError>>);
@@ -408,6 +413,18 @@ impl PageRequest<'_> {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
+            if let Some(told) = error.retry_after() {
+                backoff.reset();
+                let resume_at = Instant::now() + told + backoff.next();
+                if resume_at >= quota_deadline {
+                    return Err(ReadError::Refused { shard, error });
+                }
+                tokio::time::sleep_until(resume_at).await;
+                deadline = resume_at + timeout;
+                // All nodes share the quota, so another node would not help.
+                hint = asked.pop();
+                continue;
+            }
             needs_leader |= error.reason == Reason::NotLeader;
             let delay = backoff.next_for_other_node();
             let give_up_at = match retry_decision(&error, Idempotency::Idempotent) {

@@ -14,6 +14,7 @@ use thalweg_proto::v1::partition_service_client::PartitionServiceClient;
 use thalweg_proto::v1::plain_record_service_client::PlainRecordServiceClient;
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_proto::v1::queue_shard_service_client::QueueShardServiceClient;
+use thalweg_proto::v1::quota_service_client::QuotaServiceClient;
 use thalweg_proto::v1::reader_service_client::ReaderServiceClient;
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_proto::v1::size_service_client::SizeServiceClient;
@@ -127,4 +128,8 @@ pub(crate) fn records(channel: CallChannel) -> RecordServiceClient<CallChannel> 
     RecordServiceClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn quotas(channel: CallChannel) -> QuotaServiceClient<CallChannel> {
+    QuotaServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
