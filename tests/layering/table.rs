@@ -119,7 +119,17 @@ pub(crate) const TABLE: &[Row] = &[
     Row {
         name: "health",
         floor: 3,
-        uses: &["types", "input", "catalog", "proto", "client", "node-handles", "consumer-groups", "schedules"],
+        uses: &[
+            "types",
+            "input",
+            "catalog",
+            "quotas",
+            "proto",
+            "client",
+            "node-handles",
+            "consumer-groups",
+            "schedules",
+        ],
     },
     Row {
         name: "history",

@@ -28,6 +28,7 @@ mod native;
 mod ownership;
 mod plain_records;
 mod queues;
+mod quotas;
 mod readers;
 mod sessions;
 mod sizes;
@@ -63,6 +64,7 @@ use front::Front;
 const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     native::front,
     sizes::front,
+    quotas::front,
     tiering::front,
     standby::front,
     ownership::front,

@@ -41,6 +41,7 @@ mod metrics;
 mod node;
 mod node_calls;
 mod ports;
+mod quotas;
 mod sizes;
 mod stores;
 mod tls;

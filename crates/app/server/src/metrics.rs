@@ -17,6 +17,7 @@ pub(crate) mod oidc;
 pub(crate) mod ownership;
 mod process;
 pub(crate) mod queues;
+pub(crate) mod quotas;
 pub(crate) mod readers;
 pub(crate) mod sizes;
 pub(crate) mod standby;

@@ -45,6 +45,8 @@ pub(crate) struct Observation {
     /// Why the commits of a Kafka group are refused. Unlike `problem`, it never quotes a record.
     pub(crate) commit_refusal: Option<String>,
     pub(crate) lacks_workers: bool,
+    /// A quota that has recently throttled reads of its stream.
+    pub(crate) throttling_quota: Option<String>,
     /// The longest time for which a worker has not acknowledged a record.
     pub(crate) oldest_unacked_ms: u64,
     pub(crate) full_shards: u32,
@@ -229,6 +231,12 @@ fn unmapped_fields(seen: &Observation) -> Option<String> {
 
 fn late(seen: &Observation, _: UnixMillis) -> Option<String> {
     let behind = about(seen.millis_behind);
+    if let Some(quota) = seen.throttling_quota.as_ref().filter(|_| seen.is_late()) {
+        return Some(format!(
+            "its oldest record has waited for {behind}, and quota `{quota}` is throttling reads of its stream: see \
+             `thalweg quota describe {quota}`"
+        ));
+    }
     seen.is_late().then(|| match seen.kind {
         ReaderKind::Schedule => format!("its next window has been due for {behind}"),
         _ if seen.is_kafka => format!("its oldest record has waited for {behind} to be read and committed"),

@@ -39,6 +39,17 @@ impl Health {
             self.kcl.list(ListKclApplicationsRequest { stream_name: stream.name.to_string() }, permit).await;
         let applications = applications.into_iter().flatten().filter(|found| wanted(ReaderKind::Kcl, &found.name));
         seen.extend(applications.map(|application| of_kcl(application, stream, self.node.clock.now())));
+        let quota = self
+            .meters
+            .as_ref()
+            .filter(|_| !seen.is_empty())
+            .and_then(|meters| meters.throttling_reads_of(&stream.name));
+        // Deliveries and triggers run in the nodes, which are exempt.
+        for reader in
+            seen.iter_mut().filter(|reader| !matches!(reader.kind, ReaderKind::Delivery | ReaderKind::Trigger))
+        {
+            reader.throttling_quota = quota.as_deref().map(str::to_owned);
+        }
         seen
     }
 

@@ -1,11 +1,14 @@
 //! What this crate uses of its node.
 
+use std::sync::Arc;
+
 use futures::future::BoxFuture;
 use thalweg_catalog::{ConsumerGroup, Job};
 use thalweg_client::tables::Tables;
 use thalweg_consumer_groups::{AdviserApi, KclApi};
 use thalweg_node_handles::NodeHandles;
 use thalweg_proto::v1::ReaderFacts;
+use thalweg_quotas::Meters;
 use thalweg_types::{NodeId, ShardId, StreamId, StreamName};
 
 /// The shards that this node leads.
@@ -50,4 +53,6 @@ pub struct Health {
     pub tables: Tables,
     /// Reads the definition of a job.
     pub settings_of: fn(&Job) -> JobSettings,
+    /// Knows which quotas throttle reads, if the node enforces quotas.
+    pub meters: Option<Arc<Meters>>,
 }

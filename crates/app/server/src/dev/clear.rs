@@ -80,6 +80,7 @@ async fn delete_definitions(client: &Client, catalog: &Catalog, kept: &[Arc<Func
         for_all(functions, async |function| client.functions().delete(&function.name).await),
         for_all(catalog.places(), async |place| client.deliveries().delete_place(&place.name).await),
         for_all(catalog.schemas(), async |schema| client.deliveries().delete_schema(&schema.name).await),
+        for_all(catalog.quotas(), async |quota| client.quotas().delete(&quota.name).await),
         for_all(catalog.access_keys(), async |key| client.cluster().delete_access_key(&key.id).await),
     )?;
     let new = Catalog::new();

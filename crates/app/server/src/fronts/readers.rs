@@ -27,6 +27,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         kcl: KclApi::new(parts.consumer_groups.clone(), parts.kcl_reports.clone()),
         tables: parts.node.client.tables(),
         settings_of,
+        meters: parts.http.map(|http| http.access.meters().clone()),
     });
     let monitor = parts.monitor.clone();
     Front::default()

@@ -26,8 +26,15 @@ const REFERENCES: [&str; 9] = [
 const LISTS: [&str; 6] =
     ["ListReaders", "ListStreams", "ListDeliveries", "ListTriggers", "ListQueues", "ListFunctions"];
 /// Methods that any team may call, and that take no name.
-const NAMELESS: [&str; 6] =
-    ["AssumeRole", "ListStreams", "ListStreamTraffic", "ListFunctions", "DescribeCluster", "DescribeCaller"];
+const NAMELESS: [&str; 7] = [
+    "AssumeRole",
+    "ListStreams",
+    "ListStreamTraffic",
+    "ListQuotas",
+    "ListFunctions",
+    "DescribeCluster",
+    "DescribeCaller",
+];
 
 /// A field with a text or with the id of a stream, and the numbers of the fields that lead to it.
 struct Leaf {

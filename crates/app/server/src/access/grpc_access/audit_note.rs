@@ -76,6 +76,8 @@ fn in_message(action: &str, message: &[u8]) -> Option<(&'static str, String)> {
         "DeletePlace" => ("connection", decode::<DeletePlaceRequest>(message).ok()?.name),
         "PutSchema" => ("schema", decode::<PutSchemaRequest>(message).ok()?.name),
         "DeleteSchema" => ("schema", decode::<DeleteSchemaRequest>(message).ok()?.name),
+        "PutQuota" => ("quota", decode::<PutQuotaRequest>(message).ok()?.quota?.name),
+        "DeleteQuota" => ("quota", decode::<DeleteQuotaRequest>(message).ok()?.name),
         "PutFunction" => ("function", decode::<PutFunctionRequest>(message).ok()?.function?.name),
         "DeleteFunction" => ("function", decode::<DeleteFunctionRequest>(message).ok()?.name),
         "CreateDelivery" => ("delivery", decode::<CreateDeliveryRequest>(message).ok()?.name),
