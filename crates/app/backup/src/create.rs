@@ -147,7 +147,7 @@ async fn create_from(
     }
     run.add_all(&names).await?;
     // They are read after the jobs, so that no job names one that the backup lacks.
-    let resources = client.backups().job_resources(without_majority).await?;
+    let (resources, quotas) = client.backups().job_resources_and_quotas(without_majority).await?;
     run.secure_tiered().await?;
     let (mut described, used) = run.describe_securely(begun).await?;
 
@@ -170,6 +170,7 @@ async fn create_from(
         all_streams: is_of_all && (schedule.is_some() || why_partial.is_none()),
         jobs: jobs().map(|job| job.group.name.clone()).collect(),
         resources: if is_of_all { resources } else { jobs::used_by(&resources, jobs()) },
+        quotas: if is_of_all { quotas } else { Vec::new() },
         has_all_jobs,
         missing_streams: saved.missing_streams.keys().cloned().collect(),
         missing_tables: saved.tables_failure.is_some(),

@@ -14,6 +14,7 @@ use object_store::path::Path;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use thalweg_catalog::Quota;
 use thalweg_client::StreamDefinition;
 use thalweg_client::backup::{GroupCommits, GroupPosition, JobPosition, JobResource, SavedJob};
 use thalweg_types::{ShardId, StreamId, StreamName, UnixMillis, trim_invisible, visible};
@@ -72,6 +73,9 @@ pub struct Backup {
     /// All places, functions and schemas; in a backup of named streams, those that their jobs use.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub resources: Vec<JobResource>,
+    /// All quotas, in a backup of all streams.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub quotas: Vec<Quota>,
     /// Whether it has all jobs of its streams. Earlier versions of the program and of the nodes save none.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_all_jobs: bool,
@@ -139,6 +143,8 @@ pub struct Made {
     pub jobs: Vec<String>,
     /// See [`Backup::resources`].
     pub resources: Vec<JobResource>,
+    /// See [`Backup::quotas`].
+    pub quotas: Vec<Quota>,
     /// See [`Backup::has_all_jobs`].
     pub has_all_jobs: bool,
     /// See [`Backup::missing_streams`].
@@ -460,6 +466,7 @@ pub async fn write_backup(
         all_streams,
         jobs,
         resources,
+        quotas,
         has_all_jobs,
         missing_streams,
         missing_tables,
@@ -485,6 +492,7 @@ pub async fn write_backup(
         tables,
         jobs,
         resources,
+        quotas,
         has_all_jobs,
         missing_streams,
         missing_tables,

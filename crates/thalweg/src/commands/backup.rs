@@ -3,6 +3,7 @@
 mod delete;
 mod restore;
 mod restore_jobs;
+mod restore_quotas;
 mod restore_tables;
 pub(crate) mod schedule;
 

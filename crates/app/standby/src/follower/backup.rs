@@ -12,8 +12,8 @@ use thalweg_backup::follow::SavedStream;
 use thalweg_backup::location::Store;
 use thalweg_backup::{Backup, BackupError, StreamInBackup, tables};
 use thalweg_catalog::{
-    BackupMark, Catalog, CatalogOperation, JobResource, StaleStream, StaleStreams, StandbyChange, StandbyPhase,
-    TableSchema, TroubleCause,
+    BackupMark, Catalog, CatalogOperation, FeatureLevel, JobResource, Quota, QuotaChange, StaleStream, StaleStreams,
+    StandbyChange, StandbyPhase, TableSchema, TroubleCause,
 };
 use thalweg_types::{StreamId, StreamName, UnixMillis};
 
@@ -55,6 +55,7 @@ impl Follower<'_> {
             self.site.change_standby(StandbyChange::NoteStale { backup: created_at, stale: stale.clone() }).await?;
         }
         self.load_resources(&backup.resources).await?;
+        self.load_quotas(&backup.quotas).await?;
         if let Some((name, failure)) = failed.into_iter().next() {
             return Err(failure.of(format_args!("stream {name}")));
         }
@@ -155,6 +156,27 @@ impl Follower<'_> {
         let operations = Vec::from_iter(resources.iter().filter_map(|resource| resource_change(resource, &catalog)));
         for operation in operations {
             (self.site.node.change)(operation).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes the quotas equal to those of the source. Deletions come first, because subjects must never overlap.
+    async fn load_quotas(&self, saved: &[Quota]) -> Result<(), Failure> {
+        let catalog = self.site.catalog();
+        // Records matter more than quotas, which the first backup after the upgrade supplies.
+        if catalog.feature_level() < FeatureLevel::OWNERSHIP {
+            return Ok(());
+        }
+        let is_kept =
+            |known: &Quota| saved.iter().any(|quota| quota.name == known.name && quota.subject == known.subject);
+        let is_loaded = |quota: &Quota| catalog.quota(&quota.name).is_some_and(|known| **known == *quota);
+        let mut changes = Vec::from_iter(
+            catalog.quotas().filter(|known| !is_kept(known)).map(|known| QuotaChange::Delete(known.name.clone())),
+        );
+        changes.extend(saved.iter().filter(|quota| !is_loaded(quota)).cloned().map(Box::new).map(QuotaChange::Put));
+        for change in changes {
+            self.check_not_sealed().await?;
+            (self.site.node.change)(CatalogOperation::ChangeQuota(change)).await?;
         }
         Ok(())
     }

@@ -12,6 +12,7 @@ use thalweg_types::{ShardId, StreamId, StreamName};
 use tonic::{Response, Status};
 
 use super::{Backups, GroupPosition};
+use crate::admin::quotas::{Quota, quota_of};
 use crate::transport::leader_call::ask_leader;
 use crate::transport::retry::{CallError, Idempotency};
 use crate::transport::stub;
@@ -112,32 +113,36 @@ pub(super) fn positions_request(id: StreamId, shard: ShardId, jobs: &[SavedJob])
 impl Backups {
     /// The deliveries, triggers and queues of a stream.
     pub async fn jobs(&self, stream: &StreamName, without_majority: bool) -> Result<Option<Vec<SavedJob>>, CallError> {
-        self.definitions(
-            v1::GetJobDefinitionsRequest { stream_name: stream.to_string(), without_majority },
-            SavedJob::decode_all,
-        )
-        .await
+        let request = v1::GetJobDefinitionsRequest { stream_name: stream.to_string(), without_majority };
+        Ok(self.definitions(request, SavedJob::decode_all).await?.0)
     }
 
     /// The places, functions and schemas of the cluster.
     pub async fn job_resources(&self, without_majority: bool) -> Result<Option<Vec<JobResource>>, CallError> {
-        self.definitions(
-            v1::GetJobDefinitionsRequest { stream_name: String::new(), without_majority },
-            JobResource::decode_all,
-        )
-        .await
+        Ok(self.job_resources_and_quotas(without_majority).await?.0)
+    }
+
+    /// As [`Backups::job_resources`], with the quotas of the same moment.
+    pub async fn job_resources_and_quotas(
+        &self,
+        without_majority: bool,
+    ) -> Result<(Option<Vec<JobResource>>, Vec<Quota>), CallError> {
+        let request = v1::GetJobDefinitionsRequest { stream_name: String::new(), without_majority };
+        self.definitions(request, JobResource::decode_all).await
     }
 
     async fn definitions<T>(
         &self,
         request: v1::GetJobDefinitionsRequest,
         decode: fn(&[u8]) -> Result<T, DecodeError>,
-    ) -> Result<Option<T>, CallError> {
+    ) -> Result<(Option<T>, Vec<Quota>), CallError> {
         let request = &request;
         let call = |line| async move { if_known(stub::backups(line).get_job_definitions(request.clone()).await) };
-        let answer = self.client.call(Idempotency::Idempotent, call).await?;
-        let decoded = answer.map(|answer| decode(&answer.definitions)).transpose();
-        decoded.map_err(|error| CallError::BadAnswer(error.to_string()))
+        let Some(answer) = self.client.call(Idempotency::Idempotent, call).await? else {
+            return Ok((None, Vec::new()));
+        };
+        let decoded = decode(&answer.definitions).map_err(|error| CallError::BadAnswer(error.to_string()))?;
+        Ok((Some(decoded), answer.quotas.into_iter().map(Some).map(quota_of).collect::<Result<_, _>>()?))
     }
 
     /// How far these jobs are in a shard, as its majority confirms; without those that have not begun.

@@ -9,6 +9,7 @@ use thalweg_catalog::{
 };
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
+use thalweg_proto::quotas::to_quota;
 use thalweg_proto::v1::backup_service_server::{BackupService, BackupServiceServer};
 use thalweg_proto::v1::{
     BeginRestoreRequest, BeginRestoreResponse, EndRestoreRequest, EndRestoreResponse, GetJobDefinitionsRequest,
@@ -92,14 +93,17 @@ impl BackupApi {
         }
     }
 
-    async fn job_definitions(&self, request: GetJobDefinitionsRequest) -> Result<Vec<u8>, WireError> {
+    async fn job_definitions(&self, request: GetJobDefinitionsRequest) -> Result<GetJobDefinitionsResponse, WireError> {
         let catalog = self.catalog(request.without_majority).await?;
         if request.stream_name.is_empty() {
-            return Ok(JobResource::encode_all(&catalog.job_resources()));
+            let definitions = JobResource::encode_all(&catalog.job_resources()).into();
+            let quotas = catalog.quotas().map(|quota| to_quota(quota)).collect();
+            return Ok(GetJobDefinitionsResponse { definitions, quotas });
         }
         let name = stream_name(&request.stream_name)?;
         let unknown = || refusals::wire_error(&Refusal::StreamUnknown { stream: name.clone() });
-        Ok(SavedJob::encode_all(&catalog.stream(&name).ok_or_else(unknown)?.saved_jobs()))
+        let definitions = SavedJob::encode_all(&catalog.stream(&name).ok_or_else(unknown)?.saved_jobs()).into();
+        Ok(GetJobDefinitionsResponse { definitions, quotas: Vec::new() })
     }
 
     /// A controller of an earlier version would take the groups of jobs for malformed ones.
@@ -189,8 +193,7 @@ impl BackupService for BackupApi {
         &self,
         request: Request<GetJobDefinitionsRequest>,
     ) -> Result<Response<GetJobDefinitionsResponse>, Status> {
-        let definitions = self.job_definitions(request.into_inner()).await?.into();
-        Ok(Response::new(GetJobDefinitionsResponse { definitions }))
+        Ok(Response::new(self.job_definitions(request.into_inner()).await?))
     }
 
     async fn restore_job_resources(

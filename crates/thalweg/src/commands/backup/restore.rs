@@ -11,7 +11,7 @@ use thalweg_client::{Client, Reason, StreamName, StreamStatus, UnixMillis};
 use thalweg_types::{Clock, SystemClock};
 
 use super::restore_jobs::Jobs;
-use super::{PLACE_HELP, client, restore_tables, s3_access, warn_of_limits, watched};
+use super::{PLACE_HELP, client, restore_quotas, restore_tables, s3_access, warn_of_limits, watched};
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::commands::offset_gap::OffsetGapArgs;
 use crate::exit::{Exit, Failure};
@@ -140,6 +140,9 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
         };
         let text = format!("{damaged} streams are damaged in backup {}: {remedy}", backup.id);
         return Err(Failure::new(Exit::Generic, text).into());
+    }
+    if args.stream.is_none() {
+        restore_quotas::all(&client, &backup.quotas).await?;
     }
     tables?;
     match existing {
