@@ -7,8 +7,8 @@ pub(crate) use thalweg_cli::args::{ConnectArgs, Format, OutputArgs, UnaskedArgs}
 
 use crate::commands::{
     access_key, admin, apply, backup, bench, certs, completions, connection, console, context, dead_letters, deliver,
-    dev, doctor, export, function, group, put, queue, role, schema, server, sql, standby, status, stream, table, tail,
-    tiering, trigger, video, work,
+    dev, doctor, export, function, group, put, queue, quota, role, schema, server, sql, standby, status, stream, table,
+    tail, tiering, trigger, video, work,
 };
 
 const ABOUT: &str = "A durable, replicated stream service: the Kinesis you run yourself";
@@ -106,6 +106,9 @@ pub(crate) enum Command {
     /// Manage table schemas for Parquet and SQL
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
+    /// Limit what a team may use, and show its usage
+    #[command(subcommand)]
+    Quota(quota::QuotaCommand),
     /// Make the cluster match a file of definitions
     Apply(apply::Args),
     /// Print the definitions of the cluster as a file for `apply`, without secrets

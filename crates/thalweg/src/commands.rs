@@ -22,6 +22,7 @@ pub(crate) mod job;
 pub(crate) mod offset_gap;
 pub(crate) mod put;
 pub(crate) mod queue;
+pub(crate) mod quota;
 pub(crate) mod role;
 pub(crate) mod schema;
 pub(crate) mod secret;
@@ -62,6 +63,7 @@ pub(crate) async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Export(args) => interruptible(export::run(args)).await,
         Command::Connection(command) => interruptible(connection::run(command)).await,
         Command::Schema(command) => interruptible(schema::run(command)).await,
+        Command::Quota(command) => interruptible(quota::run(command)).await,
         Command::Tiering(command) => interruptible(tiering::run(command)).await,
         Command::Context(command) => context::run(command).map(|()| ExitCode::SUCCESS),
         Command::Console(args) => interruptible(console::run(args)).await,

@@ -12,6 +12,7 @@ mod keys;
 mod notes;
 mod objects;
 mod outcome;
+mod producer;
 mod report;
 mod source;
 mod split;
@@ -169,7 +170,7 @@ async fn write(client: &Client, args: PutArgs, attributes: Attributes, signals: 
         input: args.input,
         keys: Keys::new(args.key, args.key_from, separator, args.hash_key, StdRng::from_os_rng()),
         attributes,
-        producer: client.producer(&args.stream).delivery_deadline(deadline).build(),
+        producer: producer::build(client, &args.stream, deadline).await,
         routing: client.routing(&args.stream),
         deadline,
         sent,

@@ -8,6 +8,7 @@ use clap::Args;
 use serde_json::{Value, json};
 use thalweg_cli::health;
 use thalweg_client::ownership::OwnershipDescription;
+use thalweg_client::quotas::QuotaUsage;
 use thalweg_client::readers::{ReaderHealth, ReaderState};
 use thalweg_client::standby::{BackupScheduleDescription, StandbyDescription, StandbyState};
 use thalweg_client::{CallError, ClusterDescription, NodeDescription, NodeState, Reason};
@@ -16,13 +17,15 @@ use thalweg_types::{Clock, SystemClock, visible};
 use super::access_key::health::KeyHealth;
 use super::admin::take_over;
 use super::backup::schedule;
-use super::standby;
+use super::{quota, standby};
 use crate::cli::{ConnectArgs, Format, OutputArgs};
 use crate::exit::{Exit, Failure};
 use crate::output::{Listing, print_facts, print_text};
 
 /// Most readers in the table.
 const READERS_SHOWN: usize = 20;
+/// Most quotas whose usage is printed.
+const QUOTAS_SHOWN: usize = 10;
 /// How long to wait for the schedule, the standby and the ownership. No node answers while the controller has no leader.
 const SITES_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -48,15 +51,20 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     let connection = args.connect.open()?;
     let cluster = connection.wait("querying the nodes", connection.cluster().describe()).await?;
     let mut problems = cluster.problems();
-    let report = connection.wait("checking the readers", connection.client().readers().health()).await;
-    let report =
-        report.inspect_err(|error| problems.push(format!("cannot list the readers: {error}"))).unwrap_or_default();
-    problems.extend(report.problems);
     let keys =
         connection.wait("checking the access keys", KeyHealth::read(connection.client(), SystemClock.now())).await;
     let keys = keys.inspect_err(|error| problems.push(format!("cannot check the access keys: {error}")));
     let KeyHealth { warnings, problems: of_keys } = keys.ok().flatten().unwrap_or_default();
     problems.extend(of_keys);
+    let report = connection.wait("checking the readers", connection.client().readers().health()).await;
+    let report =
+        report.inspect_err(|error| problems.push(format!("cannot list the readers: {error}"))).unwrap_or_default();
+    problems.extend(report.problems);
+    let quotas = connection.wait("checking the quotas", connection.client().quotas().list()).await;
+    let mut quotas =
+        quotas.inspect_err(|error| problems.push(format!("cannot list the quotas: {error}"))).unwrap_or_default();
+    quotas.sort_by_key(|usage| usage.problems().is_empty());
+    problems.extend(quotas.iter().flat_map(QuotaUsage::problems));
     let mut readers = report.readers;
     readers.sort_by_key(|reader| (is_well(reader), is_only_warned(reader), std::cmp::Reverse(reader.state)));
     // Only administrators may ask. The problems of all three are among those of the cluster.
@@ -70,7 +78,7 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     let (schedule, standby, ownership) =
         tokio::join!(optional(sites.schedule()), optional(standby), optional(owner.describe()));
     let standby = standby.filter(|standby| standby.state() != StandbyState::Open);
-    let status = Status { cluster, problems, warnings, readers, is_restricted, schedule, standby, ownership };
+    let status = Status { cluster, problems, warnings, readers, quotas, is_restricted, schedule, standby, ownership };
     status.print(args.all, args.output.format())?;
     match status.problems.len() + status.troubled().len() {
         0 => Ok(()),
@@ -99,6 +107,8 @@ struct Status {
     warnings: Vec<String>,
     /// The worst first.
     readers: Vec<ReaderHealth>,
+    /// Those with problems first.
+    quotas: Vec<QuotaUsage>,
     /// Whether the caller is not an administrator, and so may not see all readers.
     is_restricted: bool,
     schedule: Option<BackupScheduleDescription>,
@@ -156,6 +166,12 @@ impl Status {
             facts.push(("standby", standby::summary(described)));
             facts.extend(standby::stale_facts(described.stale.as_ref()));
             object["standby"] = standby::object(described);
+        }
+        if !self.quotas.is_empty() {
+            facts.extend(self.quotas.iter().take(QUOTAS_SHOWN).map(|usage| ("quota", quota::summary(usage))));
+            let more = self.quotas.len().saturating_sub(QUOTAS_SHOWN);
+            facts.extend((more > 0).then(|| ("quota", format!("and {more} more: see `thalweg quota ls`"))));
+            object["quotas"] = self.quotas.iter().map(quota::object).collect();
         }
         // The table below gives only the most urgent reason, and omits healthy readers.
         let others = self.readers.iter().filter(|reader| reader.state() != ReaderState::UnmappedFields);
