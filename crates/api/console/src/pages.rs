@@ -10,6 +10,7 @@ mod kcl;
 mod letters;
 pub(crate) mod login;
 mod queue;
+mod quotas;
 mod reader;
 mod readers;
 mod record;

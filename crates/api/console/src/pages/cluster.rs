@@ -5,7 +5,7 @@ use thalweg_access::ADMINISTER;
 use thalweg_client::history::HistoryOf;
 use thalweg_client::{ClusterDescription, NodeDescription, NodeId, NodeState};
 
-use super::{charts, events};
+use super::{charts, events, quotas};
 use crate::answer::{Answer, PageError};
 use crate::changes::{self, Action};
 use crate::view::layout::Frame;
@@ -32,7 +32,7 @@ pub(super) fn health(cluster: &ClusterDescription) -> Markup {
 
 pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let calls = visit.client.cluster();
-    let (cluster, latest) = tokio::join!(calls.describe(), events::latest(visit));
+    let (cluster, latest, quotas) = tokio::join!(calls.describe(), events::latest(visit), quotas::section(visit));
     let (cluster, headings) =
         (cluster?, ["Node", "State", "Address", "Zone", "#Leads", "#Replicas", "Controller", "Change"]);
     let (problems, rows) =
@@ -44,6 +44,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         (parts::table("Nodes", &headings, rows))
         p.caption { "Choose a node to see its disk. Cluster " code { (cluster.cluster_id) } }
         (disk)
+        (quotas)
         section { div.heading { h2 { "Latest events" } a href="events" { "All events" } } (latest) }
         (parts::commands(&[visit.command("admin nodes"), visit.command("stream check")]))
     };
