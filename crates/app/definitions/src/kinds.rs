@@ -11,6 +11,7 @@ mod forms;
 mod function;
 mod group;
 mod queue;
+mod quota;
 mod schedule;
 mod schema;
 mod storage;
@@ -34,6 +35,8 @@ pub enum Kind {
     AccessKey,
     /// A role.
     Role,
+    /// A quota. It precedes the streams, so that one file can raise a limit and use it.
+    Quota,
     /// Storage or a service, with its credentials.
     Connection,
     /// The storage for tiered records.
@@ -119,9 +122,10 @@ fn refuse(mistakes: &[(bool, &'static str, &'static str)]) -> Settled {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 14] = [
+    pub(crate) const ALL: [Kind; 15] = [
         Kind::AccessKey,
         Kind::Role,
+        Kind::Quota,
         Kind::Connection,
         Kind::Tiering,
         Kind::BackupSchedule,
@@ -150,6 +154,7 @@ impl Kind {
         match self {
             Kind::AccessKey => &access_key::KEY_TABLE,
             Kind::Role => &access_key::ROLE_TABLE,
+            Kind::Quota => &quota::TABLE,
             Kind::Connection => &connection::TABLE,
             Kind::Tiering => &tiering::TABLE,
             Kind::BackupSchedule => &backup_schedule::TABLE,
@@ -168,6 +173,7 @@ impl Kind {
     pub(crate) async fn list(self, client: &Client, streams: &[StreamDescription]) -> Result<Listed, ApplyError> {
         match self {
             Kind::AccessKey | Kind::Role => access_key::list(client, self).await,
+            Kind::Quota => quota::list(client).await,
             Kind::Connection => connection::list(client).await,
             Kind::Tiering => tiering::list(client).await,
             Kind::BackupSchedule => backup_schedule::list(client).await,
@@ -186,6 +192,7 @@ impl Kind {
     pub(crate) async fn apply(self, cluster: &Cluster, step: &Step) -> Result<(), ApplyError> {
         match self {
             Kind::AccessKey | Kind::Role => access_key::apply(cluster, step).await,
+            Kind::Quota => quota::apply(cluster, step).await,
             Kind::Connection => connection::apply(cluster, step).await,
             Kind::Tiering => tiering::apply(cluster, step).await,
             Kind::BackupSchedule => backup_schedule::apply(cluster, step).await,

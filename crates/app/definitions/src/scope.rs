@@ -56,7 +56,7 @@ impl Present {
             Kind::Schedule => self.has_name(&values["into"].text()),
             Kind::Function if !self.may_change(kind) => self.has_name(name) || self.is_called_by_own_job(name),
             // These belong to the whole cluster, and so to a key for all names.
-            Kind::Tiering | Kind::BackupSchedule => self.has_name(""),
+            Kind::Tiering | Kind::BackupSchedule | Kind::Quota => self.has_name(""),
             _ => self.has_name(name),
         }
     }
@@ -76,7 +76,11 @@ impl Present {
 
     /// Whether the cluster has this definition, and the file is responsible for it but lacks it.
     pub(crate) fn is_missing_from(&self, file: &Definitions, key @ (kind, name): &(Kind, String)) -> bool {
-        let is_managed = !kind.is_key() || (file.sections.contains(kind) && self.is_declared(name));
+        let is_managed = match kind {
+            // A file that does not mention quotas must not lift them.
+            Kind::Quota => file.sections.contains(kind),
+            _ => !kind.is_key() || (file.sections.contains(kind) && self.is_declared(name)),
+        };
         let is_own = self.entries.get(key).is_some_and(|values| self.owns(*kind, name, values));
         is_managed && is_own && !file.entries.contains_key(key)
     }
