@@ -15,6 +15,7 @@ mod json_output;
 mod notice;
 mod offsets;
 mod queues;
+mod quotas;
 mod released;
 mod rolled_back;
 mod sizes;

@@ -27,7 +27,7 @@ pub(crate) async fn until(dev: &Dev, line: &str, is_wanted: impl Fn(&Value) -> b
 }
 
 /// Two clusters that both reach `file:///shared`.
-fn two_sites(dir: &std::path::Path) -> (Dev, Dev) {
+pub(crate) fn two_sites(dir: &std::path::Path) -> (Dev, Dev) {
     let start = |name: &str| Dev::start(1, &["--data-dir", dir.join(name).to_str().unwrap()]);
     let (a, b) = (start("a"), start("b"));
     for folder in ["shared", "a/delivered", "b/delivered"] {

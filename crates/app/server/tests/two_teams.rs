@@ -5,6 +5,7 @@
 mod aws_requests;
 mod grpc_requests;
 mod key_changes;
+mod quotas;
 mod walk;
 mod world;
 
