@@ -10,6 +10,10 @@ import (
 // Most records of a Receive, and most receipts of other calls.
 const callRecordsMax = 500
 
+// A batch fails because of any of its records, so a record goes to the handler by itself after this many deliveries. One
+// failure is usual when a service restarts. The cluster itself sends the last attempt singly.
+const batchedReceivesMax = 2
+
 // rejection tells why records are not done, and what follows. The zero value means that they are done.
 type rejection struct {
 	isRejected, giveUp, unhandled, hasDelay bool
@@ -93,6 +97,10 @@ func (h *held) canTake() bool {
 // take returns the next records for a handler.
 func (h *held) take(most int, now time.Time) []*Record {
 	count := min(most, len(h.waiting))
+	isSingle := func(record *Record) bool { return record.ReceiveCount > batchedReceivesMax }
+	if single := slices.IndexFunc(h.waiting[:count], isSingle); single >= 0 {
+		count = max(single, 1)
+	}
 	records := slices.Clone(h.waiting[:count])
 	h.waiting = slices.Delete(h.waiting, 0, count)
 	for _, record := range records {

@@ -28,10 +28,13 @@ type jobs struct {
 // run returns when the handler has ended, or has passed its time limit.
 func (j *jobs) run(ctx context.Context, records []*Record) {
 	var timer *time.Timer
-	if limit := j.work.presentTimeLimit(); limit > 0 {
+	began := time.Now()
+	limit := j.work.presentTimeLimit()
+	if limit > 0 {
 		var cancel context.CancelCauseFunc
 		ctx, cancel = context.WithCancelCause(ctx)
 		timer = time.AfterFunc(limit, func() {
+			j.work.batchLimit.timedOut(len(records))
 			cause := overdueAfter(limit)
 			j.work.rejectAll(records, cause)
 			cancel(cause)
@@ -51,6 +54,7 @@ func (j *jobs) run(ctx context.Context, records []*Record) {
 		case failure != nil:
 			j.work.rejectAll(records, failure)
 		default:
+			j.work.batchLimit.succeeded(len(records), time.Since(began), limit)
 			j.acks.whenStored(records, writes.end())
 		}
 	}

@@ -30,10 +30,11 @@ const (
 //
 // Holds: a Receive asks only for the records that idle handlers wait for.
 type queueWork struct {
-	settings Worker
-	log      *slog.Logger
-	began    time.Time
-	calls    sync.WaitGroup
+	settings   Worker
+	log        *slog.Logger
+	began      time.Time
+	calls      sync.WaitGroup
+	batchLimit batchLimit
 	// Done when the worker stops, when it receives no more, and when it has left.
 	stopping, receiving, living      context.Context
 	stopNow, endReceiving, endLiving context.CancelFunc
@@ -55,13 +56,15 @@ type queueWork struct {
 
 // startQueue creates the queue if it is missing. The worker stops when the context is done.
 func startQueue(ctx context.Context, settings Worker) (*queueWork, error) {
+	found, err := settings.Cluster.open()
+	if err != nil {
+		return nil, err
+	}
 	var lines [3]*line
 	for i := range lines {
-		found, err := settings.Cluster.open()
-		if err != nil {
-			return nil, err
-		}
-		lines[i] = &line{nodes: found, attempts: attempts{addresses: found.addresses}}
+		// Each goroutine reloads the TLS files by itself, but all share the session of a role.
+		own := *found
+		lines[i] = &line{nodes: &own, attempts: attempts{addresses: found.addresses}}
 	}
 	settings.ConnectTimeout = cmp.Or(settings.ConnectTimeout, defaultConnectTimeout)
 	q := &queueWork{settings: settings, began: time.Now(), log: lines[0].nodes.log.With("queue", settings.Group)}
@@ -89,7 +92,7 @@ func (q *queueWork) take(ctx context.Context, most int) ([]*Record, error) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	asked := min(most, callRecordsMax)
+	asked := min(q.batchLimit.of(most), callRecordsMax)
 	q.wanted += asked
 	q.changed.Broadcast()
 	for q.err == nil && !q.held.canTake() && q.stopping.Err() == nil {
@@ -100,7 +103,7 @@ func (q *queueWork) take(ctx context.Context, most int) ([]*Record, error) {
 	if q.err != nil {
 		return nil, q.err
 	}
-	return q.held.take(most, time.Now()), nil
+	return q.held.take(q.batchLimit.of(most), time.Now()), nil
 }
 
 func (q *queueWork) presentTimeLimit() time.Duration {

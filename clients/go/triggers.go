@@ -33,7 +33,7 @@ type TriggerSettings struct {
 	DeadLetters string
 	Retries     int
 	MaxAge      time.Duration
-	// Halve divides a failing batch until the failing record is alone.
+	// Halve matters only for nodes before version 0.2.0. Later ones always halve a failing batch.
 	Halve bool
 }
 

@@ -47,7 +47,7 @@ export interface CreateTriggerOptions extends CallOptions {
   retries?: number | undefined;
   /** At this age, a record is given up. */
   maxAgeMs?: number | undefined;
-  /** Whether a failing batch is halved until the failing record is alone. */
+  /** Whether a failing batch is halved until the failing record is alone. Nodes from 0.2.0 on always do that. */
   halve?: boolean | undefined;
 }
 

@@ -56,7 +56,7 @@ type TriggerSettings struct {
 	Retries *uint32 `protobuf:"varint,10,opt,name=retries,proto3,oneof" json:"retries,omitempty"`
 	// Records that arrived longer ago are given up. Needs `dead_letters`.
 	MaxAgeMs *uint64 `protobuf:"varint,11,opt,name=max_age_ms,json=maxAgeMs,proto3,oneof" json:"max_age_ms,omitempty"`
-	// Whether a failing batch is halved until the failing record is alone.
+	// Whether an event source mapping halves a failing batch until the failing record is alone. Other triggers always do.
 	Halve bool `protobuf:"varint,12,opt,name=halve,proto3" json:"halve,omitempty"`
 	// JSON with what a client of Lambda's API has said beyond this. If it is empty in a change, it stays.
 	Aws string `protobuf:"bytes,13,opt,name=aws,proto3" json:"aws,omitempty"`

@@ -26,6 +26,7 @@ from thalweg._cluster import Cluster
 from thalweg._handler import Awaiter, HandlerCancelledError, finish
 from thalweg._membership import Membership
 from thalweg._proto.groups_pb2 import Join
+from thalweg._queue.batch_limit import BatchLimit
 from thalweg._queue.held import HIDDEN_SECONDS_MAX
 from thalweg._queue.jobs import Jobs, reject
 from thalweg._queue.work import VISIBILITY_SECONDS_MIN, QueueOptions, QueueWork
@@ -297,11 +298,12 @@ class Worker:
         """As `run`, with all records of a shard that have arrived, at most `max_records`.
 
         They are acknowledged together. With `order="key"`, they have the same partition key. In a queue, they are
-        any that are visible, and an exception gives back all that have no outcome yet.
+        any that are visible, and an exception gives back all that have no outcome yet. A record's last retry,
+        and any after its first, is a batch by itself.
         """
         _check_limits(threads, max_records, "threads")
         awaiter = Awaiter(is_thorough=self._auto_ack)
-        jobs = Jobs(threads)
+        jobs = self._jobs(threads)
         handle_all = partial(self._handle_all, partial(awaiter.call, handle), max_records, jobs)
         try:
             self._begin_reading()
@@ -316,6 +318,9 @@ class Worker:
             self._end_run()
             self.close()
         self._raise_write_failure()
+
+    def _jobs(self, handlers: int) -> Jobs:
+        return Jobs(handlers, self._source.batch_limit if isinstance(self._source, QueueWork) else BatchLimit())
 
     def _run_in_threads(self, handle_all: Callable[[], None], threads: int) -> None:
         with ThreadPoolExecutor(threads, thread_name_prefix="thalweg-handler") as pool:
@@ -340,7 +345,7 @@ class Worker:
         try:
             self._begin_reading()
             self._has_handlers = True
-            jobs = Jobs(tasks)
+            jobs = self._jobs(tasks)
             handlers = [asyncio.create_task(self._handle_all_async(handle, max_records, jobs)) for _ in range(tasks)]
             try:
                 # Unlike `gather`, it raises CancelledError only if this task is cancelled.

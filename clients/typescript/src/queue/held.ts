@@ -16,6 +16,11 @@ import { type Rejection, StreamRecord } from "../worker/record.js";
 
 /** Most records of a Receive, and most receipts of other calls. */
 export const CALL_RECORDS_MAX = 500;
+/**
+ * A batch fails because of any of its records, so a record goes to the handler by itself after this many deliveries.
+ * One failure is usual when a service restarts. The cluster itself sends the last attempt singly.
+ */
+const BATCHED_RECEIVES_MAX = 2;
 
 const UNHANDLED: Rejection = { reason: "", unhandled: true };
 const ABANDONED: Rejection = { reason: "the worker stopped before the record was acknowledged", delayMs: 0 };
@@ -99,7 +104,8 @@ export class Held {
   /** The next records for a handler. */
   take(most: number, deadline = Infinity): Queued[] {
     if (this.#alone !== undefined && this.size > 1) return [];
-    const taken = this.#waiting.splice(0, most);
+    const single = this.#waiting.slice(0, most).findIndex(({ record }) => record.receiveCount > BATCHED_RECEIVES_MAX);
+    const taken = this.#waiting.splice(0, single < 0 ? most : Math.max(single, 1));
     for (const { receipt } of taken) {
       receipt.isBegun = true;
       receipt.deadline = deadline;

@@ -4,8 +4,11 @@
  * Holds: a job is rejected before its signal is aborted, so a handler cannot acknowledge it on its way out.
  */
 
+import { performance } from "node:perf_hooks";
+
 import type { StreamRecord } from "../worker/record.js";
 import { misuse } from "../worker/result.js";
+import { BatchLimit } from "./batch-limit.js";
 
 /** Most handlers that run on after their time limit, beyond the number that the worker runs at a time. */
 const OVERDUE_MAX = 100;
@@ -15,6 +18,7 @@ export function overdueReason(limitMs: number): string {
 }
 
 export class TimeLimit {
+  readonly batchLimit = new BatchLimit();
   readonly #overdueMax: number;
   #overdue = 0;
 
@@ -25,14 +29,17 @@ export class TimeLimit {
   /** Ends as `handle` does, or with an error after `limitMs`. */
   call(handle: () => Promise<void>, records: readonly StreamRecord[], limitMs: number): Promise<void> {
     return new Promise((resolve, reject) => {
+      const began = performance.now();
       const timer = setTimeout(() => reject(this.#leaveBehind(ended, records, limitMs)), limitMs);
       const ended: Promise<void> = handle()
+        .then(() => this.batchLimit.succeeded(records.length, performance.now() - began, limitMs))
         .then(resolve, reject)
         .finally(() => clearTimeout(timer));
     });
   }
 
   #leaveBehind(ended: Promise<void>, records: readonly StreamRecord[], limitMs: number): Error {
+    this.batchLimit.timedOut(records.length);
     const error = new Error(overdueReason(limitMs));
     for (const record of records) record.retry(error.message);
     for (const record of records) record.abort(error);

@@ -239,7 +239,8 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
   /**
    * As `run`, with several records at a time: those of one shard or, with `order: "key"`, of one partition key that have
    * arrived, in order. They are acknowledged when `handle` returns. In a queue, they are any that are visible, and an
-   * error gives back all that have no outcome yet.
+   * error gives back all that have no outcome yet. A record's last retry, and any after its first, is a batch by
+   * itself.
    */
   async runBatches(
     handle: (records: readonly StreamRecord[]) => unknown,
@@ -442,13 +443,14 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
     };
     this.#handled = new Promise<void>((resolve) => {
       this.#wake = () => {
+        const size = this.#queue?.timeLimitMs ? Math.min(most, timeLimit.batchLimit.records) : most;
         while (!this.#hasEnded && running < concurrency) {
-          const batch = supply.take(most);
+          const batch = supply.take(size);
           if (batch.length === 0) break;
           running += 1;
           void handleNext(batch);
         }
-        this.#queue?.want((concurrency - running) * most);
+        this.#queue?.want((concurrency - running) * size);
         // No lane is taken then, so no record waits for another one.
         if (this.#isStopping && running === 0 && this.#unstored === 0) resolve();
       };

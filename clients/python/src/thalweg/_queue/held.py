@@ -15,6 +15,7 @@ import math
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
+from itertools import islice, takewhile
 
 from thalweg._proto.groups_pb2 import ReceivedRecord, WorkRecord
 from thalweg._record import ReadRecord
@@ -24,6 +25,9 @@ from thalweg._session import Record
 CALL_RECORDS_MAX = 500
 #: For so long the cluster hides a record at most.
 HIDDEN_SECONDS_MAX = 12 * 60 * 60
+# A batch fails because of any of its records, so a record goes to the handler by itself after this many deliveries.
+# One failure is usual when a service restarts. The cluster itself sends the last attempt singly.
+_BATCHED_RECEIVES_MAX = 2
 # The cluster keeps 200 bytes.
 _REASON_CHARACTERS_MAX = 200
 
@@ -182,8 +186,10 @@ class Held:
         """The next records for a handler."""
         if self.alone is not None and len(self._receipts) > 1:
             return []
-        records = [self._waiting.popleft() for _ in range(min(limit, len(self._waiting)))]
+        batched = takewhile(lambda one: one.receive_count <= _BATCHED_RECEIVES_MAX, self._waiting)
+        records = list(islice(batched, limit)) or list(islice(self._waiting, 1))
         for record in records:
+            self._waiting.popleft()
             record._receipt.is_begun = True
             record._receipt.deadline = deadline
         return records

@@ -9,12 +9,14 @@ import asyncio
 import contextvars
 import logging
 import threading
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent import futures
 from concurrent.futures import Future
 from queue import SimpleQueue
 
 from thalweg._handler import HandlerCancelledError, MisuseError, failure_of
+from thalweg._queue.batch_limit import BatchLimit
 from thalweg._queue.held import overdue_reason
 from thalweg._session import Record
 
@@ -33,8 +35,9 @@ class _StuckError(MisuseError, RuntimeError):
 class Jobs:
     """The calls of the handler in one `run`."""
 
-    def __init__(self, handlers: int) -> None:
+    def __init__(self, handlers: int, batch_limit: BatchLimit) -> None:
         """The worker runs so many handlers at a time."""
+        self._batch_limit = batch_limit
         self._overdue_max = handlers + OVERDUE_MAX
         self._overdue: set[object] = set()
         self._idle: list[_Thread] = []
@@ -46,6 +49,7 @@ class Jobs:
             thread = self._idle.pop()
         except IndexError:
             thread = _Thread()
+        began = time.monotonic()
         ended = thread.begin(lambda: work(overdue))
         is_in_time = False
         try:
@@ -60,11 +64,13 @@ class Jobs:
         self._idle.append(thread)
         if (failure := ended.result()) is not None:
             raise failure
+        self._batch_limit.succeeded(len(records), time.monotonic() - began, seconds)
 
     async def call_async(
         self, work: Callable[[], Awaitable[object]], records: Sequence[Record], seconds: float
     ) -> None:
         """Awaits `work` in a task of its own, and cancels it after `seconds`, unless these are 0."""
+        began = time.monotonic()
         task = asyncio.create_task(failure_of(work))
         try:
             await asyncio.wait([task], timeout=seconds or None)
@@ -82,6 +88,7 @@ class Jobs:
             raise HandlerCancelledError from failure
         if failure is not None:
             raise failure
+        self._batch_limit.succeeded(len(records), time.monotonic() - began, seconds)
 
     def close(self) -> None:
         """Ends the idle threads."""
@@ -91,6 +98,7 @@ class Jobs:
     def _leave_behind(
         self, handler: _Ended | asyncio.Task[BaseException | None], records: Sequence[Record], seconds: float
     ) -> None:
+        self._batch_limit.timed_out(len(records))
         reason = overdue_reason(seconds)
         _log.warning("%s: %r was rejected, but a handler that cannot be cancelled keeps running", reason, records[0])
         for record in records:

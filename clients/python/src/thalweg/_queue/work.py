@@ -24,6 +24,7 @@ from thalweg import _errors
 from thalweg._cluster import Cluster
 from thalweg._errors import InvalidRequestError, PermissionDeniedError, QueueNotFoundError, ThalwegError
 from thalweg._proto import groups_pb2 as proto
+from thalweg._queue.batch_limit import BatchLimit
 from thalweg._queue.held import CALL_RECORDS_MAX, Held, QueueRecord, Receipt, Rejection, overdue_reason
 from thalweg._queue.line import Line
 from thalweg._waiting import Waiting
@@ -75,6 +76,7 @@ class QueueWork:
         self._visibility_ms = 0
         #: Seconds that a job may take; 0 for no limit.
         self.time_limit = 0.0
+        self.batch_limit = BatchLimit()
         #: When all receipts are extended next, when the present Receive began, and when the log may say `full` again.
         self._extend_at = 0.0
         self._receiving_since: float | None = None
@@ -155,7 +157,7 @@ class QueueWork:
             return []
         if self._error is not None:
             raise self._error
-        records = self._held.take(limit, time.monotonic() + (self.time_limit or math.inf))
+        records = self._held.take(self._batch_records(limit), time.monotonic() + (self.time_limit or math.inf))
         if records or self._is_stopping:
             # In the same step, or the next Receive would ask for this handler too.
             self._want_none(handler)
@@ -164,6 +166,9 @@ class QueueWork:
             self._wanted[handler] = limit
             self._changed.notify_all()
         return None
+
+    def _batch_records(self, wanted: int) -> int:
+        return min(wanted, self.batch_limit.records) if self.time_limit else wanted
 
     def _want_none(self, handler: object) -> None:
         with self._lock:
@@ -262,7 +267,7 @@ class QueueWork:
         """The limit of a Receive that begins now; 0 when the worker stops."""
         with self._lock:
             while not self._is_stopping:
-                if limit := self._held.room(sum(self._wanted.values())):
+                if limit := self._held.room(sum(map(self._batch_records, self._wanted.values()))):
                     self._receiving_since = time.monotonic()
                     return limit
                 self._changed.wait()

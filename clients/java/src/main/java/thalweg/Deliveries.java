@@ -30,6 +30,8 @@ final class Deliveries {
     /** Signalled when there may be a record or a free lane, and when the work ends. */
     private final Condition changed = lock.newCondition();
 
+    final BatchLimit batchLimit = new BatchLimit();
+
     private final Source source;
     private final Optional<Thread> shutdownHook;
 
@@ -76,12 +78,13 @@ final class Deliveries {
      * worker stops or this thread is interrupted.
      */
     List<StreamRecord> take(int max) {
+        int wanted = batchRecords(max);
         lock.lock();
         try {
-            source.want(max);
+            source.want(wanted);
             while (!hasEnded && (!isStopping || source.hasWaiting())) {
                 source.error().ifPresent(Errors::throwHere);
-                List<StreamRecord> records = source.take(max);
+                List<StreamRecord> records = source.take(batchRecords(max));
                 if (!records.isEmpty()) {
                     handling.add(Thread.currentThread());
                     Forwarded.begin();
@@ -94,10 +97,14 @@ final class Deliveries {
             Thread.currentThread().interrupt();
             stop();
         } finally {
-            source.want(-max);
+            source.want(-wanted);
             lock.unlock();
         }
         return List.of();
+    }
+
+    private int batchRecords(int max) {
+        return timeLimit().isPresent() ? batchLimit.of(max) : max;
     }
 
     /** Lets the next records of the lane be handled. */

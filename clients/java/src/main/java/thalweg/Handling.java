@@ -100,13 +100,21 @@ final class Handling<E extends Exception> {
     private void handleInTime(List<StreamRecord> records) throws Throwable {
         Optional<Duration> limit = deliveries.timeLimit();
         if (limit.isPresent()) {
-            timedJobs.run(records, limit.get(), isOverdue -> handle(records, isOverdue));
+            timedJobs.run(records, limit.get(), isOverdue -> handleTimed(records, limit.get(), isOverdue));
         } else {
             handle(records, () -> false);
         }
     }
 
-    private void handle(List<StreamRecord> records, BooleanSupplier isOverdue) throws E {
+    private void handleTimed(List<StreamRecord> records, Duration limit, BooleanSupplier isOverdue) throws E {
+        long began = System.nanoTime();
+        if (handle(records, isOverdue)) {
+            deliveries.batchLimit.succeeded(records.size(), Duration.ofNanos(System.nanoTime() - began), limit);
+        }
+    }
+
+    /** Returns whether the handler has succeeded. */
+    private boolean handle(List<StreamRecord> records, BooleanSupplier isOverdue) throws E {
         boolean isHandled = false;
         boolean isRejected = false;
         try {
@@ -131,6 +139,7 @@ final class Handling<E extends Exception> {
             }
             deliveries.free(records);
         }
+        return isHandled && !isRejected;
     }
 
     /** Lets the compiler take what the handler has thrown for what it has declared. */

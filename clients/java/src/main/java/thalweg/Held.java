@@ -32,6 +32,12 @@ final class Held {
     /** For so long the cluster hides a record at most. */
     static final Duration HIDDEN_MAX = Duration.ofHours(12);
 
+    /**
+     * A batch fails because of any of its records, so a record goes to the handler by itself after this many
+     * deliveries. One failure is usual when a service restarts. The cluster itself sends the last attempt singly.
+     */
+    private static final int BATCHED_RECEIVES_MAX = 2;
+
     private static final RejectRequest UNHANDLED = RejectRequest.newBuilder().setUnhandled(true).build();
     private static final RejectRequest ABANDONED =
             RejectRequest.newBuilder()
@@ -85,7 +91,8 @@ final class Held {
             return List.of();
         }
         List<StreamRecord> taken = new ArrayList<>();
-        while (taken.size() < max && hasWaiting()) {
+        long batched = waiting.stream().limit(max).takeWhile(one -> one.receiveCount() <= BATCHED_RECEIVES_MAX).count();
+        while (taken.size() < Math.max(batched, 1) && hasWaiting()) {
             waiting.element().receipt.isBegun = true;
             waiting.element().receipt.takenAt = now;
             taken.add(waiting.remove());

@@ -68,6 +68,7 @@ final class TimedJobs {
         } catch (ExecutionException failed) {
             throw failed.getCause();
         } catch (TimeoutException late) {
+            deliveries.batchLimit.timedOut(records.size());
             leaveBehind(job, records, overdueReason(limit));
         } finally {
             if (wasInterrupted) {

@@ -190,7 +190,7 @@ public final class TriggerOptions {
     }
 
     /**
-     * Whether a failing batch is halved until the failing record is alone.
+     * Whether a failing batch is halved until the failing record is alone. Nodes from 0.2.0 on always do that.
      *
      * @param halve by default false
      * @return these options
