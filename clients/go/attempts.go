@@ -11,6 +11,8 @@ import (
 const (
 	pauseMin = 100 * time.Millisecond
 	pauseMax = 5 * time.Second
+	// The longest delay that a node can ask for.
+	retryAfterMax = time.Minute
 	// How long a node that does not know a stream, consumer group or access key is taken for outdated.
 	missingGrace = time.Second
 )
@@ -20,6 +22,8 @@ type attempts struct {
 	addresses []string
 	number    int
 	pause     time.Duration
+	// The delay that the latest error has asked for.
+	retryAfter time.Duration
 	// When the present attempt began, or was last of use.
 	began time.Time
 	// When the first of the latest attempts that were refused began.
@@ -39,8 +43,9 @@ func (a *attempts) begin() string {
 // worked notes that the present attempt was of use before it ended.
 func (a *attempts) worked() { a.pause, a.began, a.refusedSince = 0, time.Now(), time.Time{} }
 
-// isFinal tells whether further attempts would fail for the same reason.
+// isFinal tells whether further attempts would fail for the same reason. It notes the delay that the error asks for.
 func (a *attempts) isFinal(err *Error) bool {
+	a.retryAfter = err.retryAfter
 	if a.misfits == nil {
 		a.misfits = map[string]bool{}
 	}
@@ -62,8 +67,10 @@ func (a *attempts) isFinal(err *Error) bool {
 func (a *attempts) next(ctx context.Context) {
 	a.number++
 	a.pause = min(max(2*a.pause, pauseMin), pauseMax)
+	pause := max(a.pause/2+rand.N(a.pause/2), a.retryAfter)
+	a.retryAfter = 0
 	select {
-	case <-time.After(a.pause/2 + rand.N(a.pause/2)):
+	case <-time.After(pause):
 	case <-ctx.Done():
 	}
 }

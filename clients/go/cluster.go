@@ -24,6 +24,11 @@ type Cluster struct {
 	// CredentialsFile contains the access key. Default: THALWEG_CREDENTIALS, or else the key is in AWS_ACCESS_KEY_ID and
 	// AWS_SECRET_ACCESS_KEY.
 	CredentialsFile string
+	// TokenFile contains an OpenID Connect token, which is exchanged for a session of a role, in place of an access key.
+	// Each renewal reads the file again. Default: THALWEG_TOKEN_FILE.
+	TokenFile string
+	// Role is the name of that role. Default: THALWEG_ROLE, or else the only role that trusts the token.
+	Role string
 	// TLSAuthority is a PEM file with the authorities whose certificates are trusted. With it, endpoints without
 	// `http://` mean TLS. Default: THALWEG_TLS_AUTHORITY, or else the authorities of this machine.
 	TLSAuthority string
@@ -39,6 +44,7 @@ type Cluster struct {
 type nodes struct {
 	addresses []string
 	key       *AccessKey
+	role      *role
 	transport credentials.TransportCredentials
 	// The files of `transport`; nil without TLS.
 	tls *tlsFiles
@@ -84,7 +90,10 @@ func (c *Cluster) open() (*nodes, error) {
 		return cmp.Compare(maphash.String(processSeed, a), maphash.String(processSeed, b))
 	})
 
-	if found.key, err = c.accessKey(); err != nil {
+	if found.role, err = c.findRole(found.addresses); err == nil && found.role == nil {
+		found.key, err = c.accessKey()
+	}
+	if err != nil {
 		return nil, err
 	}
 	authority := orVariable(c.TLSAuthority, "THALWEG_TLS_AUTHORITY")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -17,6 +18,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
+
+	"thalweg/internal/thalwegv1"
 )
 
 // A record may have 10 MiB, and comes with its key.
@@ -32,6 +35,8 @@ const tlsDemand = "this port accepts only "
 type connection struct {
 	*grpc.ClientConn
 	address string
+	// A copy, which the renewal of a session may read at any time.
+	nodes nodes
 	// Whether the node was reached. Before that, no call can have changed anything.
 	isReached atomic.Bool
 	// What to do if no certificate fits.
@@ -39,7 +44,7 @@ type connection struct {
 }
 
 func (n *nodes) connect(address string) (*connection, *Error) {
-	made := &connection{address: address}
+	made := &connection{address: address, nodes: *n}
 	if n.tls != nil {
 		// Certificates are renewed on disk. While the files cannot be used, the earlier ones serve.
 		if renewed, err := n.tls.read(); err == nil {
@@ -56,8 +61,8 @@ func (n *nodes) connect(address string) (*connection, *Error) {
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: 5 * time.Second}),
 		// Finds a connection whose other end is gone, while no messages are due.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
-		grpc.WithUnaryInterceptor(n.authorizeUnary),
-		grpc.WithStreamInterceptor(n.authorizeStream),
+		grpc.WithUnaryInterceptor(made.authorizeUnary),
+		grpc.WithStreamInterceptor(made.authorizeStream),
 		grpc.WithStatsHandler(connectionWatch{&made.isReached}),
 		grpc.WithReadBufferSize(readBufferBytes),
 		grpc.WithNoProxy(),
@@ -72,23 +77,38 @@ func (n *nodes) connect(address string) (*connection, *Error) {
 	return made, nil
 }
 
-func (n *nodes) authorize(ctx context.Context, method string) context.Context {
-	if n.key == nil {
-		return ctx
+func (c *connection) authorize(ctx context.Context, method string) (context.Context, *Error) {
+	key := c.nodes.key
+	if c.nodes.role != nil && method != thalwegv1.SessionService_AssumeRole_FullMethodName {
+		var err *Error
+		if key, err = c.nodes.role.key(ctx, c); err != nil {
+			return nil, err
+		}
 	}
-	return metadata.AppendToOutgoingContext(ctx, "authorization", n.key.authorization(method, time.Now()))
+	if key == nil {
+		return ctx, nil
+	}
+	return metadata.AppendToOutgoingContext(ctx, "authorization", key.authorization(method, time.Now())), nil
 }
 
-func (n *nodes) authorizeUnary(ctx context.Context, method string, request, response any, conn *grpc.ClientConn,
+func (c *connection) authorizeUnary(ctx context.Context, method string, request, response any, conn *grpc.ClientConn,
 	invoke grpc.UnaryInvoker, options ...grpc.CallOption,
 ) error {
-	return invoke(n.authorize(ctx, method), method, request, response, conn, options...)
+	signed, err := c.authorize(ctx, method)
+	if err != nil {
+		return err
+	}
+	return invoke(signed, method, request, response, conn, options...)
 }
 
-func (n *nodes) authorizeStream(ctx context.Context, description *grpc.StreamDesc, conn *grpc.ClientConn, method string,
+func (c *connection) authorizeStream(ctx context.Context, description *grpc.StreamDesc, conn *grpc.ClientConn, method string,
 	open grpc.Streamer, options ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
-	return open(n.authorize(ctx, method), description, conn, method, options...)
+	signed, err := c.authorize(ctx, method)
+	if err != nil {
+		return nil, err
+	}
+	return open(signed, description, conn, method, options...)
 }
 
 // connectionWatch notes that a connection was made.
@@ -118,6 +138,20 @@ var reasonsOfCodes = map[codes.Code]Reason{
 // failure returns the error for a call that has failed. `header` is what the node has sent first, if anything: for a call
 // that it has refused at once, the trailer.
 func (c *connection) failure(err error, header metadata.MD) *Error {
+	var ofExchange *Error
+	if errors.As(err, &ofExchange) {
+		return ofExchange
+	}
+	made := c.errorOf(err, header)
+	if made.Reason == ErrUnauthenticated && c.nodes.role != nil {
+		c.nodes.role.noteRefusal()
+		// The next attempt gets a new session.
+		made.Reason, made.isTransient = ErrUnavailable, true
+	}
+	return made
+}
+
+func (c *connection) errorOf(err error, header metadata.MD) *Error {
 	if errors.Is(err, io.EOF) {
 		return newError(ErrUnavailable, true, "the node at "+c.address+" ended the call")
 	}
@@ -126,6 +160,9 @@ func (c *connection) failure(err error, header metadata.MD) *Error {
 		made := newError(Reason(info.reason), info.metadata["applied"] == "unknown", said.Message())
 		made.RequestID = requestIDIn(header)
 		made.isMisfit = strings.HasPrefix(said.Message(), tlsDemand)
+		if delay, err := strconv.ParseUint(info.metadata["retry_after_ms"], 10, 32); err == nil {
+			made.retryAfter = min(durationOf(delay), retryAfterMax)
+		}
 		return made
 	}
 	remedy := remedyOfAlert(c.address, said.Message())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 )
 
 // Reason tells programs why something has failed. Errors match it: errors.Is(err, thalweg.ErrStreamNotFound).
@@ -26,7 +27,7 @@ const (
 	// The stream is in a state that does not allow the call at present.
 	ErrInUse         Reason = "IN_USE"
 	ErrLimitExceeded Reason = "LIMIT_EXCEEDED"
-	// The cluster requires an access key, and the call has none that is valid.
+	// The cluster requires an access key, and the call has none that is valid; or it refuses the token.
 	ErrUnauthenticated Reason = "UNAUTHENTICATED"
 	// The access key does not allow the call.
 	ErrPermissionDenied Reason = "PERMISSION_DENIED"
@@ -67,7 +68,9 @@ type Error struct {
 	mayBeOutdated bool
 	// Whether a certificate does not fit.
 	isMisfit bool
-	cause    error
+	// How long the node has asked the client to wait.
+	retryAfter time.Duration
+	cause      error
 }
 
 // Error returns the message, and what else helps to find the cause of a failure of the cluster.

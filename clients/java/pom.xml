@@ -82,7 +82,7 @@
             <sourceDirectory>${project.basedir}/../../proto</sourceDirectory>
           </sourceDirectories>
           <includes>
-            <include>thalweg/v1/{cursor,error,groups,plain,record,stream,trigger}.proto</include>
+            <include>thalweg/v1/{cursor,error,groups,plain,record,session,stream,trigger}.proto</include>
           </includes>
           <binaryMavenPlugins>
             <binaryMavenPlugin>

@@ -73,3 +73,19 @@ async fn every_language_gets_packed_records_one_by_one_and_acknowledges_each() {
     let complaints: Vec<String> = played.into_iter().flatten().collect();
     assert!(complaints.is_empty(), "\n{}", complaints.join("\n"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_library_works_with_a_role_across_expiries_and_under_a_quota() {
+    // The Rust client has its own tests for roles.
+    let languages = agent::LANGUAGES.into_iter().filter(|language| language.name != "rust" && language.can_run());
+    let mut command = tokio::process::Command::new("python3");
+    command.arg("-B").arg(concat!(env!("CARGO_MANIFEST_DIR"), "/conformance/roles.py")).arg(thalweg_binary());
+    for language in languages {
+        language.prepare().await.unwrap();
+        command.arg(language.script()).arg(language.out());
+    }
+    if client_tests::has_tools("roles", &["python3", "openssl"]) {
+        let output = command.output().await.unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+}

@@ -82,6 +82,8 @@ func (a *agent) start(given command) {
 		}
 	case "produce":
 		carryOut = func() error { return a.produce(ctx, given) }
+	case "follow":
+		carryOut = func() error { return a.follow(ctx, given) }
 	case "put":
 		carryOut = func() error { return a.put(ctx, given) }
 	case "work":
@@ -104,6 +106,20 @@ func (a *agent) start(given command) {
 			a.report(given, "done", fields{})
 		}
 	}()
+}
+
+func (a *agent) follow(ctx context.Context, given command) error {
+	reader := thalweg.Reader{Stream: given.Stream, Start: time.Unix(1, 0), Follow: true, Timeout: timeout}
+	for record, err := range reader.Records(ctx) {
+		if err != nil {
+			return err
+		}
+		a.report(given, "read", fields{"data": strings.TrimRight(string(record.Data), " ")})
+		if given.Records--; given.Records == 0 {
+			break
+		}
+	}
+	return nil
 }
 
 func (a *agent) produce(ctx context.Context, given command) error {

@@ -5,6 +5,8 @@ import java.io.IOException;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.time.Instant;
+import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletionException;
@@ -17,6 +19,7 @@ import thalweg.Groups;
 import thalweg.Position;
 import thalweg.Producer;
 import thalweg.StreamOptions;
+import thalweg.StreamReader;
 import thalweg.StreamRecord;
 import thalweg.Streams;
 import thalweg.ThalwegException;
@@ -97,6 +100,7 @@ final class Agent {
                     tell("done", command);
                 }
                 case "produce" -> produce(command);
+                case "follow" -> follow(command);
                 case "put" -> put(command);
                 case "work" -> work(command);
                 case "stop" -> workers.get(command.id).stop();
@@ -107,6 +111,19 @@ final class Agent {
         } catch (InterruptedException impossible) {
             throw new IllegalStateException("nothing interrupts commands", impossible);
         }
+    }
+
+    private void follow(Command command) {
+        Instant start = Instant.ofEpochSecond(1);
+        try (var reader = StreamReader.builder(command.stream).start(start).follow(true).timeout(TIMEOUT).build()) {
+            Iterator<StreamRecord> records = reader.iterator();
+            for (int i = 0; i < command.records; i++) {
+                JsonObject event = event("read", command);
+                event.addProperty("data", records.next().text().stripTrailing());
+                tell(event);
+            }
+        }
+        tell("done", command);
     }
 
     private void produce(Command command) throws InterruptedException {

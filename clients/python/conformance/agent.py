@@ -10,7 +10,9 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
+from datetime import datetime, timezone
 from functools import partial
+from itertools import islice
 from typing import Any, Literal
 
 import thalweg
@@ -148,10 +150,19 @@ def new_worker(command: Command) -> thalweg.Worker:
     )
 
 
+def follow(command: Command) -> None:
+    """Reads the first records of a stream as they arrive."""
+    start = datetime.fromtimestamp(1, timezone.utc)
+    with thalweg.read(command["stream"], start=start, follow=True, timeout=_TIMEOUT) as records:
+        for record in islice(records, command["records"]):
+            emit("read", command["id"], data=record.data.decode().rstrip())
+
+
 # `work` is done when the worker has stopped, so `stop` has no event of its own.
 _ACTIONS: dict[str, Callable[[Command], None]] = {
     "create_stream": create_stream,
     "create_group": create_group,
+    "follow": follow,
     "produce": produce,
     "put": put,
     "work": work,

@@ -38,7 +38,7 @@ def thalweg_cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
     if program is None:
         pytest.fail(f"cannot find the program `{name}`: put `thalweg` on the PATH, or set THALWEG_BIN", pytrace=False)
     # These would belong to another cluster.
-    for variable in ("CREDENTIALS", "TLS_AUTHORITY", "TLS_CERTIFICATE", "TLS_KEY"):
+    for variable in ("CREDENTIALS", "ROLE", "TOKEN_FILE", "TLS_AUTHORITY", "TLS_CERTIFICATE", "TLS_KEY"):
         monkeypatch.delenv(f"THALWEG_{variable}", raising=False)
     environment = {
         key: text for key, text in os.environ.items() if key == "THALWEG_LOG" or not key.startswith("THALWEG_")

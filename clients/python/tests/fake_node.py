@@ -133,12 +133,13 @@ class RefusingNode(grpc.GenericRpcHandler):
 
 
 def fail(context: grpc.ServicerContext, reason: str) -> NoReturn:
-    """Ends a call as `RefusingNode` does."""
+    """Ends a call as `RefusingNode` does. `THROTTLED for 500` asks for a delay of 500 ms."""
     if reason == OLD_NODE:
         context.abort(grpc.StatusCode.UNIMPLEMENTED, "unknown method")
     if reason:
         detail = Any()
-        detail.Pack(ErrorInfo(reason=reason, domain="thalweg", metadata={"applied": "no"}))
+        reason, _, delay_ms = reason.partition(" for ")
+        detail.Pack(ErrorInfo(reason=reason, domain="thalweg", metadata={"applied": "no", "retry_after_ms": delay_ms}))
         status = Status(code=grpc.StatusCode.FAILED_PRECONDITION.value[0], message=reason, details=[detail])
         context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
         context.abort(grpc.StatusCode.FAILED_PRECONDITION, reason)

@@ -7,12 +7,23 @@ from pathlib import Path
 import pytest
 from google.protobuf import descriptor_pb2
 
-from thalweg._proto import cursor_pb2, error_pb2, groups_pb2, plain_pb2, record_pb2, stream_pb2, trigger_pb2
+from thalweg._proto import (
+    cursor_pb2,
+    error_pb2,
+    groups_pb2,
+    plain_pb2,
+    record_pb2,
+    session_pb2,
+    stream_pb2,
+    trigger_pb2,
+)
 
 PROTO = Path(__file__).parents[3] / "proto"
 
 
-@pytest.mark.parametrize("module", [cursor_pb2, error_pb2, groups_pb2, plain_pb2, record_pb2, stream_pb2, trigger_pb2])
+@pytest.mark.parametrize(
+    "module", [cursor_pb2, error_pb2, groups_pb2, plain_pb2, record_pb2, session_pb2, stream_pb2, trigger_pb2]
+)
 def test_the_messages_are_those_of_the_proto_files(module: object, tmp_path: Path) -> None:
     name = module.DESCRIPTOR.name
     compiler = [sys.executable, "-m", "grpc_tools.protoc", "-I", str(PROTO)]

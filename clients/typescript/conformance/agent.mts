@@ -3,7 +3,7 @@
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { Groups, Producer, type StreamRecord, Streams, ThalwegError, Worker } from "../src/index.js";
+import { Groups, Producer, read, type StreamRecord, Streams, ThalwegError, Worker } from "../src/index.js";
 
 type Form = "shards" | "keys" | "loop" | "batches";
 interface Queue {
@@ -15,6 +15,7 @@ type Command = { id: string } & (
   | { do: "create_stream"; stream: string; shards: number }
   | { do: "create_group"; stream: string; group: string }
   | { do: "produce"; stream: string; keys: number; records: number; bytes: number; pause_ms: number }
+  | { do: "follow"; stream: string; records: number }
   | { do: "put"; stream: string; key: string; bytes: number }
   | { do: "work"; stream: string; group: string; member: string; handle_ms: number; form?: Form; queue?: Queue }
   | { do: "stop" }
@@ -33,6 +34,15 @@ function report(id: string, event: string, fields: object = {}): void {
 function failure(error: unknown): object {
   if (!(error instanceof ThalwegError)) throw error;
   return { reason: error.reason, perhaps_applied: error.perhapsApplied, message: error.message };
+}
+
+async function follow({ id, stream, records }: Of<"follow">): Promise<void> {
+  let left = records;
+  for await (const record of read(stream, { start: new Date(1_000), follow: true, timeoutMs: TIMEOUT_MS })) {
+    report(id, "read", { data: record.data.toString().trimEnd() });
+    left -= 1;
+    if (left === 0) break;
+  }
 }
 
 async function produce({ id, stream, keys, records, bytes, pause_ms }: Of<"produce">): Promise<void> {
@@ -132,6 +142,9 @@ async function carryOut(command: Command): Promise<void> {
       break;
     case "create_group":
       await new Groups({ timeoutMs: TIMEOUT_MS }).create(command.stream, command.group);
+      break;
+    case "follow":
+      await follow(command);
       break;
     case "produce":
       await produce(command);

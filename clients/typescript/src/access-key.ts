@@ -52,7 +52,7 @@ export function authorize(key: AccessKey, method: string): string {
 }
 
 /** Editors on Windows save UTF-16, and put a byte order mark in front. The decoder removes the mark. */
-function decode(content: Buffer): string {
+export function decode(content: Buffer): string {
   const mark = content.subarray(0, 2).toString("hex");
   const encoding = mark === "fffe" ? "utf-16le" : mark === "feff" ? "utf-16be" : "utf-8";
   return new TextDecoder(encoding, { fatal: true }).decode(content);

@@ -8,6 +8,7 @@ export class Attempts {
   readonly #addresses: string[];
   readonly #backoff = new Backoff();
   readonly #misfits: errors.Misfits;
+  #retryAfterMs = 0;
   #refusedSince: number | undefined;
   /** Whether a node has accepted the call. Its certificates were right then. */
   hasReached = false;
@@ -28,8 +29,9 @@ export class Attempts {
     this.#refusedSince = undefined;
   }
 
-  /** Whether no node will accept the call. */
+  /** Whether no node will accept the call. Notes the delay that the error asks for. */
   isFinal(error: errors.ThalwegError, now: number): boolean {
+    this.#retryAfterMs = errors.retryAfterMs(error);
     // Certificates are renewed: what has worked goes on.
     if (this.#misfits.add(this.address, error) && !this.hasReached) return true;
     if (errors.isTransient(error)) return false;
@@ -40,6 +42,8 @@ export class Attempts {
   /** Turns to the next node. Returns the time to wait before. */
   nextPause(): number {
     this.#addresses.push(this.#addresses.shift()!);
-    return this.#backoff.next();
+    const pause = this.#backoff.next(this.#retryAfterMs);
+    this.#retryAfterMs = 0;
+    return pause;
   }
 }

@@ -7,11 +7,11 @@ export const PAUSE_MAX_MS = 5_000;
 export class Backoff {
   #pauseMs = PAUSE_MIN_MS;
 
-  /** The next pause. */
-  next(): number {
+  /** The next pause, or the longer delay that a node has asked for. */
+  next(retryAfterMs: number): number {
     const pause = this.#pauseMs * (0.5 + Math.random() / 2);
     this.#pauseMs = Math.min(this.#pauseMs * 2, PAUSE_MAX_MS);
-    return pause;
+    return Math.max(pause, retryAfterMs);
   }
 
   reset(): void {

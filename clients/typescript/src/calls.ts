@@ -8,13 +8,7 @@ import type { Client } from "@grpc/grpc-js";
 import { Backoff } from "./backoff.js";
 import { Cluster } from "./cluster.js";
 import * as errors from "./errors.js";
-
-/** A method as the generated code describes it. */
-export interface Method<Request, Response> {
-  readonly path: string;
-  readonly requestSerialize: (request: Request) => Buffer;
-  readonly responseDeserialize: (response: Buffer) => Response;
-}
+import { type Answer, callUnary, type Method } from "./unary-call.js";
 
 /** Options of `Streams`, `Groups`, `Queues` and `Triggers`. */
 export interface AdminOptions {
@@ -77,7 +71,7 @@ export class Calls {
       if (error.perhapsApplied && !isIdempotent) throw error;
       if (perhapsApplied && error.reason === wasDone?.after) return wasDone.response;
       const now = performance.now();
-      const pause = backoff.next();
+      const pause = backoff.next(errors.retryAfterMs(error));
       const isOver = now + pause >= deadline;
       if (misfits.add(address, error)) throw perhapsApplied ? errors.copy(error, true) : error;
       if (!errors.isTransient(error)) {
@@ -110,42 +104,22 @@ export class Calls {
 }
 
 /**
- * The outcome of one attempt.
- * @internal
- */
-export type Answer<Response> = { response: Response } | { error: errors.ThalwegError };
-
-/**
  * Makes one attempt at one node.
  * @internal
  */
 export async function callOnce<Request, Response>(
   cluster: Cluster,
-  { address, client }: { address: string; client: Client },
+  node: { address: string; client: Client },
   method: Method<Request, Response>,
   request: Request,
   patienceMs: number,
   signal: AbortSignal | undefined,
 ): Promise<Answer<Response>> {
-  let cancel = (): void => undefined;
-  try {
-    return await new Promise((resolve) => {
-      const call = client.makeUnaryRequest(
-        method.path,
-        method.requestSerialize,
-        method.responseDeserialize,
-        request,
-        cluster.metadata(method.path),
-        { deadline: Date.now() + patienceMs },
-        (failure, response) => {
-          if (failure !== null) resolve({ error: errors.fromStatus(failure, address) });
-          else if (response !== undefined) resolve({ response });
-        },
-      );
-      cancel = () => call.cancel();
-      signal?.addEventListener("abort", cancel);
-    });
-  } finally {
-    signal?.removeEventListener("abort", cancel);
+  const deadline = Date.now() + patienceMs;
+  if (cluster.role?.needsSession) {
+    const error = await cluster.role.openSession(node.address, deadline, signal);
+    if (error !== undefined) return { error };
   }
+  const answer = await callUnary(node, method, request, { metadata: cluster.metadata(method.path), deadline, signal });
+  return "error" in answer && cluster.role ? { error: cluster.role.noteFailure(answer.error) } : answer;
 }

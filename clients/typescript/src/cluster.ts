@@ -7,6 +7,7 @@ import { type ChannelCredentials, type ChannelOptions, Client, credentials, Meta
 import { type AccessKey, authorize, findAccessKey, readAccessKey } from "./access-key.js";
 import { InvalidRequestError, messageOf } from "./errors.js";
 import { checkOptions } from "./options.js";
+import { findRole, type Role } from "./role.js";
 
 const DEFAULT_ENDPOINT = "127.0.0.1:4567";
 const PORTS: Readonly<Record<string, string>> = { "http://": "80", "https://": "443" };
@@ -35,6 +36,13 @@ export interface ClusterOptions {
    */
   credentials?: AccessKey | string | undefined;
   /**
+   * In place of an access key, a file with an OpenID Connect token, which is exchanged for a session of a role. Each
+   * renewal reads the file again. Default: `THALWEG_TOKEN_FILE`.
+   */
+  tokenFile?: string | undefined;
+  /** The name of that role. Default: `THALWEG_ROLE`, or else the only role that trusts the token. */
+  role?: string | undefined;
+  /**
    * PEM file with the authorities whose certificates are trusted. With it, an endpoint without `http://` means TLS.
    * Default: `THALWEG_TLS_AUTHORITY`, or else the authorities that Node.js trusts.
    */
@@ -56,6 +64,8 @@ export class Cluster {
   readonly addresses: readonly string[];
   /** @internal */
   readonly log: (message: string) => void;
+  /** @internal */
+  readonly role: Role | undefined;
   readonly #accessKey: AccessKey | undefined;
   /** Reads the TLS files, if there are any. */
   readonly #readCredentials: () => ChannelCredentials;
@@ -77,9 +87,10 @@ export class Cluster {
       }
     };
 
+    this.role = findRole(this, options, environment);
     const key = options.credentials;
-    this.#accessKey =
-      key === undefined ? findAccessKey(environment) : typeof key === "string" ? readAccessKey(key) : key;
+    if (key !== undefined) this.#accessKey = typeof key === "string" ? readAccessKey(key) : key;
+    else if (this.role === undefined) this.#accessKey = findAccessKey(environment);
 
     const authority = options.tlsAuthority ?? environment.THALWEG_TLS_AUTHORITY;
     const certificate = options.tlsCertificate ?? environment.THALWEG_TLS_CERTIFICATE;
@@ -132,7 +143,8 @@ export class Cluster {
    */
   metadata(method: string): Metadata {
     const metadata = new Metadata();
-    if (this.#accessKey !== undefined) metadata.set("authorization", authorize(this.#accessKey, method));
+    const key = this.role?.useSession() ?? this.#accessKey;
+    if (key !== undefined) metadata.set("authorization", authorize(key, method));
     return metadata;
   }
 }

@@ -10,16 +10,10 @@ import {
 
 import type { Cluster } from "./cluster.js";
 import * as errors from "./errors.js";
+import type { Method } from "./unary-call.js";
 
 /** A node that hangs accepts connections and does not answer. */
 export const CONNECT_TIMEOUT_MS = 5_000;
-
-/** A method as the generated code describes it. */
-interface Method<Request, Response> {
-  readonly path: string;
-  readonly requestSerialize: (request: Request) => Buffer;
-  readonly responseDeserialize: (response: Buffer) => Response;
-}
 
 interface Events<Response> {
   /** The node is connected: what is written leaves. */
@@ -30,7 +24,11 @@ interface Events<Response> {
 }
 
 export class DuplexCall<Request, Response> {
-  readonly #call: ClientDuplexStream<Request, Response>;
+  /** Absent while the call waits for the session of a role. */
+  #call: ClientDuplexStream<Request, Response> | undefined;
+  /** What was written during that wait. */
+  readonly #early: Request[] = [];
+  readonly #breaking = new AbortController();
   #breakReason: errors.ThalwegError | undefined;
   #isEndedHere = false;
   #hasEnded = false;
@@ -48,46 +46,67 @@ export class DuplexCall<Request, Response> {
     { connectTimeoutMs = CONNECT_TIMEOUT_MS, ...options }: CallOptions & { connectTimeoutMs?: number } = {},
   ) {
     const { path, requestSerialize, responseDeserialize } = method;
-    const metadata = cluster.metadata(path);
-    this.#call = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata, options);
-    this.#call.on("data", events.onResponse);
-    this.#call.on("metadata", (metadata) => {
+    const start = async (): Promise<errors.ThalwegError | undefined> => {
+      const metadata = cluster.metadata(path);
+      const call = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata, options);
+      const deadline = Date.now() + connectTimeoutMs;
+      // The caller gets this object before the first event.
+      queueMicrotask(() => this.#awaitConnection(client, address, deadline, events.onConnected));
+      const error = await this.#run(call, address, events);
+      return error && cluster.role ? cluster.role.noteFailure(error) : error;
+    };
+    this.ended = cluster.role?.needsSession
+      ? cluster.role
+          .openSession(address, Date.now() + connectTimeoutMs, this.#breaking.signal)
+          .then((error) => this.#breakReason ?? error ?? errorIfClosed(client, address) ?? start())
+      : start();
+  }
+
+  #run(
+    call: ClientDuplexStream<Request, Response>,
+    address: string,
+    events: Events<Response>,
+  ): Promise<errors.ThalwegError | undefined> {
+    this.#call = call;
+    call.on("data", events.onResponse);
+    call.on("metadata", (metadata) => {
       this.requestId = errors.requestIdIn(metadata);
       if (this.requestId !== undefined) events.onAccepted?.();
     });
     // The status has the same facts, and also comes after a call that has ended in order.
-    this.#call.on("error", () => undefined);
-    this.ended = new Promise((resolve) => {
-      this.#call.on("status", (status) => {
+    call.on("error", () => undefined);
+    for (const request of this.#early.splice(0)) call.write(request);
+    if (this.#isEndedHere) call.end();
+    return new Promise((resolve) => {
+      call.on("status", (status) => {
         this.#hasEnded = true;
         if (this.#breakReason !== undefined) resolve(this.#breakReason);
         else if (status.code !== codes.OK) resolve(errors.fromStatus(status, address, this.requestId));
         else resolve(this.#isEndedHere ? undefined : errors.endedByNode(address));
       });
     });
-    const deadline = Date.now() + connectTimeoutMs;
-    // The caller gets this object before the first event.
-    queueMicrotask(() => this.#awaitConnection(client, address, deadline, events.onConnected));
   }
 
   get isWritable(): boolean {
-    return this.#call.writable && this.#breakReason === undefined;
+    return this.#call?.writable === true && this.#breakReason === undefined;
   }
 
   write(request: Request): void {
-    this.#call.write(request);
+    if (this.#call === undefined) this.#early.push(request);
+    else this.#call.write(request);
   }
 
   /** Ends this side. The node answers what it has received, and then ends the call. */
   end(): void {
     this.#isEndedHere = true;
-    this.#call.end();
+    this.#call?.end();
   }
 
   /** Ends both sides at once. */
   break(reason: errors.ThalwegError): void {
     this.#breakReason ??= reason;
-    this.#call.cancel();
+    this.#breaking.abort();
+    this.#call?.cancel();
   }
 
   /** Does not use `waitForReady` of the client, which connects a closed client again. */
@@ -99,9 +118,10 @@ export class DuplexCall<Request, Response> {
       onConnected();
       return;
     }
-    if (state === connectivityState.SHUTDOWN) {
+    const closed = errorIfClosed(client, address);
+    if (closed !== undefined) {
       // The client was closed before it was connected. Nothing else ends the call then.
-      this.break(new errors.UnavailableError(`the connection to ${address} was closed`, { reason: "UNAVAILABLE" }));
+      this.break(closed);
       return;
     }
     channel.watchConnectivityState(state, deadline, (error) => {
@@ -112,4 +132,9 @@ export class DuplexCall<Request, Response> {
       }
     });
   }
+}
+
+function errorIfClosed(client: Client, address: string): errors.ThalwegError | undefined {
+  if (client.getChannel().getConnectivityState(false) !== connectivityState.SHUTDOWN) return undefined;
+  return new errors.UnavailableError(`the connection to ${address} was closed`, { reason: "UNAVAILABLE" });
 }

@@ -65,7 +65,7 @@ export class AlreadyExistsError extends ThalwegError {}
 /** The stream is in a state that does not allow the call at present: its shards are being changed, for example. */
 export class InUseError extends ThalwegError {}
 
-/** The cluster requires an access key, and the call has none that is valid. */
+/** The cluster requires an access key, and the call has none that is valid; or it refuses the token. */
 export class AuthenticationError extends ThalwegError {}
 
 /** The access key does not allow the call. */
@@ -151,6 +151,18 @@ const TLS_DEMAND = "this port accepts only ";
  */
 export function isTransient(error: ThalwegError): boolean {
   return TRANSIENT.has(error.reason) || errorsOfCertificates.has(error);
+}
+
+/** The delays that nodes have asked for with their errors. */
+const delaysMs = new WeakMap<ThalwegError, number>();
+const RETRY_AFTER_MAX_MS = 60_000;
+
+/**
+ * How long to wait at least before the next attempt.
+ * @internal
+ */
+export function retryAfterMs(error: ThalwegError): number {
+  return Math.min(delaysMs.get(error) ?? 0, RETRY_AFTER_MAX_MS);
 }
 
 /** Errors of nodes that run a version without the call. During an upgrade, others may know it. */
@@ -266,6 +278,7 @@ export function fromStatus(status: StatusObject, address: string, headersId?: st
   if (info !== undefined) {
     const perhapsApplied = info.metadata.applied === "unknown";
     const error = withReason(status.details, { reason: info.reason, perhapsApplied, requestId });
+    delaysMs.set(error, Number(info.metadata.retry_after_ms) || 0);
     if (status.details.startsWith(TLS_DEMAND)) errorsOfCertificates.add(error);
     return error;
   }

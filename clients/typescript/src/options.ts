@@ -68,6 +68,8 @@ const OPTIONS = {
   "new Cluster": {
     endpoints: ENDPOINTS,
     credentials: CREDENTIALS,
+    role: TEXT,
+    tokenFile: TEXT,
     tlsAuthority: TEXT,
     tlsCertificate: TEXT,
     tlsKey: TEXT,

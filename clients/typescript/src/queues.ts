@@ -1,6 +1,6 @@
 /** Creating, describing, purging and deleting queues, and their dead letters. */
 
-import { type AdminOptions, type CallOptions, Calls, type Method } from "./calls.js";
+import { type AdminOptions, type CallOptions, Calls } from "./calls.js";
 import { checkKept, InvalidRequestError, UnavailableError } from "./errors.js";
 import { type Start, toStart } from "./groups.js";
 import { checkNames, checkOptions } from "./options.js";
@@ -13,6 +13,7 @@ import {
   type RestoreRequest,
 } from "./proto/thalweg/v1/groups.js";
 import { toBigInt } from "./queue/options.js";
+import type { Method } from "./unary-call.js";
 
 const PEEKED_MAX = 100;
 

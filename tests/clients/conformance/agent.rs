@@ -55,7 +55,7 @@ impl Language {
         is_chosen && has_tools(self.name, self.tools)
     }
 
-    fn script(&self) -> PathBuf {
+    pub(crate) fn script(&self) -> PathBuf {
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
         package.join("../../clients").join(self.name).join("conformance/run")
     }
@@ -73,7 +73,7 @@ impl Language {
         command
     }
 
-    fn out(&self) -> PathBuf {
+    pub(crate) fn out(&self) -> PathBuf {
         installed(&format!("agent-{}", self.name))
     }
 

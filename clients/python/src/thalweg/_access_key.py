@@ -33,9 +33,7 @@ class AccessKey:
     def from_file(path: str | os.PathLike[str]) -> AccessKey:
         """Reads the key from a file as `thalweg --credentials` takes it."""
         try:
-            content = Path(path).read_bytes()
-            encoding = "utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
-            text = content.decode(encoding)
+            text = read_text(path)
         except (OSError, UnicodeDecodeError) as error:
             raise ValueError(f"cannot read the access key in {os.fspath(path)}: {error}") from error
         key = _key_in(text)
@@ -50,6 +48,12 @@ class AccessKey:
         claim = f"{self.id}:{int(time.time() * 1000)}:{secrets.token_hex(8)}"
         signature = hmac.new(self.secret.encode(), f"{claim}:{method}".encode(), "sha256").hexdigest()
         return (("authorization", f"THALWEG-HMAC-SHA256 {claim}:{signature}"),)
+
+
+def read_text(path: str | os.PathLike[str]) -> str:
+    """Reads UTF-8, or UTF-16 as editors on Windows save it, without the byte order mark."""
+    content = Path(path).read_bytes()
+    return content.decode("utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
 
 
 def find(environment: Mapping[str, str]) -> AccessKey | None:

@@ -18,6 +18,7 @@ class Attempts:
         """Begins with the first address. Keeps that of the present node at the front of the list."""
         self._addresses = addresses
         self._pause = _PAUSE_MIN_SECONDS
+        self._retry_after = 0.0
         self._refused_since: float | None = None
         #: Nodes that failed with a certificate error. `None` once a node was reached.
         self._certificate_failures: set[str] | None = set()
@@ -41,7 +42,8 @@ class Attempts:
         self._pause, self._refused_since = _PAUSE_MIN_SECONDS, None
 
     def is_final(self, error: ThalwegError, now: float) -> bool:
-        """Whether no node will accept the call."""
+        """Whether no node will accept the call. Notes the delay that the error asks for."""
+        self._retry_after = error._retry_after
         if _errors.is_about_certificate(error):
             if self._certificate_failures is None:
                 return False
@@ -58,6 +60,7 @@ class Attempts:
         # Several threads may make calls, and must never find the list empty.
         first, *others = list(self._addresses)
         self._addresses[:] = [*others, first]
-        pause = random.uniform(self._pause / 2, self._pause)
+        pause = max(random.uniform(self._pause / 2, self._pause), self._retry_after)
+        self._retry_after = 0.0
         self._pause = min(self._pause * 2, PAUSE_MAX_SECONDS)
         return pause

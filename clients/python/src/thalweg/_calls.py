@@ -13,9 +13,8 @@ from google.protobuf.message import Message
 from thalweg import _errors
 from thalweg._attempts import Attempts
 from thalweg._cluster import Cluster
-from thalweg._connection import Connection, Limits
+from thalweg._connection import ask
 from thalweg._errors import ThalwegError
-from thalweg._http2 import Sending
 
 _Response = TypeVar("_Response", bound=Message)
 
@@ -85,16 +84,6 @@ class Service:
         with self._cluster._connect(address, f"/thalweg.v1.{self._name}/{name}", timeout) as connection:
             connection.connect(deadline)
             return parse(ask(connection, request, deadline))
-
-
-def ask(connection: Connection, request: Message, deadline: float) -> bytes:
-    """Sends the request of a call that has begun, and returns its answer."""
-    requests = iter([request.SerializeToString()])
-    responses = list(connection.exchange(lambda: next(requests, Sending.FINISHED), Limits(lambda: deadline)))
-    if not responses:
-        message = f"the node at {connection.address} closed the call without a response"
-        raise _errors.from_reason("OUTCOME_UNKNOWN", message, perhaps_applied=True)
-    return responses[0]
 
 
 def millis_of(time: datetime, name: str) -> int:

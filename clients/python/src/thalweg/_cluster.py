@@ -10,12 +10,11 @@ from contextlib import suppress
 from functools import partial
 from urllib.parse import urlsplit
 
-from thalweg import _access_key, _tls
+from thalweg import _access_key, _role, _tls
 from thalweg._access_key import AccessKey
 from thalweg._connection import Connection
+from thalweg._errors import ThalwegError
 
-# gRPC has room for eight digits.
-_TIMEOUT_MILLIS_MAX = 99_999_999
 _DEFAULT_ENDPOINT = "127.0.0.1:4567"
 _PORTS = {"": 0, "http": 80, "https": 443}
 _HOST = re.compile(r"[A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]")
@@ -32,6 +31,8 @@ class Cluster:
         endpoints: str | Sequence[str] | None = None,
         *,
         credentials: AccessKey | str | os.PathLike[str] | None = None,
+        role: str | None = None,
+        token_file: str | os.PathLike[str] | None = None,
         tls_authority: str | os.PathLike[str] | None = None,
         tls_certificate: str | os.PathLike[str] | None = None,
         tls_key: str | os.PathLike[str] | None = None,
@@ -42,6 +43,9 @@ class Cluster:
             THALWEG_ENDPOINT, or else 127.0.0.1:4567.
         credentials: the access key, or a file with it. Default: the file in THALWEG_CREDENTIALS, or else
             AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+        token_file: in place of an access key, a file with an OpenID Connect token, which is exchanged for a session of
+            a role. Each renewal reads the file again. Default: THALWEG_TOKEN_FILE.
+        role: the name of that role. Default: THALWEG_ROLE, or else the only role that trusts the token.
         tls_authority: PEM file with the authorities whose certificates are trusted. With it, an endpoint without
             `http://` means TLS. Default: THALWEG_TLS_AUTHORITY, or else the authorities of this machine.
         tls_certificate, tls_key: PEM files with the certificate to show to nodes that demand one, and its private key.
@@ -57,8 +61,12 @@ class Cluster:
         #: `host:port` of each node.
         self.addresses = tuple(address for _, address in parsed)
 
+        self._role: _role.Role | None = None
         if credentials is None:
-            self._key = _access_key.find(environment)
+            self._role = _role.find(role, token_file, environment)
+            self._key = _access_key.find(environment) if self._role is None else None
+        elif role or token_file:
+            raise ValueError("`credentials` cannot be used with `role` or `token_file`: specify a key or a token")
         else:
             self._key = credentials if isinstance(credentials, AccessKey) else AccessKey.from_file(credentials)
 
@@ -95,14 +103,14 @@ class Cluster:
             # Certificates are renewed on disk. While the files cannot be used, the earlier ones serve.
             with suppress(OSError, ValueError):
                 self._tls = self._read_tls()
-        return Connection(address, self._tls, method, self._metadata(method, timeout))
+        return Connection(address, self._tls, method, None if method == _role.METHOD else self, timeout)
 
-    def _metadata(self, method: str, timeout: float | None) -> list[tuple[str, str]]:
-        """What a call shows to the node."""
-        metadata = [] if self._key is None else list(self._key.metadata(method))
-        if timeout is not None:
-            metadata.append(("grpc-timeout", f"{int(min(max(timeout * 1000, 1), _TIMEOUT_MILLIS_MAX))}m"))
-        return metadata
+    def _sign(self, address: str, method: str, deadline: float) -> tuple[tuple[str, str], ...]:
+        key = self._key if self._role is None else self._role.key(self, address, deadline)
+        return () if key is None else key.metadata(method)
+
+    def _note_refusal(self, error: ThalwegError) -> ThalwegError:
+        return error if self._role is None else self._role.note_refusal(error)
 
 
 def _parse(given: str) -> tuple[str, str]:

@@ -13,9 +13,12 @@ import selectors
 import socket
 import ssl
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Protocol
+
+from google.protobuf.message import Message
 
 from thalweg import _errors, _fork, _tls
 from thalweg._errors import ThalwegError
@@ -27,6 +30,8 @@ _USER_AGENT = "thalweg-python"
 CONNECT_SECONDS = 5.0
 #: The usual time without a byte.
 SILENCE_SECONDS = 10.0
+# gRPC has room for eight digits.
+_TIMEOUT_MILLIS_MAX = 99_999_999
 _READ_BYTES = 256 * 1024
 _WRITE_BYTES = 512 * 1024
 
@@ -51,17 +56,28 @@ class Limits:
 _NO_LIMITS = Limits()
 
 
+class Signer(Protocol):
+    """The credentials of a call."""
+
+    def _sign(self, address: str, method: str, deadline: float) -> tuple[tuple[str, str], ...]:
+        """The metadata for one call. It may need a call to the node at `address`, which ends by `deadline`."""
+
+    def _note_refusal(self, error: ThalwegError) -> ThalwegError:
+        """Notes that a node has not accepted the credentials. Returns the error for the call."""
+
+
 class Connection:
     """One call to the node at `address`."""
 
     def __init__(
-        self, address: str, tls: ssl.SSLContext | None, method: str, metadata: Sequence[tuple[str, str]]
+        self, address: str, tls: ssl.SSLContext | None, method: str, signer: Signer | None, timeout: float | None
     ) -> None:
-        """Does not connect yet."""
+        """Does not connect yet. `timeout` tells the node when the call is over."""
         self.address = address
         self._tls = tls
         self._method = method
-        self._metadata = metadata
+        self._signer = signer
+        self._timeout = timeout
         self._socket: socket.socket | None = None
         self._wake_receiver, self._wake_sender = socket.socketpair()
         self._wake_receiver.setblocking(False)
@@ -96,11 +112,11 @@ class Connection:
         """Whether `begin_next` may follow."""
         return self._stream is not None and self._stream.is_reusable
 
-    def begin_next(self, method: str, metadata: Sequence[tuple[str, str]]) -> None:
+    def begin_next(self, method: str, timeout: float, deadline: float) -> None:
         """Begins another call, in place of `connect`."""
         assert self._stream is not None, "it is connected"
-        self._method, self._metadata = method, metadata
-        self._stream.begin_next(self._request_headers())
+        self._method, self._timeout = method, timeout
+        self._stream.begin_next(self._request_headers(deadline))
 
     def wake(self) -> None:
         """Asks for messages to send again. May be called from any thread."""
@@ -126,6 +142,7 @@ class Connection:
 
     def connect(self, deadline: float) -> None:
         """Connects until `deadline`, by the monotonic clock."""
+        headers = self._request_headers(deadline)
         host, _, port = self.address.rpartition(":")
         host = host.strip("[]")
         try:
@@ -145,7 +162,7 @@ class Connection:
                 self._socket.setblocking(False)
                 self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 self._dial(target, host, until)
-                self._stream = Stream(self._request_headers())
+                self._stream = Stream(headers)
                 return
             except OSError as error:
                 cause = self._connect_error(str(error))
@@ -180,7 +197,10 @@ class Connection:
             elif self._is_cancelled:
                 raise self._timeout_error()
         if stream.end.code:
-            raise _errors.from_end(stream.end, self.address)
+            failure = _errors.from_end(stream.end, self.address)
+            if failure.reason == "UNAUTHENTICATED" and self._signer is not None:
+                raise self._signer._note_refusal(failure)
+            raise failure
 
     def _wait_for_node(self, stream: Stream, limits: Limits, *, for_writing: bool) -> None:
         """Waits until there may be something to do. Raises an error if the node is silent for too long."""
@@ -222,11 +242,14 @@ class Connection:
             except ssl.SSLError as error:
                 raise _tls.failure(self.address, error) from None
 
-    def _request_headers(self) -> list[tuple[str, str]]:
+    def _request_headers(self, deadline: float) -> list[tuple[str, str]]:
         scheme = "http" if self._tls is None else "https"
         names = [(":method", "POST"), (":scheme", scheme), (":path", self._method), (":authority", self.address)]
         fixed = [("te", "trailers"), ("content-type", "application/grpc"), ("user-agent", _USER_AGENT)]
-        return [*names, *fixed, *self._metadata]
+        metadata = [] if self._signer is None else list(self._signer._sign(self.address, self._method, deadline))
+        if self._timeout is not None:
+            metadata.append(("grpc-timeout", f"{int(min(max(self._timeout * 1000, 1), _TIMEOUT_MILLIS_MAX))}m"))
+        return [*names, *fixed, *metadata]
 
     def _write(self, stream: Stream) -> bool:
         """Sends what the network takes. Returns whether this was all."""
@@ -285,6 +308,16 @@ class Connection:
         message = f"the node at {self.address} did not answer in time"
         was_sent = self._stream is not None
         return _errors.from_reason("TIMEOUT", message, perhaps_applied=was_sent)
+
+
+def ask(connection: Connection, request: Message, deadline: float) -> bytes:
+    """Sends the request of a call that has begun, and returns its answer."""
+    requests = iter([request.SerializeToString()])
+    responses = list(connection.exchange(lambda: next(requests, Sending.FINISHED), Limits(lambda: deadline)))
+    if not responses:
+        message = f"the node at {connection.address} closed the call without a response"
+        raise _errors.from_reason("OUTCOME_UNKNOWN", message, perhaps_applied=True)
+    return responses[0]
 
 
 def _take_from(source: Source, stream: Stream) -> None:

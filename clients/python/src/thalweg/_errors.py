@@ -23,6 +23,8 @@ class ThalwegError(Exception):
         self.perhaps_applied = perhaps_applied
         #: Finds the call in the logs of the nodes; empty if no node has answered.
         self.request_id = request_id
+        #: Seconds that the node has asked the client to wait.
+        self._retry_after = 0.0
 
 
 class InvalidRequestError(ThalwegError):
@@ -54,7 +56,7 @@ class InUseError(ThalwegError):
 
 
 class AuthenticationError(ThalwegError):
-    """The cluster requires an access key, and the call has none that is valid."""
+    """The cluster requires an access key, and the call has none that is valid; or it refuses the token."""
 
 
 class PermissionDeniedError(ThalwegError):
@@ -128,6 +130,8 @@ _PERHAPS_OUTDATED = frozenset(
 
 #: How long such errors are taken for outdated. The call is made again during this time.
 MISSING_GRACE_SECONDS = 1.0
+
+_RETRY_AFTER_SECONDS_MAX = 60.0
 
 # The reason of a status without details: it comes from the connection and not from a node.
 _REASONS_OF_CODES = {
@@ -205,7 +209,10 @@ def from_end(end: End, address: str) -> ThalwegError:
         if info.reason == "UNAUTHENTICATED" and end.message.startswith(_TLS_DEMAND):
             return _CertificateRefusedError(end.message, reason=info.reason, request_id=request_id)
         applied = info.metadata.get("applied") == "unknown"
-        return from_reason(info.reason, end.message, perhaps_applied=applied, request_id=request_id)
+        error = from_reason(info.reason, end.message, perhaps_applied=applied, request_id=request_id)
+        if (delay_ms := info.metadata.get("retry_after_ms", "")).isdecimal():
+            error._retry_after = min(float(delay_ms) / 1000, _RETRY_AFTER_SECONDS_MAX)
+        return error
     if end.is_unprocessed:
         return from_reason("UNAVAILABLE", f"the node at {address} does not accept the call: {end.message}")
     reason = _REASONS_OF_CODES.get(end.code, "OUTCOME_UNKNOWN")

@@ -130,7 +130,8 @@ export class Sender {
         continue;
       }
       this.#outbox.repeat();
-      await sleep(this.#backoff.next(), undefined, { signal: this.#closing.signal }).catch(() => undefined);
+      const pause = this.#backoff.next(errors.retryAfterMs(error));
+      await sleep(pause, undefined, { signal: this.#closing.signal }).catch(() => undefined);
     }
     this.#isRunning = false;
   }

@@ -3,8 +3,9 @@
 import type { Client } from "@grpc/grpc-js";
 
 import { Attempts } from "../attempts.js";
-import { type Answer, callOnce, type Method } from "../calls.js";
+import { callOnce } from "../calls.js";
 import type { Cluster } from "../cluster.js";
+import type { Answer, Method } from "../unary-call.js";
 
 export class Line {
   readonly attempts: Attempts;

@@ -12,7 +12,6 @@
 
 import { performance } from "node:perf_hooks";
 
-import type { Method } from "../calls.js";
 import type { Cluster } from "../cluster.js";
 import * as errors from "../errors.js";
 import {
@@ -22,6 +21,7 @@ import {
   type ReceiptsResponse,
   type ReceiveResponse,
 } from "../proto/thalweg/v1/groups.js";
+import type { Method } from "../unary-call.js";
 import { Changes } from "./changes.js";
 import { CALL_RECORDS_MAX, Held, type Queued, type Receipt } from "./held.js";
 import { Line } from "./line.js";

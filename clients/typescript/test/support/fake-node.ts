@@ -304,8 +304,11 @@ export class FakeGroup {
   }
 }
 
-export function detailsOf(reason: string): Buffer {
-  const info = ErrorInfo.encode({ reason, domain: "thalweg", metadata: { applied: "no" } }).finish();
+export function detailsOf(text: string): Buffer {
+  // `THROTTLED for 500` asks for a delay of 500 ms.
+  const [reason = "", delayMs = ""] = text.split(" for ");
+  const metadata = { applied: "no", retry_after_ms: delayMs };
+  const info = ErrorInfo.encode({ reason, domain: "thalweg", metadata }).finish();
   const detail = { typeUrl: "type.googleapis.com/google.rpc.ErrorInfo", value: Buffer.from(info) };
   return Buffer.from(Status.encode({ code: status.FAILED_PRECONDITION, message: "", details: [detail] }).finish());
 }

@@ -9,9 +9,8 @@ from google.protobuf.message import Message
 
 from thalweg import _errors
 from thalweg._attempts import Attempts
-from thalweg._calls import ask
 from thalweg._cluster import Cluster
-from thalweg._connection import CONNECT_SECONDS, Connection
+from thalweg._connection import CONNECT_SECONDS, Connection, ask
 from thalweg._errors import ThalwegError
 
 _Response = TypeVar("_Response", bound=Message)
@@ -60,7 +59,7 @@ class Line:
         address, now, connection = self.attempts.address, time.monotonic(), self._connection
         is_fresh = now - self._used_at < _IDLE_SECONDS_MAX
         if connection is not None and connection.address == address and connection.is_reusable and is_fresh:
-            connection.begin_next(method, self._cluster._metadata(method, timeout))
+            connection.begin_next(method, timeout, now + timeout)
             return connection
         self.close()
         self._connection = connection = self._cluster._connect(address, method, timeout)

@@ -71,7 +71,7 @@ public record AccessKey(String id, String secret) {
     }
 
     /** Files saved on Windows may be UTF-16, or begin with a byte order mark. */
-    private static String decode(byte[] content) throws IOException {
+    static String decode(byte[] content) throws IOException {
         boolean isUtf16 = content.length >= 2 && (content[0] & content[1] & 0xFE) == 0xFE;
         Charset charset = isUtf16 ? StandardCharsets.UTF_16 : StandardCharsets.UTF_8;
         String text =

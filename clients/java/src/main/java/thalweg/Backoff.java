@@ -10,11 +10,11 @@ final class Backoff {
 
     private Duration next = MIN;
 
-    /** The next pause in milliseconds. */
-    long nextMillis() {
+    /** The next pause in milliseconds, or the longer delay that a node has asked for. */
+    long nextMillis(long retryAfterMillis) {
         long most = next.toMillis();
         next = next.multipliedBy(2).compareTo(MAX) > 0 ? MAX : next.multipliedBy(2);
-        return ThreadLocalRandom.current().nextLong(most / 2, most + 1);
+        return Math.max(ThreadLocalRandom.current().nextLong(most / 2, most + 1), retryAfterMillis);
     }
 
     void reset() {

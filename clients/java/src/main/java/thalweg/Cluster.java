@@ -38,16 +38,22 @@ public final class Cluster {
     private final Supplier<ChannelCredentials> transports;
     private volatile ChannelCredentials transport;
     private final Optional<Signer> signer;
+    private final Optional<Role> role;
 
     /**
      * @param transports reads the TLS files, if there are any
      */
-    private Cluster(List<Endpoint> endpoints, Supplier<ChannelCredentials> transports, Optional<AccessKey> key) {
+    private Cluster(
+            List<Endpoint> endpoints,
+            Supplier<ChannelCredentials> transports,
+            Optional<AccessKey> key,
+            Optional<Role> role) {
         GrpcProviders.register();
         this.endpoints = endpoints;
         this.transports = transports;
         this.transport = transports.get();
         this.signer = key.map(Signer::new);
+        this.role = role;
     }
 
     /**
@@ -90,6 +96,7 @@ public final class Cluster {
                         .proxyDetector(target -> null)
                         .userAgent("thalweg-java");
         signer.ifPresent(builder::intercept);
+        role.ifPresent(one -> builder.intercept(one.interceptor(this, node)));
         UnknownHost.check(host).ifPresent(builder::intercept);
         return builder.build();
     }
@@ -117,6 +124,8 @@ public final class Cluster {
         private final Map<String, String> environment;
         private Optional<String> endpoints = Optional.empty();
         private Optional<AccessKey> credentials = Optional.empty();
+        private Optional<String> role = Optional.empty();
+        private Optional<Path> tokenFile = Optional.empty();
         private Optional<Path> tlsAuthority;
         private Optional<Path> tlsCertificate;
         private Optional<Path> tlsKey;
@@ -160,6 +169,28 @@ public final class Cluster {
          */
         public Builder credentials(Path file) {
             return credentials(AccessKey.fromFile(file));
+        }
+
+        /**
+         * In place of an access key, an OpenID Connect token, which is exchanged for a session of a role.
+         *
+         * @param file is read again for each renewal; by default that in THALWEG_TOKEN_FILE
+         * @return this builder
+         */
+        public Builder tokenFile(Path file) {
+            this.tokenFile = Optional.of(file);
+            return this;
+        }
+
+        /**
+         * The role for which the {@link #tokenFile token} is exchanged.
+         *
+         * @param name by default that in THALWEG_ROLE, or else the only role that trusts the token
+         * @return this builder
+         */
+        public Builder role(String name) {
+            this.role = Optional.of(name);
+            return this;
         }
 
         /**
@@ -211,7 +242,28 @@ public final class Cluster {
                     isTls || (authority.isPresent() && !isClear)
                             ? () -> Tls.credentials(authority, certificate, key)
                             : InsecureChannelCredentials::create;
-            return new Cluster(nodes, transports, credentials.or(() -> AccessKey.fromEnvironment(environment)));
+            Optional<Role> found = findRole();
+            Optional<AccessKey> accessKey =
+                    found.isPresent() ? Optional.empty() : credentials.or(() -> AccessKey.fromEnvironment(environment));
+            return new Cluster(nodes, transports, accessKey, found);
+        }
+
+        private Optional<Role> findRole() {
+            boolean isGiven = role.isPresent() || tokenFile.isPresent();
+            if (credentials.isPresent() && isGiven) {
+                throw new IllegalArgumentException(
+                        "`credentials` cannot be used with `role` or `tokenFile`: specify a key or a token");
+            }
+            if (credentials.isPresent() || (!isGiven && variable("THALWEG_CREDENTIALS").isPresent())) {
+                return Optional.empty();
+            }
+            String name = role.or(() -> variable("THALWEG_ROLE")).orElse("");
+            Optional<Path> file = tokenFile.or(() -> variable("THALWEG_TOKEN_FILE").map(Path::of));
+            if (file.isEmpty() && !name.isEmpty()) {
+                throw new IllegalArgumentException(
+                        "the role `" + name + "` needs a token: set `tokenFile` or THALWEG_TOKEN_FILE");
+            }
+            return file.map(path -> new Role(name, path));
         }
 
         private static List<Endpoint> parse(String list) {

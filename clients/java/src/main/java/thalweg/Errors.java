@@ -19,6 +19,8 @@ final class Errors {
     /** How long an error that a node may return only because it is outdated is not reported. */
     static final Duration MISSING_GRACE = Duration.ofSeconds(1);
 
+    private static final long RETRY_AFTER_MILLIS_MAX = 60_000;
+
     /** What to do if no node answers. */
     static final String CHECK_CLUSTER =
             "; check that the cluster is running, and verify the addresses in `endpoints` or THALWEG_ENDPOINT";
@@ -88,6 +90,15 @@ final class Errors {
         return create(error.reason(), error.getMessage(), perhapsApplied, error.requestId());
     }
 
+    /** The error of a call that was not sent, because a call that it depends on has failed. */
+    static ThalwegException unsent(String context, ThalwegException cause) {
+        ThalwegException error = create(cause.reason(), context + ": " + cause.getMessage(), false, cause.requestId());
+        error.isOfOldNode = cause.isOfOldNode;
+        error.isOfTls = cause.isOfTls;
+        error.retryAfterMillis = cause.retryAfterMillis;
+        return error;
+    }
+
     /** An error that this library has found, and not a node. */
     static ThalwegException local(String reason, String message) {
         return create(reason, message, false, "");
@@ -132,6 +143,9 @@ final class Errors {
      * @param requestId that of the headers; a call without headers has it in its trailers
      */
     static ThalwegException fromStatus(Status status, Metadata trailers, Endpoint node, String requestId) {
+        if (status.getCause() instanceof ThalwegException ofRole) {
+            return ofRole;
+        }
         ThalwegException error = fromStatus(status, trailers, node.toString(), requestId(trailers).orElse(requestId));
         error.isOfTls |= error.getMessage().startsWith(TLS_DEMAND);
         return error;
@@ -146,7 +160,12 @@ final class Errors {
         Optional<ErrorInfo> info = errorInfo(status, trailers);
         if (info.isPresent()) {
             boolean perhaps = "unknown".equals(info.get().getMetadataMap().get("applied"));
-            return create(info.get().getReason(), message, perhaps, requestId);
+            ThalwegException error = create(info.get().getReason(), message, perhaps, requestId);
+            String delay = info.get().getMetadataOrDefault("retry_after_ms", "");
+            if (delay.matches("[0-9]{1,18}")) {
+                error.retryAfterMillis = Math.min(Long.parseLong(delay), RETRY_AFTER_MILLIS_MAX);
+            }
+            return error;
         }
         Optional<Throwable> cause = innermost(status.getCause());
         Optional<String> fault = cause.flatMap(inner -> Tls.fault(inner, node));

@@ -17,6 +17,7 @@ final class Line {
     private ManagedChannel channel;
 
     private boolean isClosed;
+    private long retryAfterMillis;
     private Optional<Long> refusedSince = Optional.empty();
 
     /** The attempts in a row that have failed for a certificate. */
@@ -43,8 +44,9 @@ final class Line {
         refusedSince = Optional.empty();
     }
 
-    /** Whether no node will accept the call. */
+    /** Whether no node will accept the call. Notes the delay that the error asks for. */
     boolean isFinal(ThalwegException error) {
+        retryAfterMillis = error.retryAfterMillis;
         unfit = error.isOfTls ? unfit + 1 : 0;
         if (Errors.isTransient(error) || error.isOfTls) {
             return !hasReached && unfit == nodes.size();
@@ -58,7 +60,9 @@ final class Line {
     Duration nextPause() {
         disconnect();
         Collections.rotate(nodes, -1);
-        return Duration.ofMillis(backoff.nextMillis());
+        long pause = backoff.nextMillis(retryAfterMillis);
+        retryAfterMillis = 0;
+        return Duration.ofMillis(pause);
     }
 
     /** Ends the present call and all later ones with an error. May be called from any thread. */

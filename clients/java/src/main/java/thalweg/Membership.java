@@ -170,7 +170,7 @@ final class Membership {
             Level level = mayPass ? Level.WARNING : Level.DEBUG;
             LOG.log(level, "the worker is reconnecting: {0}", ended.getMessage());
             Collections.rotate(nodes, -1);
-            leaving.await(backoff.nextMillis(), TimeUnit.MILLISECONDS);
+            leaving.await(backoff.nextMillis(ended.retryAfterMillis), TimeUnit.MILLISECONDS);
         }
     }
 

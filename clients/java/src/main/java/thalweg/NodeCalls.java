@@ -1,6 +1,7 @@
 package thalweg;
 
 import io.grpc.CallOptions;
+import io.grpc.Channel;
 import io.grpc.ManagedChannel;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
@@ -78,7 +79,7 @@ final class NodeCalls {
                         return answer.get();
                     }
                 }
-                long pause = backoff.nextMillis();
+                long pause = backoff.nextMillis(error.retryAfterMillis);
                 boolean isOver = left(began).toMillis() <= pause || Thread.currentThread().isInterrupted();
                 boolean isNew = isFirst || timeout.minus(left(began)).compareTo(Errors.MISSING_GRACE) < 0;
                 isFirst = false;
@@ -111,7 +112,7 @@ final class NodeCalls {
 
     /** Makes one attempt on a channel to a node. */
     static <Q, A> A attempt(
-            ManagedChannel channel, Endpoint node, MethodDescriptor<Q, A> method, Q request, Duration patience) {
+            Channel channel, Endpoint node, MethodDescriptor<Q, A> method, Q request, Duration patience) {
         try {
             CallOptions options = CallOptions.DEFAULT.withDeadlineAfter(patience.toNanos(), TimeUnit.NANOSECONDS);
             return ClientCalls.blockingUnaryCall(channel, method, options, request);

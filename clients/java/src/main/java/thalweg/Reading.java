@@ -263,7 +263,7 @@ final class Reading implements Iterator<StreamRecord> {
         // A refusal is either outdated, or thrown soon.
         LOG.log(mayPass ? Level.WARNING : Level.DEBUG, "the reader is reconnecting: {0}", error.getMessage());
         Collections.rotate(nodes, -1);
-        long pause = backoff.nextMillis();
+        long pause = backoff.nextMillis(error.retryAfterMillis);
         closing.await(isLimited() ? Math.min(pause, left().toMillis()) : pause, TimeUnit.MILLISECONDS);
         if (isLimited() && left().toMillis() <= 0 && !isClosed()) {
             throw Errors.unavailable(cluster, cause.get(), timeout, false);

@@ -78,7 +78,7 @@ final class Sender implements Runnable {
             }
             Level level = mayPass ? Level.WARNING : Level.DEBUG;
             LOG.log(level, "the producer is reconnecting: {0}", error.getMessage());
-            buffer.pause(error, backoff.nextMillis());
+            buffer.pause(error, backoff.nextMillis(error.retryAfterMillis));
             Collections.rotate(nodes, -1);
         }
     }

@@ -17,6 +17,9 @@ public class ThalwegException extends RuntimeException {
      */
     boolean isOfTls;
 
+    /** How long the node has asked the client to wait. */
+    long retryAfterMillis;
+
     /** What an error consists of. */
     record Details(String message, String reason, boolean perhapsApplied, String requestId) {}
 

@@ -4,7 +4,6 @@ import io.grpc.CallOptions;
 import io.grpc.Channel;
 import io.grpc.ClientCall;
 import io.grpc.ClientInterceptor;
-import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.Status;
 import java.net.InetAddress;
@@ -34,28 +33,6 @@ final class UnknownHost implements ClientInterceptor {
 
     @Override
     public <Q, A> ClientCall<Q, A> interceptCall(MethodDescriptor<Q, A> method, CallOptions options, Channel next) {
-        return new ClientCall<>() {
-            @Override
-            public void start(Listener<A> listener, Metadata headers) {
-                listener.onClose(status, new Metadata());
-            }
-
-            @Override
-            public boolean isReady() {
-                return false;
-            }
-
-            @Override
-            public void request(int messages) {}
-
-            @Override
-            public void cancel(String message, Throwable cause) {}
-
-            @Override
-            public void halfClose() {}
-
-            @Override
-            public void sendMessage(Q message) {}
-        };
+        return new FailedCall<>(status);
     }
 }

@@ -57,6 +57,13 @@ class NodeCallsTest {
     }
 
     @Test
+    void aThrottledCallWaitsAsLongAsTheNodeAsks() {
+        long began = System.nanoTime();
+        assertThrows(InUseException.class, () -> setShards("THROTTLED for 2000", "IN_USE"));
+        assertTrue(System.nanoTime() - began >= 2_000_000_000L);
+    }
+
+    @Test
     void aSeekIsNotRepeatedAfterAnUnknownOutcome() throws IOException {
         ThalwegException lost = assertThrows(UnavailableException.class, () -> seek("", "IN_USE"));
         assertTrue(lost.perhapsApplied());
@@ -163,11 +170,16 @@ class NodeCallsTest {
     }
 
     static StatusRuntimeException refusal(String reason) {
-        ErrorInfo info = ErrorInfo.newBuilder().setDomain("thalweg").setReason(reason).build();
+        // `THROTTLED for 500` asks for a delay of 500 ms.
+        String[] parts = reason.split(" for ");
+        ErrorInfo.Builder info = ErrorInfo.newBuilder().setDomain("thalweg").setReason(parts[0]);
+        if (parts.length > 1) {
+            info.putMetadata("retry_after_ms", parts[1]);
+        }
         return StatusProto.toStatusRuntimeException(
                 com.google.rpc.Status.newBuilder()
                         .setCode(Code.FAILED_PRECONDITION_VALUE)
-                        .addDetails(Any.pack(info))
+                        .addDetails(Any.pack(info.build()))
                         .build());
     }
 }
