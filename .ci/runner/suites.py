@@ -269,6 +269,7 @@ SUITES = (
             "crates/log/shard",
             *NATIVE_API,
             "tests/kafka",
+            "tests/oidc",
             "tests/sql/cluster.py",
         ),
         tools=(*LANGUAGES, "kcat", "openssl"),

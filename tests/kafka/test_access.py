@@ -92,6 +92,16 @@ def test_a_wrong_secret_is_refused(topic, mechanism):
     assert "not-the-secret" not in topic.cluster.log()
 
 
+@pytest.mark.parametrize("mechanism", ["SCRAM-SHA-512", "PLAIN"])
+def test_a_login_is_audited_and_counts_as_a_use_of_the_key(topic, mechanism):
+    key = new_key(topic, "*")
+    admin = login(topic, key, mechanism).admin()
+    admin.describe_cluster().result()
+    eventually(lambda: topic.cluster.has_logged(AUDIT, "done", "kafka:SaslAuthenticate", key[0]))
+    listing = ("admin", "access-key", "ls")
+    eventually(lambda: any(each["id"] == key[0] and each["last_used"] for each in topic.cluster.run(*listing)))
+
+
 def test_a_client_without_a_login_sees_and_writes_nothing(topic):
     admin = topic.admin()
     assert admin.list_topics(timeout=PATIENCE_SECONDS).topics == {}

@@ -1,7 +1,6 @@
 """The names and the number of groups, deleted offsets, worker groups, and a frozen coordinator."""
 
 import signal
-import socket
 import struct
 import time
 from contextlib import closing
@@ -12,21 +11,9 @@ from confluent_kafka import ConsumerGroupState, ConsumerGroupTopicPartitions
 from brokers import Brokers, Topic, record_of, refusal, take
 from cluster import PATIENCE_SECONDS, eventually
 from test_offsets import commit, consumer_groups, fill, split
+from wire import JOIN_GROUP, OFFSET_DELETE, SYNC_GROUP, Link, array, blob, text
 
-JOIN_GROUP, SYNC_GROUP, SASL_HANDSHAKE, SASL_AUTHENTICATE, OFFSET_DELETE = 11, 14, 17, 36, 47
 GROUP_ID_NOT_FOUND, GROUP_SUBSCRIBED_TO_TOPIC = 69, 86
-
-
-def text(value):
-    return struct.pack(">h", len(value.encode())) + value.encode()
-
-
-def blob(value):
-    return struct.pack(">i", len(value)) + value
-
-
-def array(*entries):
-    return struct.pack(">i", len(entries)) + b"".join(entries)
 
 
 def coordinator(topic):
@@ -38,16 +25,9 @@ def coordinator(topic):
 def ask(topic, key, *fields):
     """Sends version 0 of a request that the Python clients do not offer to the coordinator."""
     node = coordinator(topic)
-    with socket.create_connection((node.host, node.port), PATIENCE_SECONDS) as link, link.makefile("rb") as answers:
-
-        def exchange(key, version, body):
-            link.sendall(blob(struct.pack(">hhi", key, version, 1) + text("test") + body))
-            return answers.read(int.from_bytes(answers.read(4)))[4:]
-
-        if user := topic.settings.get("sasl.username"):
-            exchange(SASL_HANDSHAKE, 1, text("PLAIN"))
-            exchange(SASL_AUTHENTICATE, 0, blob(f"\0{user}\0{topic.settings['sasl.password']}".encode()))
-        return exchange(key, 0, b"".join(fields))
+    user = topic.settings.get("sasl.username")
+    with Link(f"{node.host}:{node.port}", user and (user, topic.settings["sasl.password"])) as link:
+        return link.ask(key, 0, *fields)
 
 
 def join_as_worker(topic, group, session_ms):
