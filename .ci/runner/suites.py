@@ -253,7 +253,7 @@ SUITES = (
         "video",
         "video streams with AWS's clients, ffmpeg and GStreamer, with faults",
         subject=(*AWS_API, *VIDEO, "crates/app/cli", "crates/client", "tests/video", "tests/sql/cluster.py"),
-        tools=("ffmpeg", "gstreamer", "java"),
+        tools=("ffmpeg", "gstreamer", "mkvmerge", "curl", "java"),
         commands=(Job("video", ("make", "--no-print-directory", "test-video"), repeat=Repeat.PYTEST),),
     ),
     Suite(

@@ -198,6 +198,11 @@ class Stream:
         start = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(START))
         return self.cluster.output("video", "clip", self.name, "--from", start, "--for", "2h")
 
+    def clip_file(self, *options: str) -> bytes:
+        path = self.cluster.folder / f"{self.name}.mp4"
+        self.cluster.output("video", "clip", self.name, "--from", "oldest", "-o", str(path), *options)
+        return path.read_bytes()
+
     def hls(self, mode: str = "ON_DEMAND", selector: dict[str, Any] = EVERYTHING, **options: Any) -> str:
         options |= {} if mode == "LIVE" else {"HLSFragmentSelector": selector}
         answer = self.archive.get_hls_streaming_session_url(StreamName=self.name, PlaybackMode=mode, **options)

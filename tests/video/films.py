@@ -30,6 +30,9 @@ RECIPES = {
     "g711": f"{PICTURE} {SOUND} {H264} -c:a pcm_alaw -ar 8000 -t 2",
     "ffv1": f"{PICTURE} -c:v ffv1 -t 1",
     "long": f"{PICTURE} {SOUND} {H264} -bf 3 {AAC} -t 24",
+    "small": f"-f lavfi -i testsrc=s=64x48:r={FPS} {H264} -t 2",
+    "rare-keys": f"-f lavfi -i testsrc=s=32x32:r=5 {H264} -g 150 -t 58",
+    "open-gop": f"{PICTURE} {SOUND} {H265.replace('open-gop=0', 'open-gop=1')} {AAC} -t 3",
     "tiny": f"-f lavfi -i testsrc=s=32x32:r=1 {H264} -g 1 -t 2",
 }
 AT_KEY_FRAMES = "-cluster_size_limit 50M -cluster_time_limit 20000"
@@ -73,6 +76,23 @@ def by_gstreamer(name: str) -> bytes:
         pipeline = f"filesrc location={file.name} ! matroskademux name=in matroskamux name=out streamable=true ! fdsink"
         tracks = "in.video_0 ! queue ! out.video_0 in.audio_0 ! queue ! out.audio_0"
         return output(["gst-launch-1.0", "-q", *pipeline.split(), *tracks.split()])
+
+
+@cache
+def as_file(muxer: str, name: str) -> bytes:
+    """As a muxer with its default settings writes into a file."""
+    tracks = "in.video_0 ! queue ! out.video_0 in.audio_0 ! queue ! out.audio_0"
+    with NamedTemporaryFile() as given, NamedTemporaryFile(suffix=".mkv") as made:
+        given.write(film(name))
+        given.flush()
+        commands = {
+            "ffmpeg": f"{' '.join(FFMPEG)} -y -i {given.name} -c copy {made.name}",
+            "mkvmerge": f"mkvmerge -q -o {made.name} {given.name}",
+            "gstreamer": f"gst-launch-1.0 -q filesrc location={given.name} ! matroskademux name=in "
+            f"matroskamux name=out ! filesink location={made.name} {tracks}",
+        }
+        output(commands[muxer].split())
+        return made.read()
 
 
 @dataclass(frozen=True)

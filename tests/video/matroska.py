@@ -16,6 +16,7 @@ TAG = b"\x73\x73"
 SIMPLE_TAG = b"\x67\xc8"
 TAG_NAME = b"\x45\xa3"
 TAG_TEXT = b"\x44\x87"
+VOID = b"\xec"
 UNKNOWN_SIZE = b"\xff"
 KEY_FRAME = 0x80
 AWS = "AWS_KINESISVIDEO_"
@@ -29,8 +30,8 @@ def element(kind: bytes, *parts: bytes) -> bytes:
     return head(kind, sum(map(len, parts))) + b"".join(parts)
 
 
-def block(frame: bytes, offset_ms: int = 0, track: int = 1) -> bytes:
-    return element(SIMPLE_BLOCK, bytes([0x80 | track]), offset_ms.to_bytes(2), bytes([KEY_FRAME]), frame)
+def block(frame: bytes, offset_ms: int = 0, track: int = 1, is_key: bool = True) -> bytes:
+    return element(SIMPLE_BLOCK, bytes([0x80 | track]), offset_ms.to_bytes(2), bytes([KEY_FRAME * is_key]), frame)
 
 
 def cluster(timecode: int, *blocks: bytes) -> bytes:

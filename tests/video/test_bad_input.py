@@ -2,15 +2,28 @@
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
+from dataclasses import replace
 from random import Random
 
 import pytest
 from botocore.exceptions import ClientError, ResponseStreamingError
 
-from account import EVERYTHING, START, Account, Stream, between
+from account import EVERYTHING, START, Account, Stream, between, refusal
 from cluster import PATIENCE_SECONDS, eventually
 from films import FPS, assert_plays_as, decoded, film, header, original, seconds
-from matroska import CLUSTER, SIMPLE_BLOCK, TAGS, TRACKS, block, cluster, coded_frames, element, head, open_cluster
+from matroska import (
+    CLUSTER,
+    SIMPLE_BLOCK,
+    TAGS,
+    TRACKS,
+    VOID,
+    block,
+    cluster,
+    coded_frames,
+    element,
+    head,
+    open_cluster,
+)
 from put_media import RefusedError, errors_in, numbers_in
 
 MEMORY_MIB = 256
@@ -58,6 +71,25 @@ def test_broken_input_is_refused_before_the_body_ends_and_earlier_fragments_stay
     assert sum(ack["EventType"] == "IDLE" for ack in acks) <= 1
     assert stream.numbers() == numbers_in(acks)
     assert coded_frames(stream.media(stream.numbers())) == coded_frames(seconds(0, 1))
+
+
+FRAMELESS = {
+    "empty clusters": cluster(0) * 50,
+    "bare clusters": element(CLUSTER) * 50,
+    "empty frames": cluster(0, block(b"")) * 50,
+    "tags": element(TAGS) * 2_000,
+    "padding": element(VOID) * 2_000,
+    "padding in a cluster": open_cluster(0) + element(VOID) * 2_000,
+    "huge padding": head(VOID, 2**40),
+}
+
+
+@pytest.mark.parametrize("case", FRAMELESS)
+def test_a_run_of_elements_without_frames_is_refused_before_the_body_ends(stream, case):
+    with stream.upload() as upload:
+        upload.send(header() + seconds(0, 1) + FRAMELESS[case])
+        assert errors_in([upload.until("ERROR")]) == [INVALID]
+    assert len(stream.numbers()) < 20
 
 
 def test_another_format_is_refused_and_the_command_names_the_remedy(stream):
@@ -141,6 +173,27 @@ def test_the_number_of_uploads_is_bounded(stream):
             stack.enter_context(stream.upload())
     eventually(lambda: stream.cluster.metric("thalweg_video_uploads") == 0)
     assert stream.put_media(film("plain"))
+
+
+def test_idle_uploads_of_one_team_do_not_stop_another(stream):
+    greedy, modest = (replace(stream, key=stream.cluster.new_key(stream.name, "*")) for _ in range(2))
+    with ExitStack() as stack:
+        for _ in range(130):
+            with suppress(RefusedError):
+                stack.enter_context(greedy.upload()).send(header() + open_cluster(0) + block(b"frame"))
+        assert len(modest.put_media(film("large"))) == 3
+
+
+def test_idle_readers_of_one_team_do_not_stop_another(stream):
+    greedy, modest = (replace(stream, key=stream.cluster.new_key(stream.name, "*")) for _ in range(2))
+    stream.put_media(film("tiny"))
+    with ExitStack() as stack:
+        with refusal("ConnectionLimitExceeded"):
+            for _ in range(130):
+                next(stack.enter_context(closing(greedy.follow())))
+        assert_plays_as(modest.clip(), film("tiny"))
+        assert_plays_as(modest.hls(), film("tiny"))
+    eventually(lambda: stream.cluster.metric("thalweg_video_readers") == 0)
 
 
 def test_clips_that_together_exceed_the_memory_are_all_served(stream):

@@ -62,6 +62,15 @@ def test_an_exported_stream_takes_video_in_another_cluster(empty, tmp_path):
     assert len(Stream(empty, "yard").put_media(film("plain"))) == SECONDS
 
 
+def test_apply_asks_before_it_removes_a_size_limit(node, stream):
+    node.run("stream", "change", stream.name, "--max-size", "1GiB", "--when-full", "drop-oldest")
+    definition = f"streams: {{{stream.name}: {{video: true}}}}"
+    asked = node.attempt("apply", "-", given=definition)
+    assert asked.returncode != 0
+    assert "size limit" in asked.stdout
+    node.run("apply", "-", "--yes", given=definition)
+
+
 def test_a_video_stream_keeps_its_one_shard(stream):
     with refusal("(InvalidArgument|Validation)", "video"):
         stream.kinesis.update_shard_count(StreamName=stream.name, TargetShardCount=2, ScalingType="UNIFORM_SCALING")

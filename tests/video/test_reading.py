@@ -3,15 +3,15 @@
 import re
 import time
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime
+from datetime import UTC, datetime
 from io import BytesIO
 from urllib.request import Request, urlopen
 
 import pytest
 
 from account import START, Stream, between, fetch, links, refusal
-from films import FPS, SECONDS, assert_plays_as, decoded, film, header, original, seconds
-from matroska import AWS, coded_frames, fragments
+from films import FPS, SECONDS, assert_plays_as, by_ffmpeg, decoded, film, header, original, seconds
+from matroska import AWS, block, cluster, coded_frames, fragments, split
 
 
 @pytest.fixture(scope="module")
@@ -75,6 +75,40 @@ def test_a_clip_and_a_playlist_on_demand_have_their_range(recorded):
     assert_plays_as(url, header() + seconds(2, 5))
     times = re.findall(r"PROGRAM-DATE-TIME:(.*)", fetch(*links(url)).decode())
     assert [datetime.fromisoformat(text).timestamp() - START for text in times] == [2, 3, 4]
+
+
+@pytest.mark.parametrize("way", ["command", "PutMedia", "reconnecting"])
+def test_every_reader_starts_at_the_preceding_key_frame(stream, way):
+    """The key frames are at seconds 0 and 30."""
+    heading, clusters = split(by_ffmpeg("rare-keys", "-cluster_time_limit 1900"))
+    if way == "command":
+        stream.cluster.output("video", "put", stream.name, given=heading + b"".join(clusters))
+    else:
+        for some in [clusters] if way == "PutMedia" else [clusters[:5], clusters[5:20], clusters[20:]]:
+            stream.put_media(heading + b"".join(some))
+    start = stream.listed()[0]["ProducerTimestamp"].timestamp()
+    pictures = original(film("rare-keys")).pictures
+    period = ["--clock", "producer", "--from", datetime.fromtimestamp(start + 23, UTC).isoformat(), "--for", "4s"]
+    selector = between(start + 23, start + 27)
+    by_command = stream.cluster.output("video", "clip", stream.name, *period)
+    for source in (by_command, stream.clip(selector), stream.hls(selector=selector)):
+        assert decoded(source).pictures[: 27 * 5] == pictures[: 27 * 5]
+    assert stream.followed(1, "PRODUCER_TIMESTAMP", StartTimestamp=start + 23) == stream.numbers()[:1]
+    assert next(stream.follow("NOW")).frames[0] == coded_frames(film("rare-keys"))[150]
+    live = links(*links(stream.hls("LIVE", MaxMediaPlaylistFragmentResults=1)))
+    assert decoded(b"".join(map(fetch, live))).pictures == pictures[150:]
+    assert len(stream.cluster.run("video", "ls", stream.name, *period)) == 1
+
+
+def test_a_live_playlist_keeps_its_target_duration_when_fragments_grow(stream):
+    stream.put_media(header() + seconds(0, 1))
+    [playlist] = links(stream.hls("LIVE"))
+    assert b"TARGETDURATION:1\n" in fetch(playlist)
+    frames = coded_frames(seconds(1, 6))
+    stream.put_media(header() + cluster(1_000, *(block(frame, nth * 40) for nth, frame in enumerate(frames))))
+    assert b"TARGETDURATION:1\n" in fetch(playlist)
+    assert re.findall(rb"EXTINF:(.*),", fetch(playlist)) == [b"1.000000"] * 6
+    assert_plays_as(b"".join(map(fetch, links(playlist))), film("plain"))
 
 
 def test_a_page_of_another_origin_may_play(recorded):

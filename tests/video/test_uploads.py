@@ -3,13 +3,14 @@
 from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
 from random import Random
+from unittest.mock import patch
 
 import pytest
 
 from account import KEY, START, Stream
-from films import SECONDS, film, header
+from films import SECONDS, film, header, output
 from matroska import AWS, block, cluster, coded_frames, open_cluster, tag
-from put_media import RefusedError, Upload
+from put_media import RefusedError, Upload, signed
 
 
 def test_each_acknowledgement_arrives_while_the_body_is_open(stream):
@@ -29,6 +30,17 @@ def test_an_upload_by_arn_with_absolute_timecodes_needs_no_start(stream):
     with Upload(stream.address, headers, KEY) as upload:
         upload.persist(header() + cluster(START * 1_000 + 500, block(b"frame")))
     assert [fragment["ProducerTimestamp"].timestamp() for fragment in stream.listed()] == [START + 0.5]
+
+
+def test_the_headers_of_the_c_producer_are_accepted_over_http_2(stream):
+    url = f"http://{stream.address}/putMedia"
+    headers = {"x-amzn-stream-name": stream.name, "x-amzn-fragment-timecode-type": "ABSOLUTE"}
+    with patch("botocore.auth.SIGNED_HEADERS_BLACKLIST", []):
+        headers = signed(url, headers | {"connection": "keep-alive", "transfer-encoding": "chunked"}, KEY)
+    assert "connection;host;transfer-encoding" in headers["Authorization"]
+    curl = ["curl", "-sS", "--noproxy", "*", "--http2-prior-knowledge", "-X", "POST", "-T", "-", url]
+    answer = output(curl + [f"-H{name}: {value}" for name, value in headers.items()], film("plain"))
+    assert answer.count(b"PERSISTED") == SECONDS, answer
 
 
 def test_a_producer_that_wants_no_acknowledgements_is_stored(stream):

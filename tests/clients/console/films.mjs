@@ -11,10 +11,10 @@ const CODECS = {
   vp8: "libvpx -deadline realtime",
 };
 
-function filming({ seconds, colour = "red", codec = "h264", size = "160x120", soundSeconds = seconds, filter = "null" }) {
+function filming({ seconds, colour = "red", codec = "h264", size = "160x120", soundSeconds = seconds, filter = "null", keySeconds = 1 }) {
   const picture = `-f lavfi -i testsrc=d=${seconds}:s=${size}:r=${FRAMES_PER_S},drawbox=w=16:h=16:t=fill:c=${colour},${filter}`;
   const sound = soundSeconds > 0 ? ` -f lavfi -i sine=d=${soundSeconds}:r=22050 -c:a aac -aac_coder fast` : "";
-  return `-v error ${picture}${sound} -c:v ${CODECS[codec]} -threads 1 -pix_fmt yuv420p -g ${FRAMES_PER_S} -cluster_time_limit 200 -f matroska -`;
+  return `-v error ${picture}${sound} -c:v ${CODECS[codec]} -threads 1 -pix_fmt yuv420p -g ${keySeconds * FRAMES_PER_S} -cluster_time_limit 200 -f matroska -`;
 }
 
 async function ffmpeg(words, input) {
@@ -28,9 +28,10 @@ export function film(options) {
   return ffmpeg(filming(options));
 }
 
-/** The checksums of the pictures of a file. */
+/** The checksums of the pictures of a file, given as its bytes or its path. */
 export async function pictures(file) {
-  const printed = await ffmpeg("-v error -i - -an -fps_mode passthrough -f framemd5 -", file);
+  const [path, input] = typeof file === "string" ? [file] : ["-", file];
+  const printed = await ffmpeg(`-v error -i ${path} -an -fps_mode passthrough -f framemd5 -`, input);
   return printed.toString().match(/\b[0-9a-f]{32}$/gm);
 }
 

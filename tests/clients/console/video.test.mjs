@@ -84,7 +84,7 @@ function showsColour(colour) {
 
 async function download(trigger) {
   const [file] = await Promise.all([page.waitForEvent("download"), trigger.click()]);
-  return { name: file.suggestedFilename(), pictures: await pictures(Buffer.concat(await (await file.createReadStream()).toArray())) };
+  return { name: file.suggestedFilename(), pictures: await pictures(await file.path()) };
 }
 
 async function looksRight(name) {
@@ -118,18 +118,28 @@ promise("a video stream leads to its live picture, and offers no split and no re
   await eventually(async () => assert.ok(timeOf(await page.locator("#shown").getAttribute("href")) > opened));
 });
 
-promise("Chromium's own player plays HLS, on demand across a gap and live", async () => {
+async function hlsUrl(request) {
   const [key] = await thalweg("admin access-key create --allow read");
+  const signed = ["--aws-sigv4", "aws:amz:us-east-1:kinesisvideo", "--user", `${key.id}:${key.secret}`, "-H", "content-type: application/json"];
+  const call = ["-sS", "--fail-with-body", "--noproxy", "127.0.0.1", ...signed, "-d", JSON.stringify(request), `http://${NODE}/getHLSStreamingSessionURL`];
+  return JSON.parse((await eventually(() => run("curl", call))).stdout).HLSStreamingSessionURL;
+}
+
+/** A page of another origin with a video element. */
+async function otherSite() {
   const site = createServer((_, answer) => answer.setHeader("content-type", "text/html").end("<video muted autoplay></video>"));
   await once(site.listen(0, "127.0.0.1"), "listening");
   after(() => site.close().closeAllConnections());
+  const { page: viewer } = await newPage(browser);
+  await viewer.goto(`http://127.0.0.1:${site.address().port}`);
+  return viewer;
+}
+
+promise("Chromium's own player plays HLS, on demand across a gap and live", async () => {
   const play = async (request) => {
-    const signed = ["--aws-sigv4", "aws:amz:us-east-1:kinesisvideo", "--user", `${key.id}:${key.secret}`, "-H", "content-type: application/json"];
-    const call = ["-sS", "--fail-with-body", "--noproxy", "127.0.0.1", ...signed, "-d", JSON.stringify(request), `http://${NODE}/getHLSStreamingSessionURL`];
-    const { HLSStreamingSessionURL } = JSON.parse((await eventually(() => run("curl", call))).stdout);
-    const { page: viewer } = await newPage(browser);
-    await viewer.goto(`http://127.0.0.1:${site.address().port}`);
-    await viewer.locator("video").evaluate((video, src) => void (video.src = src), HLSStreamingSessionURL);
+    const url = await hlsUrl(request);
+    const viewer = await otherSite();
+    await viewer.locator("video").evaluate((video, src) => void (video.src = src), url);
     // A live playlist has five seconds, so the player has to fetch it again.
     await viewer.waitForFunction(() => {
       const { error, ended, played } = document.querySelector("video");
@@ -148,6 +158,40 @@ promise("Chromium's own player plays HLS, on demand across a gap and live", asyn
   assert.deepEqual(recorded, { ended: true, frames: 6 * FRAMES_PER_S });
   assert.ok(!live.ended && live.frames > 5 * FRAMES_PER_S, JSON.stringify(live));
   stopCamera();
+});
+
+promise("hls.js continues when the resolution changes, and when audio is switched on and off", async () => {
+  const kinds = [{ soundSeconds: 0 }, { soundSeconds: 0, size: "128x96" }, {}, { soundSeconds: 0, colour: "blue" }];
+  const [first, ...later] = await Promise.all(kinds.map((kind) => film({ seconds: 3, ...kind })));
+  await put("changing", first);
+  const live = await hlsUrl({ StreamName: "changing", MaxMediaPlaylistFragmentResults: 20 });
+  await put("changing", Buffer.concat(later));
+  const TimestampRange = { StartTimestamp: inGap / 1000 - 600, EndTimestamp: Date.now() / 1000 };
+  const recorded = await hlsUrl({ StreamName: "changing", PlaybackMode: "ON_DEMAND", HLSFragmentSelector: { TimestampRange } });
+  for (const url of [live, recorded]) {
+    const viewer = await otherSite();
+    await viewer.addScriptTag({ path: "node_modules/hls.js/dist/hls.min.js" });
+    await viewer.locator("video").evaluate((video, url) => {
+      const player = new globalThis.Hls({ startPosition: 0 });
+      player.on("hlsError", (_, { fatal, details }) => (globalThis.failure ||= (fatal || /Append/.test(details)) && details));
+      player.loadSource(url);
+      player.attachMedia(video);
+      video.playbackRate = 3;
+    }, url);
+    await viewer.waitForFunction(() => globalThis.failure || document.querySelector("video").currentTime > 11);
+    assert.equal((await viewer.evaluate("globalThis.failure")) || "", "");
+    await viewer.context().close();
+  }
+});
+
+promise("the player and a clip start at the key frame before their time", async () => {
+  const file = await film({ seconds: 24, soundSeconds: 0, size: "32x32", keySeconds: 30 });
+  await put("rare", file);
+  const { newest } = (await thalweg("video ls")).find(({ stream }) => stream === "rare");
+  await page.goto(`video?stream=rare&at=${newest}`);
+  await playsUntil(20);
+  await showsColour("red");
+  assert.deepEqual(await pictures(await (await page.request.get(`clip?stream=rare&from=${newest}&for=1s`)).body()), await pictures(file));
 });
 
 promise("it plays every picture across fragments, a gap and failed requests", async () => {
@@ -188,6 +232,7 @@ promise("a clip has the pictures that were sent", async () => {
   const clip = await download(button("Download"));
   assert.match(clip.name, /^door-\d{8}T\d{6}Z\.mp4$/);
   assert.deepEqual(clip.pictures, [...(await pictures(red)), ...(await pictures(blue))]);
+  assert.deepEqual(await download(button("Download for editing")), clip);
   await page.getByLabel("From").fill(clock(inGap));
   assert.deepEqual((await download(button("Download"))).pictures, clip.pictures.slice(3 * FRAMES_PER_S));
   for (const [fields, reason] of [["from=-5h&for=1s", /no video with a key frame in that time range/], ["from=-5h&for=2h", /at most 1h/], ["from=now&for=1s", /in the past/]]) {
