@@ -275,6 +275,14 @@ fn loss(before: &Values, after: &Values) -> Option<&'static str> {
     [
         (falls("retention"), "records that are older than the new retention"),
         (begins_to_drop, "the oldest records beyond the new size"),
+        (
+            before["video"] == true && !before["max_size"].is_null() && after["max_size"].is_null(),
+            "the size limit that keeps this camera from filling the disks",
+        ),
+        (
+            before["video"] == true && before["when_full"] == "drop-oldest" && after["when_full"] != "drop-oldest",
+            "new video, as soon as the stream is full",
+        ),
         (falls("hold"), "undelivered records that are retained only because of `hold`"),
         (falls("keep"), "scheduled backups that are older than the new `keep`"),
         (falls("delete_after"), "objects of expired records and deleted streams, sooner than before"),

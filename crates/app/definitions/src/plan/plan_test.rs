@@ -53,6 +53,9 @@ fn a_change_that_deletes_records_says_so() {
         ("retention: 7d", "", true),
         ("", "retention: 7d", false),
         ("", "max_size: 1GiB", false),
+        ("max_size: 1GiB", "", false),
+        ("video: true, max_size: 1GiB", "video: true", true),
+        ("video: true, max_size: 1GiB, when_full: drop-oldest", "video: true, max_size: 1GiB", true),
         ("max_size: 1GiB", "max_size: 1GiB, when_full: drop-oldest", true),
         ("max_size: 1GiB, when_full: drop-oldest", "max_size: 2GiB, when_full: drop-oldest", false),
     ] {
