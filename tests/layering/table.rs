@@ -129,6 +129,8 @@ pub(crate) const TABLE: &[Row] = &[
             "node-handles",
             "consumer-groups",
             "schedules",
+            "memory",
+            "video",
         ],
     },
     Row {

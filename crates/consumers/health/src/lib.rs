@@ -8,8 +8,10 @@
 //! Holds: only [`assess`] decides a state, and a reader that was not measured in all its shards is never called active.
 //!
 //! Read in this order: [`assess`], [`measure`], [`observe`], [`refused_commits`], [`schedules`], [`service`], [`monitor`].
+//! [`cameras`] watches the sources of video streams.
 
 mod assess;
+mod cameras;
 mod measure;
 mod monitor;
 mod observe;
@@ -19,6 +21,7 @@ mod schedules;
 mod service;
 mod unmapped;
 
+pub use cameras::{Camera, CameraMonitor};
 pub use monitor::HealthMonitor;
 pub use observe::{kind_of, name_of};
 pub use parts::{Health, JobSettings, LedShards};

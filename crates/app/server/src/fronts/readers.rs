@@ -5,13 +5,14 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use thalweg_catalog::{ConsumerGroup, Job, JobKind};
 use thalweg_consumer_groups::KclApi;
-use thalweg_health::{Health, JobSettings, LedShards, reader_service};
+use thalweg_health::{CameraMonitor, Health, JobSettings, LedShards, reader_service};
 use thalweg_proto::v1::ReaderFacts;
 use thalweg_shard::LeaderCheck;
 use thalweg_types::{ShardId, StreamId};
 
 use super::{Front, FrontParts};
 use crate::metrics::readers::ReaderMetrics;
+use crate::metrics::video::CameraMetrics;
 use crate::ports::grpc::ImageDirectory;
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
@@ -30,9 +31,12 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         meters: parts.http.map(|http| http.access.meters().clone()),
     });
     let monitor = parts.monitor.clone();
+    let cameras = Arc::new(CameraMonitor::default());
     Front::default()
         .service(reader_service(health.clone()))
         .metrics(Some("reader"), ReaderMetrics(monitor.clone()))
+        .metrics(Some("video"), CameraMetrics(cameras.clone()))
+        .task(cameras.watch(health.clone()))
         .task(monitor.watch(health))
 }
 
