@@ -17,6 +17,7 @@ use thalweg_types::{Clock, SystemClock, visible};
 use super::access_key::health::KeyHealth;
 use super::admin::take_over;
 use super::backup::schedule;
+use super::video::sources::Sources;
 use super::{quota, standby};
 use crate::cli::{ConnectArgs, Format, OutputArgs};
 use crate::exit::{Exit, Failure};
@@ -78,7 +79,10 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     let (schedule, standby, ownership) =
         tokio::join!(optional(sites.schedule()), optional(standby), optional(owner.describe()));
     let standby = standby.filter(|standby| standby.state() != StandbyState::Open);
-    let status = Status { cluster, problems, warnings, readers, quotas, is_restricted, schedule, standby, ownership };
+    let mut video = connection.wait("checking the cameras", Sources::survey(connection.watcher())).await;
+    problems.append(&mut video.problems);
+    let status =
+        Status { cluster, video, problems, warnings, readers, quotas, is_restricted, schedule, standby, ownership };
     status.print(args.all, args.output.format())?;
     match status.problems.len() + status.troubled().len() {
         0 => Ok(()),
@@ -102,6 +106,7 @@ fn is_only_warned(reader: &ReaderHealth) -> bool {
 
 struct Status {
     cluster: ClusterDescription,
+    video: Sources,
     problems: Vec<String>,
     /// What does not fail yet, and so does not affect the exit code.
     warnings: Vec<String>,
@@ -153,6 +158,10 @@ impl Status {
             ("nodes", format!("{connected} of {nodes} connected")),
             ("readers", readers),
         ];
+        if let Some(summary) = self.video.summary() {
+            facts.push(("video", summary));
+            object["video"] = self.video.object();
+        }
         if let Some(described) = &self.ownership {
             facts.push(("ownership", take_over::summary(described)));
             object["ownership"] = take_over::object(described);
