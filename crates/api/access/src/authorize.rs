@@ -87,7 +87,8 @@ impl Access {
         }
         let decide = |action: &str| {
             let (account, access_key, peer) = (&*self.config.account, &*caller.key, caller.peer);
-            let request = PolicyContext { account, access_key, action, resources: [None, None], peer, now };
+            let is_role = caller.session.is_some();
+            let request = PolicyContext { account, access_key, is_role, action, resources: [None, None], peer, now };
             rule::decide(key.as_deref(), &request, on.stream_name.as_ref(), &policies)
         };
         let further = actions.iter().copied().flatten().flat_map(|action| rule::prerequisites(action));

@@ -52,7 +52,8 @@ impl Access {
         let policy =
             table.and_then(|table| table.policy.clone()).map(|policy| AttachedPolicy { resources, policy: policy.0 });
         let (account, access_key, peer, now) = (&*self.config.account, &*caller.key, caller.peer, self.clock.now());
-        let request = PolicyContext { account, access_key, action, resources: [None, None], peer, now };
+        let is_role = caller.session.is_some();
+        let request = PolicyContext { account, access_key, is_role, action, resources: [None, None], peer, now };
         let administering = PolicyContext { action: ADMINISTER, ..request };
         if table.is_some_and(|table| table.name.local() == SCHEDULES_TABLE)
             && rule::decide(key.as_deref(), &administering, None, &[]) != AccessDecision::Allowed

@@ -53,6 +53,10 @@ pub(crate) fn key_of_code(
     is_first_use: impl FnOnce(&str) -> bool,
 ) -> Result<String, &'static str> {
     let code = CallToken::parse(code).filter(|code| code.key != NODE_KEY).ok_or(WRONG_KEY)?;
+    if thalweg_access::expired(catalog, code.key, now).is_some() {
+        return Err("This access key has expired. Use another one, or ask an administrator to extend it.");
+    }
+    // A cookie derives from the newest secret, so one that an older secret had obtained would outlast that secret.
     let secret = secrets_of(catalog, code.key, now).into_iter().next();
     if !secret.is_some_and(|secret| code.is_signed_for(&secret, CONSOLE_LOGIN)) {
         return Err(WRONG_KEY);

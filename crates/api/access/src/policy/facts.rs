@@ -15,6 +15,8 @@ pub(crate) struct PolicyContext<'a> {
     pub(crate) account: &'a str,
     /// The caller's access key.
     pub(crate) access_key: &'a str,
+    /// Whether that key is a role, of which the caller has a session.
+    pub(crate) is_role: bool,
     /// The action without its service: the name of an operation.
     pub(crate) action: &'a str,
     /// The ARNs of its resources: a stream, a consumer, or a stream and its consumer.
@@ -26,9 +28,10 @@ pub(crate) struct PolicyContext<'a> {
 }
 
 impl PolicyContext<'_> {
-    /// The ARN of the caller, as a user of its account.
+    /// The ARN of the caller, as a user or a role of its account.
     pub(super) fn principal(&self) -> String {
-        format!("arn:aws:iam::{}:user/{}", self.account, self.access_key)
+        let kind = if self.is_role { "role" } else { "user" };
+        format!("arn:aws:iam::{}:{kind}/{}", self.account, self.access_key)
     }
 }
 
@@ -37,7 +40,7 @@ impl PolicyContext<'_> {
 pub(super) enum Fact {
     /// The request has this value.
     Known(String),
-    /// Requests to this cluster never have the key, because there are no temporary credentials.
+    /// The request does not have the key, which only temporary credentials have.
     Absent,
     /// This node does not know the value.
     Unknown,
@@ -93,9 +96,11 @@ impl Key {
             Key::SecureTransport => of_peer(&|peer| peer.secure.to_string()),
             Key::PrincipalArn => Fact::Known(context.principal()),
             Key::Account => Fact::Known(context.account.to_owned()),
+            Key::PrincipalType if context.is_role => Fact::Known("AssumedRole".to_owned()),
             Key::PrincipalType => Fact::Known("User".to_owned()),
             Key::Username => Fact::Known(context.access_key.to_owned()),
             Key::ByService => Fact::Known(false.to_string()),
+            Key::OfSession if context.is_role => Fact::Unknown,
             Key::OfSession => Fact::Absent,
         }
     }

@@ -13,6 +13,7 @@ const ACCOUNT: &str = "000000000000";
 const EVENING: UnixMillis = UnixMillis(1_798_135_200_000);
 
 const DEED: PolicyContext<'_> = PolicyContext {
+    is_role: false,
     account: ACCOUNT,
     access_key: "reader",
     action: "PutRecord",
@@ -290,7 +291,7 @@ fn a_refusal_repeats_no_more_than_the_beginning_of_a_huge_policy() {
 #[test]
 fn what_is_not_judged_is_named() {
     let policy = json!({ "Statement": [
-        { "Effect": "Allow", "Principal": { "AWS": [ACCOUNT, "arn:aws:iam::000000000000:role/etl"], "Service": "lambda.amazonaws.com" },
+        { "Effect": "Allow", "Principal": { "AWS": [ACCOUNT, "arn:aws:iam::111111111111:role/etl"], "Service": "lambda.amazonaws.com" },
           "Action": "kinesis:Get*", "Condition": { "StringEquals": { "aws:SourceAccount": "1", "aws:username": "a" } } },
         { "Effect": "Deny", "Principal": "*", "Action": "*", "Condition": { "StringNotEquals": { "aws:SourceVpce": "vpce-1" } } },
     ] });
@@ -300,7 +301,7 @@ fn what_is_not_judged_is_named() {
         [
             "condition key aws:SourceAccount is not evaluated, so the Allow statement grants nothing",
             "condition key aws:SourceVpce is not evaluated, so the Deny statement applies regardless of the value",
-            "principal arn:aws:iam::000000000000:role/etl: matches no access key of this cluster",
+            "principal arn:aws:iam::111111111111:role/etl: matches no access key of this cluster",
             "principal lambda.amazonaws.com: matches no access key of this cluster",
         ]
     );
@@ -326,4 +327,13 @@ proptest! {
             let _ = policy.evaluate(&DEED);
         }
     }
+}
+
+#[test]
+fn the_arn_of_a_role_matches_its_sessions_and_no_access_key() {
+    let arn = format!("arn:aws:iam::{ACCOUNT}:role/{}", DEED.access_key);
+    let principal: super::principal::Principal = serde_json::from_value(json!({ "AWS": arn })).unwrap();
+    let session = PolicyContext { is_role: true, ..DEED };
+    assert!(principal.includes(&session) && !principal.includes(&DEED));
+    assert_eq!(session.principal(), arn);
 }

@@ -1,7 +1,7 @@
 //! The principals of a statement.
 //!
-//! The callers of this cluster are the access keys of its one account, and each counts as a user. Other
-//! principals (roles, sessions, users of other accounts, services) are valid but match no caller.
+//! The callers of this cluster are the access keys and the roles of its one account. `user/NAME` matches either, and
+//! `role/NAME` only a role. Other principals (sessions, other accounts, services) are valid but match no caller.
 
 use std::collections::BTreeMap;
 
@@ -35,6 +35,7 @@ enum Named<'a> {
     /// Every access key of this cluster.
     Account,
     Key(&'a str),
+    Role(&'a str),
     /// No caller of this cluster.
     Other,
 }
@@ -50,6 +51,9 @@ impl<'a> Named<'a> {
         let parts: Vec<&str> = name.splitn(6, ':').collect();
         match parts[..] {
             ["arn", _, "iam", "", of, "root"] if of == account => Named::Account,
+            ["arn", _, "iam", "", of, role] if of == account && role.starts_with("role/") => {
+                role.rsplit('/').next().filter(|name| is_key_id(name)).map_or(Named::Other, Named::Role)
+            }
             ["arn", _, "iam", "", of, user] if of == account => {
                 user.strip_prefix("user/").filter(|key| is_key_id(key)).map_or(Named::Other, Named::Key)
             }
@@ -63,6 +67,7 @@ impl Named<'_> {
         match self {
             Named::Everyone | Named::Account => true,
             Named::Key(key) => key == context.access_key,
+            Named::Role(role) => context.is_role && role == context.access_key,
             Named::Other => false,
         }
     }
