@@ -80,7 +80,7 @@ VIDEO = ("crates/data/media", "crates/data/video")
 CLIENT_TESTS = ("tests/clients/support", "tests/clients/clients.rs")
 LANGUAGES = ("go", "java", "node")
 DRILL_EPISODES = "rollback,returning-site,full-disk"
-KUBERNETES_BEHAVIOURS = "upgrade kafka-names kill-all lose-volume"
+KUBERNETES_BEHAVIOURS = "upgrade apply kafka-names kill-all lose-volume"
 
 
 def in_client_tests(*names: str) -> tuple[str, ...]:

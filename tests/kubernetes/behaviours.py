@@ -10,9 +10,11 @@ import sys
 import time
 from collections.abc import Callable
 
+import access
 import addresses
 import certificates
 import cluster
+import convergence
 import installations
 import upgrades
 from helm import HelmError
@@ -112,6 +114,8 @@ def scale_down(trial: Trial) -> None:
     trial.wait_whole()
     (last,) = [node for node in trial.nodes() if f"{NAME}-3." in node["peer_address"] and node["state"] != "removed"]
     assert (last["replicas"], last["leaders"]) == (0, 0), last
+    status = cluster.run_in(f"{NAME}-0", "thalweg", "status", "-o", "table")
+    assert "all is well" in status, status
     said = trial.refused("scaling", replicas=1)
     assert "nodes would be left" in said, said
     assert len(cluster.pods()) == 3
@@ -169,6 +173,14 @@ BEHAVIOURS: dict[str, Callable[[Trial], None]] = {
     "service": addresses.service,
     "prometheus": addresses.prometheus,
     "storage-class": upgrades.storage_class,
+    "volume-size": upgrades.volume_size,
+    "apply": convergence.helm_apply,
+    "template-apply": convergence.template_apply,
+    "released-chart": convergence.released_chart,
+    "standby": convergence.standby,
+    "kafka-clients": access.kafka_clients,
+    "service-accounts": access.service_accounts,
+    "key-rotation": access.key_rotation,
     "authority": certificates.authority,
     "cert-manager": certificates.cert_manager,
     "another-program": installations.another_program,
@@ -200,7 +212,7 @@ def attempt(trial: Trial, name: str, behaviour: Callable[[Trial], None]) -> bool
         why = f"{type(error).__name__}: {error}"
     seconds = time.monotonic() - began
     failed, pause = (writer.failed_calls - failed_before, writer.longest_pause_seconds) if writer else (0, 0.0)
-    print(f"{name:<14}{seconds:>9.1f}{failed:>14}{pause:>17.1f}  {why or 'ok'}", flush=True)
+    print(f"{name:<16}{seconds:>9.1f}{failed:>14}{pause:>17.1f}  {why or 'ok'}", flush=True)
     return not why
 
 
@@ -213,7 +225,7 @@ def main() -> int:
         return 2
     cluster.prepare()
     trial = Trial()
-    print(f"{'behaviour':<14}{'seconds':>9}{'failed calls':>14}{'longest pause, s':>17}")
+    print(f"{'behaviour':<16}{'seconds':>9}{'failed calls':>14}{'longest pause, s':>17}")
     if not attempt(trial, "install", install):
         return 1
     trial.writer = Writer(STREAM, trial.addresses, trial.key)

@@ -20,7 +20,7 @@ WORK = Path(os.environ["WORK"])
 MACHINES = Path(__file__).resolve().parent / "machines"
 API = "https://10.77.0.1:27443"
 NAMESPACE = "default"
-DISKS_PER_MACHINE = 6
+DISKS_PER_MACHINE = 10
 CLONE_NEWNET = 0x40000000
 
 
@@ -107,6 +107,12 @@ def run_in(pod: str, *command: str) -> str:
     return kubectl("exec", pod, "--", *command)
 
 
+def put_secret(name: str, entries: dict[str, str], namespace: str = NAMESPACE) -> None:
+    """Creates or changes a secret."""
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": entries}
+    kubectl("-n", namespace, "apply", "-f", "-", given=json.dumps(secret))
+
+
 def kill_servers() -> int:
     """Ends all nodes of Thalweg in the cluster at once, as a power cut does; returns their number."""
     killed = 0
@@ -156,7 +162,7 @@ def add_volume(name: str, node: str) -> None:
         "kind": "PersistentVolume",
         "metadata": {"name": name},
         "spec": {
-            "capacity": {"storage": "20Gi"},
+            "capacity": {"storage": "50Gi"},
             "accessModes": ["ReadWriteOnce"],
             "storageClassName": "local",
             "persistentVolumeReclaimPolicy": "Retain",

@@ -23,6 +23,7 @@ class Release:
     name: str
     namespace: str = cluster.NAMESPACE
     kubeconfig: Path = cluster.WORK / "run" / "kubeconfig"
+    chart: str = CHART
 
     def install(self, values: Mapping[str, Any], *options: str) -> None:
         """Installs the chart."""
@@ -49,7 +50,7 @@ class Release:
         self._run("uninstall", self.name)
 
     def _with_values(self, command: str, values: Mapping[str, Any], *options: str) -> str:
-        return self._run(command, self.name, CHART, "--values", "-", *options, given=json.dumps(values))
+        return self._run(command, self.name, self.chart, "--values", "-", *options, given=json.dumps(values))
 
     def _run(self, *arguments: str, given: str = "") -> str:
         command = ["helm", "--kubeconfig", str(self.kubeconfig), "--namespace", self.namespace, *arguments]

@@ -44,20 +44,19 @@ def another_program(trial: Trial) -> None:
     trial.upgrade()
 
 
-def kubectl_apply(trial: Trial) -> None:
-    """What `helm template` writes may be applied again, also with another setting, which a new job checks."""
-    namespace = "applied"
+def credentials(key: str, secret: str) -> dict[str, str]:
+    """The entries of a secret for `accessKey.secretName`."""
+    return {"credentials": f"[default]\naws_access_key_id = {key}\naws_secret_access_key = {secret}\n"}
+
+
+def with_own_secrets(namespace: str) -> dict[str, Any]:
+    """Creates a namespace with the secrets that `helm template` needs, and returns the values of a single node."""
     cluster.kubectl("create", "namespace", namespace)
     own_certificate(namespace, SMALL_NAME, "own-tls")
-    credentials = "[default]\naws_access_key_id = TWown\naws_secret_access_key = 0123456789abcdef0123\n"
-    texts = {
-        "own-key": ("credentials", credentials),
-        "own-sealing": ("keys", "5e" * 32),
-        "own-metrics": ("token", "t" * 32),
-    }
-    for secret, (name, text) in texts.items():
-        cluster.kubectl("-n", namespace, "create", "secret", "generic", secret, f"--from-literal={name}={text}")
-    values: dict[str, Any] = {
+    cluster.put_secret("own-key", credentials("TWown", "0" * 40), namespace)
+    cluster.put_secret("own-sealing", {"keys": "5e" * 32}, namespace)
+    cluster.put_secret("own-metrics", {"token": "t" * 32}, namespace)
+    return {
         **IMAGE,
         "replicas": 1,
         "tls": {"secretName": "own-tls"},
@@ -65,6 +64,17 @@ def kubectl_apply(trial: Trial) -> None:
         "sealing": {"secretName": "own-sealing"},
         "metricsToken": {"secretName": "own-metrics"},
     }
+
+
+def run_small(namespace: str, *arguments: str) -> str:
+    """What `thalweg` prints in the first pod of the small release."""
+    return cluster.kubectl("-n", namespace, "exec", f"{SMALL_NAME}-0", "--", "thalweg", *arguments)
+
+
+def kubectl_apply(trial: Trial) -> None:
+    """What `helm template` writes may be applied again, also with another setting, which a new job checks."""
+    namespace = "applied"
+    values = with_own_secrets(namespace)
     for node_dead_after in ("6min", "6min", "7min"):
         text = Release(SMALL, namespace).template({**values, "config": {"node_dead_after": node_dead_after}})
         cluster.kubectl("-n", namespace, "apply", "-f", "-", given=text)

@@ -15,10 +15,10 @@ cluster.enter_network()
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests" / "chart" / "helm"))
 
-from records import Writer, read_all  # noqa: E402
+from records import Writer, connect, read_all  # noqa: E402
 
 # Other modules import these from here, after this one has entered the network.
-__all__ = ["Writer", "read_all"]
+__all__ = ["Writer", "connect", "read_all"]
 
 RELEASE = "streams"
 NAME = "streams-thalweg"
@@ -44,11 +44,12 @@ class Trial:
         self.values = wanted
 
     def refused(self, job: str, **values: Any) -> str:
-        """What the job before an upgrade says that refuses it."""
+        """The last words of the job that makes an upgrade fail."""
         try:
             self.helm.upgrade({**self.values, **values})
         except HelmError:
-            failed = cluster.pods(f"app.kubernetes.io/component={job}").values()
+            pods = cluster.pods(f"app.kubernetes.io/component={job}").values()
+            failed = [pod for pod in pods if pod["status"]["phase"] != "Succeeded"]
             (said,) = [pod["status"]["containerStatuses"][0]["state"]["terminated"]["message"] for pod in failed]
             return str(said)
         raise AssertionError("the upgrade was not refused")

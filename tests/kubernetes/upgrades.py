@@ -4,7 +4,7 @@ import re
 
 import cluster
 from helm import HelmError
-from trial import NAME, Trial, delete, uids
+from trial import NAME, Trial, delete, replace, uids, wait_for_new_node
 
 
 def upgrade(trial: Trial) -> None:
@@ -69,12 +69,29 @@ def mistyped_image(trial: Trial) -> None:
 
 def storage_class(trial: Trial) -> None:
     """Another storage class is refused with a command. After that command the upgrade succeeds, and all pods go on."""
+    _change_claims(trial, storageClass="local")
+
+
+def volume_size(trial: Trial) -> None:
+    """A larger size is refused with the same command. Afterwards, a replaced volume requests the new size."""
+    _change_claims(trial, size="50Gi")
+    known = {node["node"] for node in trial.nodes() if node["state"] != "removed"}
+    replace(f"{NAME}-1")
+    trial.wait_whole()
+    size = cluster.kubectl("get", "pvc", f"data-{NAME}-1", "-o", "jsonpath={.spec.resources.requests.storage}")
+    assert size == "50Gi", size
+    wait_for_new_node(trial, known)
+
+
+def _change_claims(trial: Trial, **values: str) -> None:
     before = uids(cluster.pods())
-    change = {"size": "20Gi", "storageClass": "local"}
+    change = {**trial.values.get("persistence", {}), **values}
     try:
         trial.helm.upgrade({**trial.values, "persistence": change})
     except HelmError as refused:
         (command,) = re.findall(r"`kubectl -n \w+ (delete statefulset [^`]+)`", str(refused))
+    else:
+        raise AssertionError("the upgrade was not refused")
     cluster.kubectl(*command.split())
     trial.upgrade(persistence=change)
     assert uids(cluster.pods()) == before
