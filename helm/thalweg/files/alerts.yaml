@@ -391,3 +391,48 @@ groups:
           summary: "{{ $labels.instance }} has lost its sealing key and will not be able to restart"
           description: Restore the sealing key to sealing_key_file, or replace the node while the other nodes are running.
           runbook_url: docs/operations.md#thalwegsealingkeylost
+      # Throttling a short burst is what a quota is for.
+      - alert: ThalwegQuotaThrottles
+        expr: max by (quota, direction) (rate(thalweg_quota_throttled_seconds_total[5m])) > 0.25
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The quota {{ $labels.quota }} keeps throttling {{ $labels.direction }}s"
+          description: "`thalweg quota describe {{ $labels.quota }}` shows the usage. Reduce the traffic, or raise the limit."
+          runbook_url: docs/operations.md#thalwegquotathrottles
+      - alert: ThalwegQuotaNearlyFull
+        expr: >-
+          max by (quota) (thalweg_quota_used{resource="stored_bytes"})
+          / max by (quota) (thalweg_quota_limit{resource="stored_bytes"}) > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The streams of the quota {{ $labels.quota }} use {{ $value | humanizePercentage }} of their storage"
+          description: "At the limit, they reject writes. Shorten their retention, or raise the limit."
+          runbook_url: docs/operations.md#thalwegquotanearlyfull
+      # Only keys and roles that were used recently have this metric.
+      - alert: ThalwegAccessKeyExpiring
+        expr: min by (key) (thalweg_access_key_expiry_seconds) < 7 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The access key or role {{ $labels.key }} expires within a week, or has expired"
+          description: "Move its clients to a new access key and delete it, or extend it."
+          runbook_url: docs/operations.md#thalwegaccesskeyexpiring
+      - alert: ThalwegIssuerUnreachable
+        expr: min by (issuer) (thalweg_oidc_issuer_up) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nodes cannot fetch the signing keys of {{ $labels.issuer }}"
+          description: "Existing sessions continue, but new logins may fail. `thalweg status` shows the cause."
+          runbook_url: docs/operations.md#thalwegissuerunreachable
+      # A finished upload of a file does not count.
+      - alert: ThalwegCameraStopped
+        expr: max by (stream) (thalweg_video_stopped) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The camera of {{ $labels.stream }} has stopped sending video"
+          description: "`thalweg video ls` shows when the last video arrived. Check the camera and the program that uploads it."
+          runbook_url: docs/operations.md#thalwegcamerastopped

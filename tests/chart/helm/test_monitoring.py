@@ -68,6 +68,15 @@ HEALTHY = {
     "thalweg_appends_total": "0+600x90",
     "thalweg_read_pages_total": "0+600x90",
     "thalweg_errors_total": "0+1x90",
+    "thalweg_quota_throttled_seconds_total": "0+3x90",
+    'thalweg_quota_used resource="stored_bytes"': "80x90",
+    'thalweg_quota_limit resource="stored_bytes"': "100x90",
+    # A team may have as many streams as it is allowed.
+    'thalweg_quota_used resource="streams"': "200x90",
+    'thalweg_quota_limit resource="streams"': "200x90",
+    "thalweg_access_key_expiry_seconds": "700000x90",
+    "thalweg_oidc_issuer_up": "1x90",
+    "thalweg_video_stopped": "0x90",
 }
 # Labels of series that differ in more than their node.
 LABELS = {
@@ -132,6 +141,11 @@ TROUBLE = {
     "ThalwegPeersRefused": ("thalweg_peer_refusals_total", "0+10x90", 6),
     "ThalwegClocksDiffer": ("thalweg_clock_offset_seconds", "-45x90", 10),
     "ThalwegCertificateExpires": ("thalweg_certificate_expiry_timestamp_seconds", "1209500x90", 0),
+    "ThalwegQuotaThrottles": ("thalweg_quota_throttled_seconds_total", "0+60x90", 17),
+    "ThalwegQuotaNearlyFull": ('thalweg_quota_used resource="stored_bytes"', "95x90", 5),
+    "ThalwegAccessKeyExpiring": ("thalweg_access_key_expiry_seconds", "600000x90", 5),
+    "ThalwegIssuerUnreachable": ("thalweg_oidc_issuer_up", "0x90", 10),
+    "ThalwegCameraStopped": ("thalweg_video_stopped", "1x90", 5),
 }
 
 
@@ -305,6 +319,12 @@ def test_alerts_and_dashboard_use_only_metrics_of_the_page() -> None:
         named = {re.sub(r"_(bucket|sum|count)$", "", name) for name in re.findall(r"\bthalweg_\w+", query)}
         assert named, query
         assert named <= known, query
+
+
+@pytest.mark.parametrize("part", ["tiering", "backup", "standby", "kafka", "quota", "access_key", "oidc", "video"])
+def test_the_dashboard_shows_each_part(part: str) -> None:
+    """An operator who follows one of its alerts finds a panel."""
+    assert any(f"thalweg_{part}_" in query for query in dashboard_queries())
 
 
 def test_each_alert_leads_to_what_to_do() -> None:
