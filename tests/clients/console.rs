@@ -1,4 +1,4 @@
-//! The web console in Chromium. The promises are in `console/console.test.mjs` and `console/video.test.mjs`.
+//! The web console in Chromium. The promises are in the files `console/*.test.mjs`.
 
 use client_tests::{DevCluster, Program};
 
@@ -27,6 +27,14 @@ async fn the_console_keeps_its_promises_in_a_browser() {
 async fn video_plays_in_a_browser() {
     let tools = &["node", "npm", "chromium", "ffmpeg", "curl"];
     passes_on_a_new_cluster(Program { tools, run: "cd $OUT && exec node video.test.mjs", ..BROWSER }).await;
+}
+
+#[tokio::test]
+async fn single_sign_on_works_in_a_browser() {
+    if BROWSER.can_run() {
+        BROWSER.install().await.unwrap();
+        crate::passes(Program { run: "cd $OUT && exec node sign-on.test.mjs", ..BROWSER }.command()).await;
+    }
 }
 
 /// More streams and shards than any page shows at once.
