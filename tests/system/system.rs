@@ -41,6 +41,7 @@ mod readiness;
 mod recovery;
 mod reshard;
 mod retention;
+mod roles;
 mod rollback;
 mod schedules;
 mod sealing;
