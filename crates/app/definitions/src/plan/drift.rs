@@ -54,9 +54,15 @@ fn would_lose(loss: &str) -> String {
     format!("that would lose {loss}")
 }
 
+/// The date in an earlier file may already have passed. Dates have one format, so they compare as strings.
+fn expires_sooner(before: &Values, after: &Values) -> bool {
+    after["expires"].as_str().is_some_and(|date| before["expires"].as_str().is_none_or(|present| date < present))
+}
+
 /// Sets as few settings of `entry` as possible to their present values, so that its step is possible and loses nothing.
 fn make_safe(kind: Kind, name: &str, entry: &mut Entry, before: &Values) -> Result<Option<Drift>, Vec<Mistake>> {
     let obstacle = |entry: &Entry| match step(kind, name, entry, before) {
+        Ok(step) if expires_sooner(before, &step.after) => Some("that would lock its clients out sooner".to_owned()),
         Ok(step) => step.loss.map(would_lose),
         Err(mistakes) => mistakes.into_iter().next().map(|mistake| mistake.text),
     };
@@ -154,6 +160,18 @@ mod tests {
         let (plan, drift) = Plan::without_loss(&Definitions::default(), &created(""), true).unwrap();
         assert!(plan.steps.is_empty());
         assert_eq!(drift[0].reason, "that would lose all its records");
+    }
+
+    #[test]
+    fn a_role_does_not_expire_sooner() {
+        let [earlier, later] = [2030, 2031].map(|year| {
+            let text =
+                format!("roles: {{r: {{issuer: kubernetes, audience: a, subjects: [s], expires: {year}-01-01}}}}");
+            Definitions::parse(&text, &()).unwrap()
+        });
+        let present = after(Plan::new(&later, &Present::default(), false).unwrap());
+        let (plan, drift) = Plan::without_loss(&earlier, &present, false).unwrap();
+        assert_eq!((plan.steps[0].action, names(&drift[0].changes)), (Action::Keep, vec!["expires"]));
     }
 
     fn settings() -> impl Strategy<Value = String> {
