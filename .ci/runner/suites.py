@@ -256,6 +256,24 @@ SUITES = (
         tools=("ffmpeg", "gstreamer", "mkvmerge", "curl", "java"),
         commands=(Job("video", ("make", "--no-print-directory", "test-video"), repeat=Repeat.PYTEST),),
     ),
+    # It runs alone, because it compares latencies.
+    Suite(
+        "teams",
+        "one team floods or stalls each API of a small node while another team uses it",
+        subject=(
+            "crates/api",
+            "crates/app/server",
+            "crates/base/catalog",
+            "crates/base/memory",
+            "crates/base/quotas",
+            "crates/log/shard",
+            "tests/sql/cluster.py",
+            "tests/teams",
+            "tests/video",
+        ),
+        tools=("ffmpeg",),
+        commands=(Job("teams", ("make", "--no-print-directory", "test-teams"), alone=True, repeat=Repeat.PYTEST),),
+    ),
     Suite(
         "kafka",
         "seven clients of Kafka and its tools, with faults",
