@@ -50,7 +50,9 @@ def template_apply(trial: Trial) -> None:
     namespace = "converged"
     values = {**with_own_secrets(namespace), "labels": {"app.kubernetes.io/part-of": "shop"}}
     a, b = (
-        Release(SMALL, namespace).template({**values, "apply": {"definitions": given, "prune": True, "allowLoss": True}})
+        Release(SMALL, namespace).template(
+            {**values, "apply": {"definitions": given, "prune": True, "allowLoss": True}}
+        )
         for given in (A, B)
     )
     deployment = f"deployment/{SMALL_NAME}-converge"

@@ -1,6 +1,9 @@
 {{- define "thalweg.settingsCheck" }}
 {{- $env := list (dict "name" "THALWEG_NODE_ID" "value" "auto") (dict "name" "THALWEG_DATA_DIR" "value" "/data") }}
-{{- range $key, $value := omit .Values.config "auth" }}
+{{- /* This pod lacks the nodes' volumes, so each node checks the settings with files when it starts. */}}
+{{- $settings := omit .Values.config "auth" "oidc_authority_file" "oidc_kubernetes_dir" "console_sso_client_secret_file" }}
+{{- if contains "=/" ($settings.oidc_issuers | default "" | nospace) }}{{ $settings = omit $settings "oidc_issuers" }}{{ end }}
+{{- range $key, $value := $settings }}
 {{- /* Helm reads whole numbers as floating-point ones. */}}
 {{- $text := ternary (int64 $value) $value (kindIs "float64" $value) | toString }}
 {{- $env = append $env (dict "name" (printf "THALWEG_%s" (upper $key)) "value" $text) }}

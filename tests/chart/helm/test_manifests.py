@@ -220,6 +220,8 @@ def test_the_server_checks_its_settings_before_anything_changes() -> None:
         return subprocess.run(command, env=variables, capture_output=True, text=True, timeout=60, check=False)
 
     assert check({"node_dead_after": "10min", "cache_bytes": 100000000, "rebuild_damaged_store": True}).returncode == 0
+    on_volumes = {"oidc_issuers": "https://issuer.test=/keys/jwks.json", "oidc_authority_file": "/keys/ca.crt"}
+    assert check(on_volumes).returncode == 0
     refused = check({"node_dead_after": "5minuts"})
     assert refused.returncode == 2
     assert "minuts" in refused.stderr

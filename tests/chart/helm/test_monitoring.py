@@ -6,6 +6,7 @@ import re
 import socket
 import struct
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -149,10 +150,17 @@ TROUBLE = {
 }
 
 
+def issuer(folder: Path, command: str) -> str:
+    """The `setting` or a `token` of an issuer whose keys are in a file."""
+    program = [sys.executable, str(ROOT / "tests/oidc/issuer.py"), str(folder / "issuer"), command]
+    return subprocess.check_output(program, text=True).strip()
+
+
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[Pod]:
     """A cluster of one node, with a certificate."""
     config = {"auth": "off", "outgoing_dir": str(tmp_path / "lake"), "outgoing_hosts": "127.0.0.1"}
+    config["oidc_issuers"] = issuer(tmp_path, "setting")
     started = StatefulSet(manifests({"replicas": 1, "config": config}), tmp_path)
     try:
         started.wait_ready()
@@ -167,6 +175,7 @@ def use_every_part(node: Pod) -> Any:
     Some have one only while the returned subscription is open.
     """
     kinesis = connect(node.address)
+    node.run("quota", "create", "shop", "--prefix", "orders", "--write-rate", "10MiB", "--max-size", "2GiB")
     node.run("stream", "create", "orders", "--max-size", "1GiB")
     kinesis.put_record(StreamName="orders", Data=b"x", PartitionKey="k")
     stream = kinesis.describe_stream_summary(StreamName="orders")["StreamDescriptionSummary"]["StreamARN"]
@@ -200,6 +209,10 @@ def use_every_part(node: Pod) -> Any:
     node.run("tiering", "create", "file:///cold")
     node.run("stream", "change", "orders", "--keep-local", "1h")
     wait_until("tiering is measured", lambda: "tiering_behind_seconds{" in node.metrics())
+    # Two black frames of H.264.
+    node.run("video", "put", "camera", str(Path(__file__).with_name("camera.mkv")))
+    wait_until("the camera is measured", lambda: "video_stopped{" in node.metrics())
+    use_a_role_that_expires(node)
     report_as_the_kcl(node)
     create_a_lease_table(node)
     fail_as_a_client_of_kafka(node)
@@ -207,6 +220,15 @@ def use_every_part(node: Pod) -> Any:
     subscription = kinesis.subscribe_to_shard(**place)["EventStream"]
     next(iter(subscription))
     return subscription
+
+
+def use_a_role_that_expires(node: Pod) -> None:
+    """Exchanges a token for a session."""
+    trust = ["--issuer", "https://issuer.test", "--audience", "thalweg", "--subject", "app"]
+    node.run("role", "create", "app", *trust, "--expires", "30d")
+    (node.folder / "token").write_text(issuer(node.folder.parent, "token"))
+    node.run("stream", "ls", variables={"THALWEG_TOKEN_FILE": str(node.folder / "token")})
+    wait_until("the use is recorded", lambda: "access_key_expiry_seconds{" in node.metrics())
 
 
 def report_as_the_kcl(node: Pod) -> None:
