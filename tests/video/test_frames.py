@@ -113,7 +113,7 @@ def test_a_session_keeps_its_tracks_when_audio_is_switched_on(stream):
     stream.put_media(film("b-frames"), {"x-amzn-producer-start-timestamp": str(START + 10)})
     assert (played(live, 1).pictures, played(live, 1).sound) == (original(film("b-frames")).pictures, [])
     silence = played(stream.hls(), 0).sound
-    assert (len(silence), len(set(silence))) == (282, 1)
+    assert (len(silence), len(set(silence))) == (281, 1)
     assert played(stream.hls(), 1).sound == original(film("b-frames")).sound
 
 

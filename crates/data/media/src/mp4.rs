@@ -32,6 +32,8 @@ pub struct Movie<'a> {
     cluster: &'a [u8],
     /// The decoding times of the frames in its segment, from the origin of the fragment.
     part: Range<i64>,
+    /// How much of the delay the edit lists leave in place.
+    kept_delay_ticks: i64,
 }
 
 pub(crate) struct Frame<'a> {
@@ -68,12 +70,15 @@ impl<'a> Movie<'a> {
             tracks,
             cluster: Element::read(&content[cluster_offset(content)?..])?.body,
             part: i64::MIN..i64::MAX,
+            kept_delay_ticks: 0,
         })
     }
 
-    /// Omits or adds the audio track beside video.
+    /// Adapts it to an HLS session. hls.js removes the decoding delay itself. If the edit lists did so too, the first key
+    /// frame would lie before the start, and the browser would drop all frames up to the next one.
     #[must_use]
-    pub fn with_audio(mut self, audio: Audio) -> Movie<'a> {
+    pub fn for_hls(mut self, audio: Audio) -> Movie<'a> {
+        self.kept_delay_ticks = DELAY_TICKS;
         match audio {
             Audio::Omitted => self.tracks.truncate(1),
             Audio::Filled { rate, channels } if self.tracks.iter().all(Played::is_video) => {
@@ -112,7 +117,10 @@ impl<'a> Movie<'a> {
         let moov = Moov {
             mvhd: mvhd(count),
             mvex: Some(Mvex { mehd: None, trex: (1..=count).map(trex).collect() }),
-            trak: (1..).zip(&self.tracks).map(|(track_id, track)| trak(track_id, track)).collect(),
+            trak: (1..)
+                .zip(&self.tracks)
+                .map(|(track_id, track)| trak(track_id, track, self.kept_delay_ticks))
+                .collect(),
             ..Moov::default()
         };
         let compatible_brands = [b"iso6", b"mp41"].map(FourCC::new).into();
@@ -186,13 +194,14 @@ impl<'a> Movie<'a> {
 }
 
 /// When the silent frames of a fragment begin. They are aligned to the timeline, so that segments join without a gap.
+/// The first one begins before the video, because Chromium drops a key frame that precedes a seam in the audio.
 fn filler_times(track: &Played, facts: &Facts, start_ticks: u64) -> impl Iterator<Item = i32> + use<> {
     let rate = u128::from(track.timescale);
     let frame = AAC_FRAME_SAMPLES as u128 * u128::from(TICKS_PER_SECOND);
     let start = u128::from(start_ticks);
     let end = start + u128::from(facts.duration_ticks);
-    ((start * rate).div_ceil(frame)..(end * rate).div_ceil(frame))
-        .map(move |nth| ((nth * frame).div_ceil(rate) - start) as i32)
+    (start * rate / frame..end * rate / frame)
+        .map(move |nth| ((nth * frame).div_ceil(rate).cast_signed() - start.cast_signed()) as i32)
 }
 
 /// Keeps the frames that are decoded within `part`. Returns when the first one is decoded, and the entries of all, or
@@ -242,7 +251,7 @@ pub(crate) fn mvhd(tracks: u32) -> Mvhd {
     Mvhd { timescale: TICKS_PER_SECOND, rate: 1.into(), volume: 1.into(), next_track_id: tracks + 1, ..Mvhd::default() }
 }
 
-pub(crate) fn trak(track_id: u32, track: &Played) -> Trak {
+pub(crate) fn trak(track_id: u32, track: &Played, kept_delay_ticks: i64) -> Trak {
     let mut tkhd = Tkhd { track_id, enabled: true, in_movie: true, ..Tkhd::default() };
     let mut minf = Minf {
         dinf: Dinf { dref: Dref { entries: vec![DrefEntry::Url(Default::default())] } },
@@ -266,7 +275,7 @@ pub(crate) fn trak(track_id: u32, track: &Played) -> Trak {
     let mdhd = Mdhd { timescale: track.timescale, language: "und".to_owned(), ..Mdhd::default() };
     let hdlr = Hdlr { handler: FourCC::new(handler), name: String::new() };
     let delay_ticks = if matches!(track.kind, TrackKind::Video { .. }) { 2 * DELAY_TICKS } else { DELAY_TICKS };
-    let media_time = Some(scaled(delay_ticks, track).cast_unsigned());
+    let media_time = Some(scaled(delay_ticks - kept_delay_ticks, track).cast_unsigned());
     let edit = ElstEntry { segment_duration: 0, media_time, media_rate: 1.into() };
     let edts = Some(Edts { elst: Some(Elst { entries: vec![edit] }) });
     Trak { tkhd, edts, mdia: Mdia { mdhd, hdlr, minf }, ..Trak::default() }

@@ -135,7 +135,7 @@ impl TrackIndex {
     fn into_trak(self, id: u32, end_ticks: i64) -> Option<Trak> {
         let first = *self.shown.iter().min()?;
         let decoded = self.decoding_times(first, end_ticks);
-        let mut whole = trak(id, &self.track);
+        let mut whole = trak(id, &self.track, 0);
         let table = &mut whole.mdia.minf.stbl;
         for (sample_count, delta) in run_lengths(decoded.windows(2).map(|pair| pair[1] - pair[0])) {
             table.stts.entries.push(SttsEntry { sample_count, sample_delta: delta.try_into().ok()? });

@@ -23,10 +23,18 @@ pub struct Init {
 }
 
 impl Reader {
+    fn movie<'a>(&self, content: &'a [u8]) -> Result<Movie<'a>, VideoError> {
+        let movie = Movie::new(content)?;
+        Ok(match self.hls_audio {
+            Some(audio) => movie.for_hls(audio),
+            None => movie,
+        })
+    }
+
     /// The init for a fragment.
     pub async fn init(&self, fragment: &Fragment) -> Result<Init, VideoError> {
         let content = self.read_content(fragment).await?;
-        let movie = Movie::new(&content.bytes)?.with_audio(self.audio);
+        let movie = self.movie(&content.bytes)?;
         Ok(Init { codecs: movie.codecs(), header: movie.header().clone(), bytes: movie.init()?.into() })
     }
 
@@ -45,7 +53,7 @@ impl Reader {
         count: u16,
     ) -> Result<Bytes, VideoError> {
         let mut content = self.read_content(fragment).await?;
-        let movie = Movie::new(&content.bytes)?.with_audio(self.audio).part(&fragment.facts, nth, count);
+        let movie = self.movie(&content.bytes)?.part(&fragment.facts, nth, count);
         let segment = movie.segment(&fragment.facts, sequence, start_ticks)?;
         content.bytes = segment;
         Ok(content.into())

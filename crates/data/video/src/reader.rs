@@ -42,7 +42,7 @@ pub enum VideoError {
 pub struct Reader {
     pub(crate) log: Arc<dyn Log>,
     pub(crate) memory: Share,
-    pub(crate) audio: Audio,
+    pub(crate) hls_audio: Option<Audio>,
 }
 
 /// Bytes with their reservation.
@@ -70,14 +70,14 @@ impl Reader {
         Reader {
             log: Arc::new(ClusterLog { client: client.clone(), routing: client.routing(name), stream }),
             memory,
-            audio: Audio::AsRecorded,
+            hls_audio: None,
         }
     }
 
-    /// Sets whether its inits and segments have an audio track.
+    /// Its inits and segments are then [for HLS](thalweg_media::Movie::for_hls).
     #[must_use]
-    pub fn with_audio(self, audio: Audio) -> Reader {
-        Reader { audio, ..self }
+    pub fn for_hls(self, audio: Audio) -> Reader {
+        Reader { hls_audio: Some(audio), ..self }
     }
 
     /// The fragment with this number.

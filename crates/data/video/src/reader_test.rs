@@ -169,7 +169,7 @@ proptest! {
         log.records.drain(..expired.min(log.records.len()));
         let gone: Vec<_> = written.extract_if(.., |(one, _)| one.begin.raft_index() <= expired as u64).collect();
         let expected: Vec<Fragment> = written.iter().map(|(fragment, _)| *fragment).collect();
-        let reader = Reader { log: Arc::new(log), memory: Share::new(1), audio: media::Audio::AsRecorded };
+        let reader = Reader { log: Arc::new(log), memory: Share::new(1), hls_audio: None };
         tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(async {
             assert_eq!(all(reader.cursor(Start::Oldest).await).await, expected);
             assert_eq!(reader.newest(count).await.unwrap(), expected[expected.len().saturating_sub(count)..]);
@@ -205,7 +205,7 @@ async fn a_minute_is_found_without_reading_the_video_around_it() {
     let mut log = MemoryLog::default();
     let written: Vec<_> = (0..5_000).map(|id| log.write(id, 10_000)).collect();
     let log = Arc::new(log);
-    let reader = Reader { log: log.clone(), memory: Share::new(1), audio: media::Audio::AsRecorded };
+    let reader = Reader { log: log.clone(), memory: Share::new(1), hls_audio: None };
     let from = UnixMillis(written[3_000].producer_time.0 + 1);
     let minute =
         Selection { source: TimeSource::Producer, from, until: Some(UnixMillis(from.0 + 60_000)), overlapping: true };
@@ -221,7 +221,7 @@ async fn a_late_upload_of_old_footage_does_not_hide_live_footage() {
         log.delay_ms = if (900..1_500).contains(&id) { 2_700_000 } else { 0 };
         written.push(log.write(id, 10));
     }
-    let reader = Reader { log: Arc::new(log), memory: Share::new(1), audio: media::Audio::AsRecorded };
+    let reader = Reader { log: Arc::new(log), memory: Share::new(1), hls_audio: None };
     for (live, count) in [(400, 2), (700, 1), (890, 1), (1_700, 1)] {
         let from = written[live].producer_time;
         let selection = Selection { source: TimeSource::Producer, from, until: Some(from), overlapping: false };
@@ -251,7 +251,7 @@ fn the_stored_form_stays() {
 }
 
 fn reader_of(log: MemoryLog) -> Reader {
-    Reader { log: Arc::new(log), memory: Share::new(1), audio: media::Audio::AsRecorded }
+    Reader { log: Arc::new(log), memory: Share::new(1), hls_audio: None }
 }
 
 #[test]

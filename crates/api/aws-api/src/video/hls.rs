@@ -215,7 +215,7 @@ pub(super) async fn serve(gateway: &Gateway, call: &Call, file: PlayerFile, Toke
 }
 
 fn viewer_reader(reading: &Reading, viewer: &Viewer) -> Reader {
-    reading.reader.clone().with_audio(match viewer.tracks {
+    reading.reader.clone().for_hls(match viewer.tracks {
         None => Audio::AsRecorded,
         Some(Tracks::One) => Audio::Omitted,
         Some(Tracks::WithAudio(rate, channels)) => Audio::Filled { rate, channels },
