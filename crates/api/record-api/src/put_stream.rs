@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use thalweg_memory::Share;
-use thalweg_proto::errors::WireError;
+use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::origin::Origin;
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::v1::{PutRequest, PutResponse};
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
 use crate::request::{bytes_of, failure};
-use crate::service::{Shared, stopped};
+use crate::service::{NotAccepted, Shared, stopped};
 use crate::size::{Pace, is_reduced};
 use crate::turns::Turns;
 
@@ -77,7 +77,10 @@ async fn run(
                     let _ = responses.send(Ok(response)).await;
                 }));
             }
-            Err(error) => {
+            // Clients repeat the requests of a call that has ended, but may treat a refusal as final. Earlier requests may
+            // have been written without an answer.
+            Err(NotAccepted::Call(error)) => return Err(WireError::new(Reason::OutcomeUnknown, error.message)),
+            Err(NotAccepted::Request(error)) => {
                 let refused = Some(failure(&error, error.perhaps_applied()));
                 let _ = responses
                     .send(Ok(PutResponse {

@@ -53,6 +53,26 @@ pub fn plain_record_service(node: NodeHandles, memory: Share) -> PlainRecordServ
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
+/// Why a request is not written.
+pub(crate) enum NotAccepted {
+    /// Later requests of the same call may be written.
+    Request(WireError),
+    /// The credentials of the call have expired or were replaced. The request can succeed in a new call.
+    Call(WireError),
+}
+
+impl From<WireError> for NotAccepted {
+    fn from(error: WireError) -> NotAccepted {
+        NotAccepted::Request(error)
+    }
+}
+
+impl From<NotAccepted> for Status {
+    fn from((NotAccepted::Request(error) | NotAccepted::Call(error)): NotAccepted) -> Status {
+        error.into()
+    }
+}
+
 impl Shared {
     /// Checks a request, and takes its turn after the earlier ones. The result writes the records.
     pub(crate) async fn accept(
@@ -62,11 +82,14 @@ impl Shared {
         memory: &Share,
         request: PutRequest,
         turns: &Turns,
-    ) -> Result<BoxFuture<'static, PutResponse>, WireError> {
+    ) -> Result<BoxFuture<'static, PutResponse>, NotAccepted> {
         let number = request.number;
         let mut put = Put::of(request)?;
         let stream = find_stream(&self.node, &put.stream).await?;
-        permit.check(stream.id, RecordUse::Append)?;
+        permit.check(stream.id, RecordUse::Append).map_err(|error| match error.reason {
+            Reason::Unavailable => NotAccepted::Call(error),
+            _ => NotAccepted::Request(error),
+        })?;
         put.refuse_above(stream.record_bytes_max as usize);
         // A trace alone is not worth waiting for the feature level.
         let knows_headers = match put.needs(BatchFormat::Extended) {
@@ -87,7 +110,7 @@ impl Shared {
             .await
             .is_err()
         {
-            meter.admit(Flow::Write, &stream.name, bytes)?;
+            meter.admit(Flow::Write, &stream.name, bytes).map_err(WireError::from)?;
         }
         put.timeout = put.timeout.saturating_sub(arrived.elapsed());
         let advised = meter.request_bytes(&stream.name).and_then(size::reduced).or_else(|| self.advice(&stream));
