@@ -66,7 +66,7 @@ impl Api for KinesisApi {
     fn unidentified(&self, body: &Bytes, error: ApiError) -> ApiError {
         match error.kind {
             ErrorKind::AccessDenied => error,
-            _ => codec::check_well_formed(self.0.format, body).err().unwrap_or(error),
+            _ => http::compute(body.len(), || codec::check_well_formed(self.0.format, body)).err().unwrap_or(error),
         }
     }
 
@@ -76,7 +76,7 @@ impl Api for KinesisApi {
             ServiceOperation::Firehose(operation) => firehose::check_size(operation, body.len())?,
             ServiceOperation::Kinesis(operation) => receive::check_size(operation, body.len())?,
         }
-        let input = codec::decode(self.0.format, operation.input(), &body)?;
+        let input = http::compute(body.len(), || codec::decode(self.0.format, operation.input(), &body))?;
         validate::validate(operation, &input)?;
         let is_change = changes::is_change(operation.name());
         let subject = SUBJECTS.iter().filter(|_| is_change).find_map(|name| input.text(name)).map(str::to_owned);

@@ -53,7 +53,7 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
         page.map_err(|error| failure::of_read(&error))
     };
     let page = gateway.answers(call).page(wanted, SMALL_PAGE, read).await;
-    let (room, PageSize { records: limit, .. }, mut page) =
+    let (mut room, PageSize { records: limit, .. }, mut page) =
         page.map_err(|error| refused(&gateway.catalog(), call, &token, error))?;
 
     // A page contains whole batches, and other requests may have used the quota meanwhile.
@@ -68,6 +68,7 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
     limits::note_read(gateway, stream, shard.id, read::bytes(&page.records)).await;
     let behind = behind(call, &page, unread.as_ref());
     count(gateway, stream, &page, behind);
+    room.shrink_to(PageSize { bytes: read::bytes(&page.records) as u32, records: page.records.len() });
     let output = answer(stream, &page, behind);
     let children = match page.end {
         Some(_) if unread.is_none() => present::children(stream, shard.id),

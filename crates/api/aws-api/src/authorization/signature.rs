@@ -66,7 +66,9 @@ pub(crate) async fn identify(
     // exist, because clients give up on such an answer.
     gateway.catalog().cluster().ok_or_else(not_formed)?;
     let signed = match proof {
-        Proof::Signature => authenticate(gateway, service, parts, || BodyHash::of(body), gateway.now()),
+        Proof::Signature => {
+            authenticate(gateway, service, parts, || http::compute(body.len(), || BodyHash::of(body)), gateway.now())
+        }
         Proof::SignedHead(hash) => authenticate(gateway, service, parts, || hash, gateway.now()),
         Proof::Token(access_key) => return Ok(SignatureInfo { access_key, region: None }),
     };

@@ -131,11 +131,12 @@ impl AnswerMemory {
         parts.into_iter().find(|size| size.bytes > 0 && size.weight() <= free).unwrap_or(least)
     }
 
-    /// Returns the result of a read, unless it takes long while less than half of the memory is free.
+    /// Returns the result of a read, unless it takes long while less than half of the memory is free. The reads of a
+    /// tenant that holds little are not the cause of that, and continue.
     async fn while_there_is_room<P>(&self, read: impl Future<Output = Result<P, ApiError>>) -> Result<P, ApiError> {
         let given_up = async {
             sleep(READ_TIMEOUT).await;
-            while self.share.free_bytes() >= self.share.limit_bytes() / 2 {
+            while self.share.free_bytes() >= self.share.limit_bytes() / 2 || !self.share.has_fair_share() {
                 sleep(CHECK_INTERVAL).await;
             }
         };
@@ -167,6 +168,15 @@ fn throttled() -> ApiError {
 }
 
 impl ReservedMemory {
+    pub(crate) fn bytes(&self) -> usize {
+        self.taken.bytes()
+    }
+
+    /// Releases what the page that was read does not need.
+    pub(crate) fn shrink_to(&mut self, size: PageSize) {
+        self.keep(size.weight());
+    }
+
     /// Releases all but this number of bytes.
     fn keep(&mut self, bytes: usize) {
         self.taken.resize(bytes.min(self.taken.bytes()));

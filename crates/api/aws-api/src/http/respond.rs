@@ -29,7 +29,7 @@ pub(crate) fn respond(format: Format, answered: Result<HandlerOutput, ApiError>)
         Ok(HandlerOutput::Empty) => with_type(format, Body::empty()),
         Ok(HandlerOutput::Output(output)) => with_type(format, Body::from(codec::encode(format, &output))),
         Ok(HandlerOutput::Page(output, room)) => {
-            let encoded = Bytes::from(codec::encode(format, &output));
+            let encoded = Bytes::from(super::compute(room.bytes(), || codec::encode(format, &output)));
             drop(output);
             let length = HeaderValue::from(encoded.len());
             let mut response = with_type(format, room.body(encoded));
