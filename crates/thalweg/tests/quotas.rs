@@ -63,6 +63,30 @@ fn a_file_declares_quotas_and_prunes_them_only_if_it_has_their_section() {
     assert_eq!(typed(&dev, "quota ls").len(), 0);
 }
 
+#[test]
+fn a_file_renames_divides_and_lifts_a_quota_and_an_overlap_changes_nothing() {
+    let dev = Dev::start(1, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("set-up.yaml");
+    let apply = |text: &str, options: &str| {
+        std::fs::write(&file, text).unwrap();
+        format!("apply {} {options}", file.display())
+    };
+    let prune = |text: &str| apply(text, "--prune --yes");
+    let names = || Value::from_iter(typed(&dev, "quota ls").iter().map(|quota| quota["quota"].clone()));
+    typed(&dev, "quota create old --prefix a-");
+    refused(&dev, &apply("quotas: {new: {prefix: a-}}", "--dry-run"), 2, "use --prune to replace it");
+    refused(&dev, &prune("quotas: {x: {prefix: a-}, y: {prefix: a-y}}"), 2, "change one of them");
+    assert_eq!(names(), json!(["old"]));
+
+    typed(&dev, &prune("quotas: {new: {prefix: a-}}"));
+    assert_eq!(names(), json!(["new"]));
+    typed(&dev, &prune("quotas: {half: {prefix: a-x, max_streams: 0}, new: {prefix: a-y}}"));
+    assert_eq!(names(), json!(["half", "new"]));
+    typed(&dev, &prune("quotas: {}\nstreams: {a-x: {}}"));
+    assert_eq!(names(), json!([]));
+}
+
 #[tokio::test]
 async fn a_standby_and_a_restore_have_the_quotas_and_the_streams_that_exceed_them() {
     let dir = tempfile::tempdir().unwrap();

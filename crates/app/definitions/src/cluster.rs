@@ -123,7 +123,9 @@ impl Plan {
             one.kind == next.kind && (one.action == Action::Delete) == (next.action == Action::Delete)
         });
         // Each schedule starts a query engine, and the last key may be the one with which these calls are signed.
-        let size = |kind: Kind| if kind == Kind::Schedule || kind.is_key() { 1 } else { CALLS_MAX };
+        // A quota may take over a prefix that the step before it has released.
+        let size =
+            |kind: Kind| if matches!(kind, Kind::Schedule | Kind::Quota) || kind.is_key() { 1 } else { CALLS_MAX };
         let batches: Vec<_> = alike.flat_map(|steps| steps.chunks(size(steps[0].kind))).collect();
         for batch in batches {
             let calls: Vec<_> = batch.iter().map(|step| step.kind.apply(cluster, step)).collect();

@@ -11,7 +11,7 @@ mod forms;
 mod function;
 mod group;
 mod queue;
-mod quota;
+pub(crate) mod quota;
 mod schedule;
 mod schema;
 mod storage;

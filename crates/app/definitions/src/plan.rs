@@ -10,7 +10,7 @@ use serde_json::Value;
 use thalweg_types::secrets::MASK;
 
 use crate::file::{Entry, inline};
-use crate::kinds::access_key;
+use crate::kinds::{access_key, quota};
 use crate::setting::{Form, Rule};
 use crate::values::{Values, fill, normal};
 use crate::{Definitions, Kind, Mistake, Present};
@@ -167,10 +167,21 @@ impl Plan {
                         --prune also covers streams that other teams share with it";
             plan.remarks.push(text.to_owned());
         }
+        mistakes.extend(quota::overlaps(&plan.steps));
         // A new secret for the caller's own key would make the steps after it fail.
-        plan.steps.sort_by_key(|step| present.is_caller(step.kind, &step.name));
+        plan.steps.sort_by_key(|step| (present.is_caller(step.kind, &step.name), phase(step)));
         mistakes.sort();
         if mistakes.is_empty() { Ok(plan) } else { Err(mistakes) }
+    }
+}
+
+/// Old quotas are deleted or changed early, because they could refuse the file's new quotas and streams.
+fn phase(step: &Step) -> u8 {
+    match (step.kind, step.action) {
+        (Kind::Quota, Action::Delete) => 1,
+        (Kind::Quota, Action::Change) => 2,
+        _ if step.kind < Kind::Quota && step.line.is_some() => 0,
+        _ => 3,
     }
 }
 

@@ -8,7 +8,7 @@ use thalweg_types::trim_invisible;
 use super::{Listed, Settled, Table, forms, refuse};
 use crate::setting::{Form, Setting, setting};
 use crate::values::{Typed, Values};
-use crate::{Action, ApplyError, Cluster, Step};
+use crate::{Action, ApplyError, Cluster, Kind, Mistake, Step};
 
 const SETTINGS: &[Setting] = &[
     setting("prefix", Form::Parsed(|given| forms::name(trim_invisible(given).trim_end_matches('*')))),
@@ -31,11 +31,36 @@ fn settle(_: &Values, after: &mut Values) -> Settled {
     }
 }
 
-fn quota(name: &str, values: &Values) -> Quota {
-    let subject = match values["prefix"].as_str() {
+fn subject(values: &Values) -> QuotaSubject {
+    match values["prefix"].as_str() {
         Some(prefix) => QuotaSubject::Prefix(prefix.to_owned()),
         None => QuotaSubject::AccessKey(values["access_key"].text()),
-    };
+    }
+}
+
+/// A mistake for each new or changed quota that would overlap with another one after all steps.
+pub(crate) fn overlaps(steps: &[Step]) -> Vec<Mistake> {
+    let remaining: Vec<(&Step, QuotaSubject)> = steps
+        .iter()
+        .filter(|step| step.kind == Kind::Quota && step.action != Action::Delete)
+        .map(|step| (step, subject(if step.action == Action::Leave { &step.before } else { &step.after })))
+        .collect();
+    let mut mistakes = Vec::new();
+    for (step, own) in remaining.iter().filter(|(step, _)| step.action != Action::Keep) {
+        let overlapping = remaining.iter().find(|(other, theirs)| other.name != step.name && theirs.overlaps(own));
+        if let (Some(line), Some((other, theirs))) = (step.line, overlapping) {
+            let remedy = if other.action == Action::Leave { "use --prune to replace it" } else { "change one of them" };
+            let text = format!(
+                "quota `{}` overlaps with quota `{}`, which applies to {theirs}: {remedy}",
+                step.name, other.name
+            );
+            mistakes.push(Mistake::at(line, text));
+        }
+    }
+    mistakes
+}
+
+fn quota(name: &str, values: &Values) -> Quota {
     let limits = QuotaLimits {
         write_bytes_per_second: values["write_rate"].as_u64(),
         read_bytes_per_second: values["read_rate"].as_u64(),
@@ -43,7 +68,7 @@ fn quota(name: &str, values: &Values) -> Quota {
         streams: values["max_streams"].count(),
         shards: values["max_shards"].count(),
     };
-    Quota { name: name.to_owned(), subject, limits }
+    Quota { name: name.to_owned(), subject: subject(values), limits }
 }
 
 pub(super) async fn list(client: &Client) -> Result<Listed, ApplyError> {
