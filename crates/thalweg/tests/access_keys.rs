@@ -239,3 +239,15 @@ async fn a_role_is_managed_apart_from_keys_and_the_audit_log_names_what_changed(
     }
     assert!(!server.read("log").contains("hush"));
 }
+
+#[tokio::test]
+async fn the_audit_log_has_a_denied_quota_command_and_no_change_that_nobody_made() {
+    let server = Server::start().await;
+    server.prune(ROOT, "access_keys: {team: {secret: {env: SECRET}, streams: ['a-*']}}");
+    server.refused("team:hush", "stream ls", "lists the action in `--allow`");
+    server.refused("team:hush", "quota delete a", "only an administrator");
+    let is_audited =
+        |action: &str| server.read("log").lines().any(|line| line.contains("thalweg::audit") && line.contains(action));
+    until("the denial is logged", || is_audited("ListQuotas")).await;
+    assert!(!is_audited("UpdateAccount"), "{}", server.read("log"));
+}

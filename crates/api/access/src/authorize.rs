@@ -154,7 +154,10 @@ impl fmt::Display for NotAuthorized {
                 "access key `{key}` may not use a group or a queue named `{name}`: choose a name that matches the \
                  key's `--groups` patterns, or have an administrator change them"
             ),
-            Denial::NotAllowed if AccessKey::NAMED_ACTIONS.iter().any(|named| action.starts_with(named)) => {
+            Denial::NotAllowed
+                if action == "ListStreams"
+                    || AccessKey::NAMED_ACTIONS.iter().any(|named| action.starts_with(named)) =>
+            {
                 write!(
                     f,
                     "access key `{key}` does not allow {action}{on}: use an access key that lists the action in \

@@ -171,7 +171,10 @@ impl GrpcAccess {
                     Some(end) => end.limit(answer).await,
                     None => answer.await,
                 };
-                if is_change && !is_of_front {
+                // The quota service denies this call itself. Other services ask the permit, which logs its denials.
+                let is_denied = action == "ListQuotas"
+                    && failure_of(&response).is_some_and(|status| status.code() == Code::PermissionDenied);
+                if is_denied || (is_change && !is_of_front && !note.is_barrier()) {
                     let failure = failure_of(&response);
                     let call = AuditedCall { key: key.as_deref(), peer, action, stream: stream.as_deref() };
                     let outcome = failure.as_ref().map_or(Ok(()), |status| Err(status.message()));

@@ -19,6 +19,7 @@ pub(super) struct AuditNote(Arc<OnceLock<Names>>);
 struct Names {
     stream: Option<String>,
     about: Option<String>,
+    is_barrier: bool,
 }
 
 impl AuditNote {
@@ -35,8 +36,13 @@ impl AuditNote {
             let action = request.uri().path().rsplit('/').next().unwrap_or_default();
             let named = in_permission(required).or_else(|| in_message(action, message));
             let about = named.filter(|(_, name)| !name.is_empty()).map(|(noun, name)| format!("{noun} {name}"));
-            names.get_or_init(|| Names { stream: required.stream.clone(), about });
+            names.get_or_init(|| Names { stream: required.stream.clone(), about, is_barrier: required.is_barrier });
         }
+    }
+
+    /// Whether the call changes nothing, and only waits for earlier changes.
+    pub(super) fn is_barrier(&self) -> bool {
+        self.0.get().is_some_and(|names| names.is_barrier)
     }
 
     /// The stream that the message names.
