@@ -117,3 +117,15 @@ def test_a_camera_that_stops_needs_attention_and_a_finished_upload_does_not(site
         site.run("video", "finish", name)
     assert site.run("status")[0]["ok"]
     eventually(lambda: site.metric("thalweg_video_stopped") == 0)
+
+
+def test_a_camera_that_sends_only_audio_is_stopped(site):
+    heading, _ = split(film("b-frames"))
+    with Stream(site, "blind").create().upload() as upload:
+        began = time.time()
+        for nth in range(42):
+            time.sleep(max(0, began + nth - time.time()))
+            upload.persist(heading + (second(nth) if nth < 12 else cluster(nth * 1_000, block(b"audio", track=2))))
+        states = {one["stream"]: one["state"] for one in site.run("video", "ls")}
+        upload.finish()
+    assert states["blind"] == "stopped"

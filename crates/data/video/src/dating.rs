@@ -81,7 +81,8 @@ impl Dating {
             let before = self.last.and_then(|(last, _)| last.arrived);
             // A muxer holds the last frames before an outage back until the outage is over.
             let is_delivery = !new.precedes_jump && before.is_none_or(|before| (arrived - before).abs() >= DELIVERY_MS);
-            if is_delivery {
+            // Audio without video has no playing time, and must not make a failing camera look like a file.
+            if is_delivery && new.duration > 0 {
                 self.note_delivery(arrived);
             }
             if matches!(self.timecodes, Timecodes::FirstAt(_)) && (is_delivery || new.follows_jump) {
@@ -187,6 +188,16 @@ mod tests {
                 prop_assert_eq!(dated, Dated { producer_ms: START + nth * 1_000, starts_recording: nth == 0, is_live: false });
             }
         }
+    }
+
+    #[test]
+    fn a_camera_that_sends_only_audio_is_still_expected_to_send_video() {
+        let mut dating = dating();
+        for nth in 0..50 {
+            let duration = if nth < 5 { 1_000 } else { 0 };
+            dating.date(Timing { duration, ..second(nth * 1_000, START + nth * 1_000, false) });
+        }
+        assert!(dating.is_live());
     }
 
     #[test]

@@ -16,6 +16,8 @@ use crate::{Fragment, Reader, VideoError};
 const SILENCE_MS: u64 = 25_000;
 /// More records than the largest incomplete fragment has.
 const TRAILING_RECORDS_MAX: usize = 64;
+/// How many fragments are searched for video when only audio arrives. At two per second, they exceed [`SILENCE_MS`].
+const SEARCHED_FRAGMENTS_MAX: usize = 64;
 
 /// The state of the source of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +44,7 @@ impl SourceState {
 /// What a stream has stored about its source.
 #[derive(Clone, Copy, Debug)]
 pub struct Source {
-    /// The newest fragment.
+    /// The newest fragment, not counting those that contain only the audio of a camera.
     pub newest: Fragment,
     expects_more: bool,
 }
@@ -69,7 +71,13 @@ impl Reader {
         let Some(newest) = self.newest(1).await?.pop() else { return Ok(None) };
         let is_restored = self.log.shards().await?.last() != Some(&newest.number.shard());
         let is_live = newest.marks.is_some_and(|marks| marks.is_live);
-        Ok(Some(Source { newest, expects_more: is_live && !is_restored && !self.is_finished(&newest).await? }))
+        let expects_more = is_live && !is_restored && !self.is_finished(&newest).await?;
+        if newest.facts.duration_ticks > 0 {
+            return Ok(Some(Source { newest, expects_more }));
+        }
+        let recent = self.newest(SEARCHED_FRAGMENTS_MAX).await?;
+        let with_video = recent.iter().rfind(|fragment| fragment.facts.duration_ticks > 0);
+        Ok(Some(Source { newest: with_video.or(recent.first()).copied().unwrap_or(newest), expects_more }))
     }
 
     async fn is_finished(&self, newest: &Fragment) -> Result<bool, VideoError> {
