@@ -1,7 +1,7 @@
 //! The codecs that are played, with their names for browsers and their descriptions in MP4.
 
 use mp4_atom::esds::{DecoderConfig, DecoderSpecific, EsDescriptor};
-use mp4_atom::{Atom, Avc1, Avcc, Codec, Decode, Esds, Hvc1, Hvcc, Mp4a, Visual};
+use mp4_atom::{Atom, Avc1, Avcc, Codec, Decode, Esds, Hvc1, Hvcc, Mp4a, Pasp, Visual};
 
 use crate::{Header, MatroskaError, TICKS_PER_SECOND, Track, TrackKind};
 
@@ -123,7 +123,9 @@ impl Track {
         let (timescale, described) = match self.kind {
             TrackKind::Video { width, height } if self.codec == H264 || self.codec == H265 => {
                 let visual = Visual { data_reference_index: 1, width, height, ..Visual::default() };
-                (TICKS_PER_SECOND, if self.codec == H264 { h264(visual, private) } else { h265(visual, private) })
+                let pasp = self.pixel_aspect.map(|(h_spacing, v_spacing)| Pasp { h_spacing, v_spacing });
+                let describe = if self.codec == H264 { h264 } else { h265 };
+                (TICKS_PER_SECOND, describe(visual, pasp, private))
             }
             TrackKind::Audio { rate: rate @ 1..=AAC_RATE_MAX, channels } if self.codec.starts_with(AAC) => {
                 (rate, aac(rate, channels, private))
@@ -141,7 +143,7 @@ impl Track {
     }
 }
 
-fn h264(visual: Visual, private: &[u8]) -> Option<(String, Codec)> {
+fn h264(visual: Visual, pasp: Option<Pasp>, private: &[u8]) -> Option<(String, Codec)> {
     // Some cameras pad it, or end within the four bytes of its optional extension.
     let avcc = (0..4).find_map(|cut| Avcc::decode_body(&mut &private[..private.len().saturating_sub(cut)]).ok())?;
     let Avcc {
@@ -149,11 +151,11 @@ fn h264(visual: Visual, private: &[u8]) -> Option<(String, Codec)> {
     } = avcc;
     Some((
         format!("avc1.{profile:02x}{constraints:02x}{level:02x}"),
-        Codec::Avc1(Avc1 { visual, avcc, ..Avc1::default() }),
+        Codec::Avc1(Avc1 { visual, avcc, pasp, ..Avc1::default() }),
     ))
 }
 
-fn h265(visual: Visual, private: &[u8]) -> Option<(String, Codec)> {
+fn h265(visual: Visual, pasp: Option<Pasp>, private: &[u8]) -> Option<(String, Codec)> {
     let hvcc = Hvcc::decode_body(&mut &private[..]).ok()?;
     let space = ["", "A", "B", "C"].get(usize::from(hvcc.general_profile_space))?;
     let compatible = u32::from_be_bytes(hvcc.general_profile_compatibility_flags).reverse_bits();
@@ -161,7 +163,7 @@ fn h265(visual: Visual, private: &[u8]) -> Option<(String, Codec)> {
     let constraints = hvcc.general_constraint_indicator_flags.map(|byte| format!(".{byte:02X}")).concat();
     let Hvcc { general_profile_idc: profile, general_level_idc: level, .. } = hvcc;
     let name = format!("hvc1.{space}{profile}.{compatible:X}.{tier}{level}{}", constraints.trim_end_matches(".00"));
-    Some((name, Codec::Hvc1(Hvc1 { visual, hvcc, ..Hvc1::default() })))
+    Some((name, Codec::Hvc1(Hvc1 { visual, hvcc, pasp, ..Hvc1::default() })))
 }
 
 fn aac(rate: u32, channel_count: u16, private: &[u8]) -> Option<(String, Codec)> {

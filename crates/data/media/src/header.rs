@@ -30,6 +30,8 @@ pub struct Track {
     pub codec: String,
     pub(crate) private: Vec<u8>,
     pub(crate) frame_ticks: Option<i64>,
+    /// The relative width and height of a pixel, unless it is square.
+    pub(crate) pixel_aspect: Option<(u32, u32)>,
     /// Whether the container has compressed or encrypted its frames.
     pub(crate) is_encoded: bool,
 }
@@ -130,9 +132,24 @@ impl Track {
             codec: String::from_utf8_lossy(body(id::CODEC)?).trim_end_matches('\0').chars().take(64).collect(),
             private: body(id::CODEC_PRIVATE)?.to_vec(),
             frame_ticks: number(entry, id::FRAME_DURATION)?.map(|nanos| ticks_of(nanos.into())),
+            pixel_aspect: body(id::VIDEO).ok().and_then(pixel_aspect),
             is_encoded: child(entry, id::ENCODINGS)?.is_some(),
         })
     }
+}
+
+/// Invalid display sizes are ignored, because the video plays without them.
+fn pixel_aspect(video: &[u8]) -> Option<(u32, u32)> {
+    let size = |field: u32| number(video, field).ok().flatten().filter(|size| *size > 0);
+    // The display size describes the cropped frame, and clips are not cropped.
+    if id::CROPS.iter().any(|crop| size(*crop).is_some()) {
+        return None;
+    }
+    let width = size(id::WIDTH)?;
+    let height = size(id::HEIGHT)?;
+    let horizontal = u32::try_from(size(id::DISPLAY_WIDTH).unwrap_or(width).checked_mul(height)?).ok()?;
+    let vertical = u32::try_from(size(id::DISPLAY_HEIGHT).unwrap_or(height).checked_mul(width)?).ok()?;
+    (horizontal != vertical).then_some((horizontal, vertical))
 }
 
 fn float(body: &[u8]) -> Option<f64> {

@@ -250,3 +250,20 @@ fn an_outage_ends_a_fragment_or_is_recorded_in_its_cluster() {
     assert_eq!(Vec::from_iter(cut.iter().map(|one| (one.follows_jump, one.facts.duration_ticks))), [(true, 7_200); 2]);
     assert_eq!(fragments(&file, Cutting::AtClusters, 100).0[0].pause, Pause { offset_ms: 40, length_ms: 8_000 });
 }
+
+#[test]
+fn mp4_keeps_the_aspect_ratio_that_the_container_declares() {
+    for (width, height, expected) in [(16_u8, 9_u8, Some((768, 576))), (4, 3, None), (0, 0, None)] {
+        let sizes = [(id::WIDTH, 64), (id::HEIGHT, 48), (id::DISPLAY_WIDTH, width), (id::DISPLAY_HEIGHT, height)];
+        let fields = [
+            element(id::TRACK_NUMBER, &[1]),
+            element(id::TRACK_TYPE, &[1]),
+            element(id::CODEC, b"V_MPEG4/ISO/AVC"),
+            element(id::CODEC_PRIVATE, &[1, 100, 0, 31, 255, 224, 0]),
+            element(id::VIDEO, &sizes.map(|(id, size)| element(id, &[size])).concat()),
+        ];
+        let header = Header::new(&[], &[], &element(id::TRACK, &fields.concat())).unwrap();
+        let mp4_atom::Codec::Avc1(entry) = header.lead().played().unwrap().entry else { panic!("expected H.264") };
+        assert_eq!(entry.pasp.map(|pasp| (pasp.h_spacing, pasp.v_spacing)), expected);
+    }
+}
