@@ -107,7 +107,8 @@ impl Upload {
 
     /// Takes input with the time of its arrival, which a file does not have.
     pub fn push(&mut self, bytes: &[u8], arrived: Option<UnixMillis>) -> Result<(), UploadError> {
-        if !self.reserved.try_grow(self.needed_bytes(bytes.len())) {
+        let needed = self.needed_bytes(bytes.len());
+        if !try_hold(&mut self.reserved, needed) {
             return Err(UploadError::Memory { limit_bytes: self.options.memory.limit_bytes() });
         }
         self.fragmenter.push_at(bytes, arrived.map(|time| time.0));
@@ -222,6 +223,17 @@ impl Upload {
     }
 }
 
+/// Grows the memory of an upload. One large fragment may exceed its tenant's part up to the whole share, because a
+/// camera cannot send it in any other way. Other tenants can still reserve from the share's headroom meanwhile.
+fn try_hold(reserved: &mut Reservation, bytes: usize) -> bool {
+    let limit = reserved.share().limit_bytes();
+    let of_others = reserved.share().used_bytes() - reserved.bytes();
+    if bytes > reserved.bytes().max(limit / 2) && of_others + bytes <= limit {
+        reserved.resize(bytes);
+    }
+    reserved.try_grow(bytes)
+}
+
 /// Records that no further video is expected in a stream, until a live source writes to it again.
 pub async fn finish_recording(
     client: &Client,
@@ -232,4 +244,19 @@ pub async fn finish_recording(
     let producer = client.producer(name).since(stream).delivery_deadline(deadline).build();
     producer.send(Record::new(PARTITION_KEY, Entry::Finish.encode())).await?.await?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_fragment_can_use_the_whole_share_without_locking_out_another_tenant() {
+        let share = Share::new(1_000);
+        let [mut large, mut other] = ["a", "b"].map(|tenant| share.for_tenant(tenant).empty());
+        assert!((1..=1_000).all(|bytes| try_hold(&mut large, bytes)));
+        assert!(!try_hold(&mut large, 1_001));
+        assert!(try_hold(&mut other, 100));
+        assert!(!try_hold(&mut other, 600));
+    }
 }
