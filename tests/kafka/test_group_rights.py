@@ -66,6 +66,14 @@ def test_a_team_takes_its_idle_group_back_from_another(cluster, team):
     assert team.topic.committed() == {0: 6}
 
 
+def test_a_rollout_can_add_a_topic_together_with_a_new_key(cluster, team):
+    added, group = Team(cluster).topic.name, team.topic.name
+    with team.link() as old, Link(cluster.servers, KEY) as new:
+        assert old.join(group, [group]) == 0
+        assert new.join(group, [group, added]) == 0
+        assert old.join(group, [group]) == DENIED
+
+
 def test_another_team_cannot_disturb_an_active_group(cluster, team):
     other, group = Team(cluster), team.topic.name
     with team.topic.consumer() as member, other.link() as link:

@@ -2,7 +2,8 @@
 //!
 //! Holds: a caller takes part in a group only if the name matches its key, and it may read all streams that any member
 //! subscribes to. A worker group has no subscriptions, and needs a right of its own. If two keys cannot share a group, the
-//! newcomer is refused unless it has the better [`Claim`]. The rights to topics are checked outside the coordinator's lock.
+//! newcomer is refused unless it has the better [`Claim`], or subscribes to all topics of the other key.
+//! The rights to topics are checked outside the coordinator's lock.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -171,7 +172,9 @@ impl Session {
             if is_adopted {
                 theirs.extend(streams_of(&catalog, name).filter(|topic| may_read(topic)).cloned());
             }
-            if Claim::of(&catalog, name, topics) <= Claim::of(&catalog, name, &theirs) {
+            // A rollout may add a topic together with a new key. The old members stop only when the new ones run.
+            let is_successor = !theirs.is_empty() && theirs.is_subset(topics);
+            if !is_successor && Claim::of(&catalog, name, topics) <= Claim::of(&catalog, name, &theirs) {
                 return self.deny(format!(
                     "group `{name}` is in use by access key `{}`, and all members of a group must be allowed to read \
                      each other's topics: use another `group.id`",
@@ -181,7 +184,7 @@ impl Session {
             losers.insert(owner.caller.key.clone());
         }
         for loser in losers {
-            let why = format!("access key `{loser}` cannot share the group with a consumer that has a prior claim");
+            let why = format!("access key `{loser}` cannot share the group with a consumer that takes precedence");
             self.front.expel(name, &why, |_, member| member.key() == Some(loser.as_str()));
         }
         Ok(())
