@@ -362,7 +362,7 @@ pub enum Command {
     /// Creates an access key. Repeating the same command changes nothing.
     CreateAccessKey {
         /// The key.
-        key: AccessKey,
+        key: Box<AccessKey>,
     },
     /// Changes access keys or roles.
     ChangeKeys {

@@ -370,7 +370,7 @@ impl CatalogOperation {
             CatalogOperation::NoteIncident { incident } => Command::NoteIncident { incident },
             CatalogOperation::CreateAccessKey { id, secret, description, allowed, streams } => {
                 Command::CreateAccessKey {
-                    key: AccessKey {
+                    key: Box::new(AccessKey {
                         id,
                         secret,
                         description,
@@ -378,7 +378,7 @@ impl CatalogOperation {
                         allowed,
                         streams,
                         ..AccessKey::default()
-                    },
+                    }),
                 }
             }
             CatalogOperation::ChangeKeys { change } => Command::ChangeKeys { change, now },

@@ -127,7 +127,7 @@ impl Node {
         let expired = AccessKey { expires_at: Some(NOW), ..role("expired", "app-*") };
         let plain = AccessKey { trust: None, ..role("plain", "") };
         for key in [role("app", "app-*"), role("second", "app-2"), of_pods, expired, plain] {
-            catalog.apply(&Command::CreateAccessKey { key }).unwrap();
+            catalog.apply(&Command::CreateAccessKey { key: Box::new(key) }).unwrap();
         }
         let documents = Arc::new(Documents { key_set: Mutex::new(Some(key.key_set())), ..Documents::default() });
         let settings = IssuerSettings { url: URL.to_owned(), is_for_sign_on: true, ..IssuerSettings::default() };

@@ -242,7 +242,7 @@ fn secrets_never_reach_the_log() {
         created_at: UnixMillis(1),
         ..AccessKey::default()
     };
-    world.apply(&Command::CreateAccessKey { key });
+    world.apply(&Command::CreateAccessKey { key: Box::new(key) });
     world.apply(&Command::DeleteAccessKey { id: "AKIA1".to_owned() });
     let lines = world.lines();
     assert_eq!(
