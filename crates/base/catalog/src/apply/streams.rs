@@ -28,7 +28,7 @@ impl Catalog {
         check_settings(wanted)?;
         self.check_new_mode(None, wanted.settings.mode)?;
         self.check_new_keep_local(None, wanted.settings.keep_local_secs)?;
-        self.check_quota(&wanted.name, wanted.shard_count)?;
+        self.check_quota(&wanted.name, wanted.shard_count.max(crate::on_demand::warm_shards(&wanted.settings)))?;
         self.check_shard_limit(wanted.shard_count)?;
         self.check_placement(placement, wanted.shard_count as usize, wanted.replication)?;
         // The next id of a standby belongs to the next stream of its source.

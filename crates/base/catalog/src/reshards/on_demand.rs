@@ -22,7 +22,9 @@ use serde::{Deserialize, Serialize};
 use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
 use thalweg_types::{ShardId, StreamName, UnixMillis};
 
-use crate::{Catalog, Command, ReshardCause, ReshardKind, Rules, Shard, Stream, WriteRate, placement, reshard};
+use crate::{
+    Catalog, Command, ReshardCause, ReshardKind, Rules, Shard, Stream, StreamSettings, WriteRate, placement, reshard,
+};
 
 pub use traffic::{MeasuredTraffic, ShardTraffic};
 
@@ -76,7 +78,7 @@ pub fn is_cold(rate: WriteRate) -> bool {
 
 /// The fewest open shards of a stream, whatever its traffic.
 fn fewest_shards(stream: &Stream) -> u32 {
-    SHARDS_MIN.max(warm_shards(stream)).min(SHARDS_PER_STREAM_MAX)
+    SHARDS_MIN.max(warm_shards(&stream.settings)).min(SHARDS_PER_STREAM_MAX)
 }
 
 /// Width minus one of the narrowest range that is split in a stream with this traffic.
@@ -206,7 +208,7 @@ pub fn next_step(
     let watched = Watched { catalog, stream, measured, at, parameters };
     let count = shards_to_be(catalog, stream);
     let may_split = count < SHARDS_PER_STREAM_MAX && room(catalog) > 0;
-    let split = || watched.hottest().or_else(|| watched.widest().filter(|_| count < warm_shards(stream)));
+    let split = || watched.hottest().or_else(|| watched.widest().filter(|_| count < warm_shards(&stream.settings)));
     let merge = || watched.coldest().filter(|_| count > fewest_shards(stream));
     let split = may_split.then(split).flatten().filter(|_| catalog.check_quota(&stream.name, 1).is_ok());
     let (kind, why, weight) = split.or_else(merge)?;
@@ -214,8 +216,8 @@ pub fn next_step(
 }
 
 /// The number of open shards that the warm throughput requires; 0 if none is set.
-fn warm_shards(stream: &Stream) -> u32 {
-    let mibps = stream.settings.warm_mibps.unwrap_or(0);
+pub(crate) fn warm_shards(settings: &StreamSettings) -> u32 {
+    let mibps = settings.warm_mibps.unwrap_or(0);
     mibps.div_ceil(WARM_MIB_PER_SHARD).min(SHARDS_PER_STREAM_MAX)
 }
 

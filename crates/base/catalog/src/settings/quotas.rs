@@ -212,7 +212,7 @@ impl Catalog {
     }
 
     /// Planned shards count too, or concurrent requests could each use the same remainder of a quota.
-    fn promised_shards(&self, stream: &Stream) -> u32 {
+    pub(crate) fn promised_shards(&self, stream: &Stream) -> u32 {
         let planned = stream.scaling.map_or_else(|| on_demand::shards_to_be(self, stream), |scaling| scaling.target);
         planned.max(stream.counted_shards() as u32)
     }

@@ -1,8 +1,8 @@
 //! Quotas: their rules, and the limits on streams and shards.
 
 use thalweg_catalog::{
-    Applied, Catalog, CatalogOperation, Command, FeatureLevel, NewStream, Outcome, Quota, QuotaChange, QuotaLimits,
-    QuotaSubject, Refusal, Rules,
+    Applied, Catalog, CatalogOperation, Command, Edit, FeatureLevel, NewStream, Outcome, Quota, QuotaChange,
+    QuotaLimits, QuotaSubject, Refusal, Rules, StreamMode, StreamPatch,
 };
 
 use crate::support::{START, ask, cluster_with_stream, finish_scaling, merge, name, plan, reshard_now, split};
@@ -105,4 +105,21 @@ fn quotas_reach_other_nodes_and_leave_no_trace_without_use() {
     deleted.apply(&delete).unwrap();
     assert_eq!(set.with(deleted.changes_since(&set)).unwrap(), deleted);
     assert!(!String::from_utf8_lossy(&deleted.encode()).contains("quota"));
+}
+
+#[test]
+fn warm_throughput_that_needs_too_many_shards_is_refused() {
+    let mut catalog = cluster_with_stream(1);
+    limit_shards(&mut catalog, 7);
+    let mut warm = |mibps| {
+        let patch =
+            StreamPatch { mode: Some(StreamMode::OnDemand), warm_mibps: Edit::Set(mibps), ..StreamPatch::default() };
+        ask(
+            &mut catalog,
+            CatalogOperation::UpdateStream { stream: name("s"), patch: Box::new(patch), rules: Rules::Free },
+            START,
+        )
+    };
+    assert!(is_exceeded(&warm(8)));
+    warm(7).unwrap();
 }
