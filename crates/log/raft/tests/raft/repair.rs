@@ -402,7 +402,13 @@ async fn replicas_that_cannot_apply_stand_back_until_a_peer_returns() {
     for group in &opened {
         assert!(group.read_barrier().await.is_err());
         assert!(!group.status().borrow().leading);
-        assert_eq!(group.entries_behind(), None);
+        // If the other replica has learned of the commit too, it reports its lag until it reaches the damaged entry.
+        in_time(async {
+            while group.entries_behind().is_some() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        })
+        .await;
     }
     cluster.restart(1, healthy).await;
     let first = cluster.open(1, 1, &ALL).await;
