@@ -28,6 +28,15 @@ fn write_list(file: &str, lines: impl IntoIterator<Item = String>) {
     std::fs::write(package().join(file), lines.into_iter().map(|line| line + "\n").collect::<String>()).unwrap();
 }
 
+/// A boxed field is stored exactly as its content.
+fn unboxed(lines: BTreeSet<String>) -> BTreeSet<String> {
+    let unbox = |line: &str| {
+        let (field, content) = line.strip_suffix('>')?.split_once(": Box<")?;
+        Some(format!("{field}: {content}"))
+    };
+    lines.into_iter().map(|line| unbox(&line).unwrap_or(line)).collect()
+}
+
 #[test]
 fn the_rust_client_has_everything_that_a_release_had() {
     let public_api::Api { lines: now, leaks } =
@@ -44,8 +53,8 @@ fn the_rust_client_has_everything_that_a_release_had() {
 #[test]
 fn a_command_that_differs_from_that_of_a_release_has_a_new_feature_level() {
     let sources = Sources::of_packages(&replicated::PACKAGES);
-    let now = replicated::lines(&sources, &replicated::COMMANDS);
-    let mut released = read_list("commands.txt");
+    let now = unboxed(replicated::lines(&sources, &replicated::COMMANDS));
+    let mut released = unboxed(read_list("commands.txt"));
     let level: u32 = released.iter().find_map(|line| line.strip_prefix("level ")).unwrap().parse().unwrap();
     released.remove(&format!("level {level}"));
     let gone: Vec<&String> = released.difference(&now).collect();
@@ -58,7 +67,7 @@ fn a_command_that_differs_from_that_of_a_release_has_a_new_feature_level() {
          uses it need level {}, raise `FeatureLevel::CURRENT`, and list it in next-commands.txt",
         level + 1
     );
-    assert_eq!(added, read_list("next-commands.txt"), "{advice}");
+    assert_eq!(added, unboxed(read_list("next-commands.txt")), "{advice}");
     assert!(added.is_empty() || current > level, "{advice}");
     if is_release() {
         write_list("commands.txt", [format!("level {current}")].into_iter().chain(now));
