@@ -72,7 +72,7 @@ pub(crate) enum DeliverCommand {
     },
     /// Retry the records in the error output
     Retry(NameArgs),
-    /// Deliver the pending records, and then delete the delivery; its output is kept
+    /// Deliver pending records, then delete the delivery; its output is kept
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
