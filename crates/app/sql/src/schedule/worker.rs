@@ -21,8 +21,9 @@ use crate::log::Log;
 
 /// How soon a worker notices a new schedule, or one that another worker has left.
 const LOOK_INTERVAL_MS: u64 = 1_000;
-/// Consecutive refusals after which a worker exits. A single one may come from a node that does not know the key yet.
-const REFUSALS_MAX: u32 = 10;
+/// Consecutive refused calls after which a worker exits. A single one may come from a node that does not know the key yet.
+/// The client retries each call, and the node delays repeated refusals, so one call can take ten seconds.
+const REFUSALS_MAX: u32 = 3;
 const RENEW_INTERVAL: Duration = Duration::from_millis(LEASE_MS / 3);
 
 /// Computes windows.
