@@ -82,7 +82,6 @@ def assert_rates_hold(cluster, run, nodes):
     backlog = cluster.run("stream", "describe", BACKLOG)[0]["id"]
     cluster.run("queue", "create", run, "--stream", BACKLOG, "--from", "oldest")
     stop, running = Event(), {}
-    began = time.monotonic()
     with ThreadPoolExecutor(3 * len(WRITERS + READERS)) as pool:
         try:
             for flood in WRITERS + READERS:
@@ -101,13 +100,7 @@ def assert_rates_hold(cluster, run, nodes):
     moved = {name: [step for it in clients for step in it.result()] for name, clients in running.items()}
     parts = {name: part_of_rate(steps, start, MEASURED_SECONDS) for name, steps in moved.items()}
     print(f"\n{run}: {parts}")
-    for name, steps in moved.items():
-        # A client cannot make up for a stall of the machine, so the lower bound applies to the best half of the time.
-        half = MEASURED_SECONDS // 2
-        best = max(part_of_rate(steps, start + later, half) for later in range(half + 1))
-        # A client that stalled during the warm-up notices the records of that time late.
-        overall = part_of_rate(steps, began, start - began + MEASURED_SECONDS)
-        assert min(parts[name], overall) <= 1.1 and best >= 0.9, name
+    assert {name: part for name, part in parts.items() if not 0.9 <= part <= 1.1} == {}
     for flood in set(WRITERS) - {floods.firehose_put}:
         assert_stored_in_order(cluster, flood.__name__, run, running[flood.__name__])
     return status, {name: sum(records for _, records in steps) for name, steps in moved.items()}
