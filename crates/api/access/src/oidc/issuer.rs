@@ -100,7 +100,7 @@ pub(super) struct Discovery {
     pub(super) token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
-/// Whether a URL uses TLS or stays on this machine, and has no password. Whoever can alter a key set can forge tokens.
+/// Whether a URL uses TLS or stays on this machine, and has no password. An altered key set would allow forged tokens.
 pub fn is_protected_url(url: &str) -> bool {
     let Some(url) = url.parse::<http::Uri>().ok().filter(|_| !url.contains('#')) else { return false };
     let Some(authority) = url.authority().filter(|authority| !authority.as_str().contains('@')) else { return false };

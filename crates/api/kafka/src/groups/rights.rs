@@ -1,4 +1,4 @@
-//! Who may take part in a group. The name of a group belongs to the whole cluster, so teams can collide on it.
+//! Authorizes group membership. Group names are cluster-wide, so two teams can choose the same name.
 //!
 //! Holds: a caller takes part in a group only if the name matches its key, and it may read all streams that any member
 //! subscribes to. A worker group has no subscriptions, and needs a right of its own. If two keys cannot share a group, the
