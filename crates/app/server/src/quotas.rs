@@ -116,7 +116,7 @@ impl Quotas {
             quota: Some(quotas::to_quota(quota)),
             write,
             read,
-            stored_bytes: self.host.size_gate().stored_bytes(&quota.name),
+            stored_bytes: self.host.size_gate().quotas.stored_bytes(&quota.name),
             streams,
             shards,
             warning,

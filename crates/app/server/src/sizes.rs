@@ -134,9 +134,9 @@ impl Sizes {
                 sizes.push(measuring.run().await);
             }
             if request.after_trim {
-                self.host.size_gate().withdraw(stream.id);
+                self.host.size_gate().streams.withdraw(&stream.id);
                 if let Some(quota) = catalog.quota_of_stream(&stream.name) {
-                    self.host.size_gate().withdraw_quota(&quota.name);
+                    self.host.size_gate().quotas.withdraw(&quota.name);
                 }
             }
         }

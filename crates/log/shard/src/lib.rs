@@ -37,6 +37,6 @@ pub use service::{
     Directory, LeaderCheck, Located, RecordApi, cursor_service, load_service, partition_service, queue_shard_service,
     record_service, table_service, traffic_service,
 };
-pub use size::gate::{QuotaGrant, SizeGate, SizeGrant};
+pub use size::gate::{SizeGate, SizeGrant, SizeGrants};
 pub use size::{Amount, ShardBytes};
 pub use topic::starts::StartOffsets;

@@ -40,7 +40,7 @@ impl Collector for QuotaMetrics {
         let used = catalog.quotas().filter(|quota| quota.prefix().is_some()).flat_map(|quota| {
             let counts = catalog.quota_counts(quota);
             [
-                resource(quota, "stored_bytes", host.size_gate().stored_bytes(&quota.name)),
+                resource(quota, "stored_bytes", host.size_gate().quotas.stored_bytes(&quota.name)),
                 resource(quota, "streams", counts.streams.into()),
                 resource(quota, "shards", counts.shards.into()),
             ]

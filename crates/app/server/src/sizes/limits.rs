@@ -10,7 +10,7 @@ use std::time::Duration;
 use thalweg_catalog::{ByteSpan, Catalog, CatalogOperation, Quota, SizeLimit, Stream, StreamNote, WhenFull};
 use thalweg_controller::Problems;
 use thalweg_proto::v1::MeasureShardsRequest;
-use thalweg_shard::{QuotaGrant, SizeGrant};
+use thalweg_shard::SizeGrant;
 use thalweg_types::{NodeId, StreamId, UnixMillis};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -41,14 +41,18 @@ impl Sizes {
             if revision.replace(catalog.revision()) != Some(catalog.revision()) {
                 streams = measured_streams(&catalog);
             }
+            let in_flight = self.begin_measurement(&streams);
             known = self.measure(&streams, MeasureShardsRequest::default()).await.or_earlier(known, &streams);
             let limited = |stream: Arc<Stream>| {
                 Some(Limited { limit: stream.settings.size_limit?, bytes: known.size(&stream).bytes, stream })
             };
             let limited: Vec<Limited> = streams.iter().cloned().filter_map(limited).collect();
-            self.host.size_gate().grant(limited.iter().map(|it| (it.stream.id, self.grant(it, &known))).collect());
-            let of_quota = |quota: &Arc<Quota>| (quota.name.clone(), self.quota_grant(&catalog, quota, &known));
-            self.host.size_gate().grant_quotas(catalog.quotas().map(of_quota).collect());
+            let grant = |limit_bytes, streams: &[&Arc<Stream>]| self.grant(limit_bytes, streams, &known, &in_flight);
+            let of_stream = |it: &Limited| (it.stream.id, grant(Some(it.limit.bytes), &[&it.stream]));
+            let of_quota =
+                |it: &Arc<Quota>| (it.name.clone(), grant(it.limits.stored_bytes, &catalog.streams_of_quota(it)));
+            self.host.size_gate().streams.replace(limited.iter().map(of_stream).collect());
+            self.host.size_gate().quotas.replace(catalog.quotas().map(of_quota).collect());
             results.send_replace(limited);
             if timeout(INTERVAL, self.host.size_gate().exhausted()).await.is_ok() {
                 sleep(PAUSE).await;
@@ -56,30 +60,33 @@ impl Sizes {
         }
     }
 
-    fn grant(&self, Limited { stream, limit, bytes }: &Limited, known: &Measured) -> SizeGrant {
-        let share_bytes = self.share(*limit, *bytes, &[stream]);
-        let shards = stream.visible_shards().map(|shard| shard.id);
-        let unmeasured = shards.filter(|shard| !known.0.contains_key(&(stream.id, *shard))).collect();
-        SizeGrant { limit: *limit, stream_bytes: *bytes, share_bytes, unmeasured }
+    /// Returns the bytes that each stream has in flight on this node. The gate counts later batches itself, so a grant
+    /// overlooks no batch. It may count one twice, which only makes the next measurement come sooner.
+    fn begin_measurement(&self, streams: &[Arc<Stream>]) -> BTreeMap<StreamId, u64> {
+        self.host.size_gate().streams.begin_measurement();
+        self.host.size_gate().quotas.begin_measurement();
+        let in_flight = |stream: &Stream| self.led(stream).iter().map(|replica| replica.in_flight_bytes()).sum();
+        streams.iter().map(|stream| (stream.id, in_flight(stream))).collect()
     }
 
-    fn quota_grant(&self, catalog: &Catalog, quota: &Quota, known: &Measured) -> QuotaGrant {
-        let streams = catalog.streams_of_quota(quota);
+    /// What this node may accept for streams that share a limit.
+    fn grant(
+        &self,
+        limit_bytes: Option<u64>,
+        streams: &[&Arc<Stream>],
+        known: &Measured,
+        in_flight: &BTreeMap<StreamId, u64>,
+    ) -> SizeGrant {
         let stored_bytes = streams.iter().map(|stream| known.size(stream).bytes).sum();
-        let limit_bytes = quota.limits.stored_bytes;
-        let share = |bytes| self.share(SizeLimit { bytes, when_full: WhenFull::Refuse }, stored_bytes, &streams);
         let shards = streams.iter().flat_map(|stream| stream.visible_shards().map(|shard| (stream.id, shard.id)));
         let unmeasured = shards.filter(|shard| !known.0.contains_key(shard)).collect();
-        QuotaGrant { limit_bytes, stored_bytes, share_bytes: limit_bytes.map_or(0, share), unmeasured }
-    }
-
-    /// What this node may accept for streams that together hold `bytes`.
-    fn share(&self, limit: SizeLimit, bytes: u64, streams: &[&Arc<Stream>]) -> u64 {
         let image = self.image.borrow().clone();
-        let shards = streams.iter().flat_map(|stream| stream.open_shards());
-        let leaders: BTreeSet<NodeId> = shards.filter_map(|shard| image.leader(shard.group)).collect();
-        let led = streams.iter().flat_map(|stream| self.led(stream));
-        limit.share(bytes, leaders.len()).saturating_sub(led.map(|replica| replica.in_flight_bytes()).sum())
+        let open = streams.iter().flat_map(|stream| stream.open_shards());
+        let leaders: BTreeSet<NodeId> = open.filter_map(|shard| image.leader(shard.group)).collect();
+        let share = |bytes| SizeLimit { bytes, when_full: WhenFull::Refuse }.share(stored_bytes, leaders.len());
+        let in_flight_bytes = streams.iter().filter_map(|stream| in_flight.get(&stream.id)).sum();
+        let share_bytes = limit_bytes.map_or(0, share).saturating_sub(in_flight_bytes);
+        SizeGrant { limit_bytes, stored_bytes, share_bytes, unmeasured }
     }
 
     /// Acts on the measurements while this node leads the controller.

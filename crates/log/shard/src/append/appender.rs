@@ -283,11 +283,8 @@ impl Appender {
         let permits = self.reserve_bytes(batch.bytes().len())?;
         if self.status.borrow().leader == Some(self.node_id) {
             meter.check(Flow::Write, &spec.stream)?;
-            self.node.size_gate.admit(&spec, batch.bytes().len())?;
-            if let Some(quota) = self.node.catalog().and_then(|catalog| catalog.quota_of_stream(&spec.stream).cloned())
-            {
-                self.node.size_gate.admit_to_quota(&quota, &spec, batch.bytes().len())?;
-            }
+            let quota = self.node.catalog().and_then(|catalog| catalog.quota_of_stream(&spec.stream).cloned());
+            self.node.size_gate.admit(&spec, quota.as_deref(), batch.bytes().len())?;
         }
         if self.status.borrow().leading {
             let now = Instant::now().into_std();
