@@ -123,9 +123,10 @@ impl Shared {
             keeps_kafka_fields: true,
         };
         if let Some(tag) = put.tag.take() {
-            must_be_upgraded(&self.node).await?;
+            let refund = |_: &WireError| meter.refund(Flow::Write, &stream.name, bytes);
+            must_be_upgraded(&self.node).await.inspect_err(refund)?;
             let began = Instant::now();
-            let room = Self::reserve(memory, bytes, put.timeout).await?;
+            let room = Self::reserve(memory, bytes, put.timeout).await.inspect_err(refund)?;
             put.timeout = put.timeout.saturating_sub(began.elapsed());
             let writer = Writer::new(&self.node, stream, put, tag, turns);
             return Ok(Box::pin(async move {
