@@ -250,7 +250,8 @@ type PutResponse struct {
 	// Only PutStream uses this: a refused Put fails.
 	Refused *PutFailure `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"`
 	// Set if the next requests should be larger than 2,000 records and 4 MiB: the stream has many shards and, with
-	// PutStream, the call is fast. From then on, all nodes accept requests of this size.
+	// PutStream, the call is fast. From then on, all nodes accept requests of this size. Also set if requests should be
+	// smaller, because a quota limits the write rate.
 	Advised *PutSize `protobuf:"bytes,4,opt,name=advised,proto3" json:"advised,omitempty"`
 	// False only from a node of a release without headers. It has written the records without theirs.
 	KeepsHeaders bool `protobuf:"varint,5,opt,name=keeps_headers,json=keepsHeaders,proto3" json:"keeps_headers,omitempty"`
