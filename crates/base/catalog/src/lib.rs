@@ -97,6 +97,7 @@ pub use settings::account::{AccountPatch, AccountSettings, Commitment, Commitmen
 pub use settings::cluster_secret::{FORMER_SECRET_LIFE_MS, FormerSecret};
 pub use settings::fan_out::{ConsumerPatch, ConsumerRef, FanOutConsumer};
 pub use settings::functions::Function;
+pub use settings::kafka::compaction::CompactionPolicy;
 pub use settings::kafka::table::{
     CLEANUP_POLICY, KAFKA_SETTINGS, KafkaSetting, KafkaType, MAX_MESSAGE_BYTES, RETENTION_BYTES, RETENTION_MS,
     check_kafka_setting,

@@ -34,5 +34,6 @@ pub(crate) fn spec(group: u64) -> ReplicaSpec {
         durability: Durability::Fsync,
         record_bytes_max: 1024 * 1024,
         topic: None,
+        compaction: None,
     }
 }

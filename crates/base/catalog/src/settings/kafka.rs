@@ -7,6 +7,7 @@
 //! Holds: only a topic has such settings. If its cleanup policy lacks `delete`, its retention is unlimited. A compacted
 //! topic never drops records at a size limit.
 
+pub(crate) mod compaction;
 pub(crate) mod table;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -19,8 +19,8 @@ use crate::changed;
 use crate::streams::shards::ById;
 use crate::streams::stream::expired_until;
 use crate::{
-    Catalog, Durability, LostObject, ReshardId, RetentionGrace, RetentionHold, Shard, ShardState, SizeLimit, Stream,
-    StreamStatus, TopicShard,
+    Catalog, CompactionPolicy, Durability, LostObject, ReshardId, RetentionGrace, RetentionHold, Shard, ShardState,
+    SizeLimit, Stream, StreamStatus, TopicShard,
 };
 
 /// One replica that a node has to run.
@@ -82,6 +82,8 @@ pub struct ReplicaSpec {
     pub record_bytes_max: u32,
     /// Its partitions, if the stream is a topic.
     pub topic: Option<TopicShard>,
+    /// Set if the stream is a compacted topic.
+    pub compaction: Option<CompactionPolicy>,
 }
 
 impl ReplicaSpec {
@@ -157,6 +159,7 @@ fn common_terms(stream: &Stream) -> impl PartialEq {
         stream.dropped_until,
         stream.tiering.clone(),
         stream.settings.size_limit,
+        stream.settings.compaction(),
         stream.durability,
         stream.record_bytes_max,
         loading,
@@ -200,6 +203,7 @@ impl ReplicaSpec {
             durability: stream.durability,
             record_bytes_max: stream.record_bytes_max,
             topic: stream.topic_shard(shard),
+            compaction: stream.settings.compaction(),
         }
     }
 }

@@ -262,6 +262,7 @@ pub(crate) fn spec(shard: u32, nodes: &[u64]) -> ReplicaSpec {
         durability: Durability::Fsync,
         record_bytes_max: 1024 * 1024,
         topic: None,
+        compaction: None,
     }
 }
 
