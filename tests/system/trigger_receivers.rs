@@ -43,6 +43,9 @@ async fn hook(State(receiver): State<Arc<Mutex<Receiver>>>, headers: HeaderMap, 
         let all = call["records"].as_array().unwrap().iter().map(|record| json!({"itemIdentifier": record["id"]}));
         return (StatusCode::OK, json!({"batchItemFailures": Vec::from_iter(all)}).to_string());
     }
+    if let Some(status) = records.iter().find_map(|data| data.strip_prefix("status ")) {
+        return (status.parse().unwrap(), String::new());
+    }
     if records.contains(&"slow") {
         tokio::time::sleep(Duration::from_millis(45 * records.len() as u64)).await;
     }
@@ -144,6 +147,15 @@ async fn a_record_at_which_the_receiver_drops_the_connection_is_singled_out() {
     let scene = Scene::start(TriggerSettings::default()).await;
     scene.put("a", &["1", "2", "crash", "3"]).await;
     assert_eq!(scene.dead_records().await, ["crash"]);
+    assert_eq!(scene.receiver().taken, ["1", "2", "3"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_for_which_a_proxy_always_returns_an_error_do_not_block_their_shard() {
+    let scene = Scene::start(TriggerSettings::default()).await;
+    scene.put("a", &["1", "status 502", "2", "status 504", "3"]).await;
+    assert_eq!(scene.dead_records().await, ["status 502", "status 504"]);
+    scene.receiver().taken.dedup();
     assert_eq!(scene.receiver().taken, ["1", "2", "3"]);
 }
 

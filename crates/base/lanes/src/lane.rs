@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::diagnosis::{Diagnosis, Step};
 use crate::{Answer, Blame, Cause, GivenUp, Rules, Work};
 
 /// Most probes after one attempt of the first batch.
@@ -84,6 +85,7 @@ struct Probes {
     /// How many follow before the first batch is tried again.
     left: u32,
     is_out: bool,
+    not_before: Duration,
 }
 
 #[derive(Debug)]
@@ -99,6 +101,10 @@ pub(crate) struct Lane<S, R> {
     /// The pause after dead letters could not be written.
     letters_pause: Pause,
     probes: Probes,
+    /// Present while a proxy keeps returning errors for the first batch.
+    diagnosis: Option<Diagnosis>,
+    /// When the newest task was opened.
+    started_at: Duration,
     /// The lane's key in the schedule, if it is in there.
     pub(crate) slot: Option<(Duration, u64)>,
 }
@@ -106,7 +112,18 @@ pub(crate) struct Lane<S, R> {
 impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
     pub(crate) fn new() -> Self {
         let (entries, open, out, waiting_bytes, handler_pause, letters_pause, slot) = Default::default();
-        Lane { entries, open, out, waiting_bytes, handler_pause, letters_pause, probes: Probes::default(), slot }
+        Lane {
+            entries,
+            open,
+            out,
+            waiting_bytes,
+            handler_pause,
+            letters_pause,
+            probes: Probes::default(),
+            diagnosis: None,
+            started_at: Duration::ZERO,
+            slot,
+        }
     }
 
     pub(crate) fn push(&mut self, entry: Entry<S, R>) {
@@ -126,7 +143,7 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
     pub(crate) fn due(&self, rules: &Rules) -> Option<(Duration, u64)> {
         let (first, next) = (self.entries.front()?, self.entries.get(self.out)?);
         if self.next_probe().is_some() {
-            return (!self.probes.is_out).then_some((first.added_at, first.number));
+            return (!self.probes.is_out).then_some((first.added_at.max(self.probes.not_before), first.number));
         }
         let goes_alone = |entry: &Entry<S, R>| entry.is_repeated || entry.given_up.is_some();
         if self.out > 0 && (self.open.len() >= rules.pipeline || goes_alone(first) || goes_alone(next)) {
@@ -164,6 +181,7 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
         self.waiting_bytes -= self.bytes_of(self.out..self.out + count);
         self.open.push_back(count);
         self.out += count;
+        self.started_at = now;
         Some((source, work))
     }
 
@@ -175,9 +193,9 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
     }
 
     /// Continues where the last probes ended, after the first record has failed alone.
-    fn begin_probes(&mut self) {
+    fn begin_probes(&mut self, count: u32) {
         let first = self.entries[0].number + 1;
-        self.probes.left = self.handler_pause.failures.saturating_pow(2).min(PROBES_MAX);
+        self.probes.left = count;
         if self.probes.next < first || self.next_probe().is_none() {
             self.probes.next = first;
         }
@@ -187,7 +205,7 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
     /// A record that comes later waits for the next attempt of the first batch, which may succeed.
     fn end_probes_at_last_record(&mut self) {
         if self.next_probe().is_none() {
-            self.probes.left = 0;
+            self.probes = Probes { next: self.probes.next, ..Probes::default() };
         }
     }
 
@@ -196,13 +214,19 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
         self.probes = Probes { next, ..Probes::default() };
         match answer {
             Answer::Done => self.handler_pause = Pause::default(),
-            Answer::Later { pause, .. } | Answer::ProxyTimedOut { pause, .. } => {
+            Answer::Later { pause, .. } | Answer::ProxyFailed { pause, .. } | Answer::ProxyTimedOut { pause, .. } => {
                 self.handler_pause.begin(*pause, rules, now)
             }
             Answer::Doubtful { probes: true, .. } | Answer::Invalid(_) => {
-                self.probes = Probes { next: next + 1, left: left - 1, is_out: false }
+                self.probes = Probes { next: next + 1, left: left - 1, ..Probes::default() }
             }
             _ => self.probes.next += 1,
+        }
+        if let Some(diagnosis) = &mut self.diagnosis {
+            let is_done = *answer == Answer::Done;
+            self.probes.left = diagnosis.after_probe(is_done).into();
+            // A probe that has failed may be a bad record too.
+            self.probes.next = next + u64::from(!is_done);
         }
         self.end_probes_at_last_record();
     }
@@ -243,7 +267,10 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
         }
         let Some(&count) = self.open.front() else { return Vec::new() };
         let (was_only_task, were_letters) = (self.open.len() == 1, self.gives_up());
+        let diagnosis = self.diagnosis.take();
         if answer == Answer::Done {
+            let last = self.entries[count - 1].number;
+            self.diagnosis = diagnosis.and_then(|diagnosis| diagnosis.after_finished(last, !were_letters));
             *(if were_letters { &mut self.letters_pause } else { &mut self.handler_pause }) = Pause::default();
             self.open.pop_front();
             self.out -= count;
@@ -262,7 +289,12 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
         }
         self.note_reason(count, answer.reason());
         match answer {
-            Answer::Later { pause, .. } | Answer::ProxyTimedOut { pause, .. } => {
+            Answer::ProxyFailed { pause, .. } | Answer::ProxyTimedOut { pause, .. }
+                if pause.is_zero() && rules.diagnoses() =>
+            {
+                self.diagnose(diagnosis, count, rules, now)
+            }
+            Answer::Later { pause, .. } | Answer::ProxyFailed { pause, .. } | Answer::ProxyTimedOut { pause, .. } => {
                 self.handler_pause.begin(pause, rules, now)
             }
             // A connection also breaks when the handler restarts, or closes it as idle.
@@ -279,6 +311,25 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
             answer => self.fail_alone(&answer, rules, now),
         }
         Vec::new()
+    }
+
+    /// Handles a proxy's error for the first `count` records.
+    fn diagnose(&mut self, earlier: Option<Diagnosis>, count: usize, rules: &Rules, now: Duration) {
+        let diagnosis = earlier.unwrap_or_else(|| Diagnosis::new(self.entries[count - 1].number, now));
+        match self.diagnosis.insert(diagnosis).after_failure(count, now.saturating_sub(self.started_at), now) {
+            Step::Wait => self.handler_pause.begin(Duration::ZERO, rules, now),
+            Step::Halve => self.entries[count / 2 - 1].ends_batch = true,
+            Step::Probe => {
+                self.handler_pause.begin(Duration::ZERO, rules, now);
+                self.begin_probes(1);
+            }
+            Step::ProbeLater => {
+                self.handler_pause.begin(rules.pause_max, rules, now);
+                self.probes.not_before = self.handler_pause.until.min(self.entries[0].expires_at(rules));
+                self.begin_probes(1);
+            }
+            Step::Blame => self.fail(1, rules, now),
+        }
     }
 
     /// Removes the records before `index` in a batch of `count` records, of which at least one has failed.
@@ -310,7 +361,7 @@ impl<S: Clone + PartialEq, R: Clone> Lane<S, R> {
             Answer::Doubtful { probes, .. } => {
                 self.handler_pause.begin(Duration::ZERO, rules, now);
                 if *probes {
-                    self.begin_probes();
+                    self.begin_probes(self.handler_pause.failures.saturating_pow(2).min(PROBES_MAX));
                 }
             }
             Answer::Refused(_) => {

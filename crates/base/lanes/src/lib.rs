@@ -17,12 +17,14 @@
 //! Read in this order: [`rules`], [`task`], [`lane`], [`batch_limit`], [`positions`], [`lanes`].
 
 mod batch_limit;
+mod diagnosis;
 mod lane;
 mod lanes;
 mod positions;
 mod rules;
 mod task;
 
+pub use diagnosis::may_probe;
 pub use lanes::Lanes;
 pub use rules::{Blame, Rules};
 pub use task::{Answer, Cause, Finished, GivenUp, Incoming, Task, Work};

@@ -57,6 +57,11 @@ impl Default for Rules {
 }
 
 impl Rules {
+    /// Whether a lane looks for a record that causes a proxy's errors. Without a retry limit, finding it would not help.
+    pub(crate) fn diagnoses(&self) -> bool {
+        self.blame == Blame::Alone && self.retries.is_some() && self.pipeline == 1
+    }
+
     /// The pause that follows a failure, when so many came right before it.
     pub(crate) fn pause(&self, failures_before: u32) -> Duration {
         Backoff::new(self.pause_min, self.pause_max).pause(failures_before)

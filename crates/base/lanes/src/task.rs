@@ -85,8 +85,16 @@ pub enum Answer {
         /// The shortest pause.
         pause: Duration,
     },
-    /// A proxy has stopped waiting for the handler, which is either down or slow. This is [`Answer::Later`], but batches
-    /// also shrink.
+    /// A proxy has no response from the handler, which either is down or has crashed at a record. This is
+    /// [`Answer::Later`] until probes show that the handler fails only for the first record.
+    ProxyFailed {
+        /// The proxy's response.
+        reason: String,
+        /// The shortest pause.
+        pause: Duration,
+    },
+    /// A proxy has stopped waiting for the handler, which is either down or slow. This is [`Answer::ProxyFailed`], but
+    /// batches also shrink.
     ProxyTimedOut {
         /// The proxy's response.
         reason: String,
@@ -126,6 +134,7 @@ impl Answer {
             | Answer::Doubtful { reason, .. }
             | Answer::Dropped(reason)
             | Answer::TooLarge(reason)
+            | Answer::ProxyFailed { reason, .. }
             | Answer::ProxyTimedOut { reason, .. }
             | Answer::TimedOut(reason)
             | Answer::Invalid(reason)

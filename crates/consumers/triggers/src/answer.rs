@@ -49,11 +49,14 @@ pub(crate) fn meaning_of_call(protocol: Protocol, result: &Result<Reply, NoReply
         // Not 400, which many receivers also return for every call while they have the wrong secret.
         (Meaning::Record, Ok(reply)) if reply.status == 422 => Answer::Invalid(reason()),
         (Meaning::Record, Ok(reply)) if is_from_proxy(reply) => {
-            Answer::Later { reason: reason(), pause: reply.retry_after() }
+            Answer::ProxyFailed { reason: reason(), pause: reply.retry_after() }
         }
         (Meaning::Record, _) => Answer::Failed(reason()),
         (Meaning::Destination, Ok(reply)) if matches!(reply.status, 408 | 504 | 524) => {
             Answer::ProxyTimedOut { reason: reason(), pause: reply.retry_after() }
+        }
+        (Meaning::Destination, Ok(reply)) if matches!(reply.status, 502 | 520) => {
+            Answer::ProxyFailed { reason: reason(), pause: reply.retry_after() }
         }
         (Meaning::Destination, Ok(reply)) => Answer::Later { reason: reason(), pause: reply.retry_after() },
         (_, Err(_)) => Answer::Later { reason: reason(), pause: Duration::ZERO },
@@ -138,7 +141,7 @@ mod tests {
         match meaning_of_call(protocol, &Ok(reply), &records.each_ref()) {
             Answer::TooLarge(_) => "halved",
             Answer::Done => "done",
-            Answer::Later { .. } => "later",
+            Answer::Later { .. } | Answer::ProxyFailed { .. } => "later",
             Answer::ProxyTimedOut { .. } => "later and smaller",
             Answer::TimedOut(_) => "smaller",
             Answer::Invalid(_) => "invalid",

@@ -3,17 +3,11 @@
 //! Holds: between two successful calls, a node gives up at most [`GIVEN_UP_MAX`] records of a trigger for failures that
 //! an outage could explain.
 
-use std::time::Duration;
-
-use thalweg_lanes::Answer;
+use thalweg_lanes::{Answer, may_probe};
 use tokio::time::Instant;
 
 /// After so many records in a row that were given up, the receiver counts as broken.
 const GIVEN_UP_MAX: u32 = 3;
-/// A call that has taken this long may have failed because of an outage that is over now.
-const SLOW_CALL: Duration = Duration::from_millis(100);
-/// A probe after a slow call would then overtake good records, so it is made only in an outage that has lasted this long.
-const SLOW_PROBES_AFTER: Duration = Duration::from_secs(300);
 
 /// What the shards of a trigger on one node know of their receiver.
 #[derive(Debug, Default)]
@@ -57,7 +51,7 @@ impl Outage {
                      until a call succeeds: {}",
                     answer.reason()
                 ),
-                probes: now - called < SLOW_CALL || now - began >= SLOW_PROBES_AFTER,
+                probes: may_probe(now - called, now - began),
             },
             None if self.last_ended > Some(called) => {
                 Answer::Doubtful { reason: answer.reason().to_owned(), probes: false }
@@ -69,6 +63,8 @@ impl Outage {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]

@@ -182,7 +182,9 @@ impl TriggerApi {
             failure: answer.reason().to_owned(),
             is_down: matches!(
                 answer,
-                thalweg_lanes::Answer::Later { .. } | thalweg_lanes::Answer::ProxyTimedOut { .. }
+                thalweg_lanes::Answer::Later { .. }
+                    | thalweg_lanes::Answer::ProxyFailed { .. }
+                    | thalweg_lanes::Answer::ProxyTimedOut { .. }
             ),
         })
     }

@@ -256,3 +256,70 @@ fn a_batch_is_halved_during_an_outage_too_so_that_its_good_records_end_the_outag
     finish(&mut lanes, Answer::Doubtful { reason: "500".to_owned(), probes: false }, 0);
     assert_eq!(batch(&mut lanes, 0), [1, 2]);
 }
+
+/// Sends 20 records through a proxy, whose errors take `took` seconds. `fails` receives the records, the number of the call
+/// and the time. Returns the records that the handler has accepted, and the dead letters.
+fn through_proxy(took: u64, mut fails: impl FnMut(&[u32], u64, u64) -> bool) -> (Vec<u32>, Vec<u32>) {
+    let mut lanes = with(Rules { retries: Some(0), ..rules(8) }, 20);
+    let mut accepted = Vec::new();
+    let mut dead = Vec::new();
+    let mut now = 0;
+    for call in 0..10_000 {
+        let Some(due) = lanes.due_at() else { return (accepted, dead) };
+        now = due.as_secs().max(now);
+        let mut answer = Answer::Done;
+        match lanes.start(secs(now)).unwrap().work {
+            Work::Handle(records) if fails(&records, call, now) => {
+                now += took;
+                answer = Answer::ProxyFailed { reason: "502".to_owned(), pause: secs(0) };
+            }
+            Work::Handle(records) => accepted.extend(records),
+            Work::GiveUp(letters) => dead.extend(letters.iter().map(|letter| letter.record)),
+        }
+        finish(&mut lanes, answer, now);
+    }
+    panic!("the lane is blocked after {accepted:?}");
+}
+
+#[test]
+fn records_for_which_a_proxy_always_fails_are_the_only_dead_letters() {
+    for bad in [&[1][..], &[8], &[3, 4, 5, 19]] {
+        for took in [0, 60] {
+            let (accepted, dead) = through_proxy(took, |records, _, _| records.iter().any(|one| bad.contains(one)));
+            assert_eq!(dead, bad);
+            assert!((1..=20).all(|record| accepted.contains(&record) != bad.contains(&record)));
+        }
+    }
+}
+
+#[test]
+fn a_record_after_which_the_handler_has_to_restart_is_the_only_dead_letter() {
+    for bad in [1, 5] {
+        let mut up_at = 0;
+        let (_, dead) = through_proxy(0, |records, _, now| {
+            if now >= up_at && records.contains(&bad) {
+                up_at = now + 3;
+            }
+            now < up_at
+        });
+        assert_eq!(dead, [bad]);
+    }
+}
+
+#[test]
+fn after_an_outage_behind_a_proxy_each_record_arrives_once_and_in_order() {
+    for (took, until) in [(0, 3), (0, 3_600), (10, 280)] {
+        assert_eq!(through_proxy(took, |_, _, now| now < until), (Vec::from_iter(1..=20), vec![]));
+    }
+}
+
+#[test]
+fn a_flapping_handler_behind_a_proxy_causes_no_dead_letters() {
+    for period in 2..=10 {
+        for pattern in 1..1_u64 << period {
+            let (_, dead) =
+                through_proxy(0, |_, call, _| call < 20 || (call < 500 && (pattern >> (call % period)) & 1 == 0));
+            assert!(dead.is_empty(), "{pattern:b} of {period} calls");
+        }
+    }
+}
