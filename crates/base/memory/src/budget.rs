@@ -24,7 +24,12 @@ struct Inner {
 impl Inner {
     /// The caller holds the lock of the replicated bytes, so that the last change sets the limits last.
     fn set_limits(&self, replicated_bytes: u64) {
-        let shares = || Purpose::ALL.into_iter().zip(&self.shares);
+        let compaction = &self.shares[Purpose::Compaction as usize];
+        compaction.set_limit(self.division.share_bytes(Purpose::Compaction, replicated_bytes, 0));
+        // The other shares without a part may take all spare memory together, so they have to shrink as well.
+        let replicated_bytes = replicated_bytes.saturating_add(compaction.used_bytes() as u64);
+        let shares =
+            || Purpose::ALL.into_iter().zip(&self.shares).filter(|(purpose, _)| *purpose != Purpose::Compaction);
         let takers = shares().filter(|(purpose, _)| purpose.takes_from_others());
         let taken_bytes = takers.map(|(_, share)| share.used_bytes() as u64).sum();
         for (purpose, share) in shares() {
@@ -161,6 +166,17 @@ mod tests {
         assert_eq!(deliveries.limit_bytes(), 15 << 20);
         drop(cancelled);
         assert_eq!(deliveries.limit_bytes(), 24 << 20);
+    }
+
+    #[test]
+    fn compaction_shrinks_all_other_shares_while_it_runs() {
+        let budget = Budget::new(crate::MEMORY_BYTES_MIN, u64::MAX);
+        let limits = || [Purpose::VideoUploads, Purpose::Compaction].map(|purpose| budget.share(purpose).limit_bytes());
+        let idle = limits();
+        let key_map = budget.share(Purpose::Compaction).try_reserve(20 << 20).unwrap();
+        assert_eq!(limits(), [idle[0] - (10 << 20), idle[1]]);
+        drop(key_map);
+        assert_eq!(limits(), idle);
     }
 
     #[test]

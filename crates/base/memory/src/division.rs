@@ -6,7 +6,7 @@
 //!           └─ the rest, in proportion to the sizes on the smallest node: storage, and a share for each purpose
 //! ```
 //! Video, tiering, backups and the partition index have no parts of their own, because most nodes use none of them. What they
-//! use is taken from the other shares.
+//! use is taken from the other shares. Compaction has no part either, and its use shrinks these shares too.
 //!
 //! Holds: all parts, these uses and the replicated state together fit into the memory, until the shares have shrunk to their floors.
 
@@ -61,6 +61,8 @@ pub enum Purpose {
     Backups,
     /// The index of the log entries that contain each partition of a topic.
     PartitionIndex,
+    /// The key map and the batches of a compaction round.
+    Compaction,
 }
 
 /// The name and the sizes of a share.
@@ -77,7 +79,7 @@ struct Row {
 
 impl Purpose {
     /// All, in the order of their declaration.
-    pub const ALL: [Purpose; 18] = [
+    pub const ALL: [Purpose; 19] = [
         Purpose::Appends,
         Purpose::PlainRecords,
         Purpose::Requests,
@@ -96,6 +98,7 @@ impl Purpose {
         Purpose::ColdReads,
         Purpose::Backups,
         Purpose::PartitionIndex,
+        Purpose::Compaction,
     ];
 
     /// Its label in metrics.
@@ -136,6 +139,7 @@ impl Purpose {
             Purpose::ColdReads => Row { taken_percent: 8, ..row("cold_reads", 0, 0, 256) },
             Purpose::Backups => Row { taken_percent: 8, ..row("backups", 0, 0, 256) },
             Purpose::PartitionIndex => Row { taken_percent: 1, ..row("partition_index", 0, 0, 64) },
+            Purpose::Compaction => Row { taken_percent: 33, ..row("compaction", 0, 0, 1024) },
         }
     }
 }
@@ -205,12 +209,16 @@ mod tests {
             cache_bytes in 0..1024 * MIB,
             replicated_percent in 0_u64..=25,
             video_percent in 0_u64..=100,
+            compaction_percent in 0_u64..=100,
         ) {
             let division = Division::new(memory_bytes, cache_bytes);
             let replicated = memory_bytes / 100 * replicated_percent;
+            let compaction = division.share_bytes(Purpose::Compaction, replicated, 0) as u64 * compaction_percent / 100;
+            let replicated = replicated + compaction;
             let StorageBytes { cache, queue, store } = division.storage();
             let sum = |of_video: bool, taken: u64| -> u64 {
                 let purposes = Purpose::ALL.into_iter().filter(|purpose| purpose.takes_from_others() == of_video);
+                let purposes = purposes.filter(|purpose| *purpose != Purpose::Compaction);
                 purposes.map(|purpose| division.share_bytes(purpose, replicated, taken) as u64).sum()
             };
             let video = sum(true, 0) * video_percent / 100;
