@@ -200,6 +200,15 @@ pub enum Command {
         /// past the previous retention at this time stay deleted, even if the new retention is longer.
         now: UnixMillis,
     },
+    /// Records that an open shard of a compacted topic has absorbed its ancestors, and deletes those that no shard needs.
+    ReleaseAncestors {
+        /// Which stream.
+        stream: StreamName,
+        /// Its incarnation.
+        id: StreamId,
+        /// The open shard.
+        shard: ShardId,
+    },
     /// Deletes closed shards whose records are all past retention.
     ExpireShards {
         /// Which stream.

@@ -72,6 +72,8 @@ pub enum CatalogOperation {
     SetPartitions { stream: StreamName, partitions: Partitions },
     /// Stops a running change of the shard count at its current state.
     StopScaling { stream: StreamName },
+    /// Records that an open shard of a compacted topic no longer needs its ancestors.
+    ReleaseAncestors { stream: StreamName, id: StreamId, shard: ShardId },
     /// Changes the retention.
     SetRetention { stream: StreamName, hours: u32, change: RetentionChange },
     /// Moves all replicas off a node, or cancels that.
@@ -209,6 +211,7 @@ impl CatalogOperation {
             | CatalogOperation::UpdateConsumer { .. }
             | CatalogOperation::CreateGroup { .. }
             | CatalogOperation::CreateKafkaGroup { .. }
+            | CatalogOperation::ReleaseAncestors { .. }
             | CatalogOperation::NoteGroup { .. }
             | CatalogOperation::TrimStream { .. }
             | CatalogOperation::NoteStream { .. }
@@ -339,6 +342,7 @@ impl CatalogOperation {
             CatalogOperation::CreateGroup { stream, group, start, handled, filter } => {
                 Command::CreateGroup { stream, group, start, handled, filter, now }
             }
+            CatalogOperation::ReleaseAncestors { stream, id, shard } => Command::ReleaseAncestors { stream, id, shard },
             CatalogOperation::CreateKafkaGroup { stream, group } => Command::CreateKafkaGroup { stream, group, now },
             CatalogOperation::SeekGroup { stream, group, start, handled } => {
                 Command::SeekGroup { stream, group, start, handled, now }

@@ -93,6 +93,7 @@ impl Command {
             Command::TrimStream { .. } | Command::NoteStream { .. } => {
                 (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Nothing)
             }
+            Command::ReleaseAncestors { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
             Command::ExpireShards { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::UpdateStream { patch, .. } => (patch.feature_level(), CatalogGrowth::Content),
             Command::TagStream { .. } => (FIRST, CatalogGrowth::Content),
@@ -319,6 +320,7 @@ impl Command {
             | Command::EndLoading { .. }
             | Command::FinishDelete { .. }
             | Command::ExpireShards { .. }
+            | Command::ReleaseAncestors { .. }
             | Command::TagStream { .. }
             | Command::UpdateConsumer { .. }
             | Command::CreateGroup { .. }
@@ -399,6 +401,7 @@ impl Catalog {
             Command::SetRetention { stream, hours, change, now } => self.set_retention(stream, *hours, *change, *now),
             Command::TrimStream { stream, id, before, by_limit } => self.trim_stream(stream, *id, *before, *by_limit),
             Command::NoteStream { .. } => Ok(Applied::Unchanged),
+            Command::ReleaseAncestors { stream, id, shard } => self.release_ancestors(stream, *id, *shard),
             Command::ExpireShards { stream, shards, now } => self.expire_shards(stream, shards, *now),
             Command::PlanReshard { stream, kind, cause, placement, rules, now } => {
                 if *cause != ReshardCause::Rollback {

@@ -8,6 +8,7 @@
 //! [`groups`], [`account`]. What a recovery changes without a command is in [`recovery`].
 
 mod account;
+mod ancestors;
 mod backup_schedule;
 mod cluster;
 mod commands;

@@ -217,11 +217,7 @@ impl Catalog {
         }
         let stream = self.stream_mut(name)?;
         stream.trimmed_until = trimmed_until;
-        stream.shards.edit(|by_id| known.iter().for_each(|id| drop(by_id.remove(id))));
-        stream.tiering.lost.retain(|lost| !known.contains(&lost.shard));
-        for group in stream.groups.values_mut() {
-            group.shard_starts.retain(|shard, _| !known.contains(shard));
-        }
+        stream.remove_shards(&known);
         Ok(Applied::Changed)
     }
 }

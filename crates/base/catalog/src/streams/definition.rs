@@ -255,7 +255,7 @@ impl ShardDefinition {
             parents: shard.parents.clone(),
             created_at: shard.created_at,
             opened_at: shard.opened_at,
-            offsets: ShardOffsets { saved_ends: Vec::new(), ..shard.offsets.clone() },
+            offsets: ShardOffsets { saved_ends: Vec::new(), has_released_ancestors: false, ..shard.offsets.clone() },
             closed,
         }
     }

@@ -168,6 +168,15 @@ impl Stream {
         self.shards.get(id).filter(|shard| shard.is_visible())
     }
 
+    /// Deletes closed shards, and everything that refers to them.
+    pub(crate) fn remove_shards(&mut self, ids: &[ShardId]) {
+        self.shards.edit(|by_id| ids.iter().for_each(|id| drop(by_id.remove(id))));
+        self.tiering.lost.retain(|lost| !ids.contains(&lost.shard));
+        for group in self.groups.values_mut() {
+            group.shard_starts.retain(|shard, _| !ids.contains(shard));
+        }
+    }
+
     /// The shards without children, whatever their state.
     pub(crate) fn leaves(&self) -> Vec<&Shard> {
         let parents: BTreeSet<ShardId> = self.shards.iter().flat_map(|shard| shard.parents.iter().copied()).collect();

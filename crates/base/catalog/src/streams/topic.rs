@@ -45,6 +45,9 @@ pub struct ShardOffsets {
     /// Which partitions the shard has.
     #[serde(skip_serializing_if = "ShardLayout::is_of_stream")]
     pub layout: ShardLayout,
+    /// In a compacted topic: whether the shard contains the surviving records and the commits of its ancestors.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_released_ancestors: bool,
 }
 
 impl ShardOffsets {

@@ -2,6 +2,7 @@
 //! the nodes. No test needs a clock, a disk or a network.
 
 mod access_keys;
+mod ancestors;
 mod changes;
 mod consumer_groups;
 mod expiry;
