@@ -31,6 +31,8 @@ struct Span {
     shard: ShardId,
     offsets: Range<u64>,
     is_sealed: bool,
+    /// Whether the offsets include the records of all older shards.
+    has_base: bool,
 }
 
 pub(crate) async fn serve(
@@ -53,6 +55,9 @@ pub(crate) async fn serve(
     let lookups =
         Vec::from_iter(topic.shards_of_partition(partition).map(|shard| span(&calls, topic, shard, partition)));
     let mut spans: Vec<Span> = stream::iter(lookups).buffered(LOOKUPS_MAX).try_collect().await?;
+    if let Some(place) = spans.iter().position(|span| span.has_base) {
+        spans.truncate(place + 1);
+    }
     spans.reverse();
     let changing = || WireError::new(Reason::Unavailable, "the partition's shard is being replaced: try again");
     let newest = spans.last().ok_or_else(changing)?;
@@ -93,7 +98,12 @@ pub(crate) async fn serve(
 
 async fn span(calls: &PartitionCalls, topic: &Stream, shard: &Shard, partition: Partition) -> Result<Span, WireError> {
     let found = calls.offset_ranges(topic, shard, position::At::TrimHorizon(true)).await.map_err(to_wire)?;
-    Ok(Span { shard: shard.id, offsets: found.of(partition).map_err(to_wire)?, is_sealed: found.is_sealed() })
+    Ok(Span {
+        shard: shard.id,
+        offsets: found.of(partition).map_err(to_wire)?,
+        is_sealed: found.is_sealed(),
+        has_base: found.has_base(),
+    })
 }
 
 /// The shard and the offset of the first retained record whose offset is not below `offset`.
@@ -141,7 +151,7 @@ mod tests {
     /// Deleted records, an empty shard, and a jump after a restore.
     fn spans() -> Vec<Span> {
         let spans = (0..).zip([3..3, 5..8, 8..8, 1_000..1_002]);
-        spans.map(|(id, offsets)| Span { shard: ShardId(id), offsets, is_sealed: id < 3 }).collect()
+        spans.map(|(id, offsets)| Span { shard: ShardId(id), offsets, is_sealed: id < 3, has_base: false }).collect()
     }
 
     #[test]

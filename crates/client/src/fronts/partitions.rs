@@ -42,6 +42,11 @@ impl OffsetRanges {
     pub fn is_sealed(&self) -> bool {
         self.found.is_sealed
     }
+
+    /// Whether the shard has a base, so that these offsets include the records of its ancestors.
+    pub fn has_base(&self) -> bool {
+        self.found.has_base
+    }
 }
 
 #[doc(hidden)]

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_memory::Unsent;
 use thalweg_proto::convert;
 use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::partition_service_server::{PartitionService, PartitionServiceServer};
 use thalweg_proto::v1::{
     AppendMergedRequest, AppendMergedResponse, CommitOffsetsRequest, CommitOffsetsResponse, DeleteRecordsRequest,
@@ -14,6 +16,7 @@ use thalweg_proto::v1::{
     ListCommitsResponse, ListStartOffsetsRequest, ListStartOffsetsResponse, OffsetCommit, PartitionProgress,
     PartitionRead, ProducerBatch, ProducerTag, ReadPartitionsRequest, ReadPartitionsResponse, StartOffset,
 };
+use thalweg_quotas::{Flow, Meter};
 use thalweg_types::Partition;
 use thalweg_types::compression::uncompressed_len;
 use thalweg_types::limits::{COMMIT_TEXT_BYTES_MAX, PARTITIONS_MAX};
@@ -29,6 +32,7 @@ use crate::read::{ReadError, StartPosition};
 use crate::replica::Replica;
 use crate::topic::commits::CommitError;
 use crate::topic::read::Progress;
+use crate::topic::seek::TopicView;
 use crate::topic::starts::StartOffsets;
 use crate::topic::times::TimedOffset;
 
@@ -59,15 +63,51 @@ async fn wait_for_records(replica: &Replica, wanted: &[PartitionRead], wait: Dur
     let _ = tokio::time::timeout(wait, replica.wait_for_records(shard, &offsets)).await;
 }
 
-async fn read(replica: &Replica, request: ReadPartitionsRequest) -> Result<ReadPartitionsResponse, ReadError> {
-    let wanted = request.partitions;
-    wait_for_records(replica, &wanted, Duration::from_millis(request.wait_ms.into()).min(READ_WAIT_MAX)).await;
+/// Whether the shard has a complete base, which contains the surviving records of its ancestors.
+fn has_base(_view: &TopicView<'_>) -> bool {
+    false
+}
+
+/// The offset below which a reader has to query the parents of the shard.
+fn in_parents_until(view: &TopicView<'_>, read: &PartitionRead) -> u64 {
+    if has_base(view) { 0 } else { view.shard.inherited_offset(read.partition as Partition) }
+}
+
+/// Reads within the share of a client's unsent responses. Calls of nodes have no such share.
+async fn read_within(
+    replica: &Replica,
+    memory: Option<Unsent>,
+    wanted: &[PartitionRead],
+    max_bytes: usize,
+) -> Result<ReadPartitionsResponse, ReadError> {
+    let Some(memory) = memory else { return read(replica, wanted, max_bytes).await };
+    let max_bytes = max_bytes.min((memory.share().free_bytes() / 2).max(1));
+    let mut expected = max_bytes;
+    loop {
+        let mut reserved = memory.share().reserve(expected).await;
+        let response = read(replica, wanted, max_bytes).await?;
+        expected = response.batches.iter().map(|batch| batch.len()).sum();
+        // The last batch may exceed the limit. It is read again, so that it is not in memory during the wait.
+        if reserved.try_grow(expected) {
+            reserved.resize(expected);
+            memory.keep(reserved);
+            return Ok(response);
+        }
+    }
+}
+
+async fn read(
+    replica: &Replica,
+    wanted: &[PartitionRead],
+    max_bytes: usize,
+) -> Result<ReadPartitionsResponse, ReadError> {
     let mut view = replica.topic().await?;
     let places = wanted.iter().map(|read| view.place(read.partition)).collect::<Result<Vec<_>, _>>()?;
-    let is_beyond =
-        |(read, place): (&PartitionRead, &usize)| read.max_bytes > 0 && read.offset > view.ends[*place].offset;
+    let is_outside = |(read, place): (&PartitionRead, &usize)| {
+        read.max_bytes > 0 && !(in_parents_until(&view, read)..=view.ends[*place].offset).contains(&read.offset)
+    };
     // The caller tells its client that the offset does not exist. A leader that was replaced cannot know that.
-    if wanted.iter().zip(&places).any(is_beyond) {
+    if wanted.iter().zip(&places).any(is_outside) {
         replica.read_barrier().await?;
         view = replica.topic().await?;
     }
@@ -76,7 +116,7 @@ async fn read(replica: &Replica, request: ReadPartitionsRequest) -> Result<ReadP
         let (index, bytes_left) = (Some(read.index).filter(|index| *index > 0), read.max_bytes as usize);
         progress[*place] = Progress { offset: read.offset, index, bytes_left, is_expired: false };
     }
-    let batches = view.read(&mut progress, &places, (request.max_bytes as usize).min(READ_BYTES_MAX)).await?;
+    let batches = view.read(&mut progress, &places, max_bytes).await?;
     let metrics = &replica.node().metrics;
     metrics.read_pages.add(1);
     metrics.read_bytes.add(batches.iter().map(|entry| uncompressed_len(&entry.batch) as u64).sum());
@@ -84,7 +124,14 @@ async fn read(replica: &Replica, request: ReadPartitionsRequest) -> Result<ReadP
     let partitions = wanted.iter().zip(places).map(|(read, place)| {
         let Progress { offset, index, is_expired, .. } = progress[place];
         let removed_until = replica.removed_until(read.partition as Partition);
-        PartitionProgress { offset, index: index.unwrap_or(0), end: view.ends[place].offset, is_expired, removed_until }
+        PartitionProgress {
+            offset,
+            index: index.unwrap_or(0),
+            end: view.ends[place].offset,
+            is_expired,
+            removed_until,
+            in_parents_until: in_parents_until(&view, read),
+        }
     });
     let (arrived_ms, batches) = batches.into_iter().map(|entry| (entry.facts.arrived.0, entry.batch)).unzip();
     Ok(ReadPartitionsResponse {
@@ -150,8 +197,25 @@ impl PartitionService for PartitionApi {
         &self,
         request: Request<ReadPartitionsRequest>,
     ) -> Result<Response<ReadPartitionsResponse>, Status> {
-        let replica = self.0.replica(request.get_ref().shard.as_ref())?;
-        self.answer(&replica, read(&replica, request.into_inner()).await)
+        let (stream_id, _) = convert::shard_ref(request.get_ref().shard.as_ref())?;
+        CallerPermit::of(&request).check(stream_id, RecordUse::Read)?;
+        let meter = Meter::of(request.extensions());
+        let memory = request.extensions().get::<Unsent>().cloned();
+        let ReadPartitionsRequest { shard, partitions, max_bytes, wait_ms } = request.into_inner();
+        if !meter.is_exempt() && partitions.len() > PARTITIONS_MAX as usize {
+            let text =
+                format!("the request exceeds the maximum of {PARTITIONS_MAX} partitions: list each partition once");
+            return Err(WireError::new(Reason::InvalidArgument, text).into());
+        }
+        let replica = self.0.replica(shard.as_ref())?;
+        let stream = replica.spec().stream.clone();
+        meter.check(Flow::Read, &stream).map_err(WireError::from)?;
+        wait_for_records(&replica, &partitions, Duration::from_millis(wait_ms.into()).min(READ_WAIT_MAX)).await;
+        let max_bytes = meter.page_bytes(&stream, READ_BYTES_MAX).min(max_bytes as usize);
+        let response = self.answer(&replica, read_within(&replica, memory, &partitions, max_bytes).await)?;
+        let bytes = response.get_ref().batches.iter().map(|batch| uncompressed_len(batch)).sum();
+        meter.admit(Flow::Read, &stream, bytes).map_err(WireError::from)?;
+        Ok(response)
     }
 
     async fn find_offsets(
@@ -170,7 +234,12 @@ impl PartitionService for PartitionApi {
                 StartPosition::AtIndex(_) => view.stored_offsets_at(index).await?,
                 _ => view.offsets_at(index).await?,
             };
-            Ok(FindOffsetsResponse { offsets, ends: view.end_offsets(), is_sealed: view.extent.is_sealed })
+            Ok(FindOffsetsResponse {
+                offsets,
+                ends: view.end_offsets(),
+                is_sealed: view.extent.is_sealed,
+                has_base: has_base(&view),
+            })
         };
         self.answer(&replica, found.await)
     }

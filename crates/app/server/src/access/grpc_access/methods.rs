@@ -270,7 +270,7 @@ const METHODS: &[Method] = &[
     records("thalweg.v1.CursorService/AdvanceCursors", Rule::Administrators),
     question("thalweg.v1.CursorService/DescribeCursor", Rule::Administrators),
     records("thalweg.v1.CursorService/AddCounts", Rule::Administrators),
-    records("thalweg.v1.PartitionService/ReadPartitions", Rule::Administrators),
+    records("thalweg.v1.PartitionService/ReadPartitions", Rule::Permit),
     records("thalweg.v1.PartitionService/FindOffsets", Rule::Administrators),
     records("thalweg.v1.PartitionService/FindTime", Rule::Administrators),
     records("thalweg.v1.PartitionService/FindHighestTime", Rule::Administrators),
