@@ -2,6 +2,7 @@
 //!
 //! [`ShardReader`] pages through one shard, from a [`PageSource`] such as [`ClusterSource`]. A [`HomePort`] takes the calls
 //! of a node to itself. New calls that only nodes need, such as [`append_merged`], belong here too.
+//! [`PartitionReader`] reads a partition of a topic by offset, through the shards of its [`PartitionChain`].
 //!
 //! Holds: any release may change this module. No signature outside it mentions its types, which `tests/released` checks.
 
@@ -9,6 +10,8 @@ mod cluster_source;
 mod home_port;
 mod merged;
 mod page;
+mod partition_chain;
+mod partition_reader;
 mod reader;
 mod rows;
 
@@ -16,5 +19,7 @@ pub use cluster_source::ClusterSource;
 pub use home_port::HomePort;
 pub use merged::append_merged;
 pub use page::{Fetch, Page, PageSource, Until};
+pub use partition_chain::{PartitionChain, PartitionRoute, Routed};
+pub use partition_reader::{PartitionPage, PartitionReader};
 pub use reader::{OnLag, ReadPlan, ShardReader, Step};
 pub use rows::rows_json;
