@@ -83,6 +83,20 @@ fn the_children_of_a_handler_that_is_killed_end_with_it() {
 }
 
 #[test]
+fn a_child_under_timeout_ends_when_one_signal_reaches_the_command_and_its_handler() {
+    let dev = with_one_job();
+    for signal in ["TERM", "KILL"] {
+        let script =
+            format!(r#"read -r r; timeout 90 sh -c "kill -{signal} $$ $PPID; sleep 60; echo survived >&2"; true"#);
+        for kind in ["--group", "--queue"] {
+            let output = work(&dev, [kind, &format!("{signal}{kind}")], &["--ack=ACK"], &script);
+            assert!(matches!(output.status.code(), None | Some(1 | 130)), "{output:?}");
+            assert!(!text(&output.stderr).contains("survived"), "{output:?}");
+        }
+    }
+}
+
+#[test]
 fn a_finished_job_may_leave_a_background_process() {
     let script = "(sleep 1; echo survived) & kill $PPID";
     let output = work(&with_one_job(), ["--queue", "crm"], &["--each"], script);

@@ -212,6 +212,7 @@ pub(crate) async fn run(args: WorkArgs) -> anyhow::Result<ExitCode> {
         anyhow::Ok((end, is_in_order))
     };
     let ended = connection.attend(doing, work).await;
+    handler.process.kill_orphans();
     tokio::select! {
         () = worker.leave() => {}
         // The cluster may not be there.

@@ -2,16 +2,19 @@
 //!
 //! A small shell, the guard, waits for the end of a pipe from this command. The pipe ends when the handler is cancelled, or
 //! when the command dies of any cause. The kernel's parent-death signal would not reach the handler's children, and a
-//! signal to a process group would miss children that have their own group, such as those of `timeout`.
+//! signal to a process group would miss children that have their own group, such as those of `timeout`. A process whose
+//! parent has died is found by an environment variable that it has inherited from the handler.
 //!
-//! Holds: a handler that is still running ends with its descendants, and with the process groups that any of them leads. A
+//! Holds: a handler that is killed ends with its descendants, and with the process groups that any of them leads. A
 //! handler that has exited by itself may leave background processes running.
 
 use std::io::{self, Write};
-use std::os::unix::process::CommandExt;
-use std::process::Stdio;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{ExitStatus, Stdio};
 use std::sync::Once;
 
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, Command};
 
@@ -30,7 +33,13 @@ end() {
 }
 read -r handler || exit
 read -r nothing
-end "$handler""#;
+end "$handler"
+for file in $(grep -lsF "$1" /proc/[0-9]*/environ); do
+    folder=${file%/environ}
+    end "${folder#/proc/}"
+done"#;
+/// Shells and the JVM exit with these codes after SIGHUP, SIGINT, SIGKILL of a child, and SIGTERM.
+const SIGNAL_EXIT_CODES: [i32; 4] = [129, 130, 137, 143];
 
 /// A handler's process. Dropping it kills the handler.
 pub(super) struct Guarded {
@@ -40,8 +49,10 @@ pub(super) struct Guarded {
 
 impl Guarded {
     pub(super) fn spawn(command: &mut Command) -> io::Result<Guarded> {
-        let mut guard = Guard::start();
-        let child = command.kill_on_drop(true).spawn()?;
+        // The name is unique, and not the value, so that a handler that runs this command passes its own mark on.
+        let mark = format!("THALWEG_HANDLER_{:016X}", StdRng::from_os_rng().random::<u64>());
+        let mut guard = Guard::start(&mark);
+        let child = command.env(mark, "1").kill_on_drop(true).spawn()?;
         if let Some((input, id)) = guard.as_mut().and_then(|guard| guard.0.stdin.as_mut()).zip(child.id()) {
             // It fails only if a supervisor has just signalled all processes of this command.
             let _ = input.write_all(format!("{id}\n").as_bytes());
@@ -49,8 +60,15 @@ impl Guarded {
         Ok(Guarded { child, guard })
     }
 
+    /// Kills what a handler has started if a signal has just ended it. Those processes would run beside the job's retry.
+    pub(super) fn kill_orphans(&mut self) {
+        if self.child.try_wait().is_ok_and(|status| status.is_some_and(was_killed)) {
+            self.kill_all();
+        }
+    }
+
     /// Kills the handler and what it has started. The handler must be running or have just ended, since ids are reused.
-    pub(super) fn kill_all(&mut self) {
+    fn kill_all(&mut self) {
         if let Some(mut guard) = self.guard.take() {
             // This closes the guard's input. It blocks for a few signals, so that no retry can start before them.
             let _ = guard.0.wait();
@@ -65,19 +83,25 @@ impl Drop for Guarded {
             self.kill_all();
             // There may be no guard.
             let _ = kill_process_group(id, Signal::KILL);
+        } else {
+            self.kill_orphans();
         }
     }
+}
+
+fn was_killed(status: ExitStatus) -> bool {
+    status.signal().is_some() || status.code().is_some_and(|code| SIGNAL_EXIT_CODES.contains(&code))
 }
 
 /// Dropping it leaves the handler's processes alone.
 struct Guard(std::process::Child);
 
 impl Guard {
-    fn start() -> Option<Guard> {
+    fn start(mark: &str) -> Option<Guard> {
         static WARNING: Once = Once::new();
         let mut shell = std::process::Command::new("/bin/sh");
         // In its own group, it survives a signal to the group of this command or of the handler.
-        shell.args(["-c", GUARD_SCRIPT]).env_clear().process_group(0);
+        shell.args(["-c", GUARD_SCRIPT, "sh", mark]).env_clear().process_group(0);
         let started = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         if let Err(error) = &started {
             WARNING.call_once(|| {

@@ -4,7 +4,6 @@
 //! ends with all that it has started.
 
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 
@@ -48,13 +47,8 @@ async fn status_of(words: &[String], line: &[u8]) -> Result<ExitStatus, Failure>
         drop(input);
         std::future::pending().await
     };
-    let status = tokio::select! {
-        status = job.child.wait() => status.map_err(|error| cannot_start(words, error))?,
+    tokio::select! {
+        status = job.child.wait() => status.map_err(|error| cannot_start(words, error)),
         never = feed => never,
-    };
-    // A job that was killed could not end its children, which would run beside its retry.
-    if status.signal().is_some() {
-        job.kill_all();
     }
-    Ok(status)
 }
