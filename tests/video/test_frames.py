@@ -29,26 +29,27 @@ def test_put_media_keeps_every_frame(stream, name):
 
 
 @pytest.mark.parametrize("name", ["b-frames-in-small-clusters", "uneven-by_gstreamer", "open-gop", "file-mkvmerge"])
-def test_a_clip_in_a_file_is_regular_mp4(stream, name):
+def test_a_clip_in_a_file_is_regular_mp4_on_request(stream, name):
     written = WRITTEN[name]()
     stream.put_media(written)
-    regular = stream.clip_file()
+    regular = stream.clip_file("--regular")
     assert b"moof" not in regular
     assert_plays_as(regular, written)
-    assert stream.clip_file("--fragmented") == stream.clip()
+    assert stream.clip_file() == stream.clip()
 
 
 def test_audio_does_not_drift_in_a_regular_clip_of_many_recordings(stream):
     """The audio of each recording is a little longer than its video."""
     stream.cluster.output("video", "put", stream.name, given=film("b-frames") * 4)
-    played = decoded(stream.clip_file())
+    played = decoded(stream.clip_file("--regular"))
     assert played.sound_ms[-1] - original(film("b-frames")).sound_ms[-1] == pytest.approx(18_000, abs=11)
 
 
 def test_a_regular_clip_that_ends_early_still_plays(stream, tmp_path):
     stream.put_media(film("small") + film("tiny"))
     path = tmp_path / "clip.mp4"
-    assert stream.cluster.attempt("video", "clip", stream.name, "--from", "oldest", "-o", str(path)).returncode == 4
+    ended = stream.cluster.attempt("video", "clip", stream.name, "--from", "oldest", "--regular", "-o", str(path))
+    assert ended.returncode == 4
     assert_plays_as(path.read_bytes(), film("small"))
 
 

@@ -107,6 +107,7 @@ fn a_mistake_gets_its_remedy_and_leaves_no_stream() {
         ("video put orders", 4, "not a video stream"),
         ("video clip gate --from -1h", 3, "thalweg video ls"),
         ("video clip door --from -1h", 3, "has no video"),
+        ("video clip door --from -1h --regular", 2, "name a file"),
         ("video clip door --from -1h -o door.mkv", 2, "always MP4"),
         ("put door hello", 4, "thalweg video put"),
         ("tail door --no-follow", 4, "thalweg video clip"),

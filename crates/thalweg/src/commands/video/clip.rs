@@ -33,9 +33,9 @@ const FAILED: &str = "cannot write the clip";
 #[derive(Args, Debug)]
 #[command(mut_arg("from", |from| from.required(true)), after_help = "\
 A clip begins at the preceding key frame and consists of whole fragments, so it may be longer than requested. Gaps are \
-skipped. With -o, the clip is a regular MP4 file; on standard output, it is fragmented MP4.
+skipped. The clip is fragmented MP4, unless you add --regular.
 Examples:
-  thalweg video clip door --from 14:05 --for 2m -o visitor.mp4
+  thalweg video clip door --from 14:05 --for 2m --regular -o visitor.mp4
   thalweg video clip door --from 'yesterday 22:00+01:00' --until 23:00+01:00 -o night.mp4
   thalweg video clip door --from -30s | ffplay -")]
 pub(crate) struct ClipArgs {
@@ -46,9 +46,9 @@ pub(crate) struct ClipArgs {
     /// The file to write [default: standard output]
     #[arg(short, long, alias = "file", value_name = "FILE", value_parser = parse_path)]
     output: Option<PathBuf>,
-    /// Write fragmented MP4 to the file, which can then be played while it is being written
+    /// Write a regular MP4 file, which video editors and simple players need; requires -o
     #[arg(long)]
-    fragmented: bool,
+    regular: bool,
     #[command(flatten)]
     connect: ConnectArgs,
 }
@@ -109,6 +109,9 @@ async fn cut(args: &ClipArgs, covered: &mut Covered) -> anyhow::Result<Selection
     let name = &args.stream;
     let clock = args.period.clock;
     let path = args.output.as_deref().filter(|path| *path != Path::new("-"));
+    if args.regular && path.is_none_or(|path| path.metadata().is_ok_and(|found| !found.is_file())) {
+        return Err(Failure::usage("regular MP4 cannot be streamed: name a file, as in `--regular -o clip.mp4`").into());
+    }
     if path.is_none() && std::io::stdout().is_terminal() {
         return Err(Failure::usage("a terminal cannot show MP4: add `-o clip.mp4`, or pipe it into a player").into());
     }
@@ -125,7 +128,7 @@ async fn cut(args: &ClipArgs, covered: &mut Covered) -> anyhow::Result<Selection
         Some(path) => File::create(path).with_context(|| format!("cannot create `{}`", path.display()))?,
         None => File::from(std::io::stdout().as_fd().try_clone_to_owned()?),
     };
-    if path.is_some() && !args.fragmented && file.metadata()?.is_file() {
+    if args.regular {
         cluster.wait(&doing, covered.copy_regular(&mut clip, file, clock)).await?;
     } else {
         cluster.wait(&doing, covered.copy(&mut clip, file.into(), clock)).await?;
