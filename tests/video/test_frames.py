@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from account import START, Stream, between, fetch, links, refusal
-from films import as_file, assert_plays_as, by_ffmpeg, by_gstreamer, decoded, film, header, original, seconds
+from films import as_file, assert_plays_as, by_ffmpeg, by_gstreamer, decoded, film, header, original, output, seconds
 from matroska import SIMPLE_BLOCK, cluster, coded_frames, element, split
 
 WRITTEN = {
@@ -130,3 +130,16 @@ def test_other_video_is_stored_and_its_playback_refused(stream):
     for play in (stream.clip, stream.hls):
         with refusal("UnsupportedStreamMediaType"):
             play()
+
+
+@pytest.mark.parametrize(("roll", "turn"), [(-90, "transpose=clock"), (90, "transpose=cclock"), (180, "hflip,vflip")])
+def test_a_clip_keeps_the_rotation_of_its_container(stream, tmp_path, roll, turn):
+    upright = tmp_path / "upright.mkv"
+    rotated = tmp_path / "rotated.mkv"
+    upright.write_bytes(film("small"))
+    output(["mkvmerge", "-q", "-o", str(rotated), "--projection-pose-roll", f"0:{roll}", str(upright)])
+    stream.put_media(rotated.read_bytes())
+    wanted = decoded(film("small"), after=f"-vf {turn}").pictures
+    assert decoded(rotated.read_bytes()).pictures == wanted
+    assert decoded(stream.clip()).pictures == wanted
+    assert decoded(stream.clip_file("--regular")).pictures == wanted

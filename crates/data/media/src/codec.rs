@@ -68,6 +68,7 @@ pub(crate) struct Played {
     /// As RFC 6381 has it.
     pub(crate) name: String,
     pub(crate) entry: Codec,
+    pub(crate) quarter_turns: u8,
     /// For a track that was not recorded, the frame that fills it.
     pub(crate) filler: Option<&'static [u8]>,
 }
@@ -80,7 +81,15 @@ impl Played {
         let private = (AAC_LOW_COMPLEXITY << 11) | ((index as u16) << 7) | (channels << 3);
         let (name, entry) = aac(rate, channels, &private.to_be_bytes())?;
         let filler = Some(if channels == 1 { SILENT_MONO } else { SILENT_STEREO });
-        Some(Played { number: 0, kind: TrackKind::Audio { rate, channels }, timescale: rate, name, entry, filler })
+        Some(Played {
+            number: 0,
+            kind: TrackKind::Audio { rate, channels },
+            timescale: rate,
+            name,
+            entry,
+            quarter_turns: 0,
+            filler,
+        })
     }
 
     pub(crate) fn is_video(&self) -> bool {
@@ -136,9 +145,15 @@ impl Track {
             _ if self.is_encoded => Err(PlayError::Frames),
             _ if private.is_empty() => Err(PlayError::MissingPrivateData),
             None => Err(PlayError::InvalidPrivateData),
-            Some((name, entry)) => {
-                Ok(Played { number: self.number, kind: self.kind, timescale, name, entry, filler: None })
-            }
+            Some((name, entry)) => Ok(Played {
+                number: self.number,
+                kind: self.kind,
+                timescale,
+                name,
+                entry,
+                quarter_turns: self.quarter_turns,
+                filler: None,
+            }),
         }
     }
 }

@@ -31,6 +31,8 @@ pub(crate) mod id {
     pub(crate) const DISPLAY_WIDTH: u32 = 0x54B0;
     pub(crate) const DISPLAY_HEIGHT: u32 = 0x54BA;
     pub(crate) const CROPS: [u32; 4] = [0x54AA, 0x54BB, 0x54CC, 0x54DD];
+    pub(crate) const PROJECTION: u32 = 0x7670;
+    pub(crate) const ROLL: u32 = 0x7675;
     pub(crate) const AUDIO: u32 = 0xE1;
     pub(crate) const RATE: u32 = 0xB5;
     pub(crate) const CHANNELS: u32 = 0x9F;

@@ -32,6 +32,8 @@ pub struct Track {
     pub(crate) frame_ticks: Option<i64>,
     /// The relative width and height of a pixel, unless it is square.
     pub(crate) pixel_aspect: Option<(u32, u32)>,
+    /// How many quarter turns clockwise a player rotates the frames, from 0 to 3.
+    pub(crate) quarter_turns: u8,
     /// Whether the container has compressed or encrypted its frames.
     pub(crate) is_encoded: bool,
 }
@@ -98,7 +100,9 @@ impl Header {
     pub fn configuration(&self) -> Vec<u8> {
         let of_track =
             |track: &Track| [track.codec.as_bytes(), &ebml::size(track.private.len()), &track.private].concat();
-        self.tracks.iter().flat_map(of_track).collect()
+        // Upright video adds nothing, so that its configuration equals the one that earlier releases have stored.
+        let rotation = Some(self.lead().quarter_turns).filter(|turns| *turns > 0);
+        self.tracks.iter().flat_map(of_track).chain(rotation).collect()
     }
 
     pub(crate) fn ticks(&self, timestamp: i64) -> Result<i64, MatroskaError> {
@@ -133,6 +137,7 @@ impl Track {
             private: body(id::CODEC_PRIVATE)?.to_vec(),
             frame_ticks: number(entry, id::FRAME_DURATION)?.map(|nanos| ticks_of(nanos.into())),
             pixel_aspect: body(id::VIDEO).ok().and_then(pixel_aspect),
+            quarter_turns: body(id::VIDEO).ok().and_then(quarter_turns).unwrap_or(0),
             is_encoded: child(entry, id::ENCODINGS)?.is_some(),
         })
     }
@@ -150,6 +155,12 @@ fn pixel_aspect(video: &[u8]) -> Option<(u32, u32)> {
     let horizontal = u32::try_from(size(id::DISPLAY_WIDTH).unwrap_or(width).checked_mul(height)?).ok()?;
     let vertical = u32::try_from(size(id::DISPLAY_HEIGHT).unwrap_or(height).checked_mul(width)?).ok()?;
     (horizontal != vertical).then_some((horizontal, vertical))
+}
+
+/// Matroska counts degrees counter-clockwise. Players support only quarter turns.
+fn quarter_turns(video: &[u8]) -> Option<u8> {
+    let degrees = float(child(child(video, id::PROJECTION).ok()??, id::ROLL).ok()??)?;
+    Some((-degrees / 90.0).round().rem_euclid(4.0) as u8)
 }
 
 fn float(body: &[u8]) -> Option<f64> {

@@ -5,8 +5,8 @@
 use std::ops::Range;
 
 use mp4_atom::{
-    Dinf, Dref, DrefEntry, Edts, Elst, ElstEntry, Encode, FourCC, Ftyp, Hdlr, Mdhd, Mdia, Mfhd, Minf, Moof, Moov, Mvex,
-    Mvhd, Stbl, Stsd, Tfdt, Tfhd, Tkhd, Traf, Trak, Trex, Trun, TrunEntry, TrunSamples,
+    Dinf, Dref, DrefEntry, Edts, Elst, ElstEntry, Encode, FourCC, Ftyp, Hdlr, Matrix, Mdhd, Mdia, Mfhd, Minf, Moof,
+    Moov, Mvex, Mvhd, Stbl, Stsd, Tfdt, Tfhd, Tkhd, Traf, Trak, Trex, Trun, TrunEntry, TrunSamples,
 };
 
 use crate::block::Block;
@@ -251,6 +251,18 @@ pub(crate) fn mvhd(tracks: u32) -> Mvhd {
     Mvhd { timescale: TICKS_PER_SECOND, rate: 1.into(), volume: 1.into(), next_track_id: tracks + 1, ..Mvhd::default() }
 }
 
+/// Turns a frame clockwise, and moves its new top left corner to the origin.
+fn rotation(quarter_turns: u8, width: u16, height: u16) -> Matrix {
+    let values: [i32; 4] = match quarter_turns {
+        1 => [0, 1, height.into(), 0],
+        2 => [-1, 0, width.into(), height.into()],
+        3 => [0, -1, 0, width.into()],
+        _ => [1, 0, 0, 0],
+    };
+    let [cosine, sine, x, y] = values.map(|value| value.saturating_mul(1 << 16));
+    Matrix { a: cosine, b: sine, c: -sine, d: cosine, x, y, ..Matrix::default() }
+}
+
 pub(crate) fn trak(track_id: u32, track: &Played, kept_delay_ticks: i64) -> Trak {
     let mut tkhd = Tkhd { track_id, enabled: true, in_movie: true, ..Tkhd::default() };
     let mut minf = Minf {
@@ -265,6 +277,7 @@ pub(crate) fn trak(track_id: u32, track: &Played, kept_delay_ticks: i64) -> Trak
     let handler = if let TrackKind::Video { width, height } = track.kind {
         tkhd.width = width.into();
         tkhd.height = height.into();
+        tkhd.matrix = rotation(track.quarter_turns, width, height);
         minf.vmhd = Some(Default::default());
         b"vide"
     } else {
