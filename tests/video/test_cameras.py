@@ -25,6 +25,7 @@ RUNS = {
     "held-back": [(0, 0), (6, 6), (12 + OUTAGE, 12 + OUTAGE)],
     "after-a-file": [(0, 0)],
     "interrupted": [(0, 0), (6, 6)],
+    "killed": [(0, 0), (6, 6)],
 }
 
 
@@ -61,20 +62,26 @@ def ended(site):
         if name == "interrupted":
             command.send_signal(signal.SIGINT)
             command.wait(PATIENCE_SECONDS)
+        if name == "killed":
+            command.kill()
         command.communicate(timeout=PATIENCE_SECONDS)
         return last
 
-    def put_media(stream, is_finished):
+    def put_media(name):
+        stream = Stream(site, name).create()
         with stream.upload() as upload:
             began = time.time()
             for nth in range(12):
                 time.sleep(max(0, began + nth - time.time()))
                 upload.persist(heading + second(nth))
-            if is_finished:
+            if name == "closed":
                 upload.finish()
+        if name == "broken-twice":
+            with stream.upload() as upload:
+                upload.persist(heading + second(12))
 
-    with ThreadPoolExecutor(len(RUNS) + 2) as pool:
-        producers = pool.map(put_media, [Stream(site, name).create() for name in ("closed", "broken")], [True, False])
+    with ThreadPoolExecutor(len(RUNS) + 3) as pool:
+        producers = pool.map(put_media, ["closed", "broken", "broken-twice"])
         times = dict(zip(RUNS, pool.map(record, RUNS), strict=True))
         list(producers)
         return times
@@ -100,22 +107,26 @@ def test_an_outage_within_a_cluster_is_listed(stream):
 
 
 def test_a_camera_that_stops_needs_attention_and_a_finished_upload_does_not(site, ended):
-    finished = {"file", "interrupted", "closed"}
-    stopped = {*ended, "broken"} - finished
+    finished = {"file", "interrupted"}
+    stopped = {"killed", "broken", "broken-twice"}
+    unexplained = {*ended, "closed"} - finished - stopped
 
     def states():
         return {one["stream"]: one["state"] for one in site.run("video", "ls")}
 
     eventually(lambda: "live" not in states().values())
-    assert states() == dict.fromkeys(stopped, "stopped") | dict.fromkeys(finished, "recorded")
+    expected = {"stopped": stopped, "ended": unexplained, "recorded": finished}
+    assert states() == {name: state for state, names in expected.items() for name in names}
     status = site.attempt("status")
     assert status.returncode == 1
     assert {problem.split("`")[1] for problem in json.loads(status.stdout)["problems"]} == stopped
-    eventually(lambda: site.metric("thalweg_video_stopped") == len(stopped))
+    eventually(lambda: site.metric("thalweg_video_stopped") == len(stopped | unexplained))
     assert site.metric("thalweg_video_newest_fragment_age_seconds", '"file"') > 25
     for name in stopped:
         site.run("video", "finish", name)
     assert site.run("status")[0]["ok"]
+    for name in unexplained:
+        site.run("video", "finish", name)
     eventually(lambda: site.metric("thalweg_video_stopped") == 0)
 
 

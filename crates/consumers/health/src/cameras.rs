@@ -74,6 +74,6 @@ async fn measure(health: Arc<Health>, stream: Arc<Stream>) -> Option<Camera> {
     Some(Camera {
         stream: stream.name.clone(),
         age_ms: source.age_ms(now),
-        is_stopped: source.state(now) == SourceState::Stopped,
+        is_stopped: matches!(source.state(now), SourceState::Stopped | SourceState::Ended),
     })
 }

@@ -118,7 +118,7 @@ impl Cursor {
                         return Ok(Some(fragment));
                     }
                 }
-                Some(Entry::Part { .. } | Entry::Finish) => {}
+                Some(Entry::Part { .. } | Entry::Finish(_)) => {}
                 None => self.page_bytes = PAGE_BYTES,
             }
         }

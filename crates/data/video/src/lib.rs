@@ -28,7 +28,7 @@ pub use cursor::Cursor;
 pub use dating::{Timecodes, may_be_live};
 pub use play::{Clip, Init, RegularClip};
 pub use reader::{Reader, VideoError};
-pub use record::{Fragment, Marks};
+pub use record::{Ending, Fragment, Marks};
 pub use seek::{Selection, Start, TimeSource};
 pub use state::{Source, SourceState};
 pub use thalweg_media as media;

@@ -303,7 +303,7 @@ async fn only_a_live_source_that_has_not_finished_can_stop() {
     ] {
         let mut log = MemoryLog { marks: Some(Marks { is_live, ..Marks::default() }), ..MemoryLog::default() };
         log.write(1, 1);
-        log.append(if is_finished { Entry::Finish.encode() } else { "foreign".into() });
+        log.append(if is_finished { Entry::Finish(crate::Ending::OnPurpose).encode() } else { "foreign".into() });
         log.open_shard += restores;
         let source = reader_of(log).source().await.unwrap().unwrap();
         assert_eq!([10_000, 60_000].map(|now| source.state(UnixMillis(now))), states);

@@ -5,7 +5,7 @@
 //!   1 begin   bytes:u32 [recording:u64 live:u8 pause_offset_ms:u32 pause_ms:u32 key_frame:digits]
 //!   2 part    ordinal:u32 content
 //!   3 end     bytes:u32 producer_ms:u64 configuration:u64 origin:i64 duration:u32 frame_bytes:u32 key:u8 begin:digits
-//!   4 finish  0:u32
+//!   4 finish  unexplained:u32
 //! ```
 //! The [`Marks`] in brackets and `finish` came with feature level 5. Earlier releases ignore both, and so still play all
 //! video. The marks are in `begin` because those releases would reject a longer `end`.
@@ -132,8 +132,17 @@ pub(crate) enum Entry {
     },
     /// Its number and its server time are those of the record, and its marks are those of `Begin`.
     End(Fragment),
-    /// The live source has ended on purpose.
-    Finish,
+    /// The upload of a live source has ended without an error.
+    Finish(Ending),
+}
+
+/// Why the upload of a live source has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// The recording is complete.
+    OnPurpose,
+    /// Its input has ended normally. That also happens when ffmpeg loses its camera.
+    Unexplained,
 }
 
 impl Entry {
@@ -152,7 +161,7 @@ impl Entry {
             Entry::Begin { id, bytes, marks } => {
                 [head(BEGIN, id, bytes), marks.map(Marks::encode).unwrap_or_default()].concat()
             }
-            Entry::Finish => head(FINISH, &0, &0),
+            Entry::Finish(ending) => head(FINISH, &0, &u32::from(*ending == Ending::Unexplained)),
             Entry::Part { id, ordinal, content } => [&head(PART, id, ordinal)[..], content].concat(),
             Entry::End(Fragment { id, bytes, producer_time, configuration, facts, begin, .. }) => {
                 let mut data = head(END, id, bytes);
@@ -176,7 +185,7 @@ impl Entry {
         let number = data.try_get_u32().ok().filter(|number| *number as usize <= CONTENT_BYTES_MAX)?;
         Some(match kind {
             BEGIN => Entry::Begin { id, bytes: number, marks: Marks::decode(data, record.sequence_number) },
-            FINISH => Entry::Finish,
+            FINISH => Entry::Finish(if number == 0 { Ending::OnPurpose } else { Ending::Unexplained }),
             PART => Entry::Part { id, ordinal: number, content: record.data.slice_ref(data) },
             END => Entry::End(Fragment {
                 id,

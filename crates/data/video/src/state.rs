@@ -9,7 +9,7 @@ use thalweg_types::UnixMillis;
 
 use crate::cursor::ONE_BATCH;
 use crate::log::Records;
-use crate::record::Entry;
+use crate::record::{Ending, Entry};
 use crate::{Fragment, Reader, VideoError};
 
 /// A source has stopped after this time plus the duration of its last fragment. `video put` cuts at least every 20 s.
@@ -18,6 +18,8 @@ const SILENCE_MS: u64 = 25_000;
 const TRAILING_RECORDS_MAX: usize = 64;
 /// How many fragments are searched for video when only audio arrives. At two per second, they exceed [`SILENCE_MS`].
 const SEARCHED_FRAGMENTS_MAX: usize = 64;
+/// A camera that reconnects needs up to ten fragments to be recognized as live again.
+const UNRECOGNIZED_FRAGMENTS_MAX: usize = 12;
 
 /// The state of the source of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +28,8 @@ pub enum SourceState {
     Live,
     /// It was, and has ceased unexpectedly.
     Stopped,
+    /// It was, and its upload has ended normally. Whether the camera has failed is unknown.
+    Ended,
     /// No further video is expected: the newest came from a file, a finished recording or a backup.
     Recorded,
 }
@@ -36,6 +40,7 @@ impl SourceState {
         match self {
             SourceState::Live => "live",
             SourceState::Stopped => "stopped",
+            SourceState::Ended => "ended",
             SourceState::Recorded => "recorded",
         }
     }
@@ -46,7 +51,8 @@ impl SourceState {
 pub struct Source {
     /// The newest fragment, not counting those that contain only the audio of a camera.
     pub newest: Fragment,
-    expects_more: bool,
+    /// Its state if no further video arrives.
+    when_silent: SourceState,
 }
 
 impl Source {
@@ -57,11 +63,8 @@ impl Source {
 
     /// Its state at this time.
     pub fn state(&self, now: UnixMillis) -> SourceState {
-        match self.expects_more {
-            false => SourceState::Recorded,
-            true if self.age_ms(now) > SILENCE_MS + self.newest.duration_ms() => SourceState::Stopped,
-            true => SourceState::Live,
-        }
+        let is_silent = self.age_ms(now) > SILENCE_MS + self.newest.duration_ms();
+        if is_silent || self.when_silent == SourceState::Recorded { self.when_silent } else { SourceState::Live }
     }
 }
 
@@ -69,25 +72,49 @@ impl Reader {
     /// `None` for a stream without video.
     pub async fn source(&self) -> Result<Option<Source>, VideoError> {
         let Some(newest) = self.newest(1).await?.pop() else { return Ok(None) };
-        let is_restored = self.log.shards().await?.last() != Some(&newest.number.shard());
-        let is_live = newest.marks.is_some_and(|marks| marks.is_live);
-        let expects_more = is_live && !is_restored && !self.is_finished(&newest).await?;
+        let when_silent = self.state_when_silent(newest).await?;
         if newest.facts.duration_ticks > 0 {
-            return Ok(Some(Source { newest, expects_more }));
+            return Ok(Some(Source { newest, when_silent }));
         }
         let recent = self.newest(SEARCHED_FRAGMENTS_MAX).await?;
         let with_video = recent.iter().rfind(|fragment| fragment.facts.duration_ticks > 0);
-        Ok(Some(Source { newest: with_video.or(recent.first()).copied().unwrap_or(newest), expects_more }))
+        Ok(Some(Source { newest: with_video.or(recent.first()).copied().unwrap_or(newest), when_silent }))
     }
 
-    async fn is_finished(&self, newest: &Fragment) -> Result<bool, VideoError> {
-        let mut records = Records::new(self.log.clone(), newest.number.shard(), Position::After(newest.number));
-        for _ in 0..TRAILING_RECORDS_MAX {
-            let Some(record) = records.next(ONE_BATCH, Duration::ZERO).await? else { break };
-            if Entry::decode(&record) == Some(Entry::Finish) {
-                return Ok(true);
+    async fn state_when_silent(&self, newest: Fragment) -> Result<SourceState, VideoError> {
+        let open_shard = self.log.shards().await?.pop();
+        // The fragments of other shards were restored from a backup.
+        let is_live =
+            |one: &Fragment| one.marks.is_some_and(|marks| marks.is_live) && Some(one.number.shard()) == open_shard;
+        let recent = if is_live(&newest) { vec![newest] } else { self.newest(UNRECOGNIZED_FRAGMENTS_MAX + 1).await? };
+        let Some(last_live) = recent.iter().rposition(is_live) else { return Ok(SourceState::Recorded) };
+        let uploads: Vec<&[Fragment]> =
+            recent[last_live..].chunk_by(|one, next| one.id.wrapping_add(1) == next.id).collect();
+        for upload in uploads.into_iter().rev() {
+            let last = &upload[upload.len() - 1];
+            match self.ending_after(last).await? {
+                Some(Ending::OnPurpose) => return Ok(SourceState::Recorded),
+                Some(Ending::Unexplained) => return Ok(SourceState::Ended),
+                // An upload that has lost its pace was a file.
+                None if is_live(&upload[0]) && !is_live(last) => return Ok(SourceState::Recorded),
+                None => {}
             }
         }
-        Ok(false)
+        Ok(SourceState::Stopped)
+    }
+
+    /// The last ending that is recorded between a fragment and the next one.
+    async fn ending_after(&self, fragment: &Fragment) -> Result<Option<Ending>, VideoError> {
+        let mut records = Records::new(self.log.clone(), fragment.number.shard(), Position::After(fragment.number));
+        let mut last = None;
+        for _ in 0..TRAILING_RECORDS_MAX {
+            let Some(record) = records.next(ONE_BATCH, Duration::ZERO).await? else { break };
+            match Entry::decode(&record) {
+                Some(Entry::Finish(ending)) => last = Some(ending),
+                Some(Entry::End(_)) => break,
+                _ => {}
+            }
+        }
+        Ok(last)
     }
 }

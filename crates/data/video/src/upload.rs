@@ -3,16 +3,17 @@
 //! Holds: a fragment is acknowledged as persisted only when all its records are committed. Input is held only within the
 //! share of the memory, and an upload never waits for memory, because uploads could wait for each other.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use md5::{Digest, Md5};
 use thalweg_client::{Client, ProduceError, Producer, Routing};
-use thalweg_media::{Cutting, Fragmenter, MatroskaError, NewFragment, Step, TICKS_PER_SECOND};
+use thalweg_media::{Cutting, Fragmenter, Header, MatroskaError, NewFragment, Step, TICKS_PER_SECOND};
 use thalweg_memory::{Reservation, Share};
 use thalweg_types::{Record, SequenceNumber, StreamId, StreamName, UnixMillis};
 
 use crate::dating::{Dating, Timecodes, Timing};
-use crate::record::{Entry, Fragment, Marks, PRODUCER_MS_MAX};
+use crate::record::{Ending, Entry, Fragment, Marks, PRODUCER_MS_MAX};
 
 const PARTITION_KEY: &str = "video";
 const RECORDS_IN_FLIGHT: usize = 4;
@@ -20,6 +21,10 @@ const RECORDS_IN_FLIGHT: usize = 4;
 const STEP_BYTES: usize = 16 * 1024;
 /// A frame is copied into its fragment, and a part into its record.
 const COPIES: usize = 2;
+/// Input has its declared length if at most this much is missing.
+const LENGTH_TOLERANCE_MS: u64 = 1_000;
+/// ffmpeg's `-ss` with `-c copy` adds the frames since the preceding key frame to the declared length.
+const EXCESS_MS_MAX: u64 = 20_000;
 
 /// The settings of an upload.
 #[derive(Clone, Debug)]
@@ -80,6 +85,8 @@ pub struct Upload {
     is_between_fragments: bool,
     dating: Dating,
     last: Option<Fragment>,
+    /// The latest header, and the milliseconds of video written since. The input may consist of several files.
+    file: Option<(Arc<Header>, u64)>,
 }
 
 impl Upload {
@@ -102,6 +109,7 @@ impl Upload {
             timecode: None,
             is_between_fragments: true,
             last: None,
+            file: None,
         }
     }
 
@@ -115,10 +123,18 @@ impl Upload {
         Ok(())
     }
 
-    /// Records that a live source has ended on purpose. Call it after the last acknowledgement.
-    pub async fn finish(&self) -> Result<(), ProduceError> {
+    /// What the normal end of the input means now: the recording is complete if it has the length that its header declares.
+    pub fn ending(&self) -> Ending {
+        let is_whole = self.file.as_ref().is_some_and(|(header, written_ms)| {
+            header.duration_ms.is_some_and(|declared_ms| has_declared_length(*written_ms, declared_ms))
+        });
+        if is_whole { Ending::OnPurpose } else { Ending::Unexplained }
+    }
+
+    /// Records that the upload of a live source has ended without an error. Call it after the last acknowledgement.
+    pub async fn finish(&self, ending: Ending) -> Result<(), ProduceError> {
         if self.dating.is_live() {
-            self.append(vec![Entry::Finish]).await?;
+            self.append(vec![Entry::Finish(ending)]).await?;
         }
         Ok(())
     }
@@ -143,6 +159,8 @@ impl Upload {
         if let Some(new) = self.received.take() {
             let fragment = self.write(&new).await?;
             self.last = Some(fragment);
+            let file = self.file.take().filter(|(header, _)| Arc::ptr_eq(header, &new.header));
+            self.file = Some((new.header, file.map_or(0, |(_, written_ms)| written_ms) + fragment.duration_ms()));
             self.reserved.resize(self.needed_bytes(0));
             return Ok(Some(Ack::Persisted(fragment)));
         }
@@ -223,6 +241,12 @@ impl Upload {
     }
 }
 
+/// Much longer input has no planned end: ffmpeg declares the length of a file even if it repeats the file forever.
+fn has_declared_length(written_ms: u64, declared_ms: u64) -> bool {
+    let excess_ms_max = declared_ms.clamp(LENGTH_TOLERANCE_MS, EXCESS_MS_MAX);
+    declared_ms <= written_ms + LENGTH_TOLERANCE_MS && written_ms.saturating_sub(declared_ms) <= excess_ms_max
+}
+
 /// Grows the memory of an upload. One large fragment may exceed its tenant's part up to the whole share, because a
 /// camera cannot send it in any other way. Other tenants can still reserve from the share's headroom meanwhile.
 fn try_hold(reserved: &mut Reservation, bytes: usize) -> bool {
@@ -242,13 +266,21 @@ pub async fn finish_recording(
     deadline: Duration,
 ) -> Result<(), ProduceError> {
     let producer = client.producer(name).since(stream).delivery_deadline(deadline).build();
-    producer.send(Record::new(PARTITION_KEY, Entry::Finish.encode())).await?.await?;
+    producer.send(Record::new(PARTITION_KEY, Entry::Finish(Ending::OnPurpose).encode())).await?.await?;
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn input_that_runs_far_beyond_its_declared_length_is_not_finished() {
+        for (written_ms, is_whole) in [(4_000, false), (6_000, true), (8_000, true), (18_000, false)] {
+            assert_eq!(has_declared_length(written_ms, 6_128), is_whole, "{written_ms}");
+        }
+        assert!(!has_declared_length(3_660_000, 3_600_000));
+    }
 
     #[test]
     fn one_fragment_can_use_the_whole_share_without_locking_out_another_tenant() {

@@ -146,7 +146,8 @@ impl Uploading {
                 Ok(None) => {
                     self.upload.end();
                     self.acknowledge(out).await?;
-                    return self.upload.finish().await.map_err(|error| UploadError::Write(error).into());
+                    let ending = self.upload.ending();
+                    return self.upload.finish(ending).await.map_err(|error| UploadError::Write(error).into());
                 }
                 Err(_) if idle_since.elapsed() < IDLE_MAX => out.send_line(ack::IDLE).await?,
                 Err(_) if self.upload.timecode().is_none() => return Ok(()),

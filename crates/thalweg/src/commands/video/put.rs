@@ -20,7 +20,7 @@ use thalweg_input::duration;
 use thalweg_memory::Share;
 use thalweg_types::{Clock, SystemClock, UnixMillis};
 use thalweg_video::media::{Cutting, Header, MatroskaError, Movie, NewFragment};
-use thalweg_video::{Ack, Reader, Timecodes, Upload, UploadError, UploadOptions};
+use thalweg_video::{Ack, Ending, Reader, Timecodes, Upload, UploadError, UploadOptions};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
@@ -44,10 +44,6 @@ const SILENCE: Duration = Duration::from_secs(30);
 const PIPE_GRACE: Duration = Duration::from_secs(3);
 /// How long the command then waits for the cluster before it prints that it does.
 const SILENT_WAIT: Duration = Duration::from_secs(1);
-/// Input has its declared length if at most this much is missing.
-const LENGTH_TOLERANCE_MS: u64 = 1_000;
-/// ffmpeg's `-ss` with `-c copy` adds the frames since the preceding key frame to the declared length.
-const EXCESS_MS_MAX: u64 = 20_000;
 
 /// Arguments of `thalweg video put`.
 #[derive(Args, Debug)]
@@ -133,12 +129,6 @@ pub(super) async fn run(args: PutArgs) -> anyhow::Result<ExitCode> {
     Ok(if is_complete { ExitCode::SUCCESS } else { Exit::Interrupted.into() })
 }
 
-/// Much longer input has no planned end: ffmpeg declares the length of a file even if it repeats the file forever.
-fn has_declared_length(written_ms: u64, declared_ms: u64) -> bool {
-    let excess_ms_max = declared_ms.clamp(LENGTH_TOLERANCE_MS, EXCESS_MS_MAX);
-    declared_ms <= written_ms + LENGTH_TOLERANCE_MS && written_ms.saturating_sub(declared_ms) <= excess_ms_max
-}
-
 fn is_cut(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(UploadError::Input(MatroskaError::Cut)))
 }
@@ -184,8 +174,7 @@ async fn record(args: &PutArgs, mut input: Input, written: &mut Written) -> anyh
     warn_of_settings(&stream, args);
     let upload = Upload::new(cluster.watcher(), &stream.name, stream.id, options);
     let recording =
-        Recording { upload, header: None, header_began_ms: 0, has_frames: false, has_warned: false, written }
-            .write_all(beginning, input);
+        Recording { upload, header: None, has_frames: false, has_warned: false, written }.write_all(beginning, input);
     cluster.attend(format!("writing to `{}`", args.stream), recording).await
 }
 
@@ -253,8 +242,6 @@ struct Recording<'a> {
     upload: Upload,
     /// That of the last fragment.
     header: Option<Arc<Header>>,
-    /// How much video was written before that header. The input may consist of several files.
-    header_began_ms: u64,
     /// Whether a frame has arrived, and whether a warning about frames was printed, since the tracks last changed.
     has_frames: bool,
     has_warned: bool,
@@ -265,12 +252,10 @@ impl Recording<'_> {
     async fn write_all(mut self, beginning: Vec<Piece>, mut input: Input) -> anyhow::Result<()> {
         let mut ctrl_c = signal(SignalKind::interrupt())?;
         let outcome = self.write_input(beginning, &mut input).await;
-        // The input also ends when ffmpeg loses its camera, so its end alone does not finish a recording.
-        let declared_ms = self.header.as_ref().and_then(|header| header.duration_ms);
-        let written_ms = self.written.duration_ms - self.header_began_ms;
-        let is_whole = declared_ms.is_some_and(|declared| has_declared_length(written_ms, declared));
-        if (is_whole || ctrl_c.recv().now_or_never().is_some()) && outcome.as_ref().err().is_none_or(is_cut) {
-            self.upload.finish().await?;
+        if ctrl_c.recv().now_or_never().is_some() && outcome.as_ref().err().is_none_or(is_cut) {
+            self.upload.finish(Ending::OnPurpose).await?;
+        } else if outcome.is_ok() {
+            self.upload.finish(self.upload.ending()).await?;
         }
         outcome
     }
@@ -329,12 +314,7 @@ impl Recording<'_> {
             match self.upload.next_ack().await {
                 Ok(None) => return Ok(()),
                 Ok(Some(Ack::Buffering)) => {}
-                Ok(Some(Ack::Received(fragment))) => {
-                    if self.header.as_ref().is_none_or(|last| !Arc::ptr_eq(last, &fragment.header)) {
-                        self.header_began_ms = self.written.duration_ms;
-                    }
-                    self.warn_unless_playable(fragment);
-                }
+                Ok(Some(Ack::Received(fragment))) => self.warn_unless_playable(fragment),
                 Ok(Some(Ack::Persisted(fragment))) => {
                     self.written.fragments += 1;
                     self.written.bytes += u64::from(fragment.bytes);
@@ -345,18 +325,5 @@ impl Recording<'_> {
                 Err(error) => return Err(error.into()),
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::has_declared_length;
-
-    #[test]
-    fn input_that_runs_far_beyond_its_declared_length_is_not_finished() {
-        for (written_ms, is_whole) in [(4_000, false), (6_000, true), (8_000, true), (18_000, false)] {
-            assert_eq!(has_declared_length(written_ms, 6_128), is_whole, "{written_ms}");
-        }
-        assert!(!has_declared_length(3_660_000, 3_600_000));
     }
 }

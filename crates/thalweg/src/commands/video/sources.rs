@@ -17,6 +17,7 @@ use crate::names::StreamArg;
 use crate::output::print_facts;
 
 const STREAMS_IN_FLIGHT: usize = 32;
+const NAMED_STREAMS_MAX: usize = 5;
 /// For all streams together, so that `status` stays quick during an outage.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -94,13 +95,20 @@ impl Sources {
         self.streams.push((name, state, age_ms));
     }
 
-    /// Such as `2 live, 1 stopped`. `None` without video.
+    /// Such as `2 live, 1 stopped`. It names streams that have ended, which are not among the problems. `None` without video.
     pub(crate) fn summary(&self) -> Option<String> {
-        let counted =
-            [SourceState::Live, SourceState::Stopped, SourceState::Recorded].into_iter().filter_map(|state| {
-                let count = self.streams.iter().filter(|(_, own, _)| *own == state).count();
-                (count > 0).then(|| format!("{count} {}", state.name()))
-            });
+        let states = [SourceState::Live, SourceState::Stopped, SourceState::Ended, SourceState::Recorded];
+        let counted = states.into_iter().filter_map(|state| {
+            let streams = self.streams.iter().filter(|(_, own, _)| *own == state);
+            let names: Vec<&str> = streams.map(|(name, ..)| name.as_str()).collect();
+            match (state, names.len()) {
+                (_, 0) => None,
+                (SourceState::Ended, count @ ..=NAMED_STREAMS_MAX) => {
+                    Some(format!("{count} ended ({})", names.join(", ")))
+                }
+                (_, count) => Some(format!("{count} {}", state.name())),
+            }
+        });
         counted.reduce(|text, more| format!("{text}, {more}"))
     }
 
