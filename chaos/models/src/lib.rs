@@ -13,9 +13,11 @@
 //! | [`table`] | a table gets each record once and in order, and its restore is noticed |
 //! | [`membership`] | replacing replicas never leads to two majorities without a common node |
 //! | [`identity`] | a node that starts from a copy of its data, or from an older state of it, harms nothing |
+//! | [`compaction`] | readers, backups and the standby receive the last value of each key, and no deleted key returns |
 //!
 //! Every model can run with a planted bug. The tests require that it detects each of them.
 
+pub mod compaction;
 pub mod dedupe;
 pub mod delivery;
 pub mod explore;

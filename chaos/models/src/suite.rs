@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::hash::Hash;
 
+use crate::compaction::{self, Compactions, Observer};
 use crate::dedupe::{self, Dedupe};
 use crate::delivery::{self, Deliveries};
 use crate::explore::{Explored, Protocol, explore};
@@ -57,6 +58,7 @@ pub fn cases(long: bool) -> Vec<Case> {
     cases.extend(deliveries(long));
     cases.extend(tables(long));
     cases.extend(identities(long));
+    cases.extend(compactions(long));
     cases
 }
 
@@ -138,5 +140,16 @@ fn identities(long: bool) -> Vec<Case> {
     let with =
         |bug: identity::Bug| Case::new("identity", format!("{bug:?}"), Expected::Broken, Identities::planted(bug));
     cases.extend(identity::Bug::ALL.map(with));
+    cases
+}
+
+fn compactions(long: bool) -> Vec<Case> {
+    let bounds = if long { Compactions::long } else { Compactions::short };
+    let right =
+        |observer: Observer| Case::new("compaction", format!("{observer:?}"), Expected::Holds, bounds(observer));
+    let mut cases = Vec::from([Observer::Reader, Observer::Backup, Observer::Standby].map(right));
+    let with =
+        |bug: compaction::Bug| Case::new("compaction", format!("{bug:?}"), Expected::Broken, Compactions::planted(bug));
+    cases.extend(compaction::Bug::ALL.map(with));
     cases
 }

@@ -27,6 +27,7 @@ fn every_planted_bug_is_found() {
         *found.entry(case.model).or_default() += 1;
     }
     let expected = [
+        ("compaction", 11),
         ("dedupe", 11),
         ("delivery", 6),
         ("fence", 12),
