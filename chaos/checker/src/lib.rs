@@ -17,6 +17,7 @@
 //!
 //! [`check_calls`] judges the calls and the dead letters of a trigger, and [`check_queue`] what the workers of a queue saw.
 //! [`check_tiering`] judges cuts and objects, and [`check_failover`] an opened standby.
+//! [`check_compaction`] judges the reads of a compacted partition.
 //!
 //! Read the modules in this order: [`history`] (what is recorded), `log` (the log of a shard, from all
 //! observers). Then one file for each question: `records` (is each record there, once?), `order` (in which
@@ -27,6 +28,7 @@
 
 mod anomaly;
 mod calls;
+mod compaction;
 mod contents;
 mod failover;
 pub mod history;
@@ -47,6 +49,9 @@ mod validity;
 
 pub use anomaly::{Anomaly, AnomalyKind, Figures, Report};
 pub use calls::{Call, CalledRecord, check_calls};
+pub use compaction::{
+    CompactedHistory, CompactionAnomaly, CompactionAnomalyKind, KeyedWrite, Scan, ScannedRecord, check_compaction,
+};
 pub use contents::RecordPlace;
 pub use failover::check_failover;
 pub use history::{
