@@ -15,13 +15,15 @@
 //!         │ [length u32 │ attributes when flag 2] │ data
 //! ```
 //! The records may be compressed: see [`compression`]. [`BatchSummary`] explains the flags of the header. The magic number
-//! names the [`BatchFormat`], which determines whether the batch may have [`attributes`] or [`offsets`].
+//! names the [`BatchFormat`], which determines whether the batch may have [`attributes`] or [`offsets`]. Compaction
+//! writes a separate kind of batch: see [`base`].
 //!
 //! Holds: a [`RecordBatch`] always has a correct checksum and well-formed records, and never changes.
 //! Arrival time and sequence numbers are not part of it; they come from the entry of the shard's log
 //! that contains the batch.
 
 mod attributes;
+mod base;
 mod builder;
 pub mod compression;
 mod downgrade;
@@ -30,6 +32,7 @@ mod frame;
 mod offsets;
 mod select;
 mod summary;
+mod topic;
 
 use std::sync::OnceLock;
 
@@ -38,6 +41,9 @@ use bytes::Bytes;
 use crate::limits::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, PARTITION_KEY_CHARS_MAX, RECORD_BYTES_MAX};
 use crate::{HashKey, HashRange, Partition};
 pub use attributes::{AttributeError, AttributeView, Attributes, Header, Marks, OriginalKey, TRACEPARENT};
+pub use base::{
+    BaseBounds, BaseBuilder, BaseClosing, BaseCut, BasePosition, BasePositions, BaseSummary, TombstoneMark, is_base,
+};
 pub use builder::BatchBuilder;
 pub use downgrade::OMITTED_HEADERS;
 pub use format::BatchFormat;
@@ -45,6 +51,7 @@ use frame::{Frame, RECORD_HEADER_BYTES};
 pub use frame::{RecordRef, Records};
 pub use offsets::{BatchOffsets, Run};
 pub use summary::{BatchSummary, PACKED_MAGIC, looks_packed};
+pub use topic::{TopicBatch, TopicRecord};
 
 const HEADER_BYTES: usize = 64;
 /// Where the header of an extended batch has the length of the offsets.
@@ -253,19 +260,8 @@ impl RecordBatch {
     fn check_records(&self) -> Result<(), BatchError> {
         let mut rest = self.record_slice();
         let format = self.format();
-        let is_extended = format >= BatchFormat::Extended;
         for _ in 0..self.record_count() {
-            let frame = Frame::read(rest).filter(|frame| is_extended || frame.attributes().is_empty());
-            let frame = frame.ok_or(BatchError::Malformed("a record extends past the end of the batch"))?;
-            let key = str::from_utf8(&rest[frame.key()]);
-            check_partition_key(key.map_err(|_| BatchError::Malformed("a partition key is not UTF-8"))?)?;
-            if frame.counted_bytes() > RECORD_BYTES_MAX && is_extended {
-                return Err(BatchError::RecordTooLarge { bytes: frame.counted_bytes(), limit: RECORD_BYTES_MAX });
-            }
-            if !frame.attributes().is_empty() && AttributeView::parse(&rest[frame.attributes()])?.format() > format {
-                return Err(BatchError::Malformed("a record's headers exceed the limits of the batch's format"));
-            }
-            rest = &rest[frame.end()..];
+            rest = check_record(rest, format)?;
         }
         if rest.is_empty() { Ok(()) } else { Err(BatchError::Malformed("unexpected bytes after the last record")) }
     }
@@ -310,6 +306,23 @@ impl RecordBatch {
     pub fn refs(&self) -> impl Iterator<Item = RecordRef<'_>> {
         frame::frames(self.record_slice()).map(|(frame, bytes)| frame.record(bytes))
     }
+}
+
+/// Checks the first record in `rest`, and returns the bytes after it.
+#[inline]
+fn check_record(rest: &[u8], format: BatchFormat) -> Result<&[u8], BatchError> {
+    let is_extended = format >= BatchFormat::Extended;
+    let frame = Frame::read(rest).filter(|frame| is_extended || frame.attributes().is_empty());
+    let frame = frame.ok_or(BatchError::Malformed("a record extends past the end of the batch"))?;
+    let key = str::from_utf8(&rest[frame.key()]);
+    check_partition_key(key.map_err(|_| BatchError::Malformed("a partition key is not UTF-8"))?)?;
+    if frame.counted_bytes() > RECORD_BYTES_MAX && is_extended {
+        return Err(BatchError::RecordTooLarge { bytes: frame.counted_bytes(), limit: RECORD_BYTES_MAX });
+    }
+    if !frame.attributes().is_empty() && AttributeView::parse(&rest[frame.attributes()])?.format() > format {
+        return Err(BatchError::Malformed("a record's headers exceed the limits of the batch's format"));
+    }
+    Ok(&rest[frame.end()..])
 }
 
 fn check_header(bytes: &[u8]) -> Result<(), BatchError> {

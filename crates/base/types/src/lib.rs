@@ -30,9 +30,10 @@ pub use attribute_fields::{AttributeFields, HeaderFields};
 pub use backoff::Backoff;
 pub use batch::compression;
 pub use batch::{
-    AttributeError, AttributeView, Attributes, BatchBuilder, BatchError, BatchFormat, BatchOffsets, BatchSummary,
-    Header, Marks, OMITTED_HEADERS, OriginalKey, PACKED_MAGIC, Record, RecordBatch, RecordRef, Records, Run,
-    TRACEPARENT, crc32c, is_extended, looks_packed,
+    AttributeError, AttributeView, Attributes, BaseBounds, BaseBuilder, BaseClosing, BaseCut, BasePosition,
+    BasePositions, BaseSummary, BatchBuilder, BatchError, BatchFormat, BatchOffsets, BatchSummary, Header, Marks,
+    OMITTED_HEADERS, OriginalKey, PACKED_MAGIC, Record, RecordBatch, RecordRef, Records, Run, TRACEPARENT,
+    TombstoneMark, TopicBatch, TopicRecord, crc32c, is_base, is_extended, looks_packed,
 };
 pub use bucket::Bucket;
 pub use clock::{Agreement, Clock, ManualClock, SystemClock, UnixMillis};

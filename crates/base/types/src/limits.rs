@@ -22,6 +22,8 @@ pub const BATCH_BYTES_MAX: usize = RECORD_BYTES_MAX + 64 * 1024;
 /// Most records in one batch. The record part of a sequence number has 20 bits, and its highest value
 /// stands for "after this batch", so no record may have it.
 pub const BATCH_RECORDS_MAX: usize = (1 << 20) - 1;
+/// Most batches with records in the base of one shard of a compacted topic.
+pub const BASE_BATCHES_MAX: usize = 32_768;
 /// Shortest retention, in hours.
 pub const RETENTION_HOURS_MIN: u32 = 24;
 /// Longest retention, in hours (365 days).

@@ -10,7 +10,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use zstd::bulk::{Compressor, Decompressor};
 use zstd::zstd_safe::{CParameter, ResetDirective, find_frame_compressed_size};
 
-use super::{BatchError, BatchFormat, HEADER_BYTES, finish_header, offset_bytes, record_area};
+use super::{BatchError, BatchFormat, HEADER_BYTES, base, finish_header, offset_bytes, record_area};
 
 /// Where the header has the length of the records before compression.
 pub(super) const RECORD_BYTES_AT: usize = 48;
@@ -63,6 +63,7 @@ pub fn uncompressed_len(batch: &[u8]) -> usize {
         Some(length) if is_compressed(batch) => {
             HEADER_BYTES + u32::from_le_bytes(length.try_into().expect("four bytes")) as usize
         }
+        _ if base::is_base(batch) => base::uncompressed_len(batch),
         _ => batch.len().saturating_sub(offset_bytes(batch)),
     }
 }
@@ -70,22 +71,10 @@ pub fn uncompressed_len(batch: &[u8]) -> usize {
 /// The compressed form of a plain batch; `None` if it is hardly shorter.
 pub(super) fn compress(plain: &Bytes, effort: Effort) -> Option<Bytes> {
     let records = &plain[HEADER_BYTES..];
-    let saved_min = records.len() / SAVING_MIN_PART + 1;
-    let mut bytes = COMPRESSOR.with_borrow_mut(|(zstd, buffer)| {
-        // After a result that did not fit, the compressor is still within its frame.
-        zstd.context_mut().reset(ResetDirective::SessionOnly).ok()?;
-        zstd.set_parameter(CParameter::CompressionLevel(effort.level())).ok()?;
-        buffer.reserve(records.len());
-        // Fails if the result does not fit.
-        let length = zstd.compress_to_buffer(records, buffer).ok();
-        let batch = length.filter(|length| length + saved_min <= records.len()).map(|length| {
-            let mut batch = BytesMut::with_capacity(HEADER_BYTES + length);
-            batch.put_slice(&plain[..HEADER_BYTES]);
-            batch.put_slice(buffer);
-            batch
-        });
-        buffer.clear();
-        buffer.shrink_to(KEPT_BYTES_MAX);
+    let mut bytes = with_frame(records, effort, |frame| {
+        let mut batch = BytesMut::with_capacity(HEADER_BYTES + frame.len());
+        batch.put_slice(&plain[..HEADER_BYTES]);
+        batch.put_slice(frame);
         batch
     })?;
     bytes[RECORD_BYTES_AT..RECORD_BYTES_AT + 4].copy_from_slice(&(records.len() as u32).to_le_bytes());
@@ -93,9 +82,30 @@ pub(super) fn compress(plain: &Bytes, effort: Effort) -> Option<Bytes> {
     Some(bytes.freeze())
 }
 
+/// Compresses records, and passes the frame to `pack`; `None` if the frame is hardly shorter.
+pub(super) fn with_frame<T>(records: &[u8], effort: Effort, pack: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    let saved_min = records.len() / SAVING_MIN_PART + 1;
+    COMPRESSOR.with_borrow_mut(|(zstd, buffer)| {
+        // After a result that did not fit, the compressor is still within its frame.
+        zstd.context_mut().reset(ResetDirective::SessionOnly).ok()?;
+        zstd.set_parameter(CParameter::CompressionLevel(effort.level())).ok()?;
+        buffer.reserve(records.len());
+        // Fails if the result does not fit.
+        let length = zstd.compress_to_buffer(records, buffer).ok();
+        let batch = length.filter(|length| length + saved_min <= records.len()).map(|_| pack(buffer));
+        buffer.clear();
+        buffer.shrink_to(KEPT_BYTES_MAX);
+        batch
+    })
+}
+
 /// The records of a compressed batch whose header was checked.
 pub(super) fn decompress(batch: &[u8]) -> Result<Bytes, BatchError> {
-    let (length, frame) = (uncompressed_len(batch) - HEADER_BYTES, &batch[record_area(batch)]);
+    decompress_frame(&batch[record_area(batch)], uncompressed_len(batch) - HEADER_BYTES)
+}
+
+/// The content of a frame, which must have this length.
+pub(super) fn decompress_frame(frame: &[u8], length: usize) -> Result<Bytes, BatchError> {
     // Further frames may be empty. Then they would be bytes that no limit counts.
     if find_frame_compressed_size(frame).is_ok_and(|bytes| bytes < frame.len()) {
         return Err(BatchError::Malformed("its records span more than one Zstandard frame"));
