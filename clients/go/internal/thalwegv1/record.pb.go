@@ -758,8 +758,11 @@ type ReadRequest struct {
 	// `latest` with `accepts_extended`, and neither `max_bytes` nor `wait_ms`. Without this field, a shard that has had large
 	// headers, or in which Kafka's clients have deleted records, refuses that request with INVALID_ARGUMENT.
 	AcceptsLargeHeaders bool `protobuf:"varint,7,opt,name=accepts_large_headers,json=acceptsLargeHeaders,proto3" json:"accepts_large_headers,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// For backups of compacted topics: also return the base batches, which begin with "TWK1", as they are stored. Their
+	// `arrived_ms` is the time of writing, and may be out of order with that of other batches.
+	WithBase      bool `protobuf:"varint,8,opt,name=with_base,json=withBase,proto3" json:"with_base,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
@@ -837,6 +840,13 @@ func (x *ReadRequest) GetAcceptsExtended() bool {
 func (x *ReadRequest) GetAcceptsLargeHeaders() bool {
 	if x != nil {
 		return x.AcceptsLargeHeaders
+	}
+	return false
+}
+
+func (x *ReadRequest) GetWithBase() bool {
+	if x != nil {
+		return x.WithBase
 	}
 	return false
 }
@@ -933,8 +943,10 @@ type ReadResponse struct {
 	FirstExtendedIndex uint64 `protobuf:"varint,8,opt,name=first_extended_index,json=firstExtendedIndex,proto3" json:"first_extended_index,omitempty"`
 	// For backups. Only Read sets it: whether the shard has had a batch with large headers.
 	HasLargeHeaders bool `protobuf:"varint,9,opt,name=has_large_headers,json=hasLargeHeaders,proto3" json:"has_large_headers,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Set if the shard has been compacted. Only Read sets it, after it has read the page.
+	Base          *ShardBase `protobuf:"bytes,10,opt,name=base,proto3" json:"base,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadResponse) Reset() {
@@ -1030,6 +1042,103 @@ func (x *ReadResponse) GetHasLargeHeaders() bool {
 	return false
 }
 
+func (x *ReadResponse) GetBase() *ShardBase {
+	if x != nil {
+		return x.Base
+	}
+	return nil
+}
+
+// The records that have survived the last compaction of a shard.
+type ShardBase struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The base replaces the log up to and including this index.
+	CutIndex uint64 `protobuf:"varint,1,opt,name=cut_index,json=cutIndex,proto3" json:"cut_index,omitempty"`
+	// The index of its last batch. A copy of the shard needs all batches after the cut, up to and including this one.
+	ClosingIndex uint64 `protobuf:"varint,2,opt,name=closing_index,json=closingIndex,proto3" json:"closing_index,omitempty"`
+	// When the newest batch up to the cut arrived; 0 if there was none.
+	CutArrivedMs uint64 `protobuf:"varint,3,opt,name=cut_arrived_ms,json=cutArrivedMs,proto3" json:"cut_arrived_ms,omitempty"`
+	// When the base was completed.
+	ClosedMs uint64 `protobuf:"varint,4,opt,name=closed_ms,json=closedMs,proto3" json:"closed_ms,omitempty"`
+	Records  uint64 `protobuf:"varint,5,opt,name=records,proto3" json:"records,omitempty"`
+	// Its stored size.
+	Bytes         uint64 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardBase) Reset() {
+	*x = ShardBase{}
+	mi := &file_thalweg_v1_record_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardBase) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardBase) ProtoMessage() {}
+
+func (x *ShardBase) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_record_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardBase.ProtoReflect.Descriptor instead.
+func (*ShardBase) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ShardBase) GetCutIndex() uint64 {
+	if x != nil {
+		return x.CutIndex
+	}
+	return 0
+}
+
+func (x *ShardBase) GetClosingIndex() uint64 {
+	if x != nil {
+		return x.ClosingIndex
+	}
+	return 0
+}
+
+func (x *ShardBase) GetCutArrivedMs() uint64 {
+	if x != nil {
+		return x.CutArrivedMs
+	}
+	return 0
+}
+
+func (x *ShardBase) GetClosedMs() uint64 {
+	if x != nil {
+		return x.ClosedMs
+	}
+	return 0
+}
+
+func (x *ShardBase) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *ShardBase) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 // Where the tiered records of a shard are, in the storage of TieringService.
 type TieredRecords struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1045,7 +1154,7 @@ type TieredRecords struct {
 
 func (x *TieredRecords) Reset() {
 	*x = TieredRecords{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[11]
+	mi := &file_thalweg_v1_record_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1057,7 +1166,7 @@ func (x *TieredRecords) String() string {
 func (*TieredRecords) ProtoMessage() {}
 
 func (x *TieredRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[11]
+	mi := &file_thalweg_v1_record_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1070,7 +1179,7 @@ func (x *TieredRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TieredRecords.ProtoReflect.Descriptor instead.
 func (*TieredRecords) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TieredRecords) GetFolder() string {
@@ -1111,7 +1220,7 @@ type ChargeRequest struct {
 
 func (x *ChargeRequest) Reset() {
 	*x = ChargeRequest{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[12]
+	mi := &file_thalweg_v1_record_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1123,7 +1232,7 @@ func (x *ChargeRequest) String() string {
 func (*ChargeRequest) ProtoMessage() {}
 
 func (x *ChargeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[12]
+	mi := &file_thalweg_v1_record_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1136,7 +1245,7 @@ func (x *ChargeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChargeRequest.ProtoReflect.Descriptor instead.
 func (*ChargeRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ChargeRequest) GetShard() *ShardRef {
@@ -1185,7 +1294,7 @@ type ChargeResponse struct {
 
 func (x *ChargeResponse) Reset() {
 	*x = ChargeResponse{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[13]
+	mi := &file_thalweg_v1_record_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1197,7 +1306,7 @@ func (x *ChargeResponse) String() string {
 func (*ChargeResponse) ProtoMessage() {}
 
 func (x *ChargeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[13]
+	mi := &file_thalweg_v1_record_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1210,7 +1319,7 @@ func (x *ChargeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChargeResponse.ProtoReflect.Descriptor instead.
 func (*ChargeResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ChargeResponse) GetRefusedRecords() []uint32 {
@@ -1237,7 +1346,7 @@ type ShardEnd struct {
 
 func (x *ShardEnd) Reset() {
 	*x = ShardEnd{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[14]
+	mi := &file_thalweg_v1_record_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1358,7 @@ func (x *ShardEnd) String() string {
 func (*ShardEnd) ProtoMessage() {}
 
 func (x *ShardEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[14]
+	mi := &file_thalweg_v1_record_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1371,7 @@ func (x *ShardEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardEnd.ProtoReflect.Descriptor instead.
 func (*ShardEnd) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ShardEnd) GetChildShards() []uint32 {
@@ -1299,7 +1408,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[15]
+	mi := &file_thalweg_v1_record_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1311,7 +1420,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[15]
+	mi := &file_thalweg_v1_record_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1324,7 +1433,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TailRequest) GetShard() *ShardRef {
@@ -1394,7 +1503,7 @@ type TailResponse struct {
 
 func (x *TailResponse) Reset() {
 	*x = TailResponse{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[16]
+	mi := &file_thalweg_v1_record_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1406,7 +1515,7 @@ func (x *TailResponse) String() string {
 func (*TailResponse) ProtoMessage() {}
 
 func (x *TailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[16]
+	mi := &file_thalweg_v1_record_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1419,7 +1528,7 @@ func (x *TailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailResponse.ProtoReflect.Descriptor instead.
 func (*TailResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{16}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TailResponse) GetPage() *ReadResponse {
@@ -1487,7 +1596,7 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\x15after_sequence_number\x18\x04 \x01(\tH\x00R\x13afterSequenceNumber\x12(\n" +
 	"\x0fat_timestamp_ms\x18\x05 \x01(\x04H\x00R\ratTimestampMs\x12\x1b\n" +
 	"\bat_index\x18\x06 \x01(\x04H\x00R\aatIndexB\x04\n" +
-	"\x02at\"\xaf\x02\n" +
+	"\x02at\"\xcc\x02\n" +
 	"\vReadRequest\x12*\n" +
 	"\x05shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\x05shard\x120\n" +
 	"\bposition\x18\x02 \x01(\v2\x14.thalweg.v1.PositionR\bposition\x12\x1b\n" +
@@ -1495,13 +1604,14 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\await_ms\x18\x04 \x01(\rR\x06waitMs\x12-\n" +
 	"\x12accepts_compressed\x18\x05 \x01(\bR\x11acceptsCompressed\x12)\n" +
 	"\x10accepts_extended\x18\x06 \x01(\bR\x0facceptsExtended\x122\n" +
-	"\x15accepts_large_headers\x18\a \x01(\bR\x13acceptsLargeHeaders\"{\n" +
+	"\x15accepts_large_headers\x18\a \x01(\bR\x13acceptsLargeHeaders\x12\x1b\n" +
+	"\twith_base\x18\b \x01(\bR\bwithBase\"{\n" +
 	"\vStoredBatch\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
 	"arrived_ms\x18\x02 \x01(\x04R\tarrivedMs\x12!\n" +
 	"\fskip_records\x18\x03 \x01(\rR\vskipRecords\x12\x14\n" +
-	"\x05batch\x18\x04 \x01(\fR\x05batch\"\xa3\x03\n" +
+	"\x05batch\x18\x04 \x01(\fR\x05batch\"\xce\x03\n" +
 	"\fReadResponse\x121\n" +
 	"\abatches\x18\x01 \x03(\v2\x17.thalweg.v1.StoredBatchR\abatches\x12\x1d\n" +
 	"\n" +
@@ -1512,7 +1622,16 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\x12write_load_percent\x18\x06 \x01(\rR\x10writeLoadPercent\x121\n" +
 	"\x06tiered\x18\a \x01(\v2\x19.thalweg.v1.TieredRecordsR\x06tiered\x120\n" +
 	"\x14first_extended_index\x18\b \x01(\x04R\x12firstExtendedIndex\x12*\n" +
-	"\x11has_large_headers\x18\t \x01(\bR\x0fhasLargeHeaders\"g\n" +
+	"\x11has_large_headers\x18\t \x01(\bR\x0fhasLargeHeaders\x12)\n" +
+	"\x04base\x18\n" +
+	" \x01(\v2\x15.thalweg.v1.ShardBaseR\x04base\"\xc0\x01\n" +
+	"\tShardBase\x12\x1b\n" +
+	"\tcut_index\x18\x01 \x01(\x04R\bcutIndex\x12#\n" +
+	"\rclosing_index\x18\x02 \x01(\x04R\fclosingIndex\x12$\n" +
+	"\x0ecut_arrived_ms\x18\x03 \x01(\x04R\fcutArrivedMs\x12\x1b\n" +
+	"\tclosed_ms\x18\x04 \x01(\x04R\bclosedMs\x12\x18\n" +
+	"\arecords\x18\x05 \x01(\x04R\arecords\x12\x14\n" +
+	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\"g\n" +
 	"\rTieredRecords\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\tR\x06folder\x12\x1d\n" +
 	"\n" +
@@ -1564,7 +1683,7 @@ func file_thalweg_v1_record_proto_rawDescGZIP() []byte {
 	return file_thalweg_v1_record_proto_rawDescData
 }
 
-var file_thalweg_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_thalweg_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_thalweg_v1_record_proto_goTypes = []any{
 	(*ShardRef)(nil),             // 0: thalweg.v1.ShardRef
 	(*ProducerTag)(nil),          // 1: thalweg.v1.ProducerTag
@@ -1577,14 +1696,15 @@ var file_thalweg_v1_record_proto_goTypes = []any{
 	(*ReadRequest)(nil),          // 8: thalweg.v1.ReadRequest
 	(*StoredBatch)(nil),          // 9: thalweg.v1.StoredBatch
 	(*ReadResponse)(nil),         // 10: thalweg.v1.ReadResponse
-	(*TieredRecords)(nil),        // 11: thalweg.v1.TieredRecords
-	(*ChargeRequest)(nil),        // 12: thalweg.v1.ChargeRequest
-	(*ChargeResponse)(nil),       // 13: thalweg.v1.ChargeResponse
-	(*ShardEnd)(nil),             // 14: thalweg.v1.ShardEnd
-	(*TailRequest)(nil),          // 15: thalweg.v1.TailRequest
-	(*TailResponse)(nil),         // 16: thalweg.v1.TailResponse
-	nil,                          // 17: thalweg.v1.AppendFailure.MetadataEntry
-	(*ShardLimits)(nil),          // 18: thalweg.v1.ShardLimits
+	(*ShardBase)(nil),            // 11: thalweg.v1.ShardBase
+	(*TieredRecords)(nil),        // 12: thalweg.v1.TieredRecords
+	(*ChargeRequest)(nil),        // 13: thalweg.v1.ChargeRequest
+	(*ChargeResponse)(nil),       // 14: thalweg.v1.ChargeResponse
+	(*ShardEnd)(nil),             // 15: thalweg.v1.ShardEnd
+	(*TailRequest)(nil),          // 16: thalweg.v1.TailRequest
+	(*TailResponse)(nil),         // 17: thalweg.v1.TailResponse
+	nil,                          // 18: thalweg.v1.AppendFailure.MetadataEntry
+	(*ShardLimits)(nil),          // 19: thalweg.v1.ShardLimits
 }
 var file_thalweg_v1_record_proto_depIdxs = []int32{
 	0,  // 0: thalweg.v1.AppendRequest.shard:type_name -> thalweg.v1.ShardRef
@@ -1592,32 +1712,33 @@ var file_thalweg_v1_record_proto_depIdxs = []int32{
 	2,  // 2: thalweg.v1.AppendStreamRequest.append:type_name -> thalweg.v1.AppendRequest
 	3,  // 3: thalweg.v1.AppendStreamResponse.appended:type_name -> thalweg.v1.AppendResponse
 	6,  // 4: thalweg.v1.AppendStreamResponse.failed:type_name -> thalweg.v1.AppendFailure
-	17, // 5: thalweg.v1.AppendFailure.metadata:type_name -> thalweg.v1.AppendFailure.MetadataEntry
+	18, // 5: thalweg.v1.AppendFailure.metadata:type_name -> thalweg.v1.AppendFailure.MetadataEntry
 	0,  // 6: thalweg.v1.ReadRequest.shard:type_name -> thalweg.v1.ShardRef
 	7,  // 7: thalweg.v1.ReadRequest.position:type_name -> thalweg.v1.Position
 	9,  // 8: thalweg.v1.ReadResponse.batches:type_name -> thalweg.v1.StoredBatch
-	14, // 9: thalweg.v1.ReadResponse.end:type_name -> thalweg.v1.ShardEnd
-	11, // 10: thalweg.v1.ReadResponse.tiered:type_name -> thalweg.v1.TieredRecords
-	0,  // 11: thalweg.v1.ChargeRequest.shard:type_name -> thalweg.v1.ShardRef
-	18, // 12: thalweg.v1.ChargeRequest.limits:type_name -> thalweg.v1.ShardLimits
-	0,  // 13: thalweg.v1.TailRequest.shard:type_name -> thalweg.v1.ShardRef
-	7,  // 14: thalweg.v1.TailRequest.position:type_name -> thalweg.v1.Position
-	10, // 15: thalweg.v1.TailResponse.page:type_name -> thalweg.v1.ReadResponse
-	2,  // 16: thalweg.v1.RecordService.Append:input_type -> thalweg.v1.AppendRequest
-	4,  // 17: thalweg.v1.RecordService.AppendStream:input_type -> thalweg.v1.AppendStreamRequest
-	8,  // 18: thalweg.v1.RecordService.Read:input_type -> thalweg.v1.ReadRequest
-	15, // 19: thalweg.v1.RecordService.Tail:input_type -> thalweg.v1.TailRequest
-	12, // 20: thalweg.v1.RecordService.Charge:input_type -> thalweg.v1.ChargeRequest
-	3,  // 21: thalweg.v1.RecordService.Append:output_type -> thalweg.v1.AppendResponse
-	5,  // 22: thalweg.v1.RecordService.AppendStream:output_type -> thalweg.v1.AppendStreamResponse
-	10, // 23: thalweg.v1.RecordService.Read:output_type -> thalweg.v1.ReadResponse
-	16, // 24: thalweg.v1.RecordService.Tail:output_type -> thalweg.v1.TailResponse
-	13, // 25: thalweg.v1.RecordService.Charge:output_type -> thalweg.v1.ChargeResponse
-	21, // [21:26] is the sub-list for method output_type
-	16, // [16:21] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	15, // 9: thalweg.v1.ReadResponse.end:type_name -> thalweg.v1.ShardEnd
+	12, // 10: thalweg.v1.ReadResponse.tiered:type_name -> thalweg.v1.TieredRecords
+	11, // 11: thalweg.v1.ReadResponse.base:type_name -> thalweg.v1.ShardBase
+	0,  // 12: thalweg.v1.ChargeRequest.shard:type_name -> thalweg.v1.ShardRef
+	19, // 13: thalweg.v1.ChargeRequest.limits:type_name -> thalweg.v1.ShardLimits
+	0,  // 14: thalweg.v1.TailRequest.shard:type_name -> thalweg.v1.ShardRef
+	7,  // 15: thalweg.v1.TailRequest.position:type_name -> thalweg.v1.Position
+	10, // 16: thalweg.v1.TailResponse.page:type_name -> thalweg.v1.ReadResponse
+	2,  // 17: thalweg.v1.RecordService.Append:input_type -> thalweg.v1.AppendRequest
+	4,  // 18: thalweg.v1.RecordService.AppendStream:input_type -> thalweg.v1.AppendStreamRequest
+	8,  // 19: thalweg.v1.RecordService.Read:input_type -> thalweg.v1.ReadRequest
+	16, // 20: thalweg.v1.RecordService.Tail:input_type -> thalweg.v1.TailRequest
+	13, // 21: thalweg.v1.RecordService.Charge:input_type -> thalweg.v1.ChargeRequest
+	3,  // 22: thalweg.v1.RecordService.Append:output_type -> thalweg.v1.AppendResponse
+	5,  // 23: thalweg.v1.RecordService.AppendStream:output_type -> thalweg.v1.AppendStreamResponse
+	10, // 24: thalweg.v1.RecordService.Read:output_type -> thalweg.v1.ReadResponse
+	17, // 25: thalweg.v1.RecordService.Tail:output_type -> thalweg.v1.TailResponse
+	14, // 26: thalweg.v1.RecordService.Charge:output_type -> thalweg.v1.ChargeResponse
+	22, // [22:27] is the sub-list for method output_type
+	17, // [17:22] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_record_proto_init() }
@@ -1645,7 +1766,7 @@ func file_thalweg_v1_record_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_record_proto_rawDesc), len(file_thalweg_v1_record_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

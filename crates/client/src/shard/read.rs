@@ -531,6 +531,7 @@ pub(crate) fn request(stream: StreamId, shard: ShardId, position: Position, opti
         accepts_compressed: true,
         accepts_extended: true,
         accepts_large_headers: true,
+        with_base: false,
     }
 }
 

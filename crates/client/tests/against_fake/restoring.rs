@@ -29,7 +29,7 @@ impl LoadService for Loader {
         refusals.retain(|(_, until)| Instant::now() < *until);
         match refusals.first() {
             Some((reason, _)) => Err(WireError::new(*reason, "as the test says").into()),
-            None => Ok(Response::new(v1::LoadBatchesResponse { next_index: NEXT_INDEX })),
+            None => Ok(Response::new(v1::LoadBatchesResponse { next_index: NEXT_INDEX, base_cut_index: 0 })),
         }
     }
 

@@ -63,6 +63,14 @@ impl LedLog {
         }
     }
 
+    /// The replica, unless the shard is being loaded.
+    pub fn replica(&self) -> Option<&Arc<Replica>> {
+        match &self.0 {
+            Kind::Replica(replica) => Some(replica),
+            Kind::Loading(_) => None,
+        }
+    }
+
     fn state(&self) -> &SharedState {
         match &self.0 {
             Kind::Replica(replica) => replica.state(),

@@ -112,7 +112,7 @@ class Position(_message.Message):
     def __init__(self, trim_horizon: bool = ..., latest: bool = ..., at_sequence_number: _Optional[str] = ..., after_sequence_number: _Optional[str] = ..., at_timestamp_ms: _Optional[int] = ..., at_index: _Optional[int] = ...) -> None: ...
 
 class ReadRequest(_message.Message):
-    __slots__ = ("shard", "position", "max_bytes", "wait_ms", "accepts_compressed", "accepts_extended", "accepts_large_headers")
+    __slots__ = ("shard", "position", "max_bytes", "wait_ms", "accepts_compressed", "accepts_extended", "accepts_large_headers", "with_base")
     SHARD_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -120,6 +120,7 @@ class ReadRequest(_message.Message):
     ACCEPTS_COMPRESSED_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_EXTENDED_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_LARGE_HEADERS_FIELD_NUMBER: _ClassVar[int]
+    WITH_BASE_FIELD_NUMBER: _ClassVar[int]
     shard: ShardRef
     position: Position
     max_bytes: int
@@ -127,7 +128,8 @@ class ReadRequest(_message.Message):
     accepts_compressed: bool
     accepts_extended: bool
     accepts_large_headers: bool
-    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., wait_ms: _Optional[int] = ..., accepts_compressed: bool = ..., accepts_extended: bool = ..., accepts_large_headers: bool = ...) -> None: ...
+    with_base: bool
+    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., wait_ms: _Optional[int] = ..., accepts_compressed: bool = ..., accepts_extended: bool = ..., accepts_large_headers: bool = ..., with_base: bool = ...) -> None: ...
 
 class StoredBatch(_message.Message):
     __slots__ = ("index", "arrived_ms", "skip_records", "batch")
@@ -142,7 +144,7 @@ class StoredBatch(_message.Message):
     def __init__(self, index: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., skip_records: _Optional[int] = ..., batch: _Optional[bytes] = ...) -> None: ...
 
 class ReadResponse(_message.Message):
-    __slots__ = ("batches", "next_index", "millis_behind_latest", "end", "shard_created_ms", "write_load_percent", "tiered", "first_extended_index", "has_large_headers")
+    __slots__ = ("batches", "next_index", "millis_behind_latest", "end", "shard_created_ms", "write_load_percent", "tiered", "first_extended_index", "has_large_headers", "base")
     BATCHES_FIELD_NUMBER: _ClassVar[int]
     NEXT_INDEX_FIELD_NUMBER: _ClassVar[int]
     MILLIS_BEHIND_LATEST_FIELD_NUMBER: _ClassVar[int]
@@ -152,6 +154,7 @@ class ReadResponse(_message.Message):
     TIERED_FIELD_NUMBER: _ClassVar[int]
     FIRST_EXTENDED_INDEX_FIELD_NUMBER: _ClassVar[int]
     HAS_LARGE_HEADERS_FIELD_NUMBER: _ClassVar[int]
+    BASE_FIELD_NUMBER: _ClassVar[int]
     batches: _containers.RepeatedCompositeFieldContainer[StoredBatch]
     next_index: int
     millis_behind_latest: int
@@ -161,7 +164,24 @@ class ReadResponse(_message.Message):
     tiered: TieredRecords
     first_extended_index: int
     has_large_headers: bool
-    def __init__(self, batches: _Optional[_Iterable[_Union[StoredBatch, _Mapping]]] = ..., next_index: _Optional[int] = ..., millis_behind_latest: _Optional[int] = ..., end: _Optional[_Union[ShardEnd, _Mapping]] = ..., shard_created_ms: _Optional[int] = ..., write_load_percent: _Optional[int] = ..., tiered: _Optional[_Union[TieredRecords, _Mapping]] = ..., first_extended_index: _Optional[int] = ..., has_large_headers: bool = ...) -> None: ...
+    base: ShardBase
+    def __init__(self, batches: _Optional[_Iterable[_Union[StoredBatch, _Mapping]]] = ..., next_index: _Optional[int] = ..., millis_behind_latest: _Optional[int] = ..., end: _Optional[_Union[ShardEnd, _Mapping]] = ..., shard_created_ms: _Optional[int] = ..., write_load_percent: _Optional[int] = ..., tiered: _Optional[_Union[TieredRecords, _Mapping]] = ..., first_extended_index: _Optional[int] = ..., has_large_headers: bool = ..., base: _Optional[_Union[ShardBase, _Mapping]] = ...) -> None: ...
+
+class ShardBase(_message.Message):
+    __slots__ = ("cut_index", "closing_index", "cut_arrived_ms", "closed_ms", "records", "bytes")
+    CUT_INDEX_FIELD_NUMBER: _ClassVar[int]
+    CLOSING_INDEX_FIELD_NUMBER: _ClassVar[int]
+    CUT_ARRIVED_MS_FIELD_NUMBER: _ClassVar[int]
+    CLOSED_MS_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    cut_index: int
+    closing_index: int
+    cut_arrived_ms: int
+    closed_ms: int
+    records: int
+    bytes: int
+    def __init__(self, cut_index: _Optional[int] = ..., closing_index: _Optional[int] = ..., cut_arrived_ms: _Optional[int] = ..., closed_ms: _Optional[int] = ..., records: _Optional[int] = ..., bytes: _Optional[int] = ...) -> None: ...
 
 class TieredRecords(_message.Message):
     __slots__ = ("folder", "next_index", "first_index")

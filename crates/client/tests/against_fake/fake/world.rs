@@ -265,6 +265,7 @@ impl World {
             write_load_percent: 0,
             first_extended_index: 0,
             has_large_headers: false,
+            base: None,
         })
     }
 

@@ -71,7 +71,7 @@ impl LoadApi {
         };
         let loaded = self.host.load(stream, shard, page).await;
         let next_index = loaded.map_err(|error| self.refusal(stream, shard, &error))?;
-        Ok(LoadBatchesResponse { next_index })
+        Ok(LoadBatchesResponse { next_index, base_cut_index: 0 })
     }
 
     fn refusal(&self, stream: StreamId, shard: ShardId, error: &LoadError) -> WireError {

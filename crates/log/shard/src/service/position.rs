@@ -53,6 +53,7 @@ pub(super) fn to_response(page: Page, spec: &ReplicaSpec, accepted: Accepted) ->
         write_load_percent: 0,
         first_extended_index: 0,
         has_large_headers: false,
+        base: None,
     }
 }
 
