@@ -34,7 +34,7 @@ func (j *jobs) run(ctx context.Context, records []*Record) {
 		var cancel context.CancelCauseFunc
 		ctx, cancel = context.WithCancelCause(ctx)
 		timer = time.AfterFunc(limit, func() {
-			j.work.batchLimit.timedOut(len(records))
+			j.work.batchLimit.timedOut(len(records), time.Now())
 			cause := overdueAfter(limit)
 			j.work.rejectAll(records, cause)
 			cancel(cause)
@@ -54,7 +54,7 @@ func (j *jobs) run(ctx context.Context, records []*Record) {
 		case failure != nil:
 			j.work.rejectAll(records, failure)
 		default:
-			j.work.batchLimit.succeeded(len(records), time.Since(began), limit)
+			j.work.batchLimit.succeeded(len(records), time.Since(began), limit, time.Now())
 			j.acks.whenStored(records, writes.end())
 		}
 	}

@@ -8,6 +8,7 @@ from conftest import DevCluster
 from fake_queue import FakeQueue
 
 import thalweg
+from thalweg._queue.batch_limit import BatchLimit
 
 
 @pytest.mark.parametrize("max_receives", [2, 6])
@@ -46,3 +47,11 @@ def test_after_a_timeout_batches_stay_small_until_calls_are_quick_again(is_async
         else:
             worker.run_batches(handle, max_records=8)
     assert sizes[:3] == [8, 2, 2]
+
+
+def test_a_slow_handler_is_tried_with_a_larger_batch_once_per_hour() -> None:
+    limit = BatchLimit()
+    limit.timed_out(8, now=600)
+    for minute, expected in [(69, 2), (70, 4), (129, 4), (130, 8)]:
+        limit.succeeded(limit.records, seconds=2, time_limit=3, now=60 * minute)
+        assert limit.records == expected

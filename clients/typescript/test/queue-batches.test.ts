@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { type StreamRecord, Worker } from "../src/index.js";
+import { BatchLimit } from "../src/queue/batch-limit.js";
 import { DevCluster, WAIT_MS } from "./support/dev-cluster.js";
 import { FakeQueue } from "./support/fake-queue.js";
 
@@ -36,4 +37,14 @@ test("after a timeout, batches stay small until calls are quick again", async (t
   };
   await worker.runBatches(handle, { maxRecords: 8, concurrency: 1 });
   assert.deepEqual(sizes.slice(0, 3), [8, 2, 2]);
+});
+
+test("a slow handler is tried with a larger batch once per hour", () => {
+  const limit = new BatchLimit();
+  limit.timedOut(8, 600_000);
+  const sizes = [69, 70, 129, 130].map((minute) => {
+    limit.succeeded(limit.records, 2_000, 3_000, minute * 60_000);
+    return limit.records;
+  });
+  assert.deepEqual(sizes, [2, 4, 4, 8]);
 });

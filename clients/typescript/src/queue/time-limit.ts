@@ -32,14 +32,14 @@ export class TimeLimit {
       const began = performance.now();
       const timer = setTimeout(() => reject(this.#leaveBehind(ended, records, limitMs)), limitMs);
       const ended: Promise<void> = handle()
-        .then(() => this.batchLimit.succeeded(records.length, performance.now() - began, limitMs))
+        .then(() => this.batchLimit.succeeded(records.length, performance.now() - began, limitMs, performance.now()))
         .then(resolve, reject)
         .finally(() => clearTimeout(timer));
     });
   }
 
   #leaveBehind(ended: Promise<void>, records: readonly StreamRecord[], limitMs: number): Error {
-    this.batchLimit.timedOut(records.length);
+    this.batchLimit.timedOut(records.length, performance.now());
     const error = new Error(overdueReason(limitMs));
     for (const record of records) record.retry(error.message);
     for (const record of records) record.abort(error);

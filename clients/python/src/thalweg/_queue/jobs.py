@@ -64,7 +64,8 @@ class Jobs:
         self._idle.append(thread)
         if (failure := ended.result()) is not None:
             raise failure
-        self._batch_limit.succeeded(len(records), time.monotonic() - began, seconds)
+        now = time.monotonic()
+        self._batch_limit.succeeded(len(records), now - began, seconds, now)
 
     async def call_async(
         self, work: Callable[[], Awaitable[object]], records: Sequence[Record], seconds: float
@@ -88,7 +89,8 @@ class Jobs:
             raise HandlerCancelledError from failure
         if failure is not None:
             raise failure
-        self._batch_limit.succeeded(len(records), time.monotonic() - began, seconds)
+        now = time.monotonic()
+        self._batch_limit.succeeded(len(records), now - began, seconds, now)
 
     def close(self) -> None:
         """Ends the idle threads."""
@@ -98,7 +100,7 @@ class Jobs:
     def _leave_behind(
         self, handler: _Ended | asyncio.Task[BaseException | None], records: Sequence[Record], seconds: float
     ) -> None:
-        self._batch_limit.timed_out(len(records))
+        self._batch_limit.timed_out(len(records), time.monotonic())
         reason = overdue_reason(seconds)
         _log.warning("%s: %r was rejected, but a handler that cannot be cancelled keeps running", reason, records[0])
         for record in records:

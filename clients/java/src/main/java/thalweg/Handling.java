@@ -109,7 +109,8 @@ final class Handling<E extends Exception> {
     private void handleTimed(List<StreamRecord> records, Duration limit, BooleanSupplier isOverdue) throws E {
         long began = System.nanoTime();
         if (handle(records, isOverdue)) {
-            deliveries.batchLimit.succeeded(records.size(), Duration.ofNanos(System.nanoTime() - began), limit);
+            long now = System.nanoTime();
+            deliveries.batchLimit.succeeded(records.size(), Duration.ofNanos(now - began), limit, now);
         }
     }
 

@@ -68,7 +68,7 @@ final class TimedJobs {
         } catch (ExecutionException failed) {
             throw failed.getCause();
         } catch (TimeoutException late) {
-            deliveries.batchLimit.timedOut(records.size());
+            deliveries.batchLimit.timedOut(records.size(), System.nanoTime());
             leaveBehind(job, records, overdueReason(limit));
         } finally {
             if (wasInterrupted) {

@@ -16,6 +16,18 @@ class QueueBatchesTest {
     private final List<Integer> sizes = new CopyOnWriteArrayList<>();
 
     @Test
+    void aSlowHandlerIsTriedWithALargerBatchOncePerHour() {
+        BatchLimit limit = new BatchLimit();
+        limit.timedOut(8, Duration.ofMinutes(10).toNanos());
+        for (int minute : List.of(69, 70, 129, 130)) {
+            long now = Duration.ofMinutes(minute).toNanos();
+            limit.succeeded(limit.of(100), Duration.ofSeconds(2), Duration.ofSeconds(3), now);
+            sizes.add(limit.of(100));
+        }
+        assertEquals(List.of(2, 4, 4, 8), sizes);
+    }
+
+    @Test
     void theJobsOfABatchThatKeepsFailingAreTriedAlone() throws IOException {
         DevCluster cluster = DevCluster.open();
         String stream = cluster.stream(1);
