@@ -23,6 +23,8 @@ pub(crate) const GROUP_NAME_CHARS_MAX: usize = 128;
 /// that starts at the newest record missing one that is written after its creation. Counts for shards whose newest record
 /// was not known.
 const CLOCKS_DIFFER_MS: u64 = 1_000;
+/// How long compaction waits for a native reader that has no longer hold of its own.
+const COMPACTION_HOLD_MS: u64 = 24 * 3_600_000;
 
 /// A consumer group of a stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,6 +98,21 @@ impl ConsumerGroup {
     /// For how long the records of `stream` stay if this group has not done them.
     pub fn keeps_records_ms(&self, stream: &Stream) -> u64 {
         stream.retention_ms() + self.job.as_ref().map_or(0, |job| job.hold_ms)
+    }
+
+    /// How much longer than the compaction window its unprocessed records stay uncompacted. `None` for a Kafka group,
+    /// which reads compacted records too.
+    pub fn compaction_hold_ms(&self) -> Option<u64> {
+        (!self.is_kafka).then(|| self.job.as_ref().map_or(0, |job| job.hold_ms).max(COMPACTION_HOLD_MS))
+    }
+
+    /// The age from which retention or compaction may remove a record that this group has not processed; `None` if the
+    /// group never loses records.
+    pub fn loses_records_after_ms(&self, stream: &Stream) -> Option<u64> {
+        let by_retention = (!stream.has_unlimited_retention()).then(|| self.keeps_records_ms(stream));
+        let compaction = stream.settings.compaction().zip(self.compaction_hold_ms());
+        let by_compaction = compaction.map(|(policy, hold_ms)| policy.min_lag_ms.saturating_add(hold_ms));
+        by_retention.into_iter().chain(by_compaction).min()
     }
 
     /// The arrival time from which records count as lag where the group has no position; `None` for the oldest.

@@ -28,6 +28,7 @@ impl Catalog {
             Some(_) => return Err(Refusal::GroupExists { stream: stream_name.clone(), group: name.to_owned() }),
             None => stream.check_group_count(false, self.feature_level)?,
         }
+        stream.settings.kafka.check_native_start(stream_name, start)?;
         let group = ConsumerGroup { filter, ..ConsumerGroup::created(name, (start, handled), generation, now) };
         self.stream_mut(stream_name)?.groups.insert(name.to_owned(), group);
         Ok(Applied::Changed)
@@ -43,6 +44,9 @@ impl Catalog {
     ) -> Outcome {
         let generation = self.revision + 1;
         let moved = self.known_group(stream, name)?.moved_to(start, generation, now);
+        if !moved.is_kafka {
+            self.known_stream(stream)?.settings.kafka.check_native_start(stream, start.0)?;
+        }
         self.stream_mut(stream)?.groups.insert(name.to_owned(), moved);
         Ok(Applied::Changed)
     }

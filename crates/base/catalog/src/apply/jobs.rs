@@ -5,7 +5,10 @@ use std::sync::Arc;
 use thalweg_types::{StreamName, UnixMillis};
 
 use crate::jobs::{self, JOBS_MAX, Job, JobChange};
-use crate::{Applied, Catalog, ConsumerGroup, FeatureLevel, Findings, Outcome, Refusal};
+use crate::{
+    Applied, Catalog, ConsumerGroup, FIREHOSE_PREFIX, FeatureLevel, Findings, JobKind, KafkaSettings, Outcome, Refusal,
+    Stream,
+};
 
 impl Catalog {
     pub(super) fn change_job(
@@ -48,6 +51,9 @@ impl Catalog {
         if changed == **job {
             return Ok(Applied::Unchanged);
         }
+        if changed.version != job.version {
+            self.check_output(stream, group, &changed)?;
+        }
         let changed = ConsumerGroup { job: Some(Arc::new(changed)), ..known.clone() };
         self.stream_mut(stream)?.groups.insert(group.to_owned(), changed);
         Ok(Applied::Changed)
@@ -87,9 +93,43 @@ impl Catalog {
             learned: None,
             findings: Findings::default(),
         };
+        self.check_output(stream, group, &job)?;
+        found.settings.kafka.check_native_start(stream, *start)?;
         let created = ConsumerGroup::created(group, (*start, handled), generation, now);
         let created = ConsumerGroup { job: Some(Arc::new(job)), ..created };
         self.stream_mut(stream)?.groups.insert(group.to_owned(), created);
         Ok(Applied::Changed)
+    }
+
+    /// Checks that compaction would not remove the records that are written for a job.
+    fn check_output(&self, stream: &StreamName, group: &str, job: &Job) -> Result<(), Refusal> {
+        let Some((name, records)) = output(stream, group, job) else { return Ok(()) };
+        self.streams.get(&name).map_or(Ok(()), |output| output.settings.kafka.check_keeps_all(&name, records))
+    }
+
+    /// Checks the same for all jobs, if `next` makes the stream a compacted topic.
+    pub(super) fn check_new_compaction(&self, stream: &Stream, next: &KafkaSettings) -> Result<(), Refusal> {
+        if stream.settings.kafka.is_compacted() || !next.is_compacted() {
+            return Ok(());
+        }
+        let mut outputs = self.jobs().filter_map(|(source, group, job)| output(&source.name, &group.name, job));
+        let found = outputs.find(|(name, _)| *name == stream.name);
+        found.map_or(Ok(()), |(name, records)| next.check_keeps_all(&name, records))
+    }
+}
+
+/// The stream to which the nodes write records for a job, and a description of those records. The description omits the
+/// name of the job, which may belong to another team.
+fn output(stream: &StreamName, group: &str, job: &Job) -> Option<(StreamName, &'static str)> {
+    match job.kind {
+        JobKind::Trigger => {
+            let letters: StreamName = job.settings()["dead_letters"].as_str()?.parse().ok()?;
+            Some((letters, "the dead letters of a trigger"))
+        }
+        JobKind::Deliver => {
+            let delivery = stream.as_str().strip_prefix(FIREHOSE_PREFIX)?;
+            (job.kind.group_name(delivery) == group).then(|| (stream.clone(), "the records of a Firehose stream"))
+        }
+        JobKind::Queue => None,
     }
 }

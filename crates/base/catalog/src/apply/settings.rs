@@ -24,7 +24,9 @@ impl Catalog {
         let replication = patch.replication.unwrap_or(stream.replication);
         self.check_new_replication(stream.replication, replication)?;
         let settings = patch.applied_to(stream, now)?;
+        stream.settings.kafka.check_change_to(&settings.kafka)?;
         settings.check()?;
+        self.check_new_compaction(stream, &settings.kafka)?;
         settings.kafka.check_tiering(stream.is_tiered())?;
         self.check_new_keep_local(stream.settings.keep_local_secs, settings.keep_local_secs)?;
         settings.check_video(stream.shards.open_count() as u32, record_bytes_max)?;

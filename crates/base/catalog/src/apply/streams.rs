@@ -196,7 +196,7 @@ impl Catalog {
         if is_outdated || Some(before) <= stream.dropped_until {
             return Ok(Applied::Unchanged);
         }
-        stream.settings.kafka.check_deletion()?;
+        stream.settings.kafka.check_trim()?;
         self.stream_mut(name)?.dropped_until = Some(before);
         Ok(Applied::Changed)
     }

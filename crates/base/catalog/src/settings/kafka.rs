@@ -127,8 +127,19 @@ impl KafkaSettings {
         }
     }
 
+    /// Checks that the stream may be trimmed.
+    pub fn check_trim(&self) -> Result<(), Refusal> {
+        if !self.is_compacted() {
+            return self.check_deletion();
+        }
+        refuse(
+            "a compacted topic cannot be trimmed: write a tombstone to delete a key, or use \
+             `cleanup.policy=compact,delete` with a shorter retention or with `kafka-delete-records`",
+        )
+    }
+
     /// Checks that records may be deleted, by a trim or by a limited retention.
-    pub(crate) fn check_deletion(&self) -> Result<(), Refusal> {
+    fn check_deletion(&self) -> Result<(), Refusal> {
         if !self.forbids_deletion() {
             return Ok(());
         }

@@ -1,8 +1,9 @@
 //! The Kafka settings of topics: unlimited retention, and what a compacted topic refuses.
 
 use thalweg_catalog::{
-    Catalog, CatalogOperation, Edit, FeatureLevel, KafkaPatch, KafkaSettings, NewStream, Outcome, Refusal,
-    RetentionChange, Rules, SizeLimit, StreamDefinition, StreamMode, StreamPatch, StreamSettings, WhenFull,
+    Catalog, CatalogOperation, CompactionPolicy, Edit, FeatureLevel, GroupStart, HandledRecords, JobChange, JobKind,
+    KafkaPatch, KafkaSettings, NewStream, Outcome, Refusal, RetentionChange, Rules, SizeLimit, StreamDefinition,
+    StreamMode, StreamPatch, StreamSettings, WhenFull,
 };
 use thalweg_types::Partitions;
 use thalweg_types::limits::{RETENTION_HOURS_UNLIMITED as UNLIMITED, TOPIC_RETENTION_HOURS_MAX};
@@ -135,4 +136,93 @@ fn kafka_settings_and_long_retention_wait_until_all_nodes_know_them() {
     ] {
         assert_eq!(level(operation), FeatureLevel::OWNERSHIP);
     }
+}
+
+const COMPACT: [(&str, &str); 1] = [("cleanup.policy", "compact")];
+
+fn create_job(stream: &str, kind: JobKind, definition: &str, start: GroupStart) -> CatalogOperation {
+    let change = JobChange::Create {
+        kind,
+        definition: definition.to_owned(),
+        hold_ms: 0,
+        start,
+        handled: HandledRecords::new(),
+        created_by: None,
+        is_paused: false,
+    };
+    CatalogOperation::ChangeJob { stream: name(stream), group: kind.group_name("j"), change: Box::new(change) }
+}
+
+#[test]
+fn the_compaction_policy_has_kafkas_defaults_unless_the_topic_overrides_them() {
+    assert_eq!(topic(24, &[("segment.ms", "5")]).settings.compaction(), None);
+    let default = topic(UNLIMITED, &COMPACT).settings.compaction().unwrap();
+    assert_eq!((default, default.tombstone_retention_ms), (CompactionPolicy::default(), 86_400_000));
+    assert_eq!([0, 99, 100].map(|uncompacted| default.is_dirty_enough(uncompacted, 100)), [false, false, true]);
+    let given =
+        [("cleanup.policy", "delete, compact"), ("min.cleanable.dirty.ratio", "0.01"), ("min.compaction.lag.ms", "7")];
+    let expected = CompactionPolicy { deletes: true, dirty_ratio_permille: 10, min_lag_ms: 7, ..default };
+    assert_eq!(topic(24, &given).settings.compaction(), Some(expected));
+}
+
+#[test]
+fn a_compacted_topic_stays_compacted_and_is_never_trimmed() {
+    let catalog = &mut cluster_with(topic(24, &[("cleanup.policy", "compact,delete")]));
+    let reset = KafkaPatch { remove: ["cleanup.policy".to_owned()].into(), ..KafkaPatch::default() };
+    let reset = update(StreamPatch { kafka: reset, ..StreamPatch::default() });
+    for operation in [set(&[("cleanup.policy", "delete")]), set(&[("cleanup.policy", "")]), reset] {
+        assert_refused(ask(catalog, operation, START), "`compact` cannot be removed");
+    }
+    let trim =
+        CatalogOperation::TrimStream { stream: name("s"), id: stream(catalog).id, before: START, by_limit: None };
+    assert_refused(ask(catalog, trim, at_hour(1)), "write a tombstone");
+    ask(catalog, set(&COMPACT), at_hour(1)).unwrap();
+}
+
+#[test]
+fn native_readers_of_a_compacted_topic_cannot_start_at_the_oldest_record() {
+    let create = |group: &str, start| CatalogOperation::CreateGroup {
+        stream: name("s"),
+        group: group.to_owned(),
+        start,
+        handled: HandledRecords::new(),
+        filter: None,
+    };
+    let oldest = GroupStart::TrimHorizon;
+    let catalog = &mut cluster_with(topic(UNLIMITED, &[]));
+    ask(catalog, create("earlier", oldest), START).unwrap();
+    let loses_after = |catalog: &Catalog| stream(catalog).groups["earlier"].loses_records_after_ms(stream(catalog));
+    assert_eq!(loses_after(catalog), None);
+    ask(catalog, set(&COMPACT), START).unwrap();
+    assert_eq!(loses_after(catalog), Some(24 * 3_600_000));
+    // Workers create their group at each start.
+    ask(catalog, create("earlier", oldest), START).unwrap();
+
+    assert_refused(ask(catalog, create("g", oldest), START), "start at `latest`");
+    ask(catalog, create("g", GroupStart::Latest), START).unwrap();
+    let handled = HandledRecords::new();
+    let seek = CatalogOperation::SeekGroup { stream: name("s"), group: "g".to_owned(), start: oldest, handled };
+    assert_refused(ask(catalog, seek, START), "start at `latest`");
+    for kind in [JobKind::Deliver, JobKind::Trigger, JobKind::Queue] {
+        assert_refused(ask(catalog, create_job("s", kind, "{}", oldest), START), "start at `latest`");
+        ask(catalog, create_job("s", kind, "{}", GroupStart::Latest), START).unwrap();
+    }
+}
+
+#[test]
+fn dead_letters_and_compaction_exclude_each_other_in_either_order() {
+    let trigger = || create_job("source", JobKind::Trigger, r#"{"dead_letters":"s"}"#, GroupStart::Latest);
+    for [first, second] in [[trigger(), set(&COMPACT)], [set(&COMPACT), trigger()]] {
+        let catalog = &mut cluster_with(topic(24, &[]));
+        create_stream(catalog, NewStream::named(name("source"), 1), START);
+        ask(catalog, first, START).unwrap();
+        assert_refused(ask(catalog, second, START), "store the dead letters");
+    }
+}
+
+#[test]
+fn a_firehose_stream_cannot_store_its_records_in_a_compacted_topic() {
+    let catalog = &mut cluster_with(NewStream { name: name("firehose.j"), ..topic(UNLIMITED, &COMPACT) });
+    let delivery = create_job("firehose.j", JobKind::Deliver, "{}", GroupStart::TrimHorizon);
+    assert_refused(ask(catalog, delivery, START), "of a Firehose stream");
 }

@@ -1,9 +1,14 @@
-//! The compaction policy of a topic, parsed from its Kafka settings.
+//! The compaction policy of a topic, parsed from its Kafka settings, and the uses that a compacted topic refuses.
+//!
+//! Holds: a compacted topic stays compacted.
 
 use std::str::FromStr;
 
+use thalweg_types::StreamName;
+
+use super::refuse;
 use super::table::KafkaSetting;
-use crate::{KafkaSettings, StreamSettings};
+use crate::{GroupStart, KafkaSettings, Refusal, StreamSettings};
 
 const PERMILLE: u32 = 1_000;
 
@@ -47,7 +52,8 @@ impl CompactionPolicy {
 
 impl Default for CompactionPolicy {
     fn default() -> CompactionPolicy {
-        CompactionPolicy { deletes: false, ..CompactionPolicy::of(&KafkaSettings::default()) }
+        let kafka_defaults = CompactionPolicy::of(&KafkaSettings::default());
+        CompactionPolicy { deletes: false, ..kafka_defaults }
     }
 }
 
@@ -55,6 +61,44 @@ impl StreamSettings {
     /// The compaction policy, if the stream is a compacted topic.
     pub fn compaction(&self) -> Option<CompactionPolicy> {
         self.kafka.is_compacted().then(|| CompactionPolicy::of(&self.kafka))
+    }
+}
+
+impl KafkaSettings {
+    /// Checks that a topic with these settings may change to `next`. Without compaction, retention would delete the
+    /// compacted records by the time at which they were last copied, and native readers would silently skip them.
+    pub fn check_change_to(&self, next: &KafkaSettings) -> Result<(), Refusal> {
+        if !self.is_compacted() || next.is_compacted() {
+            return Ok(());
+        }
+        refuse(
+            "`compact` cannot be removed from a topic's `cleanup.policy`: use `cleanup.policy=compact,delete` to let \
+             old records expire, or copy the records to a new topic",
+        )
+    }
+
+    /// Checks that a native consumer group, a queue or a job does not ask for the whole history of a compacted topic.
+    /// Whether a start time is recent enough depends on a node setting, so the nodes check that.
+    pub fn check_native_start(&self, topic: &StreamName, start: GroupStart) -> Result<(), Refusal> {
+        if !self.is_compacted() || start != GroupStart::TrimHorizon {
+            return Ok(());
+        }
+        refuse(format!(
+            "topic `{topic}` is compacted, so native consumer groups, queues, deliveries and triggers cannot start at \
+             its oldest record: start at `latest`, or read all keys with a Kafka consumer or `thalweg tail {topic} \
+             --from oldest`"
+        ))
+    }
+
+    /// Checks that the stream can store `records`, such as "dead letters", which share keys and must all be kept.
+    pub fn check_keeps_all(&self, topic: &StreamName, records: &str) -> Result<(), Refusal> {
+        if !self.is_compacted() {
+            return Ok(());
+        }
+        refuse(format!(
+            "topic `{topic}` cannot both be compacted and store {records}, because compaction keeps only the newest \
+             record of each key: store them in a stream that is not compacted"
+        ))
     }
 }
 
