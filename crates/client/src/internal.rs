@@ -14,6 +14,7 @@ mod partition_chain;
 mod partition_reader;
 mod reader;
 mod rows;
+mod uncompacted;
 
 pub use cluster_source::ClusterSource;
 pub use home_port::HomePort;
@@ -23,3 +24,4 @@ pub use partition_chain::{PartitionChain, PartitionRoute, Routed};
 pub use partition_reader::{PartitionPage, PartitionReader};
 pub use reader::{OnLag, ReadPlan, ShardReader, Step};
 pub use rows::rows_json;
+pub use uncompacted::UncompactedTail;

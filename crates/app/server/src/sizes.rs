@@ -8,6 +8,7 @@
 //! The rules are those of [`SizeLimit`](thalweg_catalog::SizeLimit). Holds: nothing travels between nodes unless a stream
 //! has a limit or a quota, or a caller asks.
 
+mod compaction;
 pub(crate) mod limits;
 mod loss;
 mod service;
@@ -45,6 +46,7 @@ pub(crate) struct Sizes {
     client: Client,
     change: ChangeCatalog,
     clock: Arc<dyn Clock>,
+    compaction_window: Duration,
     /// How far the tiering of this node's shards is.
     pub(crate) tiering: Arc<thalweg_tiering::Report>,
 }
@@ -76,6 +78,7 @@ impl Measured {
             tiering_behind_seconds,
             abandoned_objects: gaps().count() as u32,
             abandoned_records: gaps().map(|gap| gap.records).sum(),
+            compaction: compaction::of_topic(stream, self.shards(stream)),
         }
     }
 }
@@ -89,6 +92,7 @@ impl Sizes {
             client,
             change: Arc::new(core.controller().changer()),
             clock: core.clock(),
+            compaction_window: Duration::from_secs(15 * 60),
             tiering: Arc::default(),
         }
     }
@@ -191,6 +195,7 @@ impl ShardMeasurement<'_> {
             has_older,
             older_records: older.records,
             older_bytes: older.bytes,
+            compaction: compaction::of_shard(self.stream, self.replica, self.node.compaction_window),
             tiered_bytes: self.replica.extent().tiered_bytes(),
             tiering_behind_seconds: self.node.tiering.behind(key, self.node.clock.now()).as_secs(),
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 pub use thalweg_catalog::{JobKind, SizeLimit, UnhandledRecords, WhenFull};
 use thalweg_proto::errors::WireError;
 pub use thalweg_proto::v1::preview_loss_request::Subject as LossSubject;
-pub use thalweg_proto::v1::{RetentionPreview, StreamSize};
+pub use thalweg_proto::v1::{CompactionState, RetentionPreview, StreamSize};
 use thalweg_proto::{v1, wire};
 use thalweg_types::{StreamId, StreamName, UnixMillis};
 use tokio::time::Instant;
