@@ -21,6 +21,7 @@ use thalweg_types::{Attributes, HashRange, Record, SequenceNumber, ShardId, Stre
 
 pub use self::letter::DeadLetter;
 pub use self::plan::{PutBackOptions, PutBackPlan, UnknownOrigin};
+use crate::routing::Routing;
 use crate::{
     AppendError, CallError, Client, ConsumeError, CreateStream, EndPosition, GroupStart, Position, ProduceError,
     ReadError, ReadOptions, ShardStart, StartPosition, UserRecord, UserRecordConsumer,
@@ -122,6 +123,7 @@ impl DeadLetters {
     pub async fn create(&self) -> Result<bool, CallError> {
         let streams = self.client.streams();
         if streams.exists(&self.stream).await? {
+            self.check_not_compacted(&self.client.routing(&self.stream)).await.map_err(CallError::Refused)?;
             return Ok(false);
         }
         let settings = CreateStream {
@@ -139,11 +141,21 @@ impl DeadLetters {
     /// Writes letters, and returns when all are durable. A letter that is too large for the stream is written without
     /// its data, and then without its headers. After an error some of the letters may be written.
     pub async fn write(&self, letters: Vec<DeadLetter>) -> Result<(), WireError> {
+        // The appends share this watch of the stream.
+        let routing = self.client.routing(&self.stream);
+        self.check_not_compacted(&routing).await?;
         let mut letters = self.write_fitting(letters).await?;
         letters.iter_mut().for_each(|letter| letter.has_data = false);
         let letters = self.write_fitting(letters).await?;
         let written = self.client.append(&self.stream, letters.iter().map(DeadLetter::encode).collect()).await;
         written.map(drop).map_err(|error| self.not_written(error.first()))
+    }
+
+    /// A stream that is missing or unreachable passes, because the caller's next request reports that.
+    async fn check_not_compacted(&self, routing: &Routing) -> Result<(), WireError> {
+        let Ok(image) = routing.known(self.client.request_timeout()).await else { return Ok(()) };
+        let checked = image.stream().settings.kafka.check_keeps_all(&self.stream, "dead letters");
+        checked.map_err(|refusal| WireError::new(Reason::InvalidArgument, refusal.to_string()))
     }
 
     /// Returns the letters that are too large.
@@ -178,6 +190,8 @@ impl DeadLetters {
             return Err(CallError::Refused(WireError::new(Reason::Unavailable, text)).into());
         }
         let put_back = put_back.into_iter().filter_map(|shard| Some((shard.shard, shard.position?))).collect();
+        let routing = self.client.routing(&self.stream);
+        self.check_not_compacted(&routing).await.map_err(CallError::Refused)?;
         let consumer = self.client.consumer(&self.stream).from(StartPosition::TrimHorizon).until(EndPosition::Now);
         let consumer = consumer.whole_records().start_user_records().await?;
         Ok(WaitingLetters { consumer, put_back, records: VecDeque::new(), others: 0 })
