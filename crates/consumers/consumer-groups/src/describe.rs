@@ -94,7 +94,8 @@ fn describe(
     } else {
         GroupShardState::Reading
     };
-    let (millis_behind, millis_to_loss) = times(&lag, image.group.keeps_records_ms(&image.stream), now);
+    let kept_ms = image.group.loses_records_after_ms(&image.stream);
+    let (millis_behind, millis_to_loss) = times(&lag, kept_ms.unwrap_or(u64::MAX), now);
     GroupShard {
         shard: shard.0,
         state: state.into(),
@@ -106,7 +107,7 @@ fn describe(
         records_behind: lag.records,
         has_more_records: lag.has_more,
         millis_behind,
-        millis_to_loss: millis_to_loss.filter(|_| !image.stream.has_unlimited_retention()),
+        millis_to_loss: millis_to_loss.filter(|_| kept_ms.is_some()),
         bytes_behind: lag.bytes,
     }
 }

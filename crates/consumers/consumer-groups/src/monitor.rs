@@ -171,7 +171,7 @@ impl ConsumerGroupMonitor {
                     // Without an answer, the earlier value of another shard may be the largest.
                     let waiting = (parts.waiting)(stream.id, shard, group.clone(), begun).await;
                     let Some(waiting) = waiting else { continue };
-                    let retention_ms = (!stream.has_unlimited_retention()).then(|| group.keeps_records_ms(stream));
+                    let retention_ms = group.loses_records_after_ms(stream);
                     let lag = lag(&waiting, retention_ms, parts.node.clock.now());
                     lags.entry(name.clone()).and_modify(|sum| *sum = sum.with(lag)).or_insert(lag);
                     // If all that was not handled has expired, nothing waits any more, and yet records are lost.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::Stream;
 use thalweg_catalog::{CatalogOperation, FeatureLevel, GroupStart, HandledRecords, Refusal, is_job_group};
+use thalweg_node_handles::catalog_with;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::permit::CallerPermit;
@@ -70,6 +71,20 @@ impl ConsumerGroupApi {
         self.handled(stream, start).await
     }
 
+    /// Refuses a start time before the uncompacted tail of a compacted topic, unless the group is a Kafka group. The
+    /// catalog itself refuses a start at the oldest record.
+    pub async fn check_start_time(&self, stream: &StreamName, group: &str, start: GroupStart) -> Result<(), WireError> {
+        if !matches!(start, GroupStart::At(_)) {
+            return Ok(());
+        }
+        // The topic may have been created at another node a moment ago.
+        let catalog = catalog_with(&self.0.parts.node.catalog, |catalog| catalog.stream(stream).is_some()).await;
+        match catalog.stream(stream).filter(|found| found.groups.get(group).is_none_or(|group| !group.is_kafka)) {
+            Some(found) => starts::check(&self.0, found, start).await,
+            None => Ok(()),
+        }
+    }
+
     /// Replicas of an earlier version do not understand the positions of groups.
     async fn must_be_upgraded(&self) -> Result<(), WireError> {
         match self.knows(FeatureLevel::NAMED_PEERS).await {
@@ -103,6 +118,9 @@ impl ConsumerGroupApi {
         }
         // Programs create their group at each start.
         let is_new = self.0.find(&stream, &group).is_err();
+        if is_new {
+            self.check_start_time(&stream, &group, start).await?;
+        }
         let handled = if is_new { self.handled(&stream, start).await } else { HandledRecords::new() };
         let operation =
             CatalogOperation::CreateGroup { stream: stream.clone(), group: group.clone(), start, handled, filter };
@@ -122,6 +140,7 @@ impl ConsumerGroupApi {
             }
             None => {
                 let start = wire::group_start(request.start);
+                self.check_start_time(&stream, &group, start).await?;
                 let handled = self.handled(&stream, start).await;
                 CatalogOperation::SeekGroup { stream: stream.clone(), group: group.clone(), start, handled }
             }
@@ -148,6 +167,9 @@ impl ConsumerGroupApi {
         let stream = stream_name(&request.stream_name)?;
         let image = self.0.find(&stream, &of_application(request.group)?)?;
         let now = self.0.parts.node.clock.now();
+        if let Some(start) = request.if_moved_to.filter(|_| !image.group.is_kafka) {
+            starts::check(&self.0, &image.stream, wire::group_start(Some(start))).await?;
+        }
         let moved = match &request.if_shard_moved_to {
             Some(_) if image.group.is_kafka => {
                 return Err(WireError::new(Reason::InvalidArgument, Refusal::KafkaGroupShard.to_string()));

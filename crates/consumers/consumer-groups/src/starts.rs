@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use thalweg_catalog::{GroupStart, HandledRecords, Shard, Stream};
-use thalweg_client::{Position, ReadError, ReadOptions, ReadPage};
+use thalweg_client::internal::UncompactedTail;
+use thalweg_client::{CallError, Position, ReadError, ReadOptions, ReadPage};
 use thalweg_proto::convert::sequence_number;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{ShardStart, shard_start};
@@ -41,6 +42,21 @@ pub(crate) async fn newest(context: &Context, stream: &Stream) -> HandledRecords
     futures::stream::iter(reads).buffer_unordered(READS_MAX).filter_map(std::future::ready).collect().await
 }
 
+/// Refuses a start at which a native reader would miss records of a compacted topic.
+pub(crate) async fn check(context: &Context, stream: &Stream, start: GroupStart) -> Result<(), WireError> {
+    let invalid = |text: String| WireError::new(Reason::InvalidArgument, text);
+    let kafka = &stream.settings.kafka;
+    kafka.check_native_start(&stream.name, start).map_err(|refusal| invalid(refusal.to_string()))?;
+    let (GroupStart::At(since), true) = (start, kafka.is_compacted()) else { return Ok(()) };
+    let node = &context.parts.node;
+    let now = node.clock.now();
+    match UncompactedTail::of(&node.client, &stream.name).await {
+        Ok(tail) => tail.check_start(since, now).map_err(invalid),
+        Err(CallError::Refused(error)) => Err(error),
+        Err(error) => Err(WireError::new(Reason::Unavailable, error.to_string())),
+    }
+}
+
 /// The shard of a move, and the last record in it that counts as handled.
 pub(crate) async fn in_shard(
     context: &Context,
@@ -61,6 +77,14 @@ pub(crate) async fn in_shard(
         }
         Ok(number)
     };
+    let earliest = match &start.at {
+        Some(At::AtSequenceNumber(number) | At::AfterSequenceNumber(number)) => {
+            GroupStart::At(UnixMillis(own(number)?.record_secs().saturating_mul(1_000)))
+        }
+        Some(At::Start(start)) => wire::group_start(Some(*start)),
+        None => GroupStart::Latest,
+    };
+    check(context, stream, earliest).await?;
     let position = match &start.at {
         Some(At::AtSequenceNumber(number)) => return Ok((shard, own(number)?.before())),
         Some(At::AfterSequenceNumber(number)) => return Ok((shard, own(number)?)),

@@ -23,6 +23,8 @@ pub(crate) struct Observation {
     pub(crate) name: String,
     pub(crate) stream: String,
     pub(crate) is_kafka: bool,
+    /// Whether it is a native reader of a compacted topic, so that compaction can overtake it.
+    pub(crate) reads_uncompacted_tail: bool,
     pub(crate) is_paused: bool,
     /// Why it cannot be resumed as it is.
     pub(crate) obstacle: Option<String>,
@@ -141,13 +143,25 @@ impl Observation {
 fn lost_records(seen: &Observation, now: UnixMillis) -> Option<String> {
     let expired = seen.counts.expired;
     let what = counted(expired.records, if seen.kind == ReaderKind::Schedule { "window" } else { "record" });
-    seen.is_current(expired, now).then(|| {
-        format!("{what} expired or got trimmed before processing: check the retention and the size limit of the stream")
+    seen.is_current(expired, now).then(|| match seen.reads_uncompacted_tail {
+        true => format!(
+            "{what} got compacted or expired before processing: reload the current values with `thalweg tail --from \
+             oldest`, and check the topic's `min.compaction.lag.ms` and retention"
+        ),
+        false => format!(
+            "{what} expired or got trimmed before processing: check the retention and the size limit of the stream"
+        ),
     })
 }
 
 fn expiring(seen: &Observation, _: UnixMillis) -> Option<String> {
     let left = about(seen.millis_to_loss.filter(|left| *left < EXPIRING_WITHIN_MS)?);
+    if seen.reads_uncompacted_tail {
+        return Some(format!(
+            "unprocessed records may be compacted or expire in {left}: raise the topic's `min.compaction.lag.ms`, and \
+             its retention if that is limited"
+        ));
+    }
     Some(format!("unprocessed records expire in {left}: raise the retention of the stream"))
 }
 

@@ -147,8 +147,8 @@ fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFacts, now: Uni
         has_more_records: waiting.has_more,
         records_uncounted: facts.records_uncounted,
         millis_to_loss: age(facts.oldest_undone_ms)
-            .filter(|_| !stream.has_unlimited_retention())
-            .map(|age| group.keeps_records_ms(stream).saturating_sub(age)),
+            .and_then(|age| Some(group.loses_records_after_ms(stream)?.saturating_sub(age))),
+        reads_uncompacted_tail: stream.settings.kafka.is_compacted() && !group.is_kafka,
         counts: reader_counts(facts.counts.as_ref()),
         has_partial_counts: group.has_partial_counts(),
         lacks_workers: facts.workers == Some(0),

@@ -67,6 +67,8 @@ fn of_schedule(
         stream: schedule.into.to_string(),
         read_streams: schedule.tables.keys().map(ToString::to_string).collect(),
         oldest_needed,
+        reads_uncompacted_tail: (schedule.tables.keys().filter_map(|name| catalog.stream(name)))
+            .any(|stream| stream.settings.kafka.is_compacted()),
         // A window may take until the next one is due.
         gathers_ms: every_ms,
         millis_behind,

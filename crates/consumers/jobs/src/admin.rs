@@ -142,6 +142,9 @@ impl JobAdmin {
     ) -> Result<FoundJob, WireError> {
         self.must_be_upgraded().await?;
         let is_new = self.catalog.borrow().find_job(self.kind, name).is_none();
+        if is_new {
+            self.groups.check_start_time(stream, &self.kind.group_name(name), start).await?;
+        }
         let handled = if is_new { self.groups.newest(stream, start).await } else { HandledRecords::new() };
         let keeps_creators = self.catalog.borrow().feature_level() >= FeatureLevel::MANAGED_JOBS;
         let created_by = Origin::current().caller.filter(|_| keeps_creators).as_deref().map(str::to_owned);
@@ -196,6 +199,7 @@ impl JobAdmin {
     pub async fn seek(&self, name: &str, start: GroupStart) -> Result<FoundJob, WireError> {
         let FoundJob { stream, group, .. } = self.find(name).await?;
         let (stream, group) = (stream.name.clone(), group.name);
+        self.groups.check_start_time(&stream, &group, start).await?;
         let handled = self.groups.newest(&stream, start).await;
         (self.change)(CatalogOperation::SeekGroup { stream, group, start, handled }).await?;
         self.find(name).await

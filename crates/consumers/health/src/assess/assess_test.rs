@@ -27,6 +27,14 @@ fn a_delivery_that_gathers_records_is_not_late() {
 }
 
 #[test]
+fn a_reader_that_compaction_overtakes_is_told_so_before_and_after() {
+    let counts = ReaderCounts { expired: ago(3, 1), ..Default::default() };
+    let seen = Observation { reads_uncompacted_tail: true, millis_to_loss: Some(MINUTE), counts, ..delivery() };
+    assert_eq!(states(seen.clone()), [LostRecords, Expiring]);
+    assert!(assess(seen, NOW).conditions.iter().all(|condition| condition.reason.contains("min.compaction.lag.ms")));
+}
+
+#[test]
 fn refused_records_count_until_they_are_retried_or_an_hour_of_successes_has_passed() {
     let with = |done, refused, retried| {
         states(Observation { counts: ReaderCounts { done, refused, retried, ..Default::default() }, ..delivery() })
