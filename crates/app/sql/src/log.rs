@@ -8,7 +8,7 @@ use std::ops::Range;
 use async_stream::try_stream;
 use datafusion::common::runtime::SpawnedTask;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
-use thalweg_client::internal::{ClusterSource, Page, ShardReader, Until};
+use thalweg_client::internal::{ClusterSource, Page, ShardReader, UncompactedTail, Until};
 use thalweg_client::{
     Client, ConsumeError, HashRange, ListShards, Position, ReadPage, ShardDescription, ShardId, StreamDescription,
     StreamName, UnixMillis, UserRecord,
@@ -53,6 +53,14 @@ impl Log {
 
     pub(crate) fn retention_ms(&self) -> u64 {
         u64::from(self.stream.retention_hours) * 3_600_000
+    }
+
+    /// The part of a compacted topic that can be read now; `None` for other streams.
+    pub(crate) async fn uncompacted(&self) -> Result<Option<UncompactedTail>, SqlError> {
+        match self.stream.settings.kafka.is_compacted() {
+            true => Ok(Some(UncompactedTail::of(&self.client, &self.stream.name).await?)),
+            false => Ok(None),
+        }
     }
 
     /// Open and closed shards, parents first.

@@ -18,7 +18,7 @@ pub(crate) mod untyped;
 mod window;
 mod worker;
 
-use thalweg_client::{Client, Distribution};
+use thalweg_client::{Client, Distribution, Reason};
 pub use thalweg_schedules::{Missed, Owner, Progress, ScheduleError, Timing};
 use thalweg_types::visible;
 
@@ -54,9 +54,21 @@ pub async fn complete(mut schedule: Schedule, engine: &Engine, client: &Client) 
         );
         return Err(SqlError::Invalid(why));
     }
+    check_output_not_compacted(&schedule, client).await?;
     schedule.tables = window::tables(&schedule, engine, client).await?;
     if schedule.tables.is_empty() || schedule.tables.contains_key(&schedule.into) {
         return Err(SqlError::invalid("a scheduled query must read a stream, and write to another one"));
     }
     Ok(schedule)
+}
+
+/// All rows of a schedule have the same key, so compaction would keep only the last one.
+async fn check_output_not_compacted(schedule: &Schedule, client: &Client) -> Result<(), SqlError> {
+    let kafka = match client.streams().describe(&schedule.into).await {
+        // The write reports a missing stream, and a window without rows does not need the stream.
+        Err(error) if error.reason() == Some(Reason::StreamNotFound) => return Ok(()),
+        described => described?.settings.kafka,
+    };
+    let checked = kafka.check_keeps_all(&schedule.into, "the rows of a scheduled query");
+    checked.map_err(|refusal| SqlError::Invalid(refusal.to_string()))
 }

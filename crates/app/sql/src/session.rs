@@ -250,10 +250,20 @@ impl Session {
     async fn find_field(&self, name: &str) -> Result<bool, SqlError> {
         let tables = std::mem::take(&mut *self.context.statement().sampled.lock());
         let mut is_found = false;
-        for table in tables.into_values() {
-            is_found |= self.context.rare_fields.search(&table, name, self.context.read_bytes_max()).await?;
+        for table in tables.values() {
+            is_found |= self.context.rare_fields.search(table, name, self.context.read_bytes_max()).await?;
         }
-        Ok(is_found)
+        let without_sample =
+            tables.values().find(|table| table.columns.is_empty() && table.log.stream.settings.kafka.is_compacted());
+        match without_sample.filter(|_| !is_found) {
+            Some(table) => Err(SqlError::Invalid(format!(
+                "column `{}` is unknown: topic `{}` is compacted, and SQL reads only its recent records, which show \
+                 no columns; declare them with --columns, or read all keys with `thalweg tail --from oldest`",
+                thalweg_types::visible(name),
+                table.log.stream.name
+            ))),
+            None => Ok(is_found),
+        }
     }
 
     /// Lets the scans that follow look for the ends of the shards anew.

@@ -18,6 +18,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
+use thalweg_client::internal::UncompactedTail;
 use thalweg_client::{ShardDescription, ShardId, UnixMillis, UserRecord};
 use thalweg_formats::{Column, format_columns, key_text};
 use thalweg_types::visible;
@@ -143,6 +144,11 @@ impl StreamTable {
         ))
     }
 
+    /// The tail to which a query on a compacted topic is limited. The worker of a schedule checks its windows itself.
+    async fn uncompacted(&self) -> Result<Option<UncompactedTail>, SqlError> {
+        if self.context.window.is_some() { Ok(None) } else { self.log.uncompacted().await }
+    }
+
     /// The indexes that a shard has for this statement: those of its window, or else all up to now.
     async fn indexes(&self, shard: ShardId, statement: &Statement) -> Result<Range<u64>, SqlError> {
         let stream = self.log.stream.id;
@@ -177,6 +183,9 @@ impl StreamTable {
     ) -> Result<Partition, SqlError> {
         let began = state.execution_props().query_execution_start_time;
         let now = UnixMillis(began.map_or(0, |time| time.timestamp_millis().cast_unsigned()));
+        if let Some(tail) = self.uncompacted().await? {
+            tail.check_query(bounds.since, now).map_err(SqlError::Invalid)?;
+        }
         let mut archive = match &self.archive {
             Some(archive) => Some(archive.plan(&self.log, &bounds, now, state.config().target_partitions()).await?),
             None => None,
@@ -240,8 +249,12 @@ impl TableProvider for StreamTable {
             Some(places) => Arc::new(self.schema.project(places)?),
             None => self.schema.clone(),
         };
-        let (bounds, limit) =
+        let (mut bounds, limit) =
             if self.context.options.pushes_down { (Bounds::of(filters), limit) } else { Default::default() };
+        if self.log.stream.settings.kafka.is_compacted() {
+            // The start decides whether the query is allowed, so it is needed even without pushdown.
+            bounds.since = Bounds::of(filters).since;
+        }
         let whole = self.plan(state, schema.clone(), bounds, limit).await?;
         self.check_size(&whole)?;
         let count = (whole.spans.len() + whole.slices.len()).clamp(1, state.config().target_partitions());
@@ -286,6 +299,7 @@ impl Partition {
                     }
                 }
             }
+            scan.check_not_overtaken().await?;
             yield scan.take(&mut rows, &mut missed)?;
             // A window has one partition, and all scans of a stream that come so far have the same count.
             scan.statement.figures.lock().missed.extend(missed.map(|missed| (scan.table.log.stream.name.clone(), missed)));
@@ -297,6 +311,12 @@ impl Scan {
     fn needs(&self, record: &UserRecord) -> bool {
         self.bounds.has_key(|| key_text(&record.partition_key, record.attributes.view()))
             && self.archive.as_ref().is_none_or(|archive| !archive.border.is_archived(record.sequence_number))
+    }
+
+    /// Fails if compaction may have removed records before the scan reached them.
+    async fn check_not_overtaken(&self) -> Result<(), SqlError> {
+        let Some(tail) = self.table.uncompacted().await? else { return Ok(()) };
+        tail.check_still_contains(self.bounds.since.unwrap_or_default()).map_err(SqlError::Failed)
     }
 
     /// Tells the statement what it has to expect of this scan.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use thalweg_client::internal::UncompactedTail;
 use thalweg_client::{CallError, Client, StreamName, UnixMillis};
 use thalweg_input::duration;
 use thalweg_input::time::{self, Moment};
@@ -96,8 +97,12 @@ pub async fn start(
     reach_ms: u64,
     now: UnixMillis,
 ) -> Result<UnixMillis, CallError> {
+    let requested = from.map_or(now, |from| crate::moment::resolve("from", from, now));
+    for stream in &streams {
+        UncompactedTail::check_schedule(client, stream, requested.minus_ms(reach_ms), now).await?;
+    }
     if from != Some(Moment::Oldest) {
-        return Ok(from.map_or(now, |from| crate::moment::resolve("from", from, now)));
+        return Ok(requested);
     }
     // Earlier windows are empty, or would be reported as lost to retention.
     let mut created = now;

@@ -138,6 +138,13 @@ pub(super) async fn check_streams(timing: &Timing, logs: &[Log]) -> Result<(), S
     let mut shards = 0;
     for log in logs {
         shards += log.shards().await?.len();
+        if log.uncompacted().await?.is_some_and(|tail| !timing.fits(tail.window_ms)) {
+            return Err(SqlError::Invalid(format!(
+                "records of `{}` could be compacted before their window is computed: use shorter windows, or raise \
+                 the topic's `min.compaction.lag.ms`",
+                log.stream.name
+            )));
+        }
         if !timing.fits(log.retention_ms()) {
             return Err(SqlError::Invalid(format!(
                 "records of `{}` would expire before their window is computed: increase the retention with `thalweg \

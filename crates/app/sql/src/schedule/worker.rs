@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
+use thalweg_client::internal::UncompactedTail;
 use thalweg_client::{Client, Reason, UnixMillis};
 use thalweg_input::time;
 use thalweg_schedules::{Begun, Counts, Cuts, LEASE_MS, ShardTimes};
@@ -176,6 +177,7 @@ impl Worker {
         let logs = try_join_all(stored.schedule.tables.keys().map(|stream| Log::open(&self.client, stream))).await?;
         let retention_ms = logs.iter().map(Log::retention_ms).min().unwrap_or(0);
         window::check_streams(timing, &logs).await?;
+        super::check_output_not_compacted(&stored.schedule, &self.client).await?;
         let oldest = now.minus_ms(retention_ms).max(self.trimmed_until(stored).await?);
         let mut progress = stored.progress.clone().without_expired(timing, oldest, now);
         if timing.due(progress.end) > now {
@@ -194,13 +196,24 @@ impl Worker {
         Ok(progress)
     }
 
-    /// The time before which a trim, a limit in bytes or a deletion has removed records of the schedule's streams.
+    /// The time before which a trim, a size limit, compaction or a deletion has removed records of the schedule's streams.
     async fn trimmed_until(&self, stored: &Stored) -> Result<UnixMillis, SqlError> {
         let backups = self.client.backups();
         let sources = try_join_all(stored.schedule.tables.keys().map(|stream| backups.source(stream))).await?;
+        let mut compacted_until = UnixMillis(0);
+        for source in &sources {
+            if source.definition.settings.kafka.is_compacted() {
+                let tail = UncompactedTail::of(&self.client, &source.definition.name).await?;
+                compacted_until = compacted_until.max(tail.start);
+            }
+        }
         let made_again =
             sources.iter().map(|source| source.definition.created_at).filter(|at| *at > stored.schedule.created);
-        Ok(sources.iter().map(|source| source.definition.trimmed_until).chain(made_again).max().unwrap_or_default())
+        Ok(sources
+            .iter()
+            .map(|source| source.definition.trimmed_until)
+            .chain(made_again)
+            .fold(compacted_until, Ord::max))
     }
 
     async fn compute(&self, claimed: &Stored, earlier: Option<UnixMillis>) -> Result<Counts, SqlError> {
