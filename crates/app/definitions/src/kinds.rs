@@ -15,7 +15,7 @@ pub(crate) mod quota;
 mod schedule;
 mod schema;
 mod storage;
-mod stream;
+pub(crate) mod stream;
 mod tiering;
 mod trigger;
 

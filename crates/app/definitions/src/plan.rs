@@ -2,6 +2,7 @@
 //!
 //! Holds: a definition is made after those that it names, and deleted before them. Nothing is deleted in order to change it.
 
+mod compacted;
 mod drift;
 #[cfg(test)]
 mod plan_test;
@@ -10,7 +11,7 @@ use serde_json::Value;
 use thalweg_types::secrets::MASK;
 
 use crate::file::{Entry, inline};
-use crate::kinds::{access_key, quota};
+use crate::kinds::{access_key, quota, stream};
 use crate::setting::{Form, Rule};
 use crate::values::{Values, fill, normal};
 use crate::{Definitions, Kind, Mistake, Present};
@@ -168,6 +169,7 @@ impl Plan {
             plan.remarks.push(text.to_owned());
         }
         mistakes.extend(quota::overlaps(&plan.steps));
+        mistakes.extend(compacted::conflicts(&plan.steps));
         // A new secret for the caller's own key would make the steps after it fail.
         plan.steps.sort_by_key(|step| (present.is_caller(step.kind, &step.name), phase(step)));
         mistakes.sort();
@@ -285,6 +287,10 @@ fn loss(before: &Values, after: &Values) -> Option<&'static str> {
         after["when_full"] == "drop-oldest" && (falls("max_size") || before["when_full"] != "drop-oldest");
     [
         (falls("retention"), "records that are older than the new retention"),
+        (
+            !stream::kafka(before).is_compacted() && stream::kafka(after).is_compacted(),
+            "all but the newest record of each key",
+        ),
         (begins_to_drop, "the oldest records beyond the new size"),
         (
             before["video"] == true && !before["max_size"].is_null() && after["max_size"].is_null(),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use thalweg_client::Client;
+use thalweg_client::internal::UncompactedTail;
 use thalweg_formats::{Column, ColumnType, format_columns, parse_columns};
 use thalweg_input::time;
 use thalweg_schedules::{Schedule, Schedules, Stored, Timing};
@@ -148,6 +149,10 @@ pub(super) async fn apply(cluster: &Cluster, step @ Step { name, before, after, 
         match step.action {
             Action::Create if reads_all => {
                 let from = time::parse(&after["from"].text()).map_or(cluster.now, |from| from.seen_from(cluster.now));
+                let since = schedule.timing.arrivals(schedule.timing.end_after(from)).start;
+                for stream in schedule.tables.keys() {
+                    UncompactedTail::check_schedule(&cluster.client, stream, since, cluster.now).await?;
+                }
                 schedules.create(schedule, from).await?;
             }
             Action::Create => {

@@ -92,6 +92,7 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
         after["shards"] = before["shards"].clone();
     }
     after["shard_metrics"] = json!(settings(after).monitoring);
+    kafka(before).check_change_to(&kafka(after)).map_err(|refusal| ("kafka_settings", refusal.to_string()))?;
     settle_deferred_retention(before, after);
     let is_topic = !after["partitions"].is_null();
     let is_unlimited = after["retention"] == UNLIMITED_MS;
@@ -204,7 +205,7 @@ fn hours(values: &Values) -> Option<u32> {
     u32::try_from(millis / HOUR_MS).ok()
 }
 
-fn kafka(values: &Values) -> KafkaSettings {
+pub(crate) fn kafka(values: &Values) -> KafkaSettings {
     KafkaSettings { values: values["kafka_settings"].pairs(), ..KafkaSettings::default() }
 }
 

@@ -149,14 +149,14 @@ fn a_file_that_does_not_name_the_cleanup_policy_keeps_it_and_its_records() {
         assert_eq!(actions(&compacted, &stream(after), true), [(Kind::Stream, Action::Keep)], "{after}");
     }
     assert!(refusal(&compacted, &stream("retention: 7d"), false).contains("compact,delete"));
-    let deleting = stream("kafka_settings: {cleanup.policy: delete}");
+    let deleting = stream("kafka_settings: {cleanup.policy: 'compact,delete'}");
     assert!(plan(&compacted, &deleting, false).unwrap().steps[0].loss.is_some());
     let misspelt = stream("partitions: 1, kafka_settings: {cleanup.polcy: compact}");
     assert!(refusal(&stream(""), &misspelt, false).contains("check the spelling"));
     let on_demand = stream("partitions: 2, mode: on-demand, kafka_settings: {cleanup.policy: compact}");
     assert!(refusal("", &on_demand, false).contains("cannot be on-demand"));
     assert!(refusal("", &deleting, false).contains("needs `partitions`"));
-    let native = stream("kafka_settings: {cleanup.policy: delete, retention.ms: 1}");
+    let native = stream("kafka_settings: {cleanup.policy: 'compact,delete', retention.ms: 1}");
     assert!(refusal(&compacted, &native, false).contains("as `retention`"));
 }
 
@@ -164,7 +164,7 @@ fn a_file_that_does_not_name_the_cleanup_policy_keeps_it_and_its_records() {
 fn a_deferred_retention_stays_until_the_file_changes_the_cleanup_policy() {
     let deferring = stream("partitions: 1, kafka_settings: {cleanup.policy: compact, retention.ms: 172800000}");
     assert_eq!(actions(&deferring, &stream(""), true), [(Kind::Stream, Action::Keep)]);
-    let deleting = stream("retention: 7d, kafka_settings: {cleanup.policy: delete}");
+    let deleting = stream("retention: 7d, kafka_settings: {cleanup.policy: 'compact,delete'}");
     let step = plan(&deferring, &deleting, false).unwrap().steps.remove(0);
     assert!(step.loss.is_some() && step.after["kafka_settings"]["retention.ms"].is_null());
 }
@@ -211,4 +211,35 @@ fn a_key_exports_and_prunes_only_its_own_names_of_every_kind() {
     let steps = Plan::new(&Definitions::default(), &present, true).unwrap().steps;
     assert!(steps.len() >= 10 && steps.iter().all(|step| step.name.starts_with("a-x")));
     assert!(!present.to_file().contains("b-x"));
+}
+
+const COMPACTED: &str = "streams: {t: {partitions: 1, kafka_settings: {cleanup.policy: compact}}, other: {}}";
+
+#[test]
+fn enabling_compaction_counts_as_a_loss_and_cannot_be_undone() {
+    let deleting = COMPACTED.replace("compact", "delete");
+    assert!(plan(&deleting, COMPACTED, false).unwrap().steps.iter().any(|step| step.loss.is_some()));
+    assert!(refusal(COMPACTED, &deleting, false).contains("`compact` cannot be removed"));
+}
+
+#[test]
+fn a_new_reader_of_a_compacted_topic_needs_a_start() {
+    for reader in ["groups: {t/g: {FROM}}", "queues: {q: {stream: t, FROM}}"] {
+        let oldest = reader.replace("FROM", "from: oldest");
+        assert!(refusal(COMPACTED, &oldest, false).contains("start at `latest`"));
+        assert!(refusal("", &format!("{COMPACTED}\n{oldest}"), false).contains("start at `latest`"));
+        assert!(plan(COMPACTED, &reader.replace("FROM", "from: latest"), false).is_ok());
+    }
+}
+
+#[test]
+fn a_compacted_topic_cannot_be_the_output_of_a_trigger_or_a_schedule() {
+    for writer in [
+        "triggers: {w: {stream: other, function: 'http://mail:8080', dead_letters: t}}",
+        "schedules: {w: {query: SELECT 1, every: 1m, into: t}}",
+    ] {
+        assert!(refusal(COMPACTED, writer, false).contains("cannot both be compacted"));
+        let before = format!("{}\n{writer}", COMPACTED.replace("compact", "delete"));
+        assert!(refusal(&before, COMPACTED, false).contains("cannot both be compacted"));
+    }
 }
