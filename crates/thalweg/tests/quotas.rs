@@ -108,7 +108,10 @@ async fn a_standby_and_a_restore_have_the_quotas_and_the_streams_that_exceed_the
     let backups = dir.path().join("manual").display().to_string();
     typed(&standby, &format!("backup create {backups}"));
     let empty = Dev::start(1, &[]);
-    typed(&empty, &format!("backup restore {backups}"));
+    let excess = "limits the number of shards to 1, with 2 in use";
+    let restore = empty.run(&["backup", "restore", &backups]);
+    assert!(restore.status.success() && text(&restore.stderr).contains(excess), "{restore:?}");
+    assert!(text(&empty.run(&["status"]).stdout).contains(excess));
     let restored = typed(&empty, "quota describe new").remove(0);
     assert_eq!(json!([restored["limits"]["shards"], restored["usage"]["shards"]]), json!([1, 2]));
 }

@@ -1,6 +1,6 @@
 //! Quotas: the limits of an access key, or of all streams whose names share a prefix, and their usage.
 
-pub use thalweg_catalog::{Quota, QuotaLimits, QuotaSubject};
+pub use thalweg_catalog::{Quota, QuotaCounts, QuotaLimits, QuotaSubject};
 use thalweg_proto::errors::WireError;
 pub use thalweg_proto::v1::QuotaTraffic;
 use thalweg_proto::{quotas, v1};
@@ -70,6 +70,20 @@ impl QuotaUsage {
         } else {
             "ok"
         }
+    }
+
+    /// The limits on streams and shards that the usage exceeds, as after a restore, with the remedies.
+    pub fn excesses(&self) -> Vec<String> {
+        let Quota { name, subject, limits } = &self.quota;
+        let text = |(resource, used, limit): (&str, u32, Option<u32>)| {
+            let limit = limit.filter(|limit| used > *limit)?;
+            Some(format!(
+                "quota `{name}` ({subject}) limits the number of {resource} to {limit}, with {used} in use, so it \
+                 refuses new ones: remove some, or raise the limit with `thalweg quota change {name} --max-{resource}`"
+            ))
+        };
+        let counts = [("streams", self.streams, limits.streams), ("shards", self.shards, limits.shards)];
+        counts.into_iter().filter_map(text).collect()
     }
 
     /// How the quota holds its team back at present, with the remedies.

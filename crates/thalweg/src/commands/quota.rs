@@ -301,6 +301,7 @@ fn show(usage: &QuotaUsage, format: Format) -> std::io::Result<()> {
     facts.extend(amounts(usage));
     let throttled = throttled_streams(usage);
     facts.extend((!throttled.is_empty()).then(|| ("throttled", throttled.join(", "))));
+    facts.extend(usage.excesses().into_iter().map(|excess| ("warning", excess)));
     facts.extend(usage.problems().into_iter().map(|problem| ("problem", problem)));
     facts.extend(usage.warning.clone().map(|warning| ("warning", warning)));
     print_facts(format, &facts, &object(usage))

@@ -55,7 +55,7 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     let keys =
         connection.wait("checking the access keys", KeyHealth::read(connection.client(), SystemClock.now())).await;
     let keys = keys.inspect_err(|error| problems.push(format!("cannot check the access keys: {error}")));
-    let KeyHealth { warnings, problems: of_keys } = keys.ok().flatten().unwrap_or_default();
+    let KeyHealth { mut warnings, problems: of_keys } = keys.ok().flatten().unwrap_or_default();
     problems.extend(of_keys);
     let report = connection.wait("checking the readers", connection.client().readers().health()).await;
     let report =
@@ -66,6 +66,7 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
         quotas.inspect_err(|error| problems.push(format!("cannot list the quotas: {error}"))).unwrap_or_default();
     quotas.sort_by_key(|usage| usage.problems().is_empty());
     problems.extend(quotas.iter().flat_map(QuotaUsage::problems));
+    warnings.extend(quotas.iter().flat_map(QuotaUsage::excesses));
     let mut readers = report.readers;
     readers.sort_by_key(|reader| (is_well(reader), is_only_warned(reader), std::cmp::Reverse(reader.state)));
     // Only administrators may ask. The problems of all three are among those of the cluster.

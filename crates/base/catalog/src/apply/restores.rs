@@ -48,7 +48,7 @@ impl Catalog {
         let common = definition.as_new_stream();
         check_settings(&common)?;
         self.check_new_mode(None, common.settings.mode)?;
-        self.check_quota(&definition.name, common.shard_count)?;
+        self.check_quota(&definition.name, common.shard_count.max(crate::on_demand::warm_shards(&common.settings)))?;
         self.check_shard_limit(common.shard_count)?;
         self.check_placement(placement, definition.shards.len(), 1)?;
         let is_free = (self.next_stream..STREAM_IDS_END).contains(&definition.id);

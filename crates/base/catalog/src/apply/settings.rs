@@ -34,7 +34,7 @@ impl Catalog {
         retention_hours.map_or(Ok(()), |hours| check_retention(hours, &settings))?;
         self.check_new_mode(Some(stream), settings.mode)?;
         if settings.warm_mibps > stream.settings.warm_mibps {
-            let added_shards = crate::on_demand::warm_shards(&settings).saturating_sub(self.promised_shards(stream));
+            let added_shards = crate::on_demand::warm_shards(&settings).saturating_sub(self.planned_shards(stream));
             self.check_quota(name, added_shards)?;
         }
         if rules == Rules::Kinesis {

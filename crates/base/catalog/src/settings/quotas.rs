@@ -11,7 +11,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use thalweg_types::StreamName;
 
-use crate::{Applied, Catalog, EventKind, Outcome, Refusal, Stream, StreamStatus, on_demand, tags};
+use crate::{Applied, Catalog, EventKind, Outcome, Refusal, Stream, StreamSettings, StreamStatus, on_demand, tags};
 
 /// Most quotas of one cluster.
 const QUOTAS_MAX: usize = 500;
@@ -73,8 +73,15 @@ pub enum QuotaChange {
 pub struct QuotaCounts {
     /// Streams that are not being deleted.
     pub streams: u32,
-    /// Their open shards, including those that running splits and scalings will open.
+    /// Their open shards, including those that running splits, scalings and warm throughput will open.
     pub shards: u32,
+}
+
+impl QuotaCounts {
+    /// What one stream with so many shards and these settings uses.
+    pub fn of_stream(shards: u32, settings: &StreamSettings) -> QuotaCounts {
+        QuotaCounts { streams: 1, shards: shards.max(on_demand::warm_shards(settings)) }
+    }
 }
 
 impl fmt::Display for QuotaSubject {
@@ -154,6 +161,25 @@ impl Quota {
         }
     }
 
+    /// Adds streams and shards to `used` if the limits allow them.
+    pub fn admit(&self, used: &mut QuotaCounts, added: QuotaCounts) -> Result<(), Refusal> {
+        let sum = |resource: &str, limit: Option<u32>, used: u32, added: u32| match limit {
+            Some(limit) if added > 0 && used.saturating_add(added) > limit => Err(Refusal::QuotaExceeded {
+                quota: self.name.clone(),
+                resource: resource.to_owned(),
+                limit,
+                used,
+                added,
+            }),
+            _ => Ok(used.saturating_add(added)),
+        };
+        *used = QuotaCounts {
+            streams: sum("streams", self.limits.streams, used.streams, added.streams)?,
+            shards: sum("shards", self.limits.shards, used.shards, added.shards)?,
+        };
+        Ok(())
+    }
+
     fn refuse(&self, why: String) -> Result<(), Refusal> {
         Err(Refusal::Quota { name: tags::shown(&self.name), why })
     }
@@ -207,32 +233,29 @@ impl Catalog {
     /// The streams and shards that count towards a quota.
     pub fn quota_counts(&self, quota: &Quota) -> QuotaCounts {
         let streams = self.streams_of_quota(quota);
-        let shards = streams.iter().map(|stream| self.promised_shards(stream)).sum();
+        let shards = streams.iter().map(|stream| self.planned_shards(stream) + self.reserved_shards(stream)).sum();
         QuotaCounts { streams: streams.len() as u32, shards }
     }
 
     /// Planned shards count too, or concurrent requests could each use the same remainder of a quota.
-    pub(crate) fn promised_shards(&self, stream: &Stream) -> u32 {
+    pub(crate) fn planned_shards(&self, stream: &Stream) -> u32 {
         let planned = stream.scaling.map_or_else(|| on_demand::shards_to_be(self, stream), |scaling| scaling.target);
         planned.max(stream.counted_shards() as u32)
     }
 
-    /// Checks whether its quota allows the stream to exist with `added_shards` more shards than it has now.
+    /// The further shards that the stream's warm throughput has reserved.
+    fn reserved_shards(&self, stream: &Stream) -> u32 {
+        on_demand::warm_shards(&stream.settings).saturating_sub(self.planned_shards(stream))
+    }
+
+    /// Checks whether its quota allows the stream to exist with `added_shards` more shards than are planned now.
     pub(crate) fn check_quota(&self, stream: &StreamName, added_shards: u32) -> Result<(), Refusal> {
         let Some(quota) = self.quota_of_stream(stream) else { return Ok(()) };
-        let used = self.quota_counts(quota);
-        let check = |resource: &str, limit: Option<u32>, used: u32, added: u32| match limit {
-            Some(limit) if added > 0 && used.saturating_add(added) > limit => Err(Refusal::QuotaExceeded {
-                quota: quota.name.clone(),
-                resource: resource.to_owned(),
-                limit,
-                used,
-                added,
-            }),
-            _ => Ok(()),
+        let added = match self.stream(stream) {
+            Some(known) => QuotaCounts { streams: 0, shards: added_shards.saturating_sub(self.reserved_shards(known)) },
+            None => QuotaCounts { streams: 1, shards: added_shards },
         };
-        check("streams", quota.limits.streams, used.streams, u32::from(self.stream(stream).is_none()))?;
-        check("shards", quota.limits.shards, used.shards, added_shards)
+        quota.admit(&mut self.quota_counts(quota), added)
     }
 
     pub(crate) fn change_quota(&mut self, change: &QuotaChange) -> Outcome {

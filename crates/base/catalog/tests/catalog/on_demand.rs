@@ -357,6 +357,20 @@ fn steps_keep_to_the_quota_of_their_stream() {
 }
 
 #[test]
+fn warm_throughput_reserves_its_shards_in_the_quota() {
+    let mut world = World::of(4);
+    crate::quotas::limit_shards(&mut world.catalog, 8);
+    let patch = Box::new(StreamPatch { warm_mibps: thalweg_catalog::Edit::Set(8), ..StreamPatch::default() });
+    ask(&mut world.catalog, CatalogOperation::UpdateStream { stream: name("s"), patch, rules: Rules::Free }, START)
+        .unwrap();
+    assert!(crate::quotas::is_exceeded(&crate::quotas::create(&mut world.catalog, "s2", 1)));
+    world.run(&even(0), Duration::from_secs(1_200));
+    assert_eq!(world.open(), 8);
+    world.run(&even(64 * MIB), Duration::from_secs(1_200));
+    assert_eq!(world.open(), 8);
+}
+
+#[test]
 fn a_stream_is_ready_for_the_warm_throughput_that_was_asked_of_it_and_stays_so() {
     let mut world = World::of(4);
     let warm = thalweg_catalog::Edit::Set(20);

@@ -20,7 +20,7 @@ fn put(catalog: &mut Catalog, name: &str, subject: QuotaSubject, limits: QuotaLi
     ask(catalog, CatalogOperation::ChangeQuota(QuotaChange::Put(Box::new(quota))), START)
 }
 
-fn create(catalog: &mut Catalog, stream: &str, shards: u32) -> Outcome {
+pub(crate) fn create(catalog: &mut Catalog, stream: &str, shards: u32) -> Outcome {
     ask(catalog, CatalogOperation::CreateStream(NewStream::named(name(stream), shards)), START)
 }
 
@@ -28,7 +28,7 @@ fn scale(catalog: &mut Catalog, target: u32) -> Outcome {
     ask(catalog, CatalogOperation::UpdateShardCount { stream: name("s"), target, rules: Rules::Free }, START)
 }
 
-fn is_exceeded(outcome: &Outcome) -> bool {
+pub(crate) fn is_exceeded(outcome: &Outcome) -> bool {
     matches!(outcome, Err(Refusal::QuotaExceeded { .. }))
 }
 

@@ -1,12 +1,12 @@
 //! Restores the quotas of a backup. They follow the streams, which may exceed a limit that was lowered after their creation.
 
-use thalweg_client::quotas::Quota;
+use thalweg_client::quotas::{Quota, QuotaUsage};
 use thalweg_client::{CallError, Client, Reason};
 use thalweg_types::visible;
 
 use crate::output::tell;
 
-/// Creates the quotas that the cluster lacks, and reports those that it refuses.
+/// Creates the quotas that the cluster lacks, and reports those that it refuses or that the streams exceed.
 pub(super) async fn all(client: &Client, saved: &[Quota]) -> Result<(), CallError> {
     if saved.is_empty() {
         return Ok(());
@@ -26,6 +26,9 @@ pub(super) async fn all(client: &Client, saved: &[Quota]) -> Result<(), CallErro
             }
             Err(error) => return Err(error),
         }
+    }
+    for excess in client.quotas().list_all().await?.iter().flat_map(QuotaUsage::excesses) {
+        tell(&format!("warning: {excess}"));
     }
     Ok(())
 }
