@@ -156,6 +156,7 @@ impl fmt::Display for NotAuthorized {
             ),
             Denial::NotAllowed
                 if action == "ListStreams"
+                    || action == rule::UPDATE_ACCOUNT
                     || AccessKey::NAMED_ACTIONS.iter().any(|named| action.starts_with(named)) =>
             {
                 write!(
@@ -210,6 +211,11 @@ mod tests {
         assert!(!may(json!(null), "PutRecords", Some("audit")));
         assert!(!may(json!(null), "ListStreams", None) && may(json!(["List*"]), "ListStreams", None));
         assert!(!may(json!(["List*"]), "PutRecords", Some("orders")));
+    }
+
+    #[test]
+    fn a_key_of_an_earlier_release_still_changes_the_account_settings() {
+        assert_eq!(authorize((&["a-*"], json!(["*"])), "limited", rule::UPDATE_ACCOUNT, None), Ok(()));
     }
 
     #[test]

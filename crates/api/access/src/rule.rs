@@ -34,6 +34,9 @@ pub const RUN_FUNCTION: &str = "RunFunction";
 /// The action of listing and describing functions.
 pub const LIST_FUNCTIONS: &str = "ListFunctions";
 
+/// The action of changing the commitment to a minimum throughput, which applies to the streams of all teams.
+pub(crate) const UPDATE_ACCOUNT: &str = "UpdateAccountSettings";
+
 /// Whether an action uses something of the whole cluster, also when a call is about one stream.
 fn reaches_beyond_its_stream(action: &str) -> bool {
     [USE_PLACE, INVOKE_FUNCTION].contains(&action)
@@ -95,6 +98,9 @@ pub(crate) fn decide<'a>(
 fn key_allows(key: &AccessKey, action: &str, stream: Option<&StreamName>) -> bool {
     if action == ADMINISTER {
         return administers(key);
+    }
+    if action == UPDATE_ACCOUNT && key.excludes_account && !has_name(key, "") && !administers(key) {
+        return key.allowed.iter().flatten().any(|allowed| allowed.eq_ignore_ascii_case(action));
     }
     let reaches_beyond_its_stream = reaches_beyond_its_stream(action);
     let names_action = names_action(key, action);

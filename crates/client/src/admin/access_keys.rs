@@ -153,6 +153,7 @@ impl Cluster {
             trust: made.trust,
             created_by_apply: made.created_by_apply,
             last_used_at: made.last_used_at,
+            ..AccessKey::default()
         };
         if (&made.allowed, &made.streams) == (&wanted.0, &wanted.1) {
             return Ok(made);

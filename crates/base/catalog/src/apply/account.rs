@@ -13,15 +13,16 @@ impl Catalog {
         key.check()?;
         if let Some(known) = self.access_keys.get(&key.id) {
             // The caller repeats the request, because the first answer was lost.
-            let same =
-                **known == AccessKey { created_at: known.created_at, last_used_at: known.last_used_at, ..key.clone() };
+            let AccessKey { created_at, last_used_at, excludes_account, .. } = **known;
+            let same = **known == AccessKey { created_at, last_used_at, excludes_account, ..key.clone() };
             let refusal = Refusal::AccessKeyExists { id: key.id.clone() };
             return if same { Ok(Applied::Unchanged) } else { Err(refusal) };
         }
         if self.access_keys.len() >= ACCESS_KEYS_MAX {
             return Err(Refusal::AccessKeyLimit);
         }
-        self.access_keys.insert(key.id.clone(), Arc::new(key.clone()));
+        let excludes_account = key.streams.is_some() && self.feature_level() >= crate::FeatureLevel::OWNERSHIP;
+        self.access_keys.insert(key.id.clone(), Arc::new(AccessKey { excludes_account, ..key.clone() }));
         Ok(Applied::Changed)
     }
 

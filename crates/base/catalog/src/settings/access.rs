@@ -99,6 +99,10 @@ pub struct AccessKey {
     /// Whether `thalweg apply` created the key, and may therefore prune it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub created_by_apply: bool,
+    /// Whether the key was limited to streams at feature level 5 or later. Its patterns of actions then exclude changes
+    /// of the account's settings, whereas an older key keeps that right.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub excludes_account: bool,
     /// The last use that a node has reported. Nodes report one use per minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_used_at: Option<UnixMillis>,

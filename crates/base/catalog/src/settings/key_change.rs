@@ -122,7 +122,8 @@ impl Catalog {
     fn update_key(&mut self, id: &str, patch: &KeyPatch, is_secret_generated: bool) -> Outcome {
         let known = self.access_key(id).ok_or_else(|| Refusal::AccessKeyUnknown { id: tags::shown(id) })?;
         let refuse = |why: &str| Err(Refusal::AccessKeySetting { id: id.to_owned(), why: why.to_owned() });
-        let changed = patch.applied_to(known);
+        let mut changed = patch.applied_to(known);
+        changed.excludes_account |= known.streams.is_none() && changed.streams.is_some();
         if known.trust.is_none() && patch.trust.is_some() {
             return refuse("an access key cannot become a role: create a role with another name");
         }
