@@ -11,7 +11,7 @@ use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1;
 pub use thalweg_proto::v1::JobOfKey;
 use thalweg_proto::{access_keys, wire};
-use thalweg_types::{NodeId, UnixMillis};
+use thalweg_types::{NodeId, StreamId, UnixMillis};
 
 use crate::admin::cluster::Cluster;
 use crate::transport::retry::{CallError, Idempotency};
@@ -265,8 +265,27 @@ impl Cluster {
 
     /// Describes the credentials of this client. Returns `None` if the node runs a version that cannot.
     pub async fn describe_caller(&self) -> Result<Option<CallerDescription>, CallError> {
+        let answer = self.ask_about_caller(&v1::DescribeCallerRequest::default()).await?;
+        Ok(answer.map(|answer| CallerDescription {
+            key: answer.key.map(describe),
+            nodes_with_old_key_file: answer.nodes_with_old_key_file.into_iter().map(NodeId).collect(),
+        }))
+    }
+
+    /// Whether the node would deny this client one of the actions, on a stream or on the cluster as a whole. Unlike an
+    /// attempt, this adds no denial to the audit log. Returns `false` if the node runs a version that cannot answer.
+    pub async fn would_deny(&self, actions: &[&str], stream: Option<StreamId>) -> Result<bool, CallError> {
+        let actions = actions.iter().map(|action| (*action).to_owned()).collect();
+        let request = v1::DescribeCallerRequest { actions, stream_id: stream.map(|id| id.0) };
+        Ok(self.ask_about_caller(&request).await?.is_some_and(|answer| answer.would_deny))
+    }
+
+    async fn ask_about_caller(
+        &self,
+        request: &v1::DescribeCallerRequest,
+    ) -> Result<Option<v1::DescribeCallerResponse>, CallError> {
         let call = |line| async move {
-            match stub::cluster(line).describe_caller(v1::DescribeCallerRequest {}).await {
+            match stub::cluster(line).describe_caller(request.clone()).await {
                 // A node that checks access keys reports an unknown method as an invalid argument.
                 Err(status) if matches!(status.code(), tonic::Code::Unimplemented | tonic::Code::InvalidArgument) => {
                     Ok(tonic::Response::new(None))
@@ -274,11 +293,7 @@ impl Cluster {
                 answer => answer.map(|response| response.map(Some)),
             }
         };
-        let answer: Option<v1::DescribeCallerResponse> = self.client().call(Idempotency::Idempotent, call).await?;
-        Ok(answer.map(|answer| CallerDescription {
-            key: answer.key.map(describe),
-            nodes_with_old_key_file: answer.nodes_with_old_key_file.into_iter().map(NodeId).collect(),
-        }))
+        self.client().call(Idempotency::Idempotent, call).await
     }
 
     /// All access keys and roles by id, without their secrets.

@@ -69,12 +69,12 @@ impl ClusterApi {
     }
 
     /// Describes the key that the node has identified as the origin of the running call.
-    pub(super) fn caller_key(&self) -> Result<v1::DescribeCallerResponse, WireError> {
+    pub(super) fn caller_key(&self, would_deny: bool) -> Result<v1::DescribeCallerResponse, WireError> {
         must_be_member(&self.mutator.forwarder.membership)?;
         let key = Origin::current().caller.map(|id| self.describe_key(&id)).transpose()?;
         let catalog = self.node().image.borrow().catalog.clone();
         let nodes_with_old_key_file = catalog.nodes_with_old_key_file().map(|node| node.0).collect();
-        Ok(v1::DescribeCallerResponse { key, nodes_with_old_key_file })
+        Ok(v1::DescribeCallerResponse { key, nodes_with_old_key_file, would_deny })
     }
 
     pub(super) fn describe_key(&self, id: &str) -> Result<v1::AccessKey, WireError> {

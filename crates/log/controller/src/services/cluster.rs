@@ -8,11 +8,12 @@ use thalweg_catalog::{
     CatalogOperation, FORMER_SECRET_LIFE_MS, FeatureLevel, NodeState, OwnershipChange, Refusal, Secret,
 };
 use thalweg_proto::convert::{shard_id, stream_name};
-use thalweg_proto::errors::WireError;
+use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::cluster_service_server::{ClusterService, ClusterServiceServer};
 use thalweg_proto::v1::*;
 use thalweg_proto::wire;
-use thalweg_types::NodeId;
+use thalweg_types::{NodeId, StreamId};
 use tokio::sync::watch;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
@@ -23,6 +24,10 @@ use super::routing::Watchers;
 use super::{present, recover, refusals, routing, wait};
 use crate::node::Node;
 use crate::{ClusterImage, Leaderless, Presence};
+
+/// The most actions, and the longest one, that a caller can ask about.
+const ACTIONS_MAX: usize = 8;
+const ACTION_BYTES_MAX: usize = 64;
 
 /// The public cluster API of one node.
 #[derive(Clone)]
@@ -227,9 +232,16 @@ impl ClusterService for ClusterApi {
 
     async fn describe_caller(
         &self,
-        _: Request<DescribeCallerRequest>,
+        request: Request<DescribeCallerRequest>,
     ) -> Result<Response<DescribeCallerResponse>, Status> {
-        Ok(Response::new(self.caller_key()?))
+        let DescribeCallerRequest { actions, stream_id } = request.get_ref();
+        if actions.len() > ACTIONS_MAX || actions.iter().any(|action| action.len() > ACTION_BYTES_MAX) {
+            let text = format!("ask about at most {ACTIONS_MAX} actions of at most {ACTION_BYTES_MAX} bytes each");
+            return Err(WireError::new(Reason::InvalidArgument, text).into());
+        }
+        let permit = CallerPermit::of(&request);
+        let would_deny = actions.iter().any(|action| !permit.covers(Shown::Action(action, stream_id.map(StreamId))));
+        Ok(Response::new(self.caller_key(would_deny)?))
     }
 
     async fn delete_access_key(
