@@ -236,7 +236,7 @@ impl Session {
     /// Forgetting a producer could let its batches overtake a failed one, so a connection without memory is closed.
     fn reserve_positions(&mut self) -> Result<(), String> {
         let count = self.producers.positions() + self.fetcher.positions();
-        if self.positions.try_grow(count.saturating_sub(FREE_POSITIONS) * POSITION_BYTES) {
+        if self.positions.grow_or_refuse(count.saturating_sub(FREE_POSITIONS) * POSITION_BYTES) {
             return Ok(());
         }
         Err(format!(

@@ -231,7 +231,7 @@ impl Kafka {
         let mut group = Group::new(shares.members.clone(), saved);
         let outcome = step(&mut group, now)?;
         if !group.is_empty() {
-            group.slot = shares.groups.try_reserve(1);
+            group.slot = shares.groups.reserve_or_refuse(1);
             if group.slot.is_none() {
                 return Err(Code::GroupFull.because(format!(
                     "`{}` has used up its share of the cluster's {GROUPS_MAX} groups with members: stop unused consumers",

@@ -74,6 +74,7 @@ pub(crate) async fn unless_stalled<T>(held: Option<&Share>, step: impl Future<Ou
     let stalled = async {
         sleep(STALL_MAX).await;
         share.wanted().await;
+        share.note_held_back();
     };
     tokio::select! {
         biased;

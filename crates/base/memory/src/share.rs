@@ -20,6 +20,8 @@ use ledger::{Claim, Held, Ledger, Tenant};
 const REMEMBERED_TENANTS_MAX: usize = 32;
 /// How often a slow holder checks whether another tenant needs its bytes.
 const CROWDING_INTERVAL: Duration = Duration::from_millis(100);
+/// A wait of this length is harmful if it is abandoned, or if its tenant held less than its fair share.
+const HARMFUL_WAIT: Duration = Duration::from_secs(2);
 
 /// A part of the memory, or a tenant's view of it. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -45,6 +47,9 @@ struct State {
     ledger: Ledger,
     waiters: BTreeMap<u64, oneshot::Sender<Held>>,
     held_back: BTreeMap<Arc<str>, HeldBack>,
+    /// When each wait of a tenant with less than its fair share began, by ticket.
+    victims: BTreeMap<u64, Instant>,
+    harmed_at: Option<Instant>,
 }
 
 /// How often the reservations of a tenant had to wait or were refused.
@@ -83,6 +88,7 @@ pub struct Reservation {
 struct Waiter<'a> {
     share: &'a Share,
     ticket: u64,
+    since: Instant,
     granted: oneshot::Receiver<Held>,
 }
 
@@ -90,7 +96,11 @@ impl Drop for Waiter<'_> {
     fn drop(&mut self) {
         let share = self.share;
         share.change(|state| {
-            state.waiters.remove(&self.ticket);
+            let is_abandoned = state.waiters.remove(&self.ticket).is_some() && share.tenant.is_some();
+            let is_victim = state.victims.remove(&self.ticket).is_some();
+            if (is_abandoned || is_victim) && self.since.elapsed() >= HARMFUL_WAIT {
+                state.harmed_at = Some(Instant::now());
+            }
             state.ledger.dequeue(&share.tenant, self.ticket);
             state.ledger.subtract(&share.tenant, self.granted.try_recv().unwrap_or_default());
         });
@@ -174,13 +184,15 @@ impl Share {
         self.inner.state.lock().ledger.is_crowding_out(&self.tenant)
     }
 
-    /// Ends when `grace` has passed and the tenant of this view [crowds out](Self::is_crowding_out) another one.
+    /// Ends when `grace` has passed and the tenant of this view [crowds out](Self::is_crowding_out) another one. The
+    /// caller then aborts its transfer.
     pub async fn crowding_out_after(&self, grace: Duration) {
         tokio::time::sleep(grace).await;
         while !self.is_crowding_out() {
             self.wanted().await;
             tokio::time::sleep(CROWDING_INTERVAL).await;
         }
+        self.note_harm();
     }
 
     /// Whether the tenant of this view holds at least an equal part of what is in use.
@@ -191,6 +203,19 @@ impl Share {
     /// Counts that the tenant of this view is held back by other means than a wait, such as a closed connection.
     pub fn note_held_back(&self) {
         self.inner.state.lock().note_held_back(&self.tenant);
+        self.note_harm();
+    }
+
+    fn note_harm(&self) {
+        self.inner.state.lock().harmed_at = Some(Instant::now());
+    }
+
+    /// When a request was last refused or aborted for lack of this share, or waited long behind another tenant. A tenant
+    /// that waits behind its own requests is not harmed: that is back-pressure.
+    pub fn harmed_at(&self) -> Option<Instant> {
+        let state = self.inner.state.lock();
+        let is_harming = state.victims.values().any(|since| since.elapsed() >= HARMFUL_WAIT);
+        if is_harming { Some(Instant::now()) } else { state.harmed_at }
     }
 
     /// The tenants that hold bytes, wait, or were held back, by name.
@@ -215,6 +240,12 @@ impl Share {
     pub fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
         let mut reservation = self.empty();
         reservation.try_grow(bytes).then_some(reservation)
+    }
+
+    /// As [`try_reserve`](Self::try_reserve), for a caller that refuses its request otherwise.
+    pub fn reserve_or_refuse(&self, bytes: usize) -> Option<Reservation> {
+        let mut reservation = self.empty();
+        reservation.grow_or_refuse(bytes).then_some(reservation)
     }
 
     /// Reserves bytes as soon as they are free.
@@ -295,6 +326,15 @@ impl Reservation {
         granted.map(|granted| self.held.add(granted)).is_some()
     }
 
+    /// As [`try_grow`](Self::try_grow), for a caller that refuses its request otherwise.
+    pub fn grow_or_refuse(&mut self, bytes: usize) -> bool {
+        let has_grown = self.try_grow(bytes);
+        if !has_grown {
+            self.share.note_harm();
+        }
+        has_grown
+    }
+
     /// Grows to at least so many bytes as soon as they are free. This is the only safe way to wait while holding bytes
     /// of the same share: one growing reservation at a time may exceed the limit, so they cannot wait for each other.
     /// The caller has to bound the final size. If the future is dropped, the size stays as it was.
@@ -303,14 +343,18 @@ impl Reservation {
             return;
         }
         let claim = self.claim(bytes);
+        let since = Instant::now();
         let (grant, granted) = oneshot::channel();
         let ticket = self.share.change(|state| {
             let ticket = *self.ticket.get_or_insert_with(|| state.ledger.next_ticket());
             state.ledger.enqueue(&self.share.tenant, ticket, claim);
             state.waiters.insert(ticket, grant);
+            if self.share.tenant.is_some() && !state.ledger.has_fair_share(&self.share.tenant) {
+                state.victims.insert(ticket, since);
+            }
             ticket
         });
-        let mut waiter = Waiter { share: &self.share, ticket, granted };
+        let mut waiter = Waiter { share: &self.share, ticket, since, granted };
         self.share.inner.wanted.notify_waiters();
         let granted = (&mut waiter.granted).await.expect("only a grant or the waiter itself removes it from the queue");
         self.held.add(granted);

@@ -58,6 +58,7 @@ pub async fn send(parts: &[&[u8]], sender: &mpsc::Sender<Bytes>, memory: &Share)
             sleep(CONTENDED_CHECK_INTERVAL).await;
             memory.wanted().await;
         }
+        memory.note_held_back();
     };
     tokio::select! {
         biased;

@@ -255,7 +255,7 @@ fn try_hold(reserved: &mut Reservation, bytes: usize) -> bool {
     if bytes > reserved.bytes().max(limit / 2) && of_others + bytes <= limit {
         reserved.resize(bytes);
     }
-    reserved.try_grow(bytes)
+    reserved.grow_or_refuse(bytes)
 }
 
 /// Records that no further video is expected in a stream, until a live source writes to it again.

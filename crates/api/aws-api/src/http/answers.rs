@@ -139,6 +139,7 @@ impl AnswerMemory {
             while self.share.free_bytes() >= self.share.limit_bytes() / 2 || !self.share.has_fair_share() {
                 sleep(CHECK_INTERVAL).await;
             }
+            self.share.note_held_back();
         };
         tokio::select! {
             biased;

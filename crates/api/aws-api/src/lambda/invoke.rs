@@ -55,7 +55,7 @@ pub(super) async fn perform(
     }
     let slots = call.share_of(&gateway.config().memory.pool("invocations", INVOCATIONS_MAX));
     let busy = || LambdaError::not_ready("this node has too many invocations in flight; try again".to_owned());
-    let _slot = slots.try_reserve(1).ok_or_else(busy)?;
+    let _slot = slots.reserve_or_refuse(1).ok_or_else(busy)?;
     let front = gateway.clone();
     let caller = call.caller();
     let used = NamedUse::new(INVOKE_FUNCTION, name);

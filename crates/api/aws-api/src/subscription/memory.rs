@@ -25,7 +25,7 @@ impl EventMemory {
         if let Some(room) = self.sending.try_reserve(bytes) {
             return Some(room);
         }
-        let _waiting = self.waiting.try_reserve(bytes)?;
+        let _waiting = self.waiting.reserve_or_refuse(bytes)?;
         Some(self.sending.reserve(bytes).await)
     }
 

@@ -51,7 +51,7 @@ impl Slots {
 
     pub(super) fn take(&self, tenant: &str) -> Result<Reservation, Exception> {
         let own = self.pool.for_tenant(tenant);
-        own.try_reserve(1).ok_or_else(|| {
+        own.reserve_or_refuse(1).ok_or_else(|| {
             Exception::too_many_connections(format!(
                 "This client has {} open video {}, which is all that it may have of this node's {}: close some, or \
                  use another node.",

@@ -98,7 +98,7 @@ impl Uploading {
                     .to_owned(),
             )
         };
-        let signed_body = memory.try_reserve(signed_bytes).ok_or_else(lacking)?;
+        let signed_body = memory.reserve_or_refuse(signed_bytes).ok_or_else(lacking)?;
         let upload = Upload::new(gateway.client(), &stream.name, stream.id, options);
         let wants_progress = !matches!(header(parts, "x-amzn-fragment-acknowledgment-required"), Some("0" | "false"));
         Ok(Uploading { target, upload, wants_progress, _slot, signed_body })

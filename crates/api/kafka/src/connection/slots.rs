@@ -63,7 +63,7 @@ impl Slots {
         if let Some(oldest) = oldest {
             oldest.notify_one();
             // A refusal marks the tenant as held back.
-            count.try_grow(1);
+            count.grow_or_refuse(1);
         }
         count.resize(1);
         Slot { slots: self.clone(), id, displaced, _count: count }

@@ -315,7 +315,7 @@ impl Group {
         // A member that rejoins pays only for its growth, so a tenant at its limit can still rebalance.
         let former = self.seats.get_mut(twin.as_deref().unwrap_or(id)).filter(|seat| seat.member.key() == member.key());
         let growth = member.bytes().saturating_sub(former.as_ref().map_or(0, |seat| seat.memory.bytes()));
-        let mut memory = self.memory.try_reserve(growth).ok_or_else(no_memory)?;
+        let mut memory = self.memory.reserve_or_refuse(growth).ok_or_else(no_memory)?;
         if let Some(former) = former {
             memory.merge(std::mem::replace(&mut former.memory, self.memory.empty()));
             memory.resize(member.bytes());
@@ -375,7 +375,7 @@ impl Group {
         if self.phase != Phase::Stable && from.member == self.leader {
             for (id, assignment) in assignments {
                 let Some(seat) = self.seats.get_mut(id) else { continue };
-                seat.assignment_memory = Some(self.memory.try_reserve(assignment.len()).ok_or_else(no_memory)?);
+                seat.assignment_memory = Some(self.memory.reserve_or_refuse(assignment.len()).ok_or_else(no_memory)?);
                 seat.member.assignment = Bytes::copy_from_slice(assignment);
             }
             self.phase = Phase::Stable;
@@ -466,7 +466,7 @@ impl Group {
     fn adopt(&mut self, from: Identity<'_>, now: Now) -> Result<()> {
         let instance = from.instance.map(str::to_owned);
         let member = Member { instance, session: PROBATION_SESSION, rebalance: ADOPTED_REBALANCE, ..Member::default() };
-        let memory = self.memory.try_reserve(member.bytes() + from.member.len()).ok_or_else(no_memory)?;
+        let memory = self.memory.reserve_or_refuse(member.bytes() + from.member.len()).ok_or_else(no_memory)?;
         self.rebalance(now);
         self.gather(now.at + GATHERING_MAX);
         let generation = from.generation.min(now.generation.saturating_add(GENERATION_LEAD_MAX));

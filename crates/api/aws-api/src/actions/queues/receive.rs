@@ -102,7 +102,8 @@ async fn wait_for_records(
         ));
     }
     let text = "this node has too many receive calls waiting; try again in a moment or on another node";
-    let _permit = call.share_of(&free).try_reserve(1).ok_or_else(|| ApiError::new(ErrorKind::Throttling, text))?;
+    let _permit =
+        call.share_of(&free).reserve_or_refuse(1).ok_or_else(|| ApiError::new(ErrorKind::Throttling, text))?;
     let limit = input.int("Limit").map_or(LIMIT, |limit| limit as usize);
     let wait = input.int("WaitTimeSeconds").map_or(WAIT, |seconds| Duration::from_secs(seconds as u64));
     let mut records = super::records(gateway, call, queue);
