@@ -37,6 +37,8 @@ pub enum Shown<'a> {
     Function(&'a str),
     /// An application of the KCL, which has the name of its lease table.
     Application(&'a str),
+    /// The access key, the role or the address of a client.
+    Client(&'a str),
     /// Records whose stream is unknown.
     AnyRecords,
 }

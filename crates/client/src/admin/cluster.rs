@@ -177,6 +177,11 @@ impl Cluster {
         })
     }
 
+    /// What the nodes report although nothing fails, such as a client that keeps a shared pool full.
+    pub async fn warnings(&self) -> Result<Vec<String>, CallError> {
+        Ok(self.describe_cluster().await?.warnings)
+    }
+
     /// Moves all leaders and replicas off a node. Call it again for the progress.
     pub async fn drain(&self, node: NodeId) -> Result<DrainProgress, CallError> {
         self.set_draining(node, false).await

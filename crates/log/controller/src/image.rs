@@ -23,7 +23,7 @@ pub struct Leader {
 pub type Followers = OrdMap<GroupId, Arc<[NodeId]>>;
 
 /// The problems that nodes report about themselves, in texts for operators.
-pub type NodeProblems = BTreeMap<NodeId, Vec<String>>;
+pub type NodeProblems = BTreeMap<NodeId, Vec<crate::Problem>>;
 
 /// An immutable view of the cluster.
 #[derive(Clone, Debug, Default)]

@@ -57,6 +57,10 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     let keys = keys.inspect_err(|error| problems.push(format!("cannot check the access keys: {error}")));
     let KeyHealth { mut warnings, problems: of_keys } = keys.ok().flatten().unwrap_or_default();
     problems.extend(of_keys);
+    match connection.wait("querying the nodes", connection.cluster().warnings()).await {
+        Ok(of_nodes) => warnings.extend(of_nodes),
+        Err(error) => problems.push(format!("cannot list the warnings of the nodes: {error}")),
+    }
     let report = connection.wait("checking the readers", connection.client().readers().health()).await;
     let report =
         report.inspect_err(|error| problems.push(format!("cannot list the readers: {error}"))).unwrap_or_default();
@@ -187,7 +191,7 @@ impl Status {
         let others = self.readers.iter().filter(|reader| reader.state() != ReaderState::UnmappedFields);
         let unmapped = others.filter_map(|reader| Some(format!("{}: {}", reader.name, reader.unmapped_summary()?)));
         facts.extend(unmapped.take(READERS_SHOWN).map(|text| ("unmapped fields", text)));
-        facts.extend(self.warnings.iter().map(|warning| ("warning", warning.clone())));
+        facts.extend(self.warnings.iter().map(|warning| ("warning", visible(warning).to_string())));
         facts.extend(self.problems.iter().map(|problem| ("problem", visible(problem).to_string())));
         print_facts(format, &facts, &object)?;
         if format == Format::Json || listed.is_empty() {

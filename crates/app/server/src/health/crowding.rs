@@ -1,16 +1,17 @@
 //! Reports that a node is too small for what is asked of it: too many replicas, or a tenant that fills a shared pool.
 //!
 //! Holds: a tenant is named only while it holds its fair share or more, so its victims are not. A short burst is not
-//! reported. The texts name no stream, because every access key may read the problems of the cluster.
+//! reported, and a full pool that harms no request is only a warning. The texts name no stream, because every access
+//! key may read the problems of the cluster.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::capacity;
 use thalweg_controller::{ClusterImage, Problems};
 use thalweg_memory::{Budget, Purpose, TenantUse};
+use thalweg_proto::peer::TenantProblem;
 use thalweg_shard::ShardHost;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -20,6 +21,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const SAMPLES_MIN: u32 = 3;
 /// A tenant is forgotten after this time without such a sample.
 const QUIET: Duration = Duration::from_secs(10);
+/// A problem becomes a warning after this time without harm.
+const HARMLESS: Duration = Duration::from_secs(20);
 /// Most tenants that one node reports.
 const REPORTED_MAX: usize = 5;
 
@@ -30,7 +33,7 @@ pub(crate) async fn watch(host: ShardHost, image: watch::Receiver<Arc<ClusterIma
         tokio::time::sleep(SAMPLE_INTERVAL).await;
         let replicas = image.borrow().catalog.replicas_on(host.node_id()).into();
         problems.set("replicas", replica_problem(host.memory().limit_bytes(), replicas, host.deferred_replicas()));
-        problems.set("shared pools", crowding.sample(host.memory(), Instant::now()));
+        problems.set_of_tenants("shared pools", crowding.sample(host.memory(), Instant::now()));
     }
 }
 
@@ -57,10 +60,14 @@ struct Crowding(BTreeMap<(Arc<str>, &'static str), (u32, Instant)>);
 
 impl Crowding {
     /// Adds a sample, and returns the problems at that time.
-    fn sample(&mut self, memory: &Budget, now: Instant) -> Vec<String> {
+    fn sample(&mut self, memory: &Budget, now: Instant) -> Vec<TenantProblem> {
         self.0.retain(|_, (_, last)| now - *last < QUIET);
+        let mut harmful = Vec::new();
         // The tenants of that share are streams.
         for (pool, share) in memory.pools().into_iter().filter(|(pool, _)| *pool != Purpose::Appends.name()) {
+            if share.harmed_at().is_some_and(|at| now.saturating_duration_since(at) < HARMLESS) {
+                harmful.push(pool);
+            }
             for held in share.tenants().into_iter().filter(|of| is_held_back(of, share.limit_bytes(), now)) {
                 let (samples, last) = self.0.entry((held.tenant, pool)).or_insert((0, now));
                 *samples = samples.saturating_add(1);
@@ -68,7 +75,11 @@ impl Crowding {
             }
         }
         let lasting = self.0.iter().filter(|(_, (samples, _))| *samples >= SAMPLES_MIN);
-        lasting.take(REPORTED_MAX).map(|((tenant, pool), _)| pool_problem(tenant, pool)).collect()
+        let mut all =
+            Vec::from_iter(lasting.map(|((tenant, pool), _)| pool_problem(tenant, pool, !harmful.contains(pool))));
+        all.sort_by_key(|problem| problem.is_warning);
+        all.truncate(REPORTED_MAX);
+        all
     }
 }
 
@@ -77,14 +88,16 @@ fn is_held_back(of: &TenantUse, limit: usize, now: Instant) -> bool {
     ago < SAMPLE_INTERVAL || (of.used_bytes >= limit / 4 && (of.waiting > 0 || ago < QUIET))
 }
 
-fn pool_problem(tenant: &str, pool: &str) -> String {
-    // A remark may follow the name, such as "(not logged in)".
-    let is_address = tenant.split(' ').next().is_some_and(|name| name.parse::<IpAddr>().is_ok());
-    let kind = if is_address { "the client address" } else { "access key" };
-    format!(
-        "{kind} `{tenant}` has used up its fair share of the pool `{pool}`, so its requests are delayed or refused. \
-         Check whether its clients are stalled or too many, or give the node more memory (`memory_bytes`)"
-    )
+fn pool_problem(tenant: &str, pool: &str, is_warning: bool) -> TenantProblem {
+    let effect = match is_warning {
+        true => "so its own requests wait. That is normal for a bulk load; otherwise check",
+        false => "and requests are refused or other clients are delayed. Check",
+    };
+    let text = format!(
+        "has used up its fair share of the pool `{pool}`, {effect} whether its clients are stalled or too many, or give \
+         the node more memory (`memory_bytes`)"
+    );
+    TenantProblem { tenant: tenant.to_owned(), text, is_warning }
 }
 
 #[cfg(test)]
@@ -100,15 +113,32 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_full_pool_is_a_warning_until_another_tenant_waits_or_a_request_times_out() {
+        for (waiter, timeout_secs, is_warning) in [("team-a", 60, true), ("team-b", 60, false), ("team-a", 3, false)] {
+            let memory = Budget::default();
+            let [filling, waiting] = ["team-a", waiter].map(|name| memory.pool("slots", 80).for_tenant(name));
+            let _slots: Vec<_> = std::iter::from_fn(|| filling.try_reserve(1)).collect();
+            let request = async move { drop(waiting.reserve(50).await) };
+            tokio::spawn(tokio::time::timeout(Duration::from_secs(timeout_secs), request));
+            let mut crowding = Crowding::default();
+            for _ in 0..5 {
+                crowding.sample(&memory, Instant::now());
+                tokio::time::sleep(SAMPLE_INTERVAL).await;
+            }
+            assert_eq!(crowding.sample(&memory, Instant::now()), [pool_problem("team-a", "slots", is_warning)]);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_tenant_is_named_while_it_fills_a_pool_but_its_victim_is_not() {
         let memory = Budget::default();
         let [a, b] = ["team-a", "team-b"].map(|name| memory.pool("slots", 80).for_tenant(name));
         let slots: Vec<_> = std::iter::from_fn(|| a.try_reserve(1)).collect();
-        assert!(b.try_reserve(50).is_none());
+        assert!(b.reserve_or_refuse(50).is_none());
         let mut crowding = Crowding::default();
         let mut after = |seconds| crowding.sample(&memory, Instant::now() + Duration::from_secs(seconds));
         assert!(after(0).is_empty() && after(1).is_empty());
-        assert_eq!(after(2), [pool_problem("team-a", "slots")]);
+        assert_eq!(after(2), [pool_problem("team-a", "slots", false)]);
         drop(slots);
         assert!(after(12).is_empty());
     }

@@ -179,6 +179,7 @@ impl Reporter {
         self.sent = now;
         let takes_changes = self.trust.borrow_and_update().takes_changes();
         let (node_id, incarnation) = (self.node_id, self.incarnation);
+        let (problems, tenant_problems) = crate::problems::to_wire(&self.problems.all());
         Report {
             node_id,
             incarnation,
@@ -186,7 +187,8 @@ impl Reporter {
             takes_changes,
             feature_level: FeatureLevel::CURRENT.0,
             client_demands: Some(report::demands_to_wire(&self.client_demands)),
-            problems: self.problems.list(),
+            problems,
+            tenant_problems,
             moves: Some((*self.moves.borrow_and_update()).into()),
             outgoing: Some(self.outgoing.clone()),
             memory_bytes: self.memory_bytes,

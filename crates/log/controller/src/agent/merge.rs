@@ -8,7 +8,7 @@ use thalweg_catalog::{Catalog, Changes, ChangesError, DecodeError, Node, NodeSta
 use thalweg_proto::peer::{CatalogUpdate, LeaderUpdate};
 use thalweg_types::{GroupId, NodeId};
 
-use crate::{ClusterImage, Followers, Leader, NodeProblems};
+use crate::{ClusterImage, Followers, Leader, NodeProblems, problems};
 
 /// A decoded update.
 pub(super) struct DecodedUpdate {
@@ -53,7 +53,11 @@ pub(super) fn read(update: &CatalogUpdate, last_sent: &Arc<Catalog>) -> (Decoded
         followers.map(|line| (GroupId(line.group), line.nodes.iter().copied().map(NodeId).collect::<Arc<[NodeId]>>()));
     let followers = update.tells_followers.then(|| followers.collect());
     let connected = update.connected_nodes.iter().copied().map(NodeId).collect();
-    let problems = update.problems.iter().map(|line| (NodeId(line.node), line.problems.clone())).collect();
+    let problems = update
+        .problems
+        .iter()
+        .map(|line| (NodeId(line.node), problems::from_wire(&line.problems, &line.tenant_problems)))
+        .collect();
     (DecodedUpdate { catalog, leaders, followers, connected, problems }, outcome)
 }
 

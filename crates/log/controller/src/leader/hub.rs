@@ -17,7 +17,7 @@ use thalweg_types::{GroupId, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::{Followers, Leader, NodeProblems};
+use crate::{Followers, Leader, NodeProblems, Problem};
 
 /// The soft state that the leader sends to all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,7 +76,7 @@ struct Live {
 pub(crate) struct AboutNode {
     /// What its settings demand of clients. `None` if its version does not report it.
     pub(crate) client_demands: Option<ClientDemands>,
-    pub(crate) problems: Vec<String>,
+    pub(crate) problems: Vec<Problem>,
     /// `None` if its version does not report them.
     pub(crate) outgoing: Option<OutgoingSettings>,
 }

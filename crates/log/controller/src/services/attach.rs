@@ -107,7 +107,8 @@ fn note(proposer: &Proposer, session: Session, report: &Report) -> bool {
     node.terms.merge(report.moves.unwrap_or_default().into());
     let outgoing = report.outgoing.as_ref().map(job_terms::outgoing_from_wire);
     let client_demands = report.client_demands.as_ref().map(report::demands_from_wire);
-    hub.note_node(session, AboutNode { client_demands, problems: report.problems.clone(), outgoing });
+    let problems = crate::problems::from_wire(&report.problems, &report.tenant_problems);
+    hub.note_node(session, AboutNode { client_demands, problems, outgoing });
     hub.note_memory(session.node, report.memory_bytes);
     hub.report(session, report.replicas.iter().map(report::from_wire).collect())
 }
@@ -204,8 +205,10 @@ fn difference(
         group: group.0,
         nodes: nodes.into_iter().flat_map(|nodes| nodes.iter().map(|node| node.0)).collect(),
     };
-    let problems =
-        |(node, problems): (&NodeId, &Vec<String>)| NodeProblems { node: node.0, problems: problems.clone() };
+    let problems = |(node, problems): (&NodeId, &Vec<crate::Problem>)| {
+        let (problems, tenant_problems) = crate::problems::to_wire(problems);
+        NodeProblems { node: node.0, problems, tenant_problems }
+    };
     CatalogUpdate {
         revision: catalog.revision(),
         catalog: whole,

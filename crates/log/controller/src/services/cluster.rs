@@ -90,7 +90,7 @@ impl ClusterService for ClusterApi {
 
     async fn describe_cluster(
         &self,
-        _: Request<DescribeClusterRequest>,
+        request: Request<DescribeClusterRequest>,
     ) -> Result<Response<DescribeClusterResponse>, Status> {
         let (image, reached) = (self.mutator.node.image.borrow().clone(), self.mutator.node.reached());
         let leaderless = self.leaderless.borrow().clone();
@@ -100,11 +100,18 @@ impl ClusterService for ClusterApi {
         };
         let presence = Presence::new(&image, &reached);
         let present_replicas = presence.by_node();
+        let permit = CallerPermit::of(&request);
+        let mut warnings = Vec::new();
+        for (node, reported) in &image.problems {
+            let of_node = reported.iter().filter(|problem| problem.is_warning);
+            warnings.extend(of_node.map(|warning| format!("node {node}: {}", warning.shown_to(&permit))));
+        }
         let node = |known: &thalweg_catalog::Node| {
             let (replica_count, leader_count) = present::load(&image, known.id);
             let present_replica_count = Some(present_replicas.get(&known.id).copied().unwrap_or(0));
             let shown = present::node(&image, known);
-            let problems = image.problems.get(&known.id).cloned().unwrap_or_default();
+            let failing = image.problems.get(&known.id).into_iter().flatten().filter(|problem| !problem.is_warning);
+            let problems = failing.map(|problem| problem.shown_to(&permit)).collect();
             // Without a leader the image keeps its last connections, until this node has asked the others itself.
             let connected = if leaderless.is_some() { shown.connected } else { presence.is_alive(known.id) };
             thalweg_proto::v1::Node { connected, replica_count, leader_count, present_replica_count, problems, ..shown }
@@ -120,6 +127,7 @@ impl ClusterService for ClusterApi {
             separate_region: self.mutator.node.options.separate_region.clone(),
             no_leader: leaderless.map(|leaderless| leaderless.diagnosis.texts.clone()).unwrap_or_default(),
             node_feature_level: FeatureLevel::CURRENT.0,
+            warnings,
         }))
     }
 

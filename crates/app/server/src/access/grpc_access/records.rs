@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use thalweg_access::{Access, AuditedCall, Caller, NamedUse, OneOf, READ_RECORDS, Validity};
+use thalweg_access::{ADMINISTER, Access, AuditedCall, Caller, NamedUse, OneOf, READ_RECORDS, Validity};
 use thalweg_controller::ClusterImage;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{Permit, RecordUse, Shown};
@@ -93,6 +93,7 @@ impl Permit for RecordPermit {
             }
             Shown::Function(name) => access.authorize_named(caller, &NamedUse::new(action, name)).is_ok(),
             Shown::Application(name) => access.lists_name(caller, name),
+            Shown::Client(name) => name == caller.key || self.covers(Shown::Action(ADMINISTER, None)),
             Shown::AnyRecords => access.reads_all_streams(caller),
         }
     }
