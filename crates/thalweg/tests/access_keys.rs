@@ -251,3 +251,20 @@ async fn the_audit_log_has_a_denied_quota_command_and_no_change_that_nobody_made
     until("the denial is logged", || is_audited("ListQuotas")).await;
     assert!(!is_audited("UpdateAccount"), "{}", server.read("log"));
 }
+
+#[tokio::test]
+async fn the_status_and_the_export_of_a_team_add_no_denial_to_the_audit_log() {
+    let server = Server::start().await;
+    let key = |allow: &str| json!({"secret": {"env": "SECRET"}, "streams": "a-*", "allow": allow});
+    let keys = json!({"team-all": key("*"), "team-lists": key("List*"), "team-writes": key("write")});
+    server.prune(ROOT, &json!({"access_keys": keys, "streams": {"a-camera": {"video": true}}}).to_string());
+    for key in ["team-all:hush", "team-lists:hush", "team-writes:hush"] {
+        assert!(text(&server.run(key, "status -o table").stdout).contains("none visible to this access key"));
+    }
+    assert!(server.ok("team-all:hush", "export").contains("a-camera"));
+    server.refused("team-all:hush", "admin events", "not allowed to administer");
+    until("a real denial is logged", || server.read("log").contains("ListEvents")).await;
+    let log = server.read("log");
+    let mut of_teams = log.lines().filter(|line| line.contains("thalweg::audit") && line.contains("team-"));
+    assert!(of_teams.all(|line| line.contains("CreateAccessKey") || line.contains("ListEvents")), "{log}");
+}

@@ -10,7 +10,7 @@ use thalweg_schedules::ScheduleError;
 
 use crate::kinds::Listed;
 use crate::values::normal;
-use crate::{Action, Kind, Plan, Present, Step};
+use crate::{ADMINISTER, Action, Kind, Plan, Present, Step};
 
 /// Calls at a time.
 pub(crate) const CALLS_MAX: usize = 8;
@@ -65,10 +65,13 @@ impl Present {
     /// Reads all that the access key may list.
     pub async fn read(client: &Client) -> Result<Present, ApplyError> {
         let streams = client.streams().list().await?;
-        let is_standby = match client.standby().describe().await {
-            Err(error) if error.reason() == Some(Reason::PermissionDenied) => false,
-            standby => standby?.is_some_and(|standby| standby.state() != StandbyState::Open),
-        };
+        // Denied attempts would appear in the audit log. A node of an earlier version cannot predict them.
+        let is_restricted = client.cluster().would_deny(&[ADMINISTER], None).await?;
+        let is_standby = !is_restricted
+            && match client.standby().describe().await {
+                Err(error) if error.reason() == Some(Reason::PermissionDenied) => false,
+                standby => standby?.is_some_and(|standby| standby.state() != StandbyState::Open),
+            };
         let caller = client.cluster().describe_caller().await?;
         let mut present = Present {
             is_standby,
@@ -78,6 +81,10 @@ impl Present {
         };
         for kind in Kind::ALL {
             if present.loads(kind) {
+                continue;
+            }
+            if is_restricted && kind.is_for_administrators() {
+                present.hidden.push(kind);
                 continue;
             }
             let listed = present.list(kind, client, &streams).await;

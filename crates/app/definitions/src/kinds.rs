@@ -150,6 +150,15 @@ impl Kind {
         matches!(self, Kind::AccessKey | Kind::Role)
     }
 
+    /// Whether only administrators may list it.
+    pub(crate) fn is_for_administrators(self) -> bool {
+        self.is_key()
+            || matches!(
+                self,
+                Kind::Quota | Kind::Connection | Kind::Tiering | Kind::BackupSchedule | Kind::Schema | Kind::Schedule
+            )
+    }
+
     pub(crate) fn table(self) -> &'static Table {
         match self {
             Kind::AccessKey => &access_key::KEY_TABLE,

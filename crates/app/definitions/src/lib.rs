@@ -26,7 +26,7 @@ pub use cluster::{ApplyError, Cluster, CompleteSchedule, StepError};
 pub use file::{Definitions, Mistake, Sources};
 pub use kinds::Kind;
 pub use plan::{Action, Change, Drift, Plan, Step};
-pub use rights::{KeyActions, parse_actions};
+pub use rights::{ADMINISTER, KeyActions, parse_actions};
 use thalweg_client::AccessKeyDescription;
 use values::Values;
 

@@ -7,7 +7,7 @@ use thalweg_client::AccessKey;
 use thalweg_types::trim_invisible;
 
 /// The action that `admin` stands for. No pattern includes it.
-const ADMINISTER: &str = "AdministerCluster";
+pub const ADMINISTER: &str = "AdministerCluster";
 
 /// The actions of a key, with administration kept apart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

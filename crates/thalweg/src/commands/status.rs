@@ -12,6 +12,7 @@ use thalweg_client::quotas::QuotaUsage;
 use thalweg_client::readers::{ReaderHealth, ReaderState};
 use thalweg_client::standby::{BackupScheduleDescription, StandbyDescription, StandbyState};
 use thalweg_client::{CallError, ClusterDescription, NodeDescription, NodeState, Reason};
+use thalweg_definitions::ADMINISTER;
 use thalweg_types::{Clock, SystemClock, visible};
 
 use super::access_key::health::KeyHealth;
@@ -75,16 +76,21 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     readers.sort_by_key(|reader| (is_well(reader), is_only_warned(reader), std::cmp::Reverse(reader.state)));
     // Only administrators may ask. The problems of all three are among those of the cluster.
     let (sites, owner) = (connection.client().standby(), connection.client().ownership());
-    let mut is_restricted = false;
-    let standby = async {
-        let described = sites.describe().await;
-        is_restricted = matches!(&described, Err(error) if error.reason() == Some(Reason::PermissionDenied));
-        described
+    let asking = async { connection.cluster().would_deny(&[ADMINISTER], None).await.map(Some) };
+    let mut is_restricted = optional(asking).await == Some(true);
+    let (schedule, standby, ownership) = if is_restricted {
+        (None, None, None)
+    } else {
+        // A node of an earlier version reveals the restriction only by refusing.
+        let standby = async {
+            let described = sites.describe().await;
+            is_restricted = matches!(&described, Err(error) if error.reason() == Some(Reason::PermissionDenied));
+            described
+        };
+        tokio::join!(optional(sites.schedule()), optional(standby), optional(owner.describe()))
     };
-    let (schedule, standby, ownership) =
-        tokio::join!(optional(sites.schedule()), optional(standby), optional(owner.describe()));
     let standby = standby.filter(|standby| standby.state() != StandbyState::Open);
-    let mut video = connection.wait("checking the cameras", Sources::survey(connection.watcher())).await;
+    let mut video = connection.wait("checking the cameras", Sources::survey(connection.watcher(), is_restricted)).await;
     problems.append(&mut video.problems);
     let status =
         Status { cluster, video, problems, warnings, readers, quotas, is_restricted, schedule, standby, ownership };

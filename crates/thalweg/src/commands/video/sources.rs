@@ -57,15 +57,26 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
-    pub(crate) async fn survey(client: &Client) -> Sources {
+    pub(crate) async fn survey(client: &Client, is_restricted: bool) -> Sources {
         let deadline = Instant::now() + SURVEY_TIMEOUT;
         let mut sources = Sources::default();
+        // A denied attempt would appear in the audit log.
+        let is_denied = move |actions: &'static [&'static str], stream: Option<thalweg_types::StreamId>| async move {
+            is_restricted
+                && matches!(timeout_at(deadline, client.cluster().would_deny(actions, stream)).await, Ok(Ok(true)))
+        };
+        if is_denied(&["ListStreams"], None).await {
+            return sources;
+        }
         // Either the key may not list streams, or the cluster reports the cause among its own problems.
         let Ok(Ok(mut streams)) = timeout_at(deadline, client.streams().list()).await else { return sources };
         streams.retain(|stream| {
             stream.settings.video.is_some() && matches!(stream.status, StreamStatus::Active | StreamStatus::Updating)
         });
         let read = |stream: StreamDescription| async move {
+            if is_denied(&["GetShardIterator", "GetRecords"], Some(stream.id)).await {
+                return (stream.name, Ok(Ok(None)));
+            }
             let reader = Reader::new(client, &stream.name, stream.id, Share::new(0));
             (stream.name, timeout_at(deadline, reader.source()).await)
         };
