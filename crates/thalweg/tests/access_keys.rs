@@ -268,3 +268,21 @@ async fn the_status_and_the_export_of_a_team_add_no_denial_to_the_audit_log() {
     let mut of_teams = log.lines().filter(|line| line.contains("thalweg::audit") && line.contains("team-"));
     assert!(of_teams.all(|line| line.contains("CreateAccessKey") || line.contains("ListEvents")), "{log}");
 }
+
+#[tokio::test]
+async fn a_dry_run_finds_the_streams_that_a_quota_would_refuse() {
+    let server = Server::start().await;
+    let keys = "access_keys: {team: {secret: {env: SECRET}, streams: 'a-*', allow: '*'}}";
+    let quotas = "quotas: {a: {prefix: a-, max_streams: 2, max_shards: 3}}";
+    server.prune(ROOT, &format!("{keys}\n{quotas}\nstreams: {{a-x: {{shards: 2}}}}"));
+    for (key, file, why) in [
+        ("team:hush", "streams: {a-y: {}, a-z: {}}", "`a-z`: quota `a` limits the number of streams to 2"),
+        ("team:hush", "streams: {a-x: {shards: 4}}", "shards to 3, with 2 in use and 2 more"),
+        ("team:hush", "streams: {a-y: {mode: on-demand, warm_throughput: 5}}", "and 5 more"),
+        (ROOT, "quotas: {a: {prefix: a, max_shards: 2}}\nstreams: {a-y: {}}", "shards to 2, with 2 in use"),
+    ] {
+        server.write("file", file);
+        server.refused(key, "apply file --dry-run", why);
+    }
+    assert_eq!(server.prune("team:hush", "streams: {a-a: {shards: 2}, a-x: {shards: 1}}").len(), 2);
+}

@@ -83,6 +83,14 @@ fn a_file_renames_divides_and_lifts_a_quota_and_an_overlap_changes_nothing() {
     assert_eq!(names(), json!(["new"]));
     typed(&dev, &prune("quotas: {half: {prefix: a-x, max_streams: 0}, new: {prefix: a-y}}"));
     assert_eq!(names(), json!(["half", "new"]));
+    let exchanged = "quotas: {half: {prefix: a-y}, new: {prefix: a-x, max_streams: 0}}";
+    assert_eq!(typed(&dev, &apply(exchanged, "--yes")).len(), 2);
+    // A rollback deletes no quota, and so cannot undo a renaming.
+    for options in ["--no-loss", "--no-loss --prune"] {
+        let shown = typed(&dev, &apply("quotas: {half: {prefix: a-x}, old: {prefix: a-y}}", options));
+        assert_eq!(json!(shown).to_string().matches("would overlap with quota").count(), 2, "{shown:?}");
+    }
+    assert_eq!(typed(&dev, &prune(exchanged)), Vec::<Value>::new());
     typed(&dev, &prune("quotas: {}\nstreams: {a-x: {}}"));
     assert_eq!(names(), json!([]));
 }

@@ -3,6 +3,7 @@
 //! Holds: after a failure no further step begins. The next plan has the steps that are left.
 
 use futures::future::{BoxFuture, join_all};
+use thalweg_client::quotas::{QuotaCounts, QuotaUsage};
 use thalweg_client::standby::StandbyState;
 use thalweg_client::tables::TableError;
 use thalweg_client::{CallError, Client, Reason, StreamDescription, UnixMillis};
@@ -100,6 +101,9 @@ impl Present {
         if !present.hidden.contains(&Kind::AccessKey) {
             present.keys = client.cluster().access_keys().await?.into_iter().map(|key| (key.id.clone(), key)).collect();
         }
+        for QuotaUsage { quota, streams, shards, .. } in client.quotas().list().await? {
+            present.quotas.push((quota, QuotaCounts { streams, shards }));
+        }
         Ok(present)
     }
 
@@ -124,17 +128,33 @@ impl Present {
 impl Plan {
     /// Takes the steps, and calls `on_done` after each.
     pub async fn apply(&self, cluster: &Cluster, mut on_done: impl FnMut(&Step)) -> Result<(), StepError<'_>> {
-        let steps: Vec<&Step> =
+        let mut steps: Vec<&Step> =
             self.steps.iter().filter(|step| !matches!(step.action, Action::Keep | Action::Leave)).collect();
+        // A stream may need the shards that another one returns to their quota.
+        let shrinks = |step: &Step| step.freed_shards() > 0;
+        for of_kind in steps.chunk_by_mut(|one, next| one.kind == next.kind) {
+            of_kind.sort_by_key(|step| !shrinks(step));
+        }
         let alike = steps.chunk_by(|one, next| {
-            one.kind == next.kind && (one.action == Action::Delete) == (next.action == Action::Delete)
+            one.kind == next.kind
+                && (one.action == Action::Delete) == (next.action == Action::Delete)
+                && shrinks(one) == shrinks(next)
         });
         // Each schedule starts a query engine, and the last key may be the one with which these calls are signed.
         // A quota may take over a prefix that the step before it has released.
         let size =
             |kind: Kind| if matches!(kind, Kind::Schedule | Kind::Quota) || kind.is_key() { 1 } else { CALLS_MAX };
         let batches: Vec<_> = alike.flat_map(|steps| steps.chunks(size(steps[0].kind))).collect();
+        let mut begun = 0;
         for batch in batches {
+            begun += batch.len();
+            // Quotas that exchange their prefixes have no valid order. The later one's own step creates it again.
+            for &later in &steps[begun..] {
+                if batch[0].takes_from(later) {
+                    let deleted = cluster.client.quotas().delete(&later.name).await;
+                    deleted.map_err(|error| StepError { step: later, error: error.into() })?;
+                }
+            }
             let calls: Vec<_> = batch.iter().map(|step| step.kind.apply(cluster, step)).collect();
             let mut failure = None;
             let outcomes = join_all(calls).await;

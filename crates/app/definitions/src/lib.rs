@@ -28,6 +28,7 @@ pub use kinds::Kind;
 pub use plan::{Action, Change, Drift, Plan, Step};
 pub use rights::{ADMINISTER, KeyActions, parse_actions};
 use thalweg_client::AccessKeyDescription;
+use thalweg_client::quotas::{Quota, QuotaCounts};
 use values::Values;
 
 /// The definitions that a cluster has, with masks in place of secrets.
@@ -44,6 +45,8 @@ pub struct Present {
     caller: Option<AccessKeyDescription>,
     /// Whether a node of an earlier version could not describe the caller.
     is_caller_unknown: bool,
+    /// The quotas that the caller can see, even if it may not manage them, and their usage.
+    quotas: Vec<(Quota, QuotaCounts)>,
 }
 
 impl Present {

@@ -6,6 +6,7 @@ mod compacted;
 mod drift;
 #[cfg(test)]
 mod plan_test;
+mod quotas;
 
 use serde_json::Value;
 use thalweg_types::secrets::MASK;
@@ -172,6 +173,7 @@ impl Plan {
         mistakes.extend(compacted::conflicts(&plan.steps));
         // A new secret for the caller's own key would make the steps after it fail.
         plan.steps.sort_by_key(|step| (present.is_caller(step.kind, &step.name), phase(step)));
+        quotas::order_changes(&mut plan.steps);
         mistakes.sort();
         if mistakes.is_empty() { Ok(plan) } else { Err(mistakes) }
     }

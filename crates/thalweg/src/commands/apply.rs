@@ -98,6 +98,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
         true => set_up.plan_without_loss(&present, args.prune)?,
         false => (set_up.plan(&present, args.prune)?, Vec::new()),
     };
+    plan.check_quotas(&present).map_err(|mistakes| refusal(&set_up.name, &mistakes))?;
     show::plan(&plan, &drift, args.output.format())?;
     if plan.steps.iter().any(|step| step.loss.is_some()) {
         let (_, losses) = set_up.plan_without_loss(&present, args.prune)?;

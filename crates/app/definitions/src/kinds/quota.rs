@@ -38,6 +38,11 @@ fn subject(values: &Values) -> QuotaSubject {
     }
 }
 
+/// Whether two quotas with these values cannot both exist.
+pub(crate) fn collide(one: &Values, other: &Values) -> bool {
+    !one.is_null() && !other.is_null() && subject(one).overlaps(&subject(other))
+}
+
 /// A mistake for each new or changed quota that would overlap with another one after all steps.
 pub(crate) fn overlaps(steps: &[Step]) -> Vec<Mistake> {
     let remaining: Vec<(&Step, QuotaSubject)> = steps
@@ -60,7 +65,7 @@ pub(crate) fn overlaps(steps: &[Step]) -> Vec<Mistake> {
     mistakes
 }
 
-fn quota(name: &str, values: &Values) -> Quota {
+pub(crate) fn quota(name: &str, values: &Values) -> Quota {
     let limits = QuotaLimits {
         write_bytes_per_second: values["write_rate"].as_u64(),
         read_bytes_per_second: values["read_rate"].as_u64(),

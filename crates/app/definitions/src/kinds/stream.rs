@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use thalweg_client::quotas::QuotaCounts;
 use thalweg_client::sizes::{SizeLimit, WhenFull};
 use thalweg_client::{
     CallError, CreateStream, Distribution, Durability, KafkaPatch, KafkaSettings, LimitsProfile, ShardLimits,
@@ -207,6 +208,14 @@ fn hours(values: &Values) -> Option<u32> {
 
 pub(crate) fn kafka(values: &Values) -> KafkaSettings {
     KafkaSettings { values: values["kafka_settings"].pairs(), ..KafkaSettings::default() }
+}
+
+/// What a stream with these values uses of its quota; nothing if it does not exist.
+pub(crate) fn quota_counts(values: &Values) -> QuotaCounts {
+    match values.is_null() {
+        true => QuotaCounts::default(),
+        false => QuotaCounts::of_stream(values["shards"].count().unwrap_or(1), &settings(values)),
+    }
 }
 
 /// Whether a file has a stream.

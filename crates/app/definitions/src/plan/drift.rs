@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::{Action, Change, Plan, step, wanted};
 use crate::file::{Entry, inline};
+use crate::kinds::quota::collide;
 use crate::values::Values;
 use crate::{Definitions, Kind, Mistake, Present};
 
@@ -41,6 +42,7 @@ impl Plan {
                 drift.extend(make_safe(key.0, &key.1, entry, before)?);
             }
         }
+        drift.extend(hold_colliding_quotas(&mut file, present));
         let mut plan = Plan::new(&file, present, prunes)?;
         for step in plan.steps.extract_if(.., |step| step.loss.is_some() || step.action == Action::Delete) {
             let reason = would_lose(step.loss.unwrap_or("its definition"));
@@ -48,6 +50,31 @@ impl Plan {
         }
         Ok((plan, drift))
     }
+}
+
+/// Holds back each quota of the file that could only replace one that stays, as when a rollback would undo a renaming.
+fn hold_colliding_quotas(file: &mut Definitions, present: &Present) -> Vec<Drift> {
+    let mut staying = Vec::from_iter(
+        present.entries.iter().filter(|(key, _)| key.0 == Kind::Quota && !file.entries.contains_key(*key)),
+    );
+    let mut drift = Vec::new();
+    while let Some(((_, other), theirs)) = staying.pop() {
+        file.entries.retain(|key, entry| {
+            if key.0 != Kind::Quota || key.1 == *other || !collide(&entry.values, theirs) {
+                return true;
+            }
+            let known = present.entries.get_key_value(key);
+            let changes = differences(Kind::Quota, known.map_or(&Value::Null, |(_, before)| before), &entry.values);
+            let reason = format!("it would overlap with quota `{other}`");
+            drift.push(Drift { kind: Kind::Quota, name: key.1.clone(), changes, reason });
+            if let Some((_, before)) = known {
+                entry.values = before.clone();
+            }
+            staying.extend(known);
+            known.is_some()
+        });
+    }
+    drift
 }
 
 fn would_lose(loss: &str) -> String {

@@ -243,3 +243,10 @@ fn a_compacted_topic_cannot_be_the_output_of_a_trigger_or_a_schedule() {
         assert!(refusal(&before, COMPACTED, false).contains("cannot both be compacted"));
     }
 }
+
+#[test]
+fn a_quota_releases_its_prefix_before_another_takes_it() {
+    let file = |[a, b, c]: [&str; 3]| format!("quotas: {{a: {{prefix: {a}}}, b: {{prefix: {b}}}, c: {{prefix: {c}}}}}");
+    let steps = plan(&file(["p-", "q-", "r-"]), &file(["q-", "r-", "s-"]), false).unwrap().steps;
+    assert_eq!(Vec::from_iter(steps.iter().map(|step| step.name.as_str())), ["c", "b", "a"]);
+}
