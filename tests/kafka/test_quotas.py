@@ -79,6 +79,17 @@ def test_a_topic_beyond_the_quota_is_a_policy_violation(cluster, limit):
         admin.create_topics([NewTopic(name, 1)])[name].result()
 
 
+@pytest.mark.parametrize("limit", ["--max-streams", "--max-shards"])
+def test_validation_counts_the_topics_of_its_request_towards_the_quota(cluster, limit):
+    team = limited(cluster, limit, "2")
+    admin, names = team.topic.admin(), [f"{team.prefix}second", f"{team.prefix}third"]
+    outcomes = admin.create_topics([NewTopic(name, 1) for name in names], validate_only=True)
+    outcomes[names[0]].result()
+    with refusal("POLICY_VIOLATION", "quota"):
+        outcomes[names[1]].result()
+    admin.create_topics([NewTopic(names[1], 1)])[names[1]].result()
+
+
 def test_a_write_beyond_the_stored_bytes_is_a_policy_violation(cluster):
     team = limited(cluster, "--max-size", "1MiB")
     records = batch(os.urandom(200_000))

@@ -1,11 +1,11 @@
 //! Creates topics, on request or on first use.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
-use thalweg_catalog::{CatalogOperation, FeatureLevel, Stream, StreamStatus};
+use thalweg_catalog::{CatalogOperation, FeatureLevel, QuotaCounts, Stream, StreamStatus};
 use thalweg_types::limits::{REPLICATION_DEFAULT, REPLICATION_MAX};
 use thalweg_types::{Partitions, StreamName};
 use tokio::time::Instant;
@@ -24,13 +24,17 @@ const DESCRIBING_VERSION: i16 = 5;
 /// Most topics of one request. The response describes each, so it is far larger than the request.
 const TOPICS_PER_REQUEST_MAX: usize = 10_000;
 
+/// The usage of each quota, including the earlier topics of a request that only validates.
+type QuotaUse = BTreeMap<String, QuotaCounts>;
+
 impl Session {
     pub(crate) async fn create_topics(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
         let mut results = Vec::new();
         let mut opening = Vec::new();
+        let mut dry_run = request.validate_only.then(QuotaUse::new);
         for topic in request.topics {
             let outcome = match results.len() < TOPICS_PER_REQUEST_MAX {
-                true => self.create_topic(&topic, request.validate_only).await,
+                true => self.create_topic(&topic, dry_run.as_mut()).await,
                 false => Err(Code::PolicyViolation.because(format!(
                     "a request can create at most {TOPICS_PER_REQUEST_MAX} topics: send the rest in another request"
                 ))),
@@ -61,7 +65,11 @@ impl Session {
         }
     }
 
-    async fn create_topic(&self, topic: &CreatableTopic, validate_only: bool) -> Result<(StreamName, TopicConfigs)> {
+    async fn create_topic(
+        &self,
+        topic: &CreatableTopic,
+        dry_run: Option<&mut QuotaUse>,
+    ) -> Result<(StreamName, TopicConfigs)> {
         let name = stream_name(&topic.name)?;
         self.permit(Code::TopicDenied, &[&["CreateStream"]], Some(&name))?;
         // Programs create their topics at every start, and expect this error whatever the settings are.
@@ -72,10 +80,20 @@ impl Session {
         if !configs.settings.kafka.is_empty() && !self.front.parts.node.has_level(FeatureLevel::OWNERSHIP).await {
             configs = configs.for_older_nodes();
         }
-        if !validate_only {
-            self.create_stream(&name, &configs).await?;
+        match dry_run {
+            Some(used) => self.check_quota(&name, &configs, used)?,
+            None => self.create_stream(&name, &configs).await?,
         }
         Ok((name, configs))
+    }
+
+    fn check_quota(&self, name: &StreamName, configs: &TopicConfigs, used: &mut QuotaUse) -> Result<()> {
+        let catalog = self.catalog();
+        let Some(quota) = catalog.quota_of_stream(name) else { return Ok(()) };
+        let wanted = configs.new_stream(name.clone(), self.node_count());
+        let used = used.entry(quota.name.clone()).or_insert_with(|| catalog.quota_counts(quota));
+        let added = QuotaCounts::of_stream(wanted.shard_count, &wanted.settings);
+        quota.admit(used, added).map_err(|refusal| Code::PolicyViolation.because(refusal.to_string()))
     }
 
     async fn create_stream(&self, name: &StreamName, configs: &TopicConfigs) -> Result<()> {
