@@ -21,6 +21,7 @@ mod call_counts;
 mod call_token;
 mod caller;
 mod failed_signatures;
+mod group_share;
 mod keys;
 mod last_use;
 mod lists;

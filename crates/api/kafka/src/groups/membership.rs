@@ -185,9 +185,12 @@ impl Session {
                 Err(Code::InconsistentProtocol.because(refusal.to_string()))
             }
             Some(_) => Ok(()),
-            None => stream
-                .check_group_count(true, catalog.feature_level())
-                .map_err(|refusal| Code::PolicyViolation.because(refusal.to_string())),
+            None => {
+                let refuse = |why: String| Code::PolicyViolation.because(why);
+                stream.check_group_count(true, catalog.feature_level()).map_err(|why| refuse(why.to_string()))?;
+                let Ok(Some(caller)) = self.caller() else { return Ok(()) };
+                self.front.parts.access.check_group_share(caller, stream).map_err(refuse)
+            }
         }
     }
 
