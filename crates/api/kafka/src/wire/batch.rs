@@ -23,6 +23,9 @@ use crate::failure::{Code, Failure, Result};
 const HEADER_BYTES: usize = 61;
 const LENGTH_END: usize = 12;
 const CHECKED_FROM: usize = 21;
+const LAST_DELTA_AT: usize = 23;
+/// The highest difference between two offsets of a batch. Clients add 1 to it in a 32-bit integer.
+const OFFSET_DELTA_MAX: u64 = i32::MAX as u64 - 1;
 const VERSION: u8 = 2;
 const CODEC_BITS: i16 = 0b111;
 const APPEND_TIME_BIT: i16 = 0b1000;
@@ -194,7 +197,8 @@ pub(crate) fn written_batches(mut records: &[u8]) -> impl Iterator<Item = Writte
     std::iter::from_fn(move || {
         let mut header = records.get(..HEADER_BYTES)?;
         let count = u32::from_be_bytes(*header.last_chunk()?);
-        let next_offset = header.get_u64() + u64::from(count);
+        let last_delta = u32::from_be_bytes(*header[LAST_DELTA_AT..].first_chunk()?);
+        let next_offset = header.get_u64() + u64::from(last_delta) + 1;
         let bytes = LENGTH_END + header.get_u32() as usize;
         records = records.get(bytes..)?;
         Some(WrittenBatch { bytes, payload_bytes: payload_bytes(bytes - HEADER_BYTES, count), next_offset })
@@ -220,7 +224,7 @@ fn take_bytes<'r>(from: &mut &'r [u8]) -> Option<Option<&'r [u8]>> {
     }
 }
 
-/// Writes the records of one partition as batches.
+/// Writes the records of one partition as batches. Their offsets must rise, and may have gaps.
 #[derive(Default)]
 pub(crate) struct BatchWriter {
     /// Most fields of a record are single bytes, which a `Vec` appends with less work than a `BytesMut`.
@@ -233,6 +237,7 @@ pub(crate) struct BatchWriter {
 struct OpenBatch {
     start: usize,
     first_offset: u64,
+    last_delta: u32,
     count: u32,
     first_time_ms: i64,
     highest_time_ms: i64,
@@ -255,7 +260,7 @@ impl BatchWriter {
         headers: impl Iterator<Item = Header<'h>> + Clone,
     ) {
         let continues = |open: &OpenBatch| {
-            open.first_offset + u64::from(open.count) == offset
+            offset - open.first_offset <= OFFSET_DELTA_MAX
                 && self.bytes.len() - open.start < WRITTEN_BYTES_MAX
                 && (!self.has_append_time || open.first_time_ms == record.time_ms)
         };
@@ -266,9 +271,17 @@ impl BatchWriter {
         let open = self.open.get_or_insert_with(|| {
             to.put_bytes(0, HEADER_BYTES);
             let start = to.len() - HEADER_BYTES;
-            OpenBatch { start, first_offset: offset, count: 0, first_time_ms: time_ms, highest_time_ms: time_ms }
+            OpenBatch {
+                start,
+                first_offset: offset,
+                last_delta: 0,
+                count: 0,
+                first_time_ms: time_ms,
+                highest_time_ms: time_ms,
+            }
         });
-        let (time, place) = (time_ms.wrapping_sub(open.first_time_ms), i64::from(open.count));
+        open.last_delta = (offset - open.first_offset) as u32;
+        let (time, place) = (time_ms.wrapping_sub(open.first_time_ms), i64::from(open.last_delta));
         let add = |(count, bytes), header: Header<'_>| {
             (count + 1, bytes + size(Some(header.name.as_bytes())) + size(header.value))
         };
@@ -301,7 +314,7 @@ impl BatchWriter {
         // The checksum follows below.
         header.put_u32(0);
         header.put_i16(if self.has_append_time { APPEND_TIME_BIT } else { 0 });
-        header.put_u32(open.count - 1);
+        header.put_u32(open.last_delta);
         header.put_i64(open.first_time_ms);
         header.put_i64(open.highest_time_ms);
         // No producer, epoch or sequence.
@@ -397,9 +410,18 @@ mod tests {
     proptest! {
         #[test]
         fn written_batches_are_found_with_the_offsets_that_follow_them(records in any_records()) {
-            let bytes = written(&records, (0..).step_by(2));
+            let bytes = written(&records, (0..).step_by(1 << 31));
             prop_assert_eq!(written_batches(&bytes).map(|batch| batch.bytes).sum::<usize>(), bytes.len());
-            prop_assert!(written_batches(&bytes).map(|batch| batch.next_offset).eq((1..).step_by(2).take(records.len())));
+            prop_assert!(written_batches(&bytes).map(|batch| batch.next_offset).eq((1..).step_by(1 << 31).take(records.len())));
+        }
+
+        #[test]
+        fn the_survivors_of_compaction_share_a_batch(records in any_records(), gap in 1usize..1 << 28) {
+            let offsets = Vec::from_iter((7u64..).step_by(gap).take(records.len()));
+            let mut bytes = written(&records, offsets.iter().copied());
+            prop_assert!(written_batches(&bytes).map(|batch| batch.next_offset - 1).eq(offsets.last().copied()));
+            let found = RecordBatchDecoder::decode_all(&mut bytes).unwrap();
+            prop_assert!(found[0].records.iter().map(|record| record.offset as u64).eq(offsets));
         }
 
         #[test]
