@@ -93,7 +93,7 @@ impl Division<'_> {
 
     fn key_is_missing(&self) -> Failure {
         Code::InvalidRecord.because(format!(
-            "topic `{}` is compacted, so every record needs a key: set a key, or use `cleanup.policy=delete`",
+            "topic `{}` is compacted, so every record needs a key: set a key, or write to a topic that is not compacted",
             self.stream.name
         ))
     }

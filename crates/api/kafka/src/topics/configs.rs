@@ -86,7 +86,8 @@ impl TopicConfigs {
             next.change(name, *change).map_err(|why| refused(name, *change, &why))?;
         }
         next.follow_cleanup_policy();
-        next.settings.check().map_err(|refusal| Code::InvalidConfig.because(refusal.to_string()))?;
+        let checked = self.settings.kafka.check_change_to(&next.settings.kafka).and_then(|()| next.settings.check());
+        checked.map_err(|refusal| Code::InvalidConfig.because(refusal.to_string()))?;
         Ok(next)
     }
 
@@ -180,7 +181,7 @@ impl TopicConfigs {
     }
 
     /// As in Kafka, the retention is only stored until the policy contains `delete`. A size limit has no effect in any
-    /// compacted topic, because the log is larger than Kafka's would be and would lose records that Kafka keeps.
+    /// compacted topic, because dropping the oldest entries of the log would destroy the base.
     fn follow_cleanup_policy(&mut self) {
         let forbids_deletion = self.settings.kafka.forbids_deletion();
         if forbids_deletion {

@@ -83,7 +83,7 @@ fn a_retention_is_stored_until_the_policy_contains_delete() {
         assert_eq!(overrides(&deferred), ["cleanup.policy=compact".to_owned(), format!("retention.ms={ms}")]);
         assert_eq!(deferred.retention_hours, RETENTION_HOURS_UNLIMITED);
         assert_eq!(deferred.changed(&[]).unwrap(), deferred);
-        assert_eq!(deferred.changed(&[("cleanup.policy", Delete)]).unwrap(), limited);
+        assert!(deferred.changed(&[("cleanup.policy", Delete)]).unwrap_err().text.contains("cannot be removed"));
         assert_eq!(deferred.patch_to(&limited).kafka.applied_to(&deferred.settings.kafka), limited.settings.kafka);
 
         let hours_after = |changes: &[(&str, Change<'_>)]| deferred.changed(changes).unwrap().retention_hours;
