@@ -42,7 +42,7 @@ use tokio::time::Instant;
 use crate::connection::Session;
 use crate::failure::{Code, Failure, Result};
 use crate::first_bits;
-use crate::read::{Shards, log_start};
+use crate::read::{Shards, has_lost_parent, log_start};
 use crate::wire::batch::Batch;
 use divide::Division;
 use epochs::Admission;
@@ -291,7 +291,11 @@ impl Write<'_> {
             async move { calls.producer(request).await.map(|window| (id, range, window)) }
         }));
         let shards = futures::stream::iter(asks).buffered(CALLS_MAX).try_collect().await?;
-        let unasked_until = old.iter().filter_map(|shard| shard.closed_at()).fold(stream.trimmed_until, Ord::max);
+        // A parent that compaction has absorbed is deleted without raising `trimmed_until`.
+        let has_absorbed = |shard: &&Shard| stream.settings.kafka.is_compacted() && has_lost_parent(stream, shard);
+        let absorbed = stream.shards_of_partition(*partition).filter(has_absorbed).map(|shard| shard.opened_at);
+        let unasked_until =
+            old.iter().filter_map(|shard| shard.closed_at()).chain(absorbed).fold(stream.trimmed_until, Ord::max);
         Ok(Windows { shards, unasked_until })
     }
 
@@ -389,7 +393,9 @@ impl Write<'_> {
     /// In a merged entry, earlier batches of the producer may precede this one.
     async fn offset_at(&self, shard: &Shard, index: u64, numbered: Numbered) -> Result<Option<u64>> {
         let mut shards = Shards::new(self.session, self.route.stream.clone());
-        let offsets = shards.offsets(shard, self.route.partition, At::AtIndex(index)).await?;
+        let Some(offsets) = shards.offsets(shard, self.route.partition, At::AtIndex(index)).await? else {
+            return Ok(None);
+        };
         let calls = self.session.shard_calls(&self.route.stream);
         let window = calls.producer(self.describe_request(shard.id, self.producer)).await?;
         Ok(sequence::records_before(numbered, &window.batches).map(|records| offsets.start + records))

@@ -1,7 +1,8 @@
 //! Reads topics: [`fetch`] returns records by offset, ListOffsets finds offsets, and [`delete`] removes the oldest records.
 //!
 //! A partition is a chain of shards, from the oldest that is retained to the open one. The catalog says at which offset each
-//! begins, so Kafka's clients never see a split or a merge.
+//! begins, so Kafka's clients never see a split or a merge. In a compacted topic, the chain begins at the newest shard with
+//! a base, because the base contains the surviving records of all older shards.
 
 mod delete;
 mod fetch;
@@ -62,6 +63,10 @@ impl Topic {
         partition(&self.stream, self.partitions.0, given)
     }
 
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.stream.settings.kafka.is_compacted()
+    }
+
     /// See [`log_start`].
     pub(crate) fn log_start(&self, partition: Partition, removed_until: u64) -> u64 {
         log_start(&self.stream, partition, removed_until)
@@ -71,8 +76,17 @@ impl Topic {
 /// The first offset of a partition, given the highest `removed_until` that its shards have reported. It is too low if
 /// a shard that was not queried has removed records, so a client never skips a record because of it.
 pub(crate) fn log_start(stream: &Stream, partition: Partition, removed_until: u64) -> u64 {
+    // The oldest shard may have absorbed the records of its deleted parents.
+    if stream.settings.kafka.is_compacted() {
+        return removed_until;
+    }
     let oldest = stream.shards_of_partition(partition).last().zip(stream.settings.partitions);
     oldest.map_or(0, |(shard, partitions)| shard.inherited_offset(partitions, partition)).max(removed_until)
+}
+
+/// Whether a parent of the shard has expired, or was deleted after compaction.
+pub(crate) fn has_lost_parent(stream: &Stream, shard: &Shard) -> bool {
+    shard.parents.iter().any(|id| stream.shards.get(*id).is_none())
 }
 
 /// One of `count` partitions of a stream.
@@ -133,9 +147,7 @@ impl Session {
                     let partition = topic.partition(wanted.partition_index)?;
                     match wanted.timestamp {
                         LATEST => Ok((latest.end(partition).await? as i64, -1)),
-                        EARLIEST | EARLIEST_LOCAL => {
-                            Ok((earliest.first(partition, |_| At::TrimHorizon(true)).await? as i64, -1))
-                        }
+                        EARLIEST | EARLIEST_LOCAL => Ok((earliest.first(partition, oldest).await? as i64, -1)),
                         HIGHEST_TIME => earliest.highest_time(partition).await,
                         LATEST_TIERED => Ok(NOT_FOUND),
                         ..LATEST_TIERED => Err(Code::UnsupportedVersion
@@ -168,8 +180,14 @@ impl<'s> Shards<'s> {
         Shards { session, stream, answers: BTreeMap::new() }
     }
 
-    /// The offsets of a partition in a shard, from the position to the end.
-    pub(crate) async fn offsets(&mut self, shard: &Shard, partition: Partition, at: At) -> Result<Range<u64>> {
+    /// The offsets of a partition in a shard, from the position to the end. `None` if the position is the index of a batch
+    /// that has been compacted.
+    pub(crate) async fn offsets(&mut self, shard: &Shard, partition: Partition, at: At) -> Result<Option<Range<u64>>> {
+        let answer = self.answer(shard, at).await?;
+        Ok(if answer.is_compacted() { None } else { Some(answer.of(partition)?) })
+    }
+
+    async fn answer(&mut self, shard: &Shard, at: At) -> Result<&OffsetRanges> {
         let answer = match self.answers.entry(shard.id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => {
@@ -178,7 +196,27 @@ impl<'s> Shards<'s> {
                 unknown.insert(calls.offset_ranges(&self.stream, shard, at).await.map_err(Into::into))
             }
         };
-        Ok(answer.as_ref().map_err(Clone::clone)?.of(partition)?)
+        answer.as_ref().map_err(Clone::clone)
+    }
+
+    /// The shards that answer for a partition, beginning with the oldest.
+    async fn oldest_first<'t>(
+        &mut self,
+        stream: &'t Stream,
+        partition: Partition,
+        at: &(impl Fn(ShardId) -> At + Sync),
+    ) -> Result<Vec<&'t Shard>> {
+        let chain = Vec::from_iter(stream.shards_of_partition(partition));
+        let may_be_absorbed = chain.len() > 1 && stream.settings.kafka.is_compacted();
+        let mut shards = Vec::new();
+        for shard in chain {
+            shards.push(shard);
+            if may_be_absorbed && self.answer(shard, at(shard.id)).await?.has_base() {
+                break;
+            }
+        }
+        shards.reverse();
+        Ok(shards)
     }
 
     /// The offset after the newest record.
@@ -186,19 +224,25 @@ impl<'s> Shards<'s> {
         loop {
             let stream = self.stream.clone();
             let open = stream.shards_of_partition(partition).next().ok_or(Code::LeaderNotAvailable)?;
-            let end = self.offsets(open, partition, At::Latest(true)).await?.end;
-            if !self.answers[&open.id].as_ref().is_ok_and(OffsetRanges::is_sealed) {
-                return Ok(end);
+            let answer = self.answer(open, At::Latest(true)).await?;
+            if !answer.is_sealed() {
+                return Ok(answer.of(partition)?.end);
             }
             self.stream = self.session.after_closing(&stream, open.id, Instant::now() + SHARD_TIMEOUT).await?;
         }
     }
 
     /// The offset of the first record that follows the position of any shard, or the end.
-    pub(crate) async fn first(&mut self, partition: Partition, at: impl Fn(ShardId) -> At) -> Result<u64> {
+    pub(crate) async fn first(&mut self, partition: Partition, at: impl Fn(ShardId) -> At + Sync) -> Result<u64> {
         let (stream, mut end) = (self.stream.clone(), 0);
-        for shard in oldest_first(&stream, partition) {
-            let offsets = self.offsets(shard, partition, at(shard.id)).await?;
+        for shard in self.oldest_first(&stream, partition, &at).await? {
+            let offsets = match self.offsets(shard, partition, at(shard.id)).await? {
+                Some(offsets) => offsets,
+                // A base does not record log indexes. A reader that starts before the position at least skips nothing.
+                None => {
+                    Shards::new(self.session, stream.clone()).answer(shard, oldest(shard.id)).await?.of(partition)?
+                }
+            };
             if !offsets.is_empty() {
                 return Ok(offsets.start);
             }
@@ -208,8 +252,9 @@ impl<'s> Shards<'s> {
     }
 
     /// The offset and the time of the first record whose time is not below this one.
-    async fn first_since(&self, partition: Partition, time_ms: i64) -> Result<(i64, i64)> {
-        for shard in oldest_first(&self.stream, partition) {
+    async fn first_since(&mut self, partition: Partition, time_ms: i64) -> Result<(i64, i64)> {
+        let stream = self.stream.clone();
+        for shard in self.oldest_first(&stream, partition, &oldest).await? {
             self.session.front.check_quorum(&self.stream, shard.id)?;
             let request = FindTimeRequest {
                 shard: Some(to_shard_ref(self.stream.id, shard.id)),
@@ -225,9 +270,10 @@ impl<'s> Shards<'s> {
     }
 
     /// The offset and the time of the first record that has the highest time of its partition.
-    async fn highest_time(&self, partition: Partition) -> Result<(i64, i64)> {
+    async fn highest_time(&mut self, partition: Partition) -> Result<(i64, i64)> {
         let mut highest = None;
-        for shard in oldest_first(&self.stream, partition) {
+        let stream = self.stream.clone();
+        for shard in self.oldest_first(&stream, partition, &oldest).await? {
             self.session.front.check_quorum(&self.stream, shard.id)?;
             let request = FindHighestTimeRequest {
                 shard: Some(to_shard_ref(self.stream.id, shard.id)),
@@ -244,6 +290,7 @@ impl<'s> Shards<'s> {
     }
 }
 
-fn oldest_first(stream: &Stream, partition: Partition) -> impl Iterator<Item = &Shard> {
-    Vec::from_iter(stream.shards_of_partition(partition)).into_iter().rev()
+/// The position of the oldest record, in any shard.
+pub(crate) fn oldest(_shard: ShardId) -> At {
+    At::TrimHorizon(true)
 }

@@ -43,6 +43,11 @@ impl OffsetRanges {
         self.found.is_sealed
     }
 
+    /// Whether the position is the index of a batch that has been compacted, so that its offsets are unknown.
+    pub fn is_compacted(&self) -> bool {
+        self.found.offsets.is_empty() && self.found.has_base
+    }
+
     /// Whether the shard has a base, so that these offsets include the records of its ancestors.
     pub fn has_base(&self) -> bool {
         self.found.has_base

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, TopicName,
 };
 use thalweg_access::OneOf;
-use thalweg_catalog::{Catalog, CatalogOperation, ConsumerGroup, Shard};
+use thalweg_catalog::{Catalog, CatalogOperation, ConsumerGroup};
 use thalweg_node_handles::catalog_with;
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::errors::Reason;
@@ -30,7 +30,7 @@ use super::commit_search::{CommitSearch, ShardStart, position_of};
 use super::group::Identity;
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Failure, Result};
-use crate::read::{Shards, Topic};
+use crate::read::{Shards, Topic, has_lost_parent, oldest};
 use crate::wire::text;
 
 /// Shards that are called at the same time.
@@ -248,15 +248,18 @@ impl<'s> Commits<'s> {
             (None, None) => At::TrimHorizon(true),
         };
         // The first shard of a partition that was added has parents, too, but they never had a commit of it.
-        let has_lost_parent =
-            |shard: &Shard| shard.parents.iter().any(|id| self.topic.stream.shards.get(*id).is_none());
-        let offset = match shards.last() {
+        let orphan =
+            shards.last().filter(|shard| has_lost_parent(&stream, shard) && group.created_at < shard.opened_at);
+        let offset = match orphan {
             _ if group.first_start.is_some() => Some(starts.first(partition, start).await?),
-            // Its commit may have expired with a parent of this shard.
-            Some(shard) if has_lost_parent(shard) && group.created_at < shard.opened_at => {
-                Some(shard.inherited_offset(self.topic.partitions, partition))
+            // Compaction copies the commits of a parent before it deletes the parent, so only an expiry loses one.
+            Some(_) if self.topic.is_compacted() => {
+                let first = starts.first(partition, oldest).await?;
+                (first > 0 || !stream.settings.kafka.forbids_deletion()).then_some(first)
             }
-            _ => None,
+            // Its commit may have expired with a parent of this shard.
+            Some(shard) => Some(shard.inherited_offset(self.topic.partitions, partition)),
+            None => None,
         };
         Ok(offset.map(|offset| OffsetCommit { partition: partition.into(), offset, metadata: String::new() }))
     }
@@ -271,7 +274,9 @@ impl<'s> Commits<'s> {
             for [child, shard] in shards.array_windows() {
                 let [start, end] = [shard, child].map(|shard| shard.inherited_offset(partitions, partition));
                 let position = position_of(&commit);
-                let offset = position.map_or(commit.offset, |position| position.max(start).min(end));
+                // A base contains offsets below the start of its shard, and the group may not have read them.
+                let lowest = if self.topic.is_compacted() { 0 } else { start };
+                let offset = position.map_or(commit.offset, |position| position.max(lowest).min(end));
                 match self.in_shard(shard.id, partition).await?.map(|known| known.offset) == Some(offset) {
                     // Older shards were told first. A shard without records of the partition is at its end from the start.
                     true if position.is_some_and(|position| position >= end) && start < end => break,

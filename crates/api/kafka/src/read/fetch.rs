@@ -23,6 +23,8 @@ use futures::FutureExt;
 use kafka_protocol::messages::fetch_request::FetchPartition;
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
+use thalweg_client::internal::{PartitionChain, PartitionRoute};
+use thalweg_types::Partition;
 use tokio::time::{Instant, timeout};
 
 use super::Topic;
@@ -93,15 +95,22 @@ impl Session {
         let (stream, partition) = (&topic.stream, topic.partition(asked.partition)?);
         let offset = u64::try_from(asked.fetch_offset).map_err(|_| Code::OffsetOutOfRange)?;
         let key = (stream.id, partition);
-        let known = self.fetcher.bookmarks.get(key, offset).filter(|known| stream.shards.get(known.shard).is_some());
-        let found = || {
-            let mut shards = stream.shards_of_partition(partition);
-            let shard = shards.find(|shard| shard.inherited_offset(topic.partitions, partition) <= offset)?;
-            Some(Bookmark::new(shard.id, offset))
-        };
+        let known =
+            self.fetcher.bookmarks.get(key, offset).filter(|known| stream.shards.get(known.route.shard).is_some());
+        let found = || Some(Bookmark::new(first_route(topic, partition, offset)?, offset));
         let from = known.or_else(found).ok_or_else(|| shard::out_of_range(topic, partition, offset))?;
         Ok(Cursor { key, offset, from, max_bytes: asked.partition_max_bytes.max(1) as u32 })
     }
+}
+
+/// The first shard to query for an offset. Unless the topic is compacted, the catalog alone determines the right one.
+fn first_route(topic: &Topic, partition: Partition, offset: u64) -> Option<PartitionRoute> {
+    if topic.is_compacted() {
+        return PartitionChain::of(&topic.stream, partition).search();
+    }
+    let mut shards = topic.stream.shards_of_partition(partition);
+    let shard = shards.find(|shard| shard.inherited_offset(topic.partitions, partition) <= offset)?;
+    Some(PartitionRoute::at(shard.id))
 }
 
 fn partition_data(topic: &Topic, wanted: &Wanted) -> Result<PartitionData> {

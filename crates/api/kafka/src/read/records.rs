@@ -4,12 +4,16 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use thalweg_types::{BatchError, BatchOffsets, BatchSummary, OriginalKey, Partition, RecordBatch, RecordRef};
+use thalweg_types::{
+    BatchError, BatchOffsets, BatchSummary, OriginalKey, Partition, RecordBatch, RecordRef, TopicBatch, UnixMillis,
+    is_base,
+};
 
 use crate::failure::{Code, Failure, Result};
 use crate::wire::batch::{BatchWriter, KafkaRecord};
 
-/// The records of some partitions of a shard, each in a range of offsets. `batches` rise by index, with their times of arrival.
+/// The records of some partitions of a shard, each in a range of offsets. `batches` have their times of arrival,
+/// and contain the records of each partition in the order of their offsets.
 pub(super) fn convert(
     batches: impl Iterator<Item = (Bytes, u64)>,
     wanted: BTreeMap<Partition, Range<u64>>,
@@ -24,6 +28,10 @@ pub(super) fn convert(
         (partition, offsets, writer)
     }));
     for (batch, arrived_ms) in batches {
+        if is_base(&batch) {
+            convert_base(&TopicBatch::parse(batch, UnixMillis(arrived_ms)).map_err(damaged)?, &mut outputs);
+            continue;
+        }
         let batch = RecordBatch::parse(batch).map_err(damaged)?;
         let offsets = BatchOffsets::of(batch.bytes()).map_err(damaged)?;
         // For each run, its next offset, and its output.
@@ -48,10 +56,22 @@ pub(super) fn convert(
     Ok(outputs.into_iter().map(|(partition, _, writer)| (partition, writer.finish())).collect())
 }
 
-/// About how many bytes each partition has in these batches. Most records are a little smaller in Kafka's format.
+/// Each record of a base batch has its own offset and arrival time. `outputs` are sorted by partition.
+fn convert_base(batch: &TopicBatch, outputs: &mut [(Partition, Range<u64>, BatchWriter)]) {
+    for found in batch.records() {
+        let Ok(place) = outputs.binary_search_by_key(&found.partition, |(partition, ..)| *partition) else { continue };
+        let (_, offsets, writer) = &mut outputs[place];
+        if offsets.contains(&found.offset) {
+            writer.push(found.offset, as_kafka(found.record, found.arrived.0), found.record.attributes.headers());
+            offsets.start = found.offset + 1;
+        }
+    }
+}
+
+/// About how many bytes each partition has in the ordinary batches. Most records are a little smaller in Kafka's format.
 fn stored_bytes(batches: &[(Bytes, u64)]) -> Result<BTreeMap<Partition, usize>> {
     let mut sizes = BTreeMap::<Partition, usize>::new();
-    for (batch, _) in batches {
+    for (batch, _) in batches.iter().filter(|(batch, _)| !is_base(batch)) {
         let summary = BatchSummary::of_header(batch).map_err(damaged)?;
         let record_bytes = summary.uncompressed_len.div_ceil(summary.record_count as usize);
         for run in BatchOffsets::of(batch).map_err(damaged)?.runs().filter(|run| run.records > 0) {

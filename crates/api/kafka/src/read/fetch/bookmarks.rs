@@ -4,8 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_client::internal::{PartitionChain, PartitionRoute};
 use thalweg_proto::v1::PartitionProgress;
-use thalweg_types::{Partition, ShardId, StreamId};
+use thalweg_types::{Partition, StreamId};
 
 pub(super) const BOOKMARKS_MAX: usize = 32_768;
 
@@ -25,7 +26,7 @@ pub(super) struct Cursor {
 /// The position of the next read in a partition, and what the last one has found.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bookmark {
-    pub(super) shard: ShardId,
+    pub(super) route: PartitionRoute,
     /// Above the client's offset if no record is between the two.
     pub(super) offset: u64,
     pub(super) index: u64,
@@ -41,22 +42,26 @@ pub(super) struct Bookmark {
 }
 
 impl Bookmark {
-    pub(super) fn new(shard: ShardId, offset: u64) -> Bookmark {
-        Bookmark { shard, offset, index: 0, is_at_end: false, end: 0, removed_until: 0, is_slow: false, served_in: 0 }
+    pub(super) fn new(route: PartitionRoute, offset: u64) -> Bookmark {
+        Bookmark { route, offset, index: 0, is_at_end: false, end: 0, removed_until: 0, is_slow: false, served_in: 0 }
     }
 
-    /// Where the partition continues after a read of its shard. `child` is the partition's next shard in the catalog.
-    pub(super) fn after(self, child: Option<ShardId>, is_sealed: bool, progress: PartitionProgress) -> Bookmark {
+    /// Where the partition continues after a read of its shard.
+    pub(super) fn after(self, chain: &PartitionChain, is_sealed: bool, progress: PartitionProgress) -> Bookmark {
         let seen = Bookmark { offset: progress.offset, ..self.with_bounds(progress) };
-        // A leader that was replaced, or has just been elected, may lack the last records of its shard, and the seal.
-        match child.filter(|_| is_sealed && progress.offset >= progress.end) {
-            Some(child) => Bookmark { shard: child, index: 0, is_at_end: false, ..seen },
+        match chain.after(self.route.shard, is_sealed, &progress) {
+            Some(child) => seen.moved_to(child),
             None => Bookmark {
                 index: progress.index,
-                is_at_end: progress.offset == progress.end && !is_sealed && child.is_none(),
+                is_at_end: progress.offset == progress.end && !is_sealed && chain.ends_with(self.route.shard),
                 ..seen
             },
         }
+    }
+
+    /// The same offset in another shard.
+    pub(super) fn moved_to(self, route: PartitionRoute) -> Bookmark {
+        Bookmark { route, index: 0, is_at_end: false, ..self }
     }
 
     /// Notes the start and the end that a shard has reported.
@@ -94,6 +99,8 @@ impl Bookmarks {
 
 #[cfg(test)]
 mod tests {
+    use thalweg_types::ShardId;
+
     use super::*;
 
     const PARENT: ShardId = ShardId(0);
@@ -104,9 +111,13 @@ mod tests {
     fn a_fetch_skips_no_record_at_the_end_of_a_closed_shard() {
         let after = |offset, end, is_sealed| {
             let progress = PartitionProgress { offset, end, ..PartitionProgress::default() };
-            let next = Bookmark::new(PARENT, 0).after(Some(CHILD), is_sealed, progress);
+            let next = Bookmark::new(PartitionRoute::at(PARENT), 0).after(
+                &PartitionChain(vec![CHILD, PARENT]),
+                is_sealed,
+                progress,
+            );
             assert!(!next.is_at_end, "the next fetch must read instead of waiting");
-            (next.shard, next.offset)
+            (next.route.shard, next.offset)
         };
         assert_eq!(after(5, 5, false), (PARENT, 5), "the deposed leader lacks the seal");
         assert_eq!(after(7, 8, true), (PARENT, 7), "the new leader has another record");
@@ -115,8 +126,12 @@ mod tests {
 
     #[test]
     fn a_partition_that_was_not_read_has_no_high_watermark() {
-        assert_eq!([0, 7].map(|offset| Bookmark::new(PARENT, offset).known_end()), [None, None]);
-        let empty = Bookmark::new(PARENT, 0).after(None, false, PartitionProgress::default());
+        assert_eq!([0, 7].map(|offset| Bookmark::new(PartitionRoute::at(PARENT), offset).known_end()), [None, None]);
+        let empty = Bookmark::new(PartitionRoute::at(PARENT), 0).after(
+            &PartitionChain(vec![PARENT]),
+            false,
+            PartitionProgress::default(),
+        );
         assert_eq!(empty.known_end(), Some(0));
     }
 }

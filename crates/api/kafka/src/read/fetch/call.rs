@@ -48,6 +48,8 @@ pub(super) struct Question {
 /// The result for one partition.
 pub(super) struct Served {
     pub(super) records: Bytes,
+    /// The offset after the last record, which the client requests next. `next` also skips the removed offsets after it.
+    pub(super) records_end: Option<u64>,
     pub(super) next: Bookmark,
 }
 
@@ -138,7 +140,9 @@ async fn run(source: &Source, memory: &FetchMemory, question: Arc<Question>) -> 
     let outcomes = answer.unwrap_or_else(|failure| cursors.iter().map(|_| Err(failure.clone())).collect());
     memory.resize(KEPT_COPIES * outcomes.iter().map(record_bytes).sum::<usize>());
     let is_unmoved = |(cursor, outcome): (&Cursor, &Result<Served>)| {
-        outcome.as_ref().is_ok_and(|it| (it.next.shard, it.next.offset) == (cursor.from.shard, cursor.from.offset))
+        outcome
+            .as_ref()
+            .is_ok_and(|it| (it.next.route.shard, it.next.offset) == (cursor.from.route.shard, cursor.from.offset))
     };
     let is_behind = outcomes.iter().flatten().any(|served| !served.next.is_at_end);
     if question.max_bytes > 0 && is_behind && cursors.iter().zip(&outcomes).all(is_unmoved) {

@@ -109,7 +109,7 @@ impl Wanted {
             }
             kept += batch.bytes;
             cursor.offset = batch.next_offset;
-            cursor.from = Bookmark { served_in: read.served_in, ..Bookmark::new(cursor.from.shard, cursor.offset) };
+            cursor.from = Bookmark { served_in: read.served_in, ..Bookmark::new(cursor.from.route, cursor.offset) };
         }
         if kept < records.len() {
             records.truncate(kept);
@@ -121,10 +121,10 @@ impl Wanted {
 
     fn take(&mut self, outcome: Result<Served>, is_slow: bool, fetch: u64) {
         match outcome {
-            Ok(Served { records, next }) => {
-                if !records.is_empty() {
+            Ok(Served { records, records_end, next }) => {
+                if let Some(offset) = records_end {
                     self.read_from = self.cursor;
-                    self.cursor.offset = next.offset;
+                    self.cursor.offset = offset;
                 }
                 self.cursor.from = next;
                 self.outcome = Ok(records);
@@ -243,7 +243,7 @@ impl Rounds<'_> {
 
     /// Once the fetch no longer waits for news, it reads no partition a second time.
     fn start_calls(&mut self, is_waiting: bool, now: Instant) {
-        let shard_of = |one: &Wanted| (one.cursor.key.0, one.cursor.from.shard);
+        let shard_of = |one: &Wanted| (one.cursor.key.0, one.cursor.from.route.shard);
         let mut running =
             BTreeSet::from_iter(self.wanted.iter().filter(|one| one.slow_at(now).is_some()).map(|one| shard_of(one)));
         let mut shards = BTreeMap::<_, Vec<usize>>::new();

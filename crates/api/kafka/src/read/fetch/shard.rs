@@ -7,20 +7,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{try_join, try_join_all};
+use thalweg_client::internal::{PartitionChain, Routed};
 use thalweg_proto::convert::to_shard_ref;
-use thalweg_proto::v1::{PartitionRead, ReadPartitionsRequest, ReadPartitionsResponse};
+use thalweg_proto::v1::{PartitionProgress, PartitionRead, ReadPartitionsRequest, ReadPartitionsResponse};
 use thalweg_types::{Partition, ShardId};
 
-use super::bookmarks::Cursor;
+use super::bookmarks::{Bookmark, Cursor};
 use super::call::{Question, Served};
 use crate::Kafka;
 use crate::failure::{Code, Failure, Result};
 use crate::read::{SHARD_TIMEOUT, Topic, records};
+use crate::wire::batch::written_batches;
 
 /// Returns an outcome for each cursor of the question.
 pub(super) async fn ask(front: Arc<Kafka>, question: Arc<Question>) -> Result<Vec<Result<Served>>> {
     let Question { cursors, max_bytes, wait } = &*question;
-    let ((stream, _), shard) = (cursors[0].key, cursors[0].from.shard);
+    let ((stream, _), shard) = (cursors[0].key, cursors[0].from.route.shard);
     let stream = front.parts.node.catalog.borrow().stream_by_id(stream).cloned();
     let topic = Topic::of(stream.ok_or(Code::UnknownTopic)?)?;
     let reads = cursors.iter().map(|cursor| partition_read(cursor, cursor.max_bytes)).collect();
@@ -41,7 +43,7 @@ pub(super) async fn ask(front: Arc<Kafka>, question: Arc<Question>) -> Result<Ve
     for (place, progress) in open.values().flatten().zip(ends.into_iter().flat_map(|ends| ends.partitions)) {
         cursors[*place].from = cursors[*place].from.with_bounds(progress);
     }
-    served(&topic, shard, &cursors, answer)
+    served(&topic, &cursors, answer)
 }
 
 fn partition_read(cursor: &Cursor, max_bytes: u32) -> PartitionRead {
@@ -64,29 +66,40 @@ async fn read(
     if answer.partitions.len() == count { Ok(answer) } else { Err(Code::Unknown.into()) }
 }
 
-fn served(
-    topic: &Topic,
-    shard: ShardId,
-    cursors: &[Cursor],
-    answer: ReadPartitionsResponse,
-) -> Result<Vec<Result<Served>>> {
+fn served(topic: &Topic, cursors: &[Cursor], answer: ReadPartitionsResponse) -> Result<Vec<Result<Served>>> {
     let ReadPartitionsResponse { batches, arrived_ms, partitions, is_sealed } = answer;
-    let stream = &topic.stream;
-    let offsets = cursors.iter().zip(&partitions).map(|(cursor, it)| (cursor.key.1, cursor.from.offset..it.offset));
-    let has_append_time = stream.settings.kafka.uses_append_time();
+    let steps = Vec::from_iter(cursors.iter().zip(partitions).map(|(cursor, it)| step(topic, cursor, is_sealed, it)));
+    let offsets = cursors
+        .iter()
+        .zip(&steps)
+        .filter_map(|(cursor, next)| Some((cursor.key.1, cursor.from.offset..next.as_ref().ok()?.offset)));
+    let has_append_time = topic.stream.settings.kafka.uses_append_time();
     let mut records = records::convert(batches.into_iter().zip(arrived_ms), offsets.collect(), has_append_time)?;
-    let served = cursors.iter().zip(partitions).map(|(cursor, progress)| {
-        let partition = cursor.key.1;
-        let floor = stream.shards.get(shard).map_or(0, |shard| shard.offset_floor(topic.partitions, partition));
-        // A consumer may have read records that a restore has lost. Its offset is below the floor, and it continues there.
-        if progress.is_expired || (!is_sealed && cursor.offset > progress.end.max(floor)) {
-            return Err(out_of_range(topic, partition, cursor.offset));
-        }
-        let child = stream.shards_of_partition(partition).take_while(|newer| newer.id != shard).last();
-        let next = cursor.from.after(child.map(|child| child.id), is_sealed, progress);
-        Ok(Served { records: records.remove(&partition).unwrap_or_default(), next })
+    let served = cursors.iter().zip(steps).map(|(cursor, next)| {
+        let records = records.remove(&cursor.key.1).unwrap_or_default();
+        let records_end = written_batches(&records).last().map(|batch| batch.next_offset);
+        Ok(Served { records, records_end, next: next? })
     });
     Ok(served.collect())
+}
+
+/// Where a partition continues after the response of its shard. The client receives the records up to there.
+fn step(topic: &Topic, cursor: &Cursor, is_sealed: bool, progress: PartitionProgress) -> Result<Bookmark> {
+    let Cursor { key: (_, partition), from, .. } = *cursor;
+    let chain = PartitionChain::of(&topic.stream, partition);
+    let routed = match topic.is_compacted() {
+        true => chain.check(from.route, from.offset, &progress),
+        false => Routed::Here(progress),
+    };
+    let shard = topic.stream.shards.get(from.route.shard);
+    let floor = shard.map_or(0, |shard| shard.offset_floor(topic.partitions, partition));
+    // A consumer may have read records that a restore has lost. Its offset is below the floor, and it continues there.
+    let is_unassigned = !is_sealed && cursor.offset > progress.end.max(floor);
+    match routed {
+        Routed::Here(progress) if !progress.is_expired && !is_unassigned => Ok(from.after(&chain, is_sealed, progress)),
+        Routed::Elsewhere(route) => Ok(from.with_bounds(progress).moved_to(route)),
+        Routed::Here(_) | Routed::Expired => Err(out_of_range(topic, partition, cursor.offset)),
+    }
 }
 
 pub(super) fn out_of_range(topic: &Topic, partition: Partition, offset: u64) -> Failure {

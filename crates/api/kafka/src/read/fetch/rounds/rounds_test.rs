@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::FutureExt;
+use thalweg_client::internal::{PartitionChain, PartitionRoute};
 use thalweg_memory::Share;
 use thalweg_proto::v1::PartitionProgress;
 use thalweg_types::{Partition, ShardId, StreamId};
@@ -50,7 +51,8 @@ impl Consumer {
                 let count = usize::from(question.max_bytes > 0 && from.offset < end);
                 let progress = PartitionProgress { offset: from.offset + count as u64, end, ..Default::default() };
                 let records = Bytes::from(vec![from.offset as u8; count * RECORD_BYTES]);
-                Ok(vec![Ok(Served { records, next: from.after(None, false, progress) })])
+                let next = from.after(&PartitionChain(vec![from.route.shard]), false, progress);
+                Ok(vec![Ok(Served { records, records_end: (count > 0).then_some(next.offset), next })])
             }
             .boxed()
         });
@@ -64,7 +66,11 @@ impl Consumer {
         let began = Instant::now();
         let mut wanted = Vec::from_iter(self.offsets.iter().enumerate().map(|(nth, offset)| {
             let key = (StreamId(1), nth as Partition);
-            let from = self.fetcher.bookmarks.get(key, *offset).unwrap_or(Bookmark::new(ShardId(nth as u32), *offset));
+            let from = self
+                .fetcher
+                .bookmarks
+                .get(key, *offset)
+                .unwrap_or(Bookmark::new(PartitionRoute::at(ShardId(nth as u32)), *offset));
             Wanted::new(Cursor { key, offset: *offset, from, max_bytes: MIB as u32 })
         }));
         let limits = Limits {
@@ -188,12 +194,29 @@ fn a_truncated_answer_continues_in_the_shard_that_has_the_omitted_records() {
         for offset in 5..8 {
             writer.push(offset, KafkaRecord { time_ms: 0, key: None, value: Some(&value) }, std::iter::empty());
         }
-        let mut one =
-            Wanted::new(Cursor { key: (StreamId(1), 0), offset: 5, from: Bookmark::new(ShardId(0), 5), max_bytes: 1 });
-        one.take(Ok(Served { records: writer.finish(), next: Bookmark::new(ShardId(1), 8) }), false, 1);
+        let mut one = Wanted::new(Cursor {
+            key: (StreamId(1), 0),
+            offset: 5,
+            from: Bookmark::new(PartitionRoute::at(ShardId(0)), 5),
+            max_bytes: 1,
+        });
+        one.take(
+            Ok(Served {
+                records: writer.finish(),
+                records_end: Some(8),
+                next: Bookmark::new(PartitionRoute::at(ShardId(1)), 8),
+            }),
+            false,
+            1,
+        );
         one.truncate(bytes);
         assert_eq!(one.cursor.offset, one.cursor.from.offset);
-        (written_batches(one.records()).count(), one.cursor.offset, one.cursor.from.shard.0, one.cursor.from.served_in)
+        (
+            written_batches(one.records()).count(),
+            one.cursor.offset,
+            one.cursor.from.route.shard.0,
+            one.cursor.from.served_in,
+        )
     };
     assert_eq!([0, 1, 3 * ANSWER_BYTES_MIN].map(after), [(0, 5, 0, 0), (1, 6, 0, 1), (3, 8, 1, 1)]);
 }
