@@ -3,9 +3,11 @@
 //! Following uses the client's consumer, and so do `--last` and `--until`: it reads all shards, parents before their
 //! children, and continues through splits and merges. `--no-follow` alone reads the records that exist at the start, shard
 //! by shard in the same order ([`page_through`]). With `--where` or `--key`, a node reads for the command
-//! ([`filtered`]). `--partition` reads the shards of one partition of a topic ([`partition`]).
+//! ([`filtered`]). `--partition` reads the shards of one partition of a topic ([`partition`]). The history of a compacted
+//! topic is read by offset ([`compacted`]).
 
 mod args;
+mod compacted;
 mod deleted;
 mod ends;
 mod filtered;
@@ -48,6 +50,7 @@ pub(crate) async fn run(args: TailArgs) -> anyhow::Result<()> {
         return Ok(());
     }
     let connection = args.connect.open_for(&args.stream).await?;
+    let routing = connection.watcher().routing(&args.stream);
     if args.output.is_none() && args.format.is_none() {
         let remedy = "read it with `thalweg video clip`, or use `-o json` to print its binary records";
         super::video::refuse_records(connection.watcher(), &args.stream, remedy).await?;
@@ -63,6 +66,9 @@ pub(crate) async fn run(args: TailArgs) -> anyhow::Result<()> {
     }
     if let Some(filter) = &args.filter {
         condition::note_data_prefix(filter.text());
+    }
+    if compacted::applies(&connection, &args, &routing).await? {
+        return compacted::run(&connection, (&args, &routing), end, sieve, printer, now).await;
     }
     if let Some(partition) = args.partition {
         return partition::run(&connection, (&args, partition), end, sieve, printer, now).await;

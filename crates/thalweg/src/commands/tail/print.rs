@@ -5,7 +5,7 @@ use std::io::{IsTerminal, Write};
 use base64_simd::STANDARD as BASE64;
 use clap::ValueEnum;
 use serde_json::{Value, json};
-use thalweg_client::{AttributeView, PartitionOffset, UserRecord};
+use thalweg_client::{AttributeView, PartitionOffset, SequenceNumber, ShardId, UnixMillis, UserRecord};
 use thalweg_types::AttributeFields;
 
 use super::template::Template;
@@ -85,11 +85,20 @@ pub(super) fn shown(data: &[u8]) -> String {
     }
 }
 
+/// The placeholder in a record that was read by offset. No stored record has this number.
+pub(super) fn no_sequence_number() -> SequenceNumber {
+    SequenceNumber::shard_start(UnixMillis(0), ShardId(0))
+}
+
+pub(super) fn sequence_number(record: &UserRecord) -> Option<String> {
+    (record.sequence_number != no_sequence_number()).then(|| record.sequence_number.to_string())
+}
+
 /// A record as a JSON object.
 pub(crate) fn object(record: &UserRecord) -> Value {
     let mut object = json!({
         "shard": record.shard.to_string(),
-        "sequence_number": record.sequence_number.to_string(),
+        "sequence_number": sequence_number(record),
         "arrived": human::instant(record.arrived),
         "partition_key": &*record.partition_key,
     });
@@ -122,7 +131,7 @@ pub(crate) fn add_attributes(object: &mut Value, attributes: AttributeView<'_>) 
 
 #[cfg(test)]
 mod tests {
-    use thalweg_client::{ConsumedRecord, SequenceNumber, ShardId, UnixMillis};
+    use thalweg_client::ConsumedRecord;
 
     use super::*;
 

@@ -131,7 +131,7 @@ impl Field {
             Field::Offset => record.partition_offset.map(|at| at.offset.to_string()).unwrap_or_default(),
             Field::Time => human::instant(record.arrived),
             Field::Shard => record.shard.to_string(),
-            Field::SequenceNumber => record.sequence_number.to_string(),
+            Field::SequenceNumber => super::print::sequence_number(record).unwrap_or_default(),
             Field::Member(path) => member(&record.data, path).unwrap_or_default(),
         };
         Cow::Owned(text.into_bytes())
