@@ -25,7 +25,9 @@ use clap::{Args, ValueEnum};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use thalweg_cli::unread;
-use thalweg_client::{Attributes, Client, Delivery, HashKey, ProduceError, Producer, Record, Routing, RoutingError};
+use thalweg_client::{
+    Attributes, Client, Delivery, HashKey, OriginalKey, ProduceError, Producer, Record, Routing, RoutingError,
+};
 use thalweg_input::duration;
 use thalweg_input::lines::SavedAs;
 use thalweg_types::{Clock, SystemClock};
@@ -160,6 +162,8 @@ async fn write(client: &Client, args: PutArgs, attributes: Attributes, signals: 
     // On a terminal, print positions only for records from the command line: a file may have thousands.
     let each = format == Format::Json || !args.data.is_empty();
     let source = Source::new(args.data, args.file, args.encoding, args.split).await?;
+    // The check for video also waits briefly for this routing.
+    let routing = client.routing(&args.stream);
     super::video::refuse_records(client, &args.stream, "write Matroska to it with `thalweg video put`").await?;
     let (sent, queue) = mpsc::channel(UNPRINTED_MAX);
     let (give_up, given_up) = watch::channel(false);
@@ -171,12 +175,13 @@ async fn write(client: &Client, args: PutArgs, attributes: Attributes, signals: 
         keys: Keys::new(args.key, args.key_from, separator, args.hash_key, StdRng::from_os_rng()),
         attributes,
         producer: producer::build(client, &args.stream, deadline).await,
-        routing: client.routing(&args.stream),
+        routing,
         deadline,
         sent,
         bad: Failures::new(args.keep_going),
         keep_going: args.keep_going,
         last: None,
+        has_keyless: false,
     };
     let mut end = tokio::select! {
         // `biased` polls the writer first, so that all records from the command line are sent before a
@@ -186,7 +191,7 @@ async fn write(client: &Client, args: PutArgs, attributes: Attributes, signals: 
         () = signals.next() => StopReason::Interrupted,
     };
     // The producer lives until the report is complete.
-    let Writer { producer: _producer, sent, bad, last, .. } = writer;
+    let Writer { producer: _producer, sent, bad, last, routing, has_keyless, .. } = writer;
     drop(sent);
     let interrupted = matches!(end, StopReason::Interrupted);
     let tally: Tally = tokio::select! {
@@ -197,7 +202,21 @@ async fn write(client: &Client, args: PutArgs, attributes: Attributes, signals: 
             report.await?
         }
     };
-    outcome::conclude(end, last.as_ref(), bad, tally)
+    outcome::conclude(end, last.as_ref(), bad, tally)?;
+    // Records are accepted while the cluster is unreachable, and the topic's settings are unknown then.
+    if has_keyless && is_compacted(&routing) {
+        let text = format!(
+            "records were written without keys before `{}` was known to be compacted: write them again with --key or \
+             --key-from",
+            args.stream
+        );
+        return Err(Failure::new(Exit::Conflict, text).into());
+    }
+    Ok(())
+}
+
+fn is_compacted(routing: &Routing) -> bool {
+    routing.image().is_some_and(|image| image.stream().settings.kafka.is_compacted())
 }
 
 /// Returns at the next signal. If the command is interrupted already, prints what it still waits for.
@@ -231,6 +250,8 @@ struct Writer {
     keep_going: bool,
     /// The place of the last record that was sent.
     last: Option<InputPlace>,
+    /// Whether a record without a key of its own was accepted.
+    has_keyless: bool,
 }
 
 impl Writer {
@@ -267,9 +288,13 @@ impl Writer {
     /// The record that a line or an argument stands for. Keys from the command line count before those of an object.
     fn record(&mut self, input: Bytes) -> Result<(Record, Attributes), Failure> {
         match self.input {
-            InputForm::Data => Ok((self.keys.record(input)?, self.attributes.clone())),
+            InputForm::Data => {
+                self.check_key(false)?;
+                Ok((self.keys.record(input)?, self.attributes.clone()))
+            }
             InputForm::Json => {
                 let Object { partition_key, hash_key, attributes, data } = Object::parse(&input)?;
+                self.check_key(partition_key.is_some() && !matches!(attributes.view().marks().key, OriginalKey::Null))?;
                 let mut record = self.keys.record(data)?;
                 if let Some(key) = partition_key.filter(|_| !self.keys.are_constant()) {
                     record.partition_key = key;
@@ -278,6 +303,20 @@ impl Writer {
                 Ok((record, headers::merged(&attributes, &self.attributes, !self.keys.are_constant())?))
             }
         }
+    }
+
+    /// Refuses a record without a key for a compacted topic, where no later record would ever replace it.
+    fn check_key(&mut self, has_own_key: bool) -> Result<(), Failure> {
+        let is_keyless = !has_own_key && self.keys.are_random();
+        if is_keyless && is_compacted(&self.routing) {
+            return Err(Failure::usage(format!(
+                "topic `{}` is compacted, so every record needs a key: use --key or --key-from, or give each JSON \
+                 object a `partition_key`",
+                self.routing.stream()
+            )));
+        }
+        self.has_keyless |= is_keyless;
+        Ok(())
     }
 
     /// Refuses a record that is larger than its stream allows. The producer notices this only after it has accepted

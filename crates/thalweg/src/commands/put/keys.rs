@@ -50,6 +50,11 @@ impl Keys {
         self.constant.is_some()
     }
 
+    /// Whether the partition keys are random.
+    pub(super) fn are_random(&self) -> bool {
+        self.constant.is_none() && self.from == KeyFrom::Random
+    }
+
     /// Whether a line is skipped because it is blank. This applies only if keys come from the lines;
     /// otherwise an empty line is an empty record.
     pub(super) fn skips(&self, line: &[u8]) -> bool {
