@@ -167,7 +167,7 @@ fn a_compacted_topic_keeps_its_settings_through_export_and_apply() {
     };
     let create = "stream create state --partitions 2 --kafka-setting cleanup.policy=compact --config segment.ms=600000";
     let created = line(&dev, &format!("{create} -o table"));
-    assert!(created.contains("cleanup.policy=compact") && created.contains("every record is kept"), "{created}");
+    assert!(created.contains("cleanup.policy=compact") && created.contains("only the uncompacted tail"), "{created}");
     line(&dev, "stream create history --partitions 1 --retention unlimited");
     line(&dev, "stream create plain");
     assert!(page(&dev, "stream?stream=history").contains("<dd>unlimited</dd>"));
@@ -201,10 +201,10 @@ fn a_deferred_retention_applies_when_a_command_changes_the_cleanup_policy() {
     std::fs::write(&file, format!("streams: {{stored: {topic}, given: {topic}}}")).unwrap();
     dev.ok(&["apply", file.to_str().unwrap()]);
     for (arguments, hours) in [("stored", 48), ("given --retention 3d", 72)] {
-        let changed = line(&dev, &format!("stream change {arguments} --kafka-setting cleanup.policy=delete"));
+        let changed = line(&dev, &format!("stream change {arguments} --kafka-setting cleanup.policy=compact,delete"));
         let stream: Value = serde_json::from_str(&changed).unwrap();
         assert_eq!(stream["retention_hours"], hours);
-        assert_eq!(stream["kafka_settings"], json!({"cleanup.policy": "delete"}));
+        assert_eq!(stream["kafka_settings"], json!({"cleanup.policy": "compact,delete"}));
     }
 }
 

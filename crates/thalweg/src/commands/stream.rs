@@ -6,6 +6,7 @@
 //! [`retention`](mod@retention) warns before a lower retention does, and [`topic`] adds partitions.
 
 mod check;
+mod compaction;
 mod create;
 mod hot;
 pub(crate) mod retention;

@@ -100,8 +100,13 @@ impl Sizes {
         }
         let request = MeasureShardsRequest { before_ms: Some(before_ms), with_older: true, ..Default::default() };
         let measured = self.measure(slice::from_ref(stream), request).await;
-        let is_unknown =
-            |shard: &Option<&ShardSize>| shard.is_none_or(|shard| shard.has_older && shard.older_records == 0);
+        // Compacted records are not counted by their age.
+        let may_have_older_base = |shard: &ShardSize| {
+            stream.created_at.0 < before_ms && shard.compaction.is_some_and(|state| state.compacted_bytes > 0)
+        };
+        let is_unknown = |shard: &Option<&ShardSize>| {
+            shard.is_none_or(|shard| shard.has_older && shard.older_records == 0 || may_have_older_base(shard))
+        };
         let catalog = self.catalog();
         let has_grace = stream.is_tiered() && catalog.feature_level() >= FeatureLevel::OWNERSHIP;
         RetentionPreview {

@@ -201,10 +201,15 @@ impl SetArgs {
 pub(super) async fn run(args: SetArgs) -> anyhow::Result<()> {
     let mut patch = args.patch();
     let mut retention_hours = args.retention;
+    let mut enables_compaction = false;
     // A new cleanup policy can make a `retention.ms` due that Kafka's tools have set under the old one.
     if patch.kafka.changes_policy() {
         let cluster = args.common.connect.open_for(&args.stream).await?;
         let current = described(&cluster, &args.stream).await?.settings.kafka;
+        // Checked here too, because partitions that are added before a refusal cannot be removed.
+        let next = patch.kafka.applied_to(&current);
+        current.check_change_to(&next).map_err(|refusal| Failure::usage(refusal.to_string()))?;
+        enables_compaction = next.is_compacted() && !current.is_compacted();
         let deferred = patch.kafka.release_retention(&current);
         retention_hours = retention_hours.or(deferred);
     }
@@ -224,6 +229,9 @@ pub(super) async fn run(args: SetArgs) -> anyhow::Result<()> {
     }
     if patch != StreamPatch::default() {
         cluster.change(&doing, &look, cluster.streams().update(&args.stream, &patch)).await?;
+    }
+    if enables_compaction {
+        topic::tell_compacted(&args.stream);
     }
     let set: BTreeMap<String, String> = args.settings.tag.into_iter().collect();
     if !set.is_empty() || !args.untag.is_empty() {

@@ -10,6 +10,7 @@ use thalweg_client::{
 };
 use thalweg_types::limits::RETENTION_HOURS_UNLIMITED;
 
+use super::compaction;
 use super::set::said_limits;
 
 use crate::cli::Format;
@@ -88,6 +89,7 @@ pub(super) fn stream(
     facts.splice(after_size..after_size, tiering.chain(hidden.map(|hidden| ("hidden", hidden))));
     facts.extend(stream.settings.partitions.map(|partitions| ("partitions", partitions.0.to_string())));
     facts.extend(rare_facts(&stream.settings));
+    facts.extend(compaction::facts(stream, size));
     Ok(print_facts(format, &facts, &stream_object(stream, size))?)
 }
 
@@ -117,10 +119,6 @@ fn rare_facts(settings: &StreamSettings) -> Vec<(&'static str, String)> {
     let kafka = &settings.kafka;
     let facts = [
         ("kafka settings", (!kafka.values.is_empty()).then(|| tags(&kafka.values))),
-        (
-            "compaction",
-            kafka.is_compacted().then(|| "does not run yet: every record is kept for the retention period".to_owned()),
-        ),
         ("video", video.map(|_| "yes".to_owned())),
         ("device", video.map(|video| video.device_name.clone()).filter(|name| !name.is_empty())),
         ("media type", video.map(|video| video.media_type.clone()).filter(|name| !name.is_empty())),
@@ -188,6 +186,7 @@ fn stream_object(stream: &StreamDescription, size: Option<&StreamSize>) -> Value
         "unlimited_retention": stream.retention_hours == RETENTION_HOURS_UNLIMITED,
         "partitions": settings.partitions,
         "kafka_settings": settings.kafka.values,
+        "compaction": compaction::object(stream, size),
         "unmeasured_shards": size.map(|size| size.unknown_shards),
         "size_limit_bytes": settings.size_limit.map(|limit| limit.bytes),
         "when_full": settings.size_limit.map(|limit| limit.when_full.as_str()),

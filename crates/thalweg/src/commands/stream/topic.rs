@@ -65,6 +65,14 @@ pub(super) fn check_retention(kafka: &KafkaSettings, hours: u32) -> Result<(), F
     }
 }
 
+/// Explains what changes for the readers of a topic whose compaction has just been enabled.
+pub(super) fn tell_compacted(name: &StreamName) {
+    tell(&format!(
+        "`{name}` is now compacted: after the compaction window, it keeps only the newest record of each key, and only \
+         Kafka consumers and `thalweg tail` can read those records"
+    ));
+}
+
 /// Warns a user who typed `thalweg topic create`, and received a stream without partitions.
 pub(super) fn warn_unless_topic(stream: &StreamDescription) {
     // The parser does not report which alias was typed.
