@@ -71,6 +71,9 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let is_following = listing.as_ref().is_ok_and(|listing| listing.follow_since.is_some());
     let content = html! {
         (form::render(query, &image))
+        @if image.stream().settings.kafka.is_compacted() {
+            (parts::Tone::Warn.note(html! { "This topic is compacted, and this page shows only its uncompacted tail. To read every key, run " code { "thalweg tail " (name.as_str()) " --from oldest" } "." }))
+        }
         @match &listing {
             Ok(listing) => {
                 (listing.render(visit))

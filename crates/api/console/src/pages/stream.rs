@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use thalweg_client::history::HistoryOf;
-use thalweg_client::sizes::WhenFull;
+use thalweg_client::sizes::{CompactionState, WhenFull};
 use thalweg_client::traffic::{KeysOf, StreamTraffic};
-use thalweg_client::{Distribution, Durability, ShardId, StreamDescription, StreamMode};
+use thalweg_client::{Distribution, Durability, ShardId, StreamDescription, StreamMode, UnixMillis};
 use thalweg_types::Partition;
 
 use super::{charts, readers, streams};
@@ -60,7 +60,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         div.columns {
             section {
                 h2 { "Settings" }
-                (settings(&stream))
+                (settings(&stream, size.as_ref().and_then(|size| size.compaction)))
                 p.buttons {
                     @if !is_video {
                         (changes::button(visit, Action::Scale, Some(&name), |link| link))
@@ -142,7 +142,7 @@ fn leaderless(StreamTraffic { image, unknown_shards, .. }: &StreamTraffic) -> Ma
     }
 }
 
-fn settings(stream: &StreamDescription) -> Markup {
+fn settings(stream: &StreamDescription, compaction: Option<CompactionState>) -> Markup {
     let (settings, limits) = (&stream.settings, stream.settings.limits.shard_limits());
     let bytes = limits.write_bytes_per_second.map(units::bytes);
     let write_limits: Vec<_> =
@@ -168,9 +168,28 @@ fn settings(stream: &StreamDescription) -> Markup {
             @if settings.distribution == Distribution::Auto { (fact("Distribution", "even, regardless of the partition key")) }
             @if stream.consumer_count > 0 { (fact("Fan-out consumers", stream.consumer_count)) }
             @if !settings.kafka.values.is_empty() { (fact("Kafka settings", pairs(&settings.kafka.values))) }
-            @if settings.kafka.is_compacted() { (fact("Compaction", "not implemented yet: every record is kept for the retention period")) }
+            @if settings.kafka.is_compacted() { (compaction_facts(compaction)) }
             (fact("Created", units::instant(stream.created)))
             @if !settings.tags.is_empty() { (fact("Tags", pairs(&settings.tags))) }
+        }
+    }
+}
+
+fn compaction_facts(state: Option<CompactionState>) -> Markup {
+    let instant = |ms: u64, otherwise: &str| {
+        if ms > 0 {
+            units::instant(UnixMillis(ms))
+        } else {
+            html! { (otherwise) }
+        }
+    };
+    html! {
+        (fact("Compaction", "keeps the newest record of each key; Kinesis clients, native readers and SQL see only the uncompacted tail"))
+        @if let Some(state) = state.filter(|state| state.unknown_shards == 0) {
+            (fact("Compaction window", units::duration(state.window_ms)))
+            (fact("Last compaction", instant(state.last_round_ms, "none yet")))
+            (fact("Compacted records", units::bytes(state.compacted_bytes)))
+            (fact("Uncompacted since", instant(state.tail_start_ms, "the first record")))
         }
     }
 }

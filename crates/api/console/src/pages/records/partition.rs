@@ -39,8 +39,9 @@ impl Chosen {
         };
         let found = visit.client.seek_partition(request).await?;
         let first = if offset.is_some() { found.offset } else { found.first_offset };
-        let start =
-            Start::From(Direction::Newer, found.arrived_ms.map_or(Place::START, |ms| Place::at(UnixMillis(ms))));
+        // A compacted record is reported with the time at which it was copied, which is later than some of its successors.
+        let arrived_ms = found.arrived_ms.filter(|_| !image.stream().settings.kafka.is_compacted());
+        let start = Start::From(Direction::Newer, arrived_ms.map_or(Place::START, |ms| Place::at(UnixMillis(ms))));
         // At the end of the partition there is no record to begin with, so the list shows the newest ones.
         let (first, start) =
             if first < found.end_offset { (first, start) } else { (found.first_offset, Start::NEWEST) };
