@@ -212,7 +212,19 @@ impl Backups {
         position: Position,
         options: ReadOptions,
     ) -> Result<BatchPage, ReadError> {
-        Ok(fetch_page(&self.client, &self.client.routing(stream), shard, position, options).await?.into())
+        Ok(fetch_page(&self.client, &self.client.routing(stream), shard, position, options, false).await?.into())
+    }
+
+    /// As [`read`](Self::read), with the base batches of a compacted topic and the position of its base.
+    #[doc(hidden)]
+    pub async fn read_with_base(
+        &self,
+        stream: &StreamName,
+        shard: ShardId,
+        position: Position,
+        options: ReadOptions,
+    ) -> Result<v1::ReadResponse, ReadError> {
+        fetch_page(&self.client, &self.client.routing(stream), shard, position, options, true).await
     }
 
     /// Returns up to where these consumer groups have handled a shard, without those that have not begun. Groups of
@@ -332,12 +344,33 @@ impl Backups {
             commits: commits.into_iter().map(|commits| commits.into_message(stream.group_generation)).collect(),
             start_offsets: start_offsets.iter().map(start).collect(),
         };
+        Ok(self.send_load(to, request).await?.next_index)
+    }
+
+    /// The cut of the newest base that a shard of a compacted topic has loaded completely, or 0.
+    #[doc(hidden)]
+    pub async fn loaded_cut(
+        &self,
+        stream: &RestoringStream,
+        to: &LoadingShard,
+        first_index: u64,
+    ) -> Result<u64, CallError> {
+        let shard = Some(to_shard_ref(stream.id, to.shard));
+        let request = v1::LoadBatchesRequest { shard, first_index, ..v1::LoadBatchesRequest::default() };
+        Ok(self.send_load(to, request).await?.base_cut_index)
+    }
+
+    async fn send_load(
+        &self,
+        to: &LoadingShard,
+        request: v1::LoadBatchesRequest,
+    ) -> Result<v1::LoadBatchesResponse, CallError> {
         let (started, timeout) = (Instant::now(), self.client.request_timeout());
         let mut backoff = Backoff::seeded(self.client.random().seed());
         let mut doubted_since = None;
         loop {
             let error = match self.load_once(&to.address, request.clone(), started + timeout).await {
-                Ok(next_index) => return Ok(next_index),
+                Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
             let is_final = match &error {
@@ -364,7 +397,7 @@ impl Backups {
         address: &str,
         request: v1::LoadBatchesRequest,
         deadline: Instant,
-    ) -> Result<u64, CallError> {
+    ) -> Result<v1::LoadBatchesResponse, CallError> {
         let waited = self.client.request_timeout();
         let connection = self.client.pool().connection_by(address, deadline).await;
         let connection = connection.map_err(|error| CallError::Unreachable { waited, last: error.to_string() })?;
@@ -374,7 +407,7 @@ impl Backups {
         let call = async { stub::loads(version::checked(channel, needs).await?).load_batches(request).await };
         let outcome = tokio::time::timeout(left, call).await;
         let answer = settle(&self.client, &connection, outcome, || format!("{address} did not respond in time"));
-        Ok(answer.map_err(CallError::Refused)?.next_index)
+        answer.map_err(CallError::Refused)
     }
 
     /// Opens a stream whose shards have all their batches.

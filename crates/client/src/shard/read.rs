@@ -265,6 +265,7 @@ impl Client {
             limit,
             skips_leader: true,
             has_reserved: false,
+            with_base: false,
         };
         let wire = wanted.fetch_whole().await?;
         let write_load = f64::from(wire.write_load_percent.min(100)) / 100.0;
@@ -306,6 +307,7 @@ impl Client {
             limit,
             skips_leader: false,
             has_reserved: true,
+            with_base: false,
         };
         let Some(wire) = wanted.fetch().await? else { return Ok(None) };
         if wire.batches.first().is_some_and(|first| uncompressed_len(&first.batch) > options.max_bytes as usize) {
@@ -331,7 +333,7 @@ pub(crate) async fn read_page<R: From<UserRecord>>(
     position: Position,
     options: ReadOptions,
 ) -> Result<ReadPage<R>, ReadError> {
-    let wire = fetch_page(client, routing, shard, position, options).await?;
+    let wire = fetch_page(client, routing, shard, position, options, false).await?;
     decode(shard, wire, 0).map_err(|what| ReadError::BadAnswer { shard, what })
 }
 
@@ -342,23 +344,32 @@ pub(crate) async fn fetch_page(
     shard: ShardId,
     position: Position,
     options: ReadOptions,
+    with_base: bool,
 ) -> Result<v1::ReadResponse, ReadError> {
     let limit = MESSAGE_BYTES_MAX;
-    PageRequest { client, routing, shard, position, options, limit, skips_leader: false, has_reserved: false }
-        .fetch_whole()
-        .await
+    PageRequest {
+        client,
+        routing,
+        shard,
+        position,
+        options,
+        limit,
+        skips_leader: false,
+        has_reserved: false,
+        with_base,
+    }
+    .fetch_whole()
+    .await
 }
 
 /// A page of the replica at this address.
 pub(crate) async fn fetch_page_at(
     client: &Client,
     address: &str,
-    (stream, shard): (StreamId, ShardId),
-    position: Position,
-    options: ReadOptions,
+    request: v1::ReadRequest,
     deadline: Instant,
 ) -> Result<v1::ReadResponse, WireError> {
-    let read = async |mut stub: RecordServiceClient<_>| stub.read(request(stream, shard, position, options)).await;
+    let read = async |mut stub: RecordServiceClient<_>| stub.read(request).await;
     ask_at(client, address, "page", deadline, read).await
 }
 
@@ -375,6 +386,8 @@ struct PageRequest<'a> {
     skips_leader: bool,
     /// Whether the caller holds memory for the answer while it waits.
     has_reserved: bool,
+    /// Whether the page includes the base batches of a compacted topic.
+    with_base: bool,
 }
 
 impl PageRequest<'_> {
@@ -492,7 +505,9 @@ impl PageRequest<'_> {
         stream: StreamId,
         deadline: Instant,
     ) -> Result<Option<v1::ReadResponse>, WireError> {
-        let (request, limit) = (request(stream, self.shard, self.position, self.options), self.limit);
+        let request =
+            v1::ReadRequest { with_base: self.with_base, ..request(stream, self.shard, self.position, self.options) };
+        let limit = self.limit;
         let mut too_large = false;
         let read = async |stub: RecordServiceClient<_>| {
             let answer = stub.max_decoding_message_size(limit).read(request).await;

@@ -19,7 +19,7 @@ use super::jobs::{JobPosition, positions_request};
 use super::{BackupSource, Backups, BatchPage, GroupCommits, GroupPosition};
 use crate::client::Client;
 use crate::routing::RoutingError;
-use crate::shard::read::{Position, ReadError, ReadOptions, fetch_page_at};
+use crate::shard::read::{Position, ReadError, ReadOptions, fetch_page_at, request};
 use crate::transport::call::ask_line_at;
 use crate::transport::retry::CallError;
 use crate::transport::stub;
@@ -81,7 +81,7 @@ impl Survivors {
         let options = ReadOptions { max_bytes: 1, ..ReadOptions::default() };
         let has_replica = self.addresses.iter().map(async |address| {
             // A replica with a damaged record still has the others.
-            let has_replica = match all.read_at(address, Position::TrimHorizon, options).await {
+            let has_replica = match all.read_at(address, Position::TrimHorizon, options, false).await {
                 Ok(_) => true,
                 Err(error) => error.reason == Reason::CorruptData,
             };
@@ -102,21 +102,38 @@ impl ShardSurvivors {
         address: &str,
         position: Position,
         options: ReadOptions,
+        with_base: bool,
     ) -> Result<v1::ReadResponse, WireError> {
         let deadline = Instant::now() + self.client.request_timeout();
-        fetch_page_at(&self.client, address, (self.stream, self.shard), position, options, deadline).await
+        let request = v1::ReadRequest { with_base, ..request(self.stream, self.shard, position, options) };
+        fetch_page_at(&self.client, address, request, deadline).await
     }
 
     /// Reads the batches from `position` on. If no replica has any, the page is empty and ends where the longest replica
     /// does.
     pub async fn read(&self, position: Position, max_bytes: u32) -> Result<BatchPage, ReadError> {
+        Ok(self.read_any(position, max_bytes, false).await?.into())
+    }
+
+    /// As [`read`](Self::read), with the base batches of a compacted topic and the position of its base.
+    #[doc(hidden)]
+    pub async fn read_with_base(&self, position: Position, max_bytes: u32) -> Result<v1::ReadResponse, ReadError> {
+        self.read_any(position, max_bytes, true).await
+    }
+
+    async fn read_any(
+        &self,
+        position: Position,
+        max_bytes: u32,
+        with_base: bool,
+    ) -> Result<v1::ReadResponse, ReadError> {
         let options = ReadOptions { max_bytes, ..ReadOptions::default() };
-        let (mut longest, mut refusal): (Option<BatchPage>, _) = (None, None);
+        let (mut longest, mut refusal): (Option<v1::ReadResponse>, _) = (None, None);
         for address in &self.addresses {
-            match self.read_at(address, position, options).await {
-                Ok(page) if !page.batches.is_empty() => return Ok(page.into()),
+            match self.read_at(address, position, options, with_base).await {
+                Ok(page) if !page.batches.is_empty() => return Ok(page),
                 Ok(page) if longest.as_ref().is_none_or(|longest| longest.next_index < page.next_index) => {
-                    longest = Some(page.into());
+                    longest = Some(page);
                 }
                 Ok(_) => {}
                 Err(error) => refusal = Some(error),
