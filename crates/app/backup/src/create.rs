@@ -37,7 +37,9 @@ use crate::scheduled::previous::{Previous, PreviousStream};
 use crate::scheduled::probes::Watched;
 use crate::source::StreamSource;
 use crate::used::Used;
-use crate::{BackupError, Memory, Progress, Stale, TableInBackup, jobs, layout, owners, set_aside, set_back, tables};
+use crate::{
+    BackupError, Memory, Progress, Stale, TableInBackup, compacted, jobs, layout, owners, set_aside, set_back, tables,
+};
 use carry::Earlier;
 use stream_copy::{Copied, StreamCopy};
 
@@ -325,9 +327,21 @@ impl Run<'_> {
 
     async fn copy(&self, name: &StreamName) -> Result<Result<Copied, String>, BackupError> {
         // Without the controller, no other stream can be saved either.
-        let source = StreamSource::open(self.client, name, self.how.without_majority).await?.tolerating(&self.outage);
-        let earlier = self.earlier(source.definition());
-        StreamCopy { source: &source, store: self.store, how: self.how, earlier, progress: self.progress }.run().await
+        let open = || StreamSource::open(self.client, name, self.how.without_majority);
+        let Run { store, how, progress, .. } = *self;
+        for _ in 0..compacted::ATTEMPTS_MAX {
+            let source = open().await?.tolerating(&self.outage);
+            let definition = source.definition();
+            let earlier = self.earlier(definition);
+            let copied = StreamCopy { source: &source, store, how, earlier, progress }.run().await?;
+            // A topic may become compacted during its copy.
+            let has_base = copied.iter().flat_map(|copied| &copied.content.shards).any(|it| it.compacted.is_some());
+            let is_compacted = has_base || definition.settings.kafka.is_compacted();
+            if !is_compacted || !compacted::is_outdated(definition, open().await?.definition()) {
+                return Ok(copied);
+            }
+        }
+        Err(compacted::overtaken(format!("stream {name}")))
     }
 
     /// The newest copy of a stream: in this backup, or else in the previous one.

@@ -20,7 +20,7 @@ use crate::manifest::{self, StreamContent};
 use crate::shard_batches::{Reading, batches_from};
 pub use crate::shard_writer::ShardTarget;
 use crate::shard_writer::ShardWriter;
-use crate::{BackupError, Memory};
+use crate::{BackupError, Memory, compacted};
 
 /// One stream as a backup has it.
 #[derive(Clone, Debug)]
@@ -35,12 +35,18 @@ pub struct LoadedUntil {
     log: u64,
     /// Where the objects end that were read.
     objects: u64,
+    /// Whether the shard has a base, and so needs none of its ancestors.
+    has_base: bool,
 }
 
 impl SavedStream {
-    /// Reads the object of a stream.
+    /// Reads the object of a stream. It fails for a compacted topic without its base, so that the standby keeps what it has.
     pub async fn read(store: &Store, name: &StreamName, sha256: &str) -> Result<SavedStream, BackupError> {
-        Ok(SavedStream { content: manifest::read_stream_object(store, name, sha256).await? })
+        let content = manifest::read_stream_object(store, name, sha256).await?;
+        match compacted::without_base(&content).first() {
+            Some(shard) => Err(compacted::missing_base(*shard)),
+            None => Ok(SavedStream { content }),
+        }
     }
 
     /// Its definition, with its jobs.
@@ -53,6 +59,23 @@ impl SavedStream {
     /// The positions of its groups and jobs.
     pub fn positions(&self) -> Positions {
         Positions::of(&self.content)
+    }
+
+    /// Its positions, with the bases that shards must load before they may open. `loaded` tells how far a shard is.
+    ///
+    /// A shard needs no new base if the backup continues its log without a gap, because any prefix of a log is consistent.
+    pub fn positions_after(&self, loaded: impl Fn(ShardId) -> LoadedUntil) -> Positions {
+        let mut positions = self.positions();
+        for (shard, entry) in self.content.definition.shards.iter().zip(&self.content.shards) {
+            let Some(base) = entry.compacted else { continue };
+            let known = loaded(shard.id);
+            let has_gap = known.objects < base.horizon();
+            let may_lack_ancestors = !known.has_base && !shard.parents.is_empty();
+            if has_gap || may_lack_ancestors {
+                positions.require_base(shard.id, base.cut_index);
+            }
+        }
+        positions
     }
 
     /// Its shards, in [generations].
@@ -86,7 +109,12 @@ impl SavedStream {
                 return Err(damaged(format!("its log is sealed before index {next}")));
             }
         }
-        Ok(LoadedUntil { log: next, objects: from.max(shard.next_index) })
+        if let Some(base) = shard.compacted
+            && !writer.has_base(base.cut_index).await?
+        {
+            return Err(compacted::missing_base(id));
+        }
+        Ok(LoadedUntil { log: next, objects: from.max(shard.next_index), has_base: shard.compacted.is_some() })
     }
 }
 
@@ -103,4 +131,21 @@ pub fn generations(definition: &StreamDefinition) -> Vec<Vec<ShardId>> {
         generations[depth].push(shard.id);
     }
     generations
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compacted::compacted_test::{entry, topic};
+
+    #[test]
+    fn a_shard_must_load_the_new_base_only_after_a_gap_or_in_place_of_its_ancestors() {
+        let needs_base = |shard: u32, objects, has_base| {
+            let content = StreamContent { shards: vec![entry(shard, 10..15)], ..topic(shard..shard + 1) };
+            let positions = SavedStream { content }.positions_after(|_| LoadedUntil { log: 0, objects, has_base });
+            Positions::decode(&positions.encode()).unwrap().requires_base(ShardId(shard))
+        };
+        assert_eq!([needs_base(0, 10, false), needs_base(1, 10, true)], [false; 2]);
+        assert_eq!([needs_base(0, 9, true), needs_base(1, 10, false)], [true; 2]);
+    }
 }

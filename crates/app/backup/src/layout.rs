@@ -52,7 +52,7 @@ pub(crate) struct RecordObject {
     pub(crate) first: u64,
     /// The log index at which the next object begins.
     pub(crate) next: u64,
-    /// Records in it.
+    /// Records in it, without those of base batches.
     pub(crate) records: u64,
     /// Its size.
     pub(crate) bytes: u64,

@@ -19,8 +19,10 @@
 //! positions of jobs. `outage` continues without what cannot be read, and `choice` finds the backup to restore.
 //! `shard_batches` reads the records of a backup, and `shard_writer` loads them. For a second site, [`scheduled`] keeps
 //! frequent backups small, [`follow`] loads them into a standby, and [`remainder`] adds what no backup had.
+//! `compacted` has the rules that keep the copy of a compacted topic complete.
 
 mod choice;
+mod compacted;
 pub mod create;
 pub mod deletion;
 pub mod follow;

@@ -11,14 +11,14 @@ use std::ops::Range;
 use bytes::{BufMut, Bytes, BytesMut};
 use sha2::{Digest, Sha256};
 use thalweg_client::backup::StoredBatch;
-use thalweg_types::{RecordBatch, UnixMillis, crc32c};
+use thalweg_types::{BatchError, RecordBatch, TopicBatch, UnixMillis, crc32c, is_base};
 
 use crate::layout::{ObjectKind, RecordObject};
 
 const MAGIC: &[u8] = b"TWBACKR1";
 const FRAME_BYTES: usize = 24;
-/// The first bytes of every batch. Its version follows.
-const BATCH_BEGINS: &[u8] = b"TWB";
+/// The first bytes of every batch. Its kind and version follow.
+const BATCH_BEGINS: &[u8] = b"TW";
 /// An object is written as soon as it has this many bytes. One more page may follow.
 pub(crate) const OBJECT_BYTES: usize = 56 * 1024 * 1024;
 /// More than an object has with that page.
@@ -52,10 +52,10 @@ impl ObjectWriter {
     /// Adds a batch. A damaged one is refused with the reason.
     pub(crate) fn push(&mut self, stored: StoredBatch) -> Result<(), String> {
         let frame = frame(&stored);
-        let batch = RecordBatch::parse(stored.batch).map_err(|error| format!("index {}: {error}", stored.index))?;
+        let records = checked_records(&stored)?;
         self.push_part(frame);
-        self.push_part(batch.bytes().clone());
-        self.records += batch.record_count() as u64;
+        self.push_part(stored.batch);
+        self.records += records as u64;
         self.next = stored.index + 1;
         Ok(())
     }
@@ -82,7 +82,7 @@ impl ObjectWriter {
 
     /// Whether it has no batch.
     pub(crate) fn is_empty(&self) -> bool {
-        self.records == 0
+        self.bytes == MAGIC.len()
     }
 
     /// The object and its content.
@@ -102,6 +102,15 @@ impl ObjectWriter {
             self.parts,
         )
     }
+}
+
+/// Checks a batch, and counts its records. A base batch counts as none, because it repeats earlier records.
+fn checked_records(stored: &StoredBatch) -> Result<usize, String> {
+    let counted: Result<usize, BatchError> = match is_base(&stored.batch) {
+        true => TopicBatch::parse(stored.batch.clone(), stored.arrived).map(|_| 0),
+        false => RecordBatch::parse(stored.batch.clone()).map(|batch| batch.record_count()),
+    };
+    counted.map_err(|error| format!("index {}: {error}", stored.index))
 }
 
 /// The bytes that stand before a batch.
@@ -172,8 +181,8 @@ impl Frame {
         if end > content.len() {
             return Err(format!("it is truncated in the batch of index {index}"));
         }
-        let batch = RecordBatch::parse(content.slice(begin..end)).map_err(|error| format!("index {index}: {error}"))?;
-        Ok((StoredBatch { index, arrived, batch: batch.bytes().clone() }, batch.record_count()))
+        let stored = StoredBatch { index, arrived, batch: content.slice(begin..end) };
+        checked_records(&stored).map(|records| (stored, records))
     }
 }
 

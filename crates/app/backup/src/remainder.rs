@@ -1,34 +1,32 @@
 //! The remainder: records that the source of an open standby has, and that the standby never got.
 //!
 //! The standby knows for each shard of its source the log index from which on it lacks records. Putting them moves that
-//! index, so what is listed is always what is still to be put. `history` checks that both sites mean the same log.
+//! index, so what is listed is always what is still to be put. `history` checks that both sites mean the same log, `walk`
+//! reads one shard, and `offsets` selects the records of a compacted topic.
 //!
 //! Holds: a record is put once, also if the call is interrupted or repeated. The records of a key are put in their order.
 
 mod appender;
 mod history;
+mod offsets;
+mod walk;
 
 use futures::{StreamExt, TryStreamExt};
-use thalweg_client::backup::StoredBatch;
-use thalweg_client::internal::{ReadPlan, ShardReader};
 use thalweg_client::standby::SourceStream;
 use thalweg_client::{
-    CallError, Client, CreateStream, Durability, Reason, SequenceNumber, ShardId, StreamDefinition, StreamName,
-    UnixMillis, WireError,
+    CallError, Client, CreateStream, Durability, Reason, SequenceNumber, ShardId, StreamDefinition, StreamId,
+    StreamName, UnixMillis, WireError,
 };
-use thalweg_types::RecordBatch;
 
 use crate::follow::generations;
 use crate::source::StreamSource;
 use crate::{BackupError, Progress};
-use appender::Appender;
 use history::{History, Start};
+use offsets::SharedReceived;
+use walk::ShardWalk;
 
 /// Shards that are read at the same time.
 const SHARDS_MAX: usize = 8;
-const PAGE_BYTES: u32 = 1024 * 1024;
-/// Batches that are put before the standby notes how far they are. A shard recognises this many if they come again.
-const UNNOTED_MAX: usize = 16;
 
 /// The remainder of one shard of the source.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,6 +87,32 @@ impl<'a> Remainder<'a> {
         &self.history.uncompared
     }
 
+    /// Whether the standby's stream is a compacted topic with records from after the promotion. The remainder would then
+    /// replace the values of their keys by older ones.
+    pub async fn may_overwrite(&self) -> Result<bool, BackupError> {
+        let copy = history::namesake(self.standby, &self.definition().name).await?;
+        let Some(copy) = copy.filter(|copy| copy.definition().settings.kafka.is_compacted()) else { return Ok(false) };
+        let first_own = self.first_own_shard(copy.stream_id());
+        let own = Vec::from_iter(copy.definition().shards.iter().filter(|shard| shard.id >= first_own));
+        let is_deleted = |id: &ShardId| *id >= first_own && own.iter().all(|shard| shard.id != *id);
+        if own.iter().flat_map(|shard| &shard.parents).any(is_deleted) {
+            return Ok(true);
+        }
+        for shard in own.iter().filter(|shard| copy.definition().has_offsets(shard.id)) {
+            let ends = copy.shard(shard.id).await.end_offsets().await?.unwrap_or_default();
+            let inherited = shard.offsets.inherited.iter().chain(std::iter::repeat(&shard.offsets.floor));
+            if ends.iter().zip(inherited).any(|(end, inherited)| end > inherited) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The first shard of the standby's stream with this id that was not loaded from backups.
+    fn first_own_shard(&self, id: StreamId) -> ShardId {
+        ShardId(self.known.filter(|known| known.stream_id == id.0).map_or(0, |known| known.first_own_shard))
+    }
+
     /// Counts the records.
     pub async fn list(&self, progress: &Progress) -> Result<Vec<ShardRemainder>, BackupError> {
         self.walk(None, progress).await
@@ -106,15 +130,15 @@ impl<'a> Remainder<'a> {
             }
             described => described?.id,
         };
-        let first_shard = self.known.filter(|known| known.stream_id == id.0).map_or(0, |known| known.first_own_shard);
-        self.walk(Some(ShardId(first_shard)), progress).await
+        self.walk(Some(self.first_own_shard(id)), progress).await
     }
 
     /// Reads the remainder. With the standby's first shard that takes records, it also puts it.
     async fn walk(&self, put: Option<ShardId>, progress: &Progress) -> Result<Vec<ShardRemainder>, BackupError> {
+        let received = SharedReceived::new(self.history.received.clone());
         let mut all = Vec::new();
         for shards in generations(self.definition()) {
-            let walks = futures::stream::iter(shards).map(|shard| self.walk_shard(shard, put, progress));
+            let walks = futures::stream::iter(shards).map(|shard| self.walk_shard(shard, put, &received, progress));
             let found: Vec<Option<ShardRemainder>> = walks.buffered(SHARDS_MAX).try_collect().await?;
             all.extend(found.into_iter().flatten());
         }
@@ -125,53 +149,12 @@ impl<'a> Remainder<'a> {
         &self,
         id: ShardId,
         put: Option<ShardId>,
+        received: &SharedReceived,
         progress: &Progress,
     ) -> Result<Option<ShardRemainder>, BackupError> {
-        let name = &self.definition().name;
         let Start { noted_as, index } = self.history.starts[&id];
-        let shard = self.source.shard(id).await;
-        let origin = format!("{}/{}/{id}", self.source.cluster(), noted_as.0);
-        let mut appender = put.map(|first_shard| Appender::new(self.standby, name, origin, first_shard));
-        let from = index.unwrap_or(0);
-        let plan = ReadPlan::indexes(from..shard.end().await?.index, shard.wait_for_replicas());
-        let mut reader = ShardReader::new(&shard, id, plan);
-        let mut found = None;
-        while let Some(page) = reader.next(PAGE_BYTES).await?.page() {
-            for batches in page.batches.chunks(UNNOTED_MAX) {
-                for stored in batches {
-                    let damaged = |error| BackupError::Damaged { object: shard.to_string(), what: format!("{error}") };
-                    let batch = RecordBatch::parse(stored.batch.clone()).map_err(damaged)?;
-                    if let Some(appender) = &mut appender {
-                        appender.append(stored.index, &batch).await?;
-                    }
-                    progress.add(batch.record_count() as u64, batch.counted_bytes() as u64);
-                    found = Some(self.counted(found, id, stored, &batch));
-                }
-                if let Some(last) = batches.last().filter(|_| put.is_some()) {
-                    self.standby.standby().note_remainder(noted_as, name, id, last.index + 1).await?;
-                }
-            }
-        }
-        Ok(found)
-    }
-
-    fn counted(
-        &self,
-        before: Option<ShardRemainder>,
-        shard: ShardId,
-        stored: &StoredBatch,
-        batch: &RecordBatch,
-    ) -> ShardRemainder {
-        let shards = &self.definition().shards;
-        let created = shards.iter().find(|found| found.id == shard).map(|found| found.created_at).unwrap_or_default();
-        let at = |record| (SequenceNumber::new(created, shard, stored.index, record, stored.arrived), stored.arrived);
-        let before = before.unwrap_or(ShardRemainder { shard, records: 0, bytes: 0, first: at(0), last: at(0) });
-        ShardRemainder {
-            records: before.records + batch.record_count() as u64,
-            bytes: before.bytes + batch.counted_bytes() as u64,
-            last: at(batch.record_count() as u32 - 1),
-            ..before
-        }
+        let shard = &self.source.shard(id).await;
+        ShardWalk { shard, standby: self.standby, noted_as, put, received, progress }.run(index.unwrap_or(0)).await
     }
 }
 

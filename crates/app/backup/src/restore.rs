@@ -12,6 +12,8 @@ use futures::{StreamExt, TryStreamExt};
 use thalweg_client::backup::{LoadingShard, RestoringStream, SavedJob, StoredBatch};
 use thalweg_client::{CallError, Client, StreamDefinition, StreamName, StreamStatus, UnixMillis};
 
+use crate::compacted::salvage::Salvage;
+use crate::compacted::{self, LACKS_BASE};
 use crate::location::Store;
 use crate::manifest::{self, Backup, ShardContent, StreamContent, StreamInBackup};
 use crate::shard_batches::{Reading, batches_from};
@@ -167,6 +169,10 @@ pub(crate) async fn restore_content(
     RestoreOptions { jobs, offset_gap }: RestoreOptions<'_>,
     progress: &Progress,
 ) -> Result<Restored, BackupError> {
+    let without_base = compacted::without_base(&content);
+    if let Some(shard) = without_base.first().filter(|_| !restore.skip_damaged) {
+        return Err(compacted::missing_base(*shard));
+    }
     let mut definition = StreamDefinition { name: restore.name.clone(), ..content.definition.clone() };
     definition.groups.extend(jobs.iter().map(|job| job.group.clone()));
     if let Some(hours) = restore.retention_hours {
@@ -193,6 +199,7 @@ pub(crate) async fn restore_content(
             stream: &stream,
             jobs: &jobs,
             shard,
+            lacks_base: without_base.contains(&shard.shard),
             horizon,
             now: restore.now,
             progress,
@@ -254,6 +261,8 @@ struct ShardLoad<'a> {
     /// The generations of the jobs that the stream gets, by group.
     jobs: &'a BTreeMap<String, u64>,
     shard: &'a ShardContent,
+    /// Whether the description of the stream already shows that the shard lacks its base.
+    lacks_base: bool,
     horizon: UnixMillis,
     now: UnixMillis,
     progress: &'a Progress,
@@ -277,6 +286,7 @@ impl ShardLoad<'_> {
         let writer = ShardWriter { target, first_index: self.shard.first_readable() };
         let mut next = writer.next_index().await?;
         let mut lacking = jobs::open_batches(&self.shard.jobs);
+        let mut salvage = self.shard.compacted.filter(|_| self.reading.skip_damaged).map(Salvage::new);
         while let Some(mut object) = objects.try_next().await? {
             for (stored, _) in object.batches.iter().filter(|(stored, _)| stored.index >= writer.first_index) {
                 lacking.remove(&stored.index);
@@ -284,15 +294,51 @@ impl ShardLoad<'_> {
             let records = object.batches.iter().filter(|(stored, _)| self.has_expired(stored));
             loaded.expired_records += records.map(|(_, records)| *records as u64).sum::<u64>();
             loaded.left_out.extend(object.left_out.take());
-            next = writer.write(next, std::mem::take(&mut object.batches)).await?;
+            let batches = self.repaired(std::mem::take(&mut object.batches), salvage.as_mut())?;
+            next = writer.write(next, batches).await?;
             self.progress.add(object.records, object.bytes);
         }
+        loaded.left_out.extend(self.check_base(&writer, salvage).await?);
         let closed = self.content.definition.shards.iter().find(|shard| shard.id == self.shard.shard);
         let closed = closed.and_then(|shard| shard.closed).map_or(self.now, |closing| closing.at);
         let ShardContent { positions, commits, start_offsets, jobs, .. } = self.shard;
         writer.seal(closed, positions, commits, start_offsets, jobs, &lacking).await?;
         self.progress.add_shard();
         Ok(loaded)
+    }
+
+    fn repaired(
+        &self,
+        batches: Vec<(StoredBatch, usize)>,
+        salvage: Option<&mut Salvage>,
+    ) -> Result<Vec<(StoredBatch, usize)>, BackupError> {
+        let Some(salvage) = salvage else { return Ok(batches) };
+        let damaged = |error| BackupError::Damaged { object: self.shard.shard.to_string(), what: format!("{error}") };
+        let mut repaired = Vec::new();
+        for (stored, records) in batches {
+            repaired.extend(salvage.repair(stored).map_err(damaged)?.map(|stored| (stored, records)));
+        }
+        Ok(repaired)
+    }
+
+    /// Fails if the loaded shard lacks records of its base, unless damage is to be skipped.
+    async fn check_base(
+        &self,
+        writer: &ShardWriter<'_>,
+        salvage: Option<Salvage>,
+    ) -> Result<Option<LeftOut>, BackupError> {
+        let is_loaded = match self.shard.compacted {
+            Some(base) => writer.has_base(base.cut_index).await?,
+            None => true,
+        };
+        let records = if is_loaded { salvage.map_or(0, |it| it.lost_records()) } else { self.shard.base_records() };
+        if is_loaded && records == 0 && !self.lacks_base {
+            return Ok(None);
+        }
+        if !self.reading.skip_damaged {
+            return Err(compacted::missing_base(self.shard.shard));
+        }
+        Ok(Some(LeftOut { object: self.shard.shard.to_string(), what: LACKS_BASE.to_owned(), records }))
     }
 
     /// Whether a batch was trimmed, or is past retention and no restored job holds it.

@@ -22,7 +22,7 @@ use crate::location::{Store, StoreError};
 use crate::manifest::StreamContent;
 use crate::source::ShardSource;
 use crate::tiered::TieredPart;
-use crate::{BackupError, Memory, records};
+use crate::{BackupError, Memory, compacted, records};
 
 /// The end of an object, in which the last batch usually begins.
 const TAIL_BYTES: u64 = 256 * 1024;
@@ -100,19 +100,22 @@ pub(crate) async fn lacks_batch(
     }
     match shard.first_in(index..index + 1).await {
         Ok(Some(batch)) => Ok(!matches(batch.arrived)),
-        Ok(None) => Ok(shard.horizon().await?.index <= index),
+        Ok(None) => Ok(!shard.is_compacted(index) && shard.horizon().await?.index <= index),
         Err(error) if error.is_data_loss() => Ok(false),
         Err(error) => Err(error),
     }
 }
 
-/// Whether an earlier copy of a stream has records in a shard that the stream has neither kept nor expired. When a shard
-/// expires, `trimmed_until` rises to the time at which it was closed.
+/// Whether an earlier copy of a stream has records in a shard that the stream has not kept, expired or compacted. When
+/// a shard expires, `trimmed_until` rises to the time at which it was closed.
 pub(crate) fn has_foreign_shard(earlier: &StreamContent, stream: &StreamDefinition) -> bool {
     let kept = BTreeSet::from_iter(stream.shards.iter().map(|shard| (shard.id, shard.created_at)));
     earlier.definition.shards.iter().zip(&earlier.shards).any(|(shard, content)| {
         let last_open = shard.closed.map_or(shard.opened_at, |closed| closed.at);
-        !content.is_empty() && !kept.contains(&(shard.id, shard.created_at)) && last_open > stream.trimmed_until
+        !content.is_empty()
+            && !kept.contains(&(shard.id, shard.created_at))
+            && last_open > stream.trimmed_until
+            && !compacted::is_absorbed(shard, stream)
     })
 }
 

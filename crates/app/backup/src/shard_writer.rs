@@ -51,6 +51,12 @@ impl ShardWriter<'_> {
         Ok(client.backups().load_with_start_offsets(stream, to, load, Vec::new(), Vec::new(), start_offsets).await?)
     }
 
+    /// Whether the shard has completely loaded the base with this cut, or a later one.
+    pub(crate) async fn has_base(&self, cut_index: u64) -> Result<bool, BackupError> {
+        let ShardTarget { client, stream, to, .. } = self.target;
+        Ok(client.backups().loaded_cut(stream, to, self.first_index).await? >= cut_index)
+    }
+
     /// Writes those of the batches that are not below `next`, and returns the new next index.
     pub(crate) async fn write(&self, mut next: u64, batches: Vec<(StoredBatch, usize)>) -> Result<u64, BackupError> {
         let new: Vec<StoredBatch> =

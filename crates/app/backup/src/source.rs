@@ -20,6 +20,7 @@ use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1;
 
 use crate::BackupError;
+use crate::compacted::SavedBase;
 use crate::manifest::Horizon;
 use crate::missing::unless_outdated;
 use crate::outage::Outage;
@@ -52,6 +53,8 @@ struct Reads {
     cold_end: u64,
     /// The position of the last read, if that has failed.
     failed_at: Option<Position>,
+    /// The newest base that any replica has reported.
+    base: Option<SavedBase>,
 }
 
 impl Reads {
@@ -142,6 +145,8 @@ pub(crate) struct ShardEnd {
     pub(crate) first_extended: Option<u64>,
     /// Whether it has had a record with large headers.
     pub(crate) has_large_headers: bool,
+    /// Its newest complete base, which ends before `index`.
+    pub(crate) base: Option<SavedBase>,
 }
 
 impl ShardSource<'_> {
@@ -189,7 +194,7 @@ impl ShardSource<'_> {
             let (backups, name) = (client.with_own_read_trouble().backups(), name.clone());
             async move {
                 for position in [Some(Position::Latest), reads.failed_at].into_iter().flatten() {
-                    if let Err(error) = backups.read(&name, shard, position, options).await {
+                    if let Err(error) = backups.read_with_base(&name, shard, position, options).await {
                         let error = BackupError::from(error);
                         let is_cold = Reads { failed_at: Some(position), ..reads }.has_failed_at_cold_records();
                         return error.is_of_shard().then(|| error.explained(is_cold));
@@ -212,19 +217,23 @@ impl ShardSource<'_> {
     pub(crate) async fn end(&self) -> Result<ShardEnd, BackupError> {
         if let Some(survivors) = &self.survivors {
             // Without this answer, the backup could reuse objects that lack the headers of their records.
-            let BatchPage { first_extended, has_large_headers, .. } = survivors.read(Position::TrimHorizon, 1).await?;
+            let BatchPage { first_extended, has_large_headers, .. } = self.read(Position::TrimHorizon, 1).await?;
             let index = survivors.end().await.unwrap_or(u64::MAX);
-            return Ok(ShardEnd { index, tiered: None, first_extended, has_large_headers });
+            return Ok(ShardEnd { index, tiered: None, first_extended, has_large_headers, base: self.base() });
         }
         let page = self.read(Position::Latest, 0).await?;
         self.reads().cold_end = page.tiered.as_ref().map_or(0, |tiered| tiered.next_index);
         let BatchPage { next_index, tiered, first_extended, has_large_headers, .. } = page;
-        Ok(ShardEnd { index: next_index, tiered, first_extended, has_large_headers })
+        // A base may have been closed after the page was read.
+        let base = self.base();
+        let index = base.map_or(next_index, |base| next_index.max(base.closing_index + 1));
+        Ok(ShardEnd { index, tiered, first_extended, has_large_headers, base })
     }
 
+    /// A page with base batches. Afterwards, [`is_compacted`](Self::is_compacted) tells whether it has skipped any batch.
     pub(crate) async fn read(&self, position: Position, max_bytes: u32) -> Result<BatchPage, BackupError> {
         if let Some(survivors) = &self.survivors {
-            return Ok(survivors.read(position, max_bytes).await?);
+            return Ok(self.note_base(survivors.read_with_base(position, max_bytes).await?));
         }
         let StreamSource { client, name, found, .. } = self.stream;
         // A scheduled backup does not wait long for tiered records either: the next one continues from here.
@@ -232,10 +241,26 @@ impl ShardSource<'_> {
         let is_urgent = max_bytes <= 1 || is_cold && self.stream.outage.is_some_and(|outage| outage.is_scheduled);
         let client = &if is_urgent { self.stream.impatient() } else { Client::clone(client) };
         let options = ReadOptions { incarnation: Some(found.stream_id), max_bytes, ..ReadOptions::default() };
-        let read = || async move { Ok(client.backups().read(name, self.shard, position, options).await?) };
+        let read = || async move { Ok(client.backups().read_with_base(name, self.shard, position, options).await?) };
         let page = unless_outdated(read, || self.exists()).await;
         self.reads().failed_at = page.is_err().then_some(position);
-        page
+        Ok(self.note_base(page?))
+    }
+
+    fn note_base(&self, page: v1::ReadResponse) -> BatchPage {
+        let mut reads = self.reads();
+        reads.base = reads.base.max(page.base.map(SavedBase::from));
+        page.into()
+    }
+
+    /// The newest complete base that the reads so far have shown.
+    pub(crate) fn base(&self) -> Option<SavedBase> {
+        self.reads().base
+    }
+
+    /// Whether that base has replaced the batch at this index.
+    pub(crate) fn is_compacted(&self, index: u64) -> bool {
+        self.base().is_some_and(|base| index <= base.cut_index)
     }
 
     /// Where the readable records begin.

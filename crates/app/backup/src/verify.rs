@@ -1,9 +1,13 @@
 //! Reads a whole backup, and names what is missing or damaged. Marks such record objects, so that the next backup writes
 //! them again.
 
+use std::collections::BTreeMap;
+
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
+use thalweg_types::ShardId;
 
+use crate::compacted::{self, BasePart, LACKS_BASE};
 use crate::layout::{self, RecordObject};
 use crate::location::Store;
 use crate::manifest::{self, Backup, ShardContent, StreamContent};
@@ -56,13 +60,15 @@ pub async fn verify(store: &Store, backup: &Backup, progress: &Progress) -> Resu
         let marks = written::marks(store, &layout::stream_folder(&content.cluster, content.stream_id)).await?;
         let checks = content.shards.iter().flat_map(|shard| {
             let folder = layout::shard_folder(&content.cluster, content.stream_id, shard.shard);
-            shard.objects.iter().map(move |name| check(store, folder.clone().join(name.as_str()), name))
+            shard.objects.iter().map(move |name| check(store, shard.shard, folder.clone().join(name.as_str()), name))
         });
         let mut checks = futures::stream::iter(checks).buffered(OBJECTS_MAX);
+        let mut bases = BTreeMap::<ShardId, Vec<BasePart>>::new();
         while let Some(checked) = checks.next().await {
-            let Checked { path, object } = checked?;
+            let Checked { shard, path, object } = checked?;
             match object {
-                Ok(object) => {
+                Ok((object, parts)) => {
+                    bases.entry(shard).or_default().extend(parts);
                     progress.add(object.records, object.bytes);
                     verified.records += object.records;
                     verified.bytes += object.bytes;
@@ -76,6 +82,7 @@ pub async fn verify(store: &Store, backup: &Backup, progress: &Progress) -> Resu
                 }
             }
         }
+        check_bases(&content, &bases, &mut verified);
         check_tiered(store, &content, &mut verified, progress).await?;
         content.shards.iter().for_each(|_| progress.add_shard());
     }
@@ -84,6 +91,20 @@ pub async fn verify(store: &Store, backup: &Backup, progress: &Progress) -> Resu
         request_recheck(store, &backup.cluster).await.unwrap_or_else(|error| verified.note_unmarked(&error));
     }
     Ok(verified)
+}
+
+/// Checks that each shard of a compacted topic has its whole base among the intact batches that were `found`.
+fn check_bases(content: &StreamContent, found: &BTreeMap<ShardId, Vec<BasePart>>, verified: &mut Verified) {
+    let lacking = compacted::without_base(content);
+    for shard in &content.shards {
+        let parts = found.get(&shard.shard).map_or(&[][..], Vec::as_slice);
+        if lacking.contains(&shard.shard) || shard.compacted.is_some_and(|base| !base.is_among(parts)) {
+            let stream = content.definition.name.to_string();
+            verified.damage.push(Damage { stream, object: shard.shard.to_string(), what: LACKS_BASE.to_owned() });
+        } else {
+            verified.records += shard.base_records();
+        }
+    }
 }
 
 /// Tiered objects get no marks, because a backup never writes them.
@@ -131,19 +152,22 @@ impl Verified {
     }
 }
 
-/// An object, or what is wrong with it.
+/// An object with its base batches, or what is wrong with it.
 struct Checked {
+    shard: ShardId,
     path: Path,
-    object: Result<RecordObject, String>,
+    object: Result<(RecordObject, Vec<BasePart>), String>,
 }
 
-async fn check(store: &Store, path: Path, name: &str) -> Result<Checked, BackupError> {
+async fn check(store: &Store, shard: ShardId, path: Path, name: &str) -> Result<Checked, BackupError> {
     let Ok(object) = name.parse::<RecordObject>() else {
-        return Ok(Checked { path, object: Err("its name is not valid for a record object".to_owned()) });
+        return Ok(Checked { shard, path, object: Err("its name is not valid for a record object".to_owned()) });
     };
     let content = content_or_damage(set_aside::get(store, &path).await)?;
-    let object = content.and_then(|content| records::read(&object, &content).map(|_| object));
-    Ok(Checked { path, object })
+    let batches = content.and_then(|content| records::read(&object, &content));
+    let object =
+        batches.map(|batches| (object, batches.iter().filter_map(|(stored, _)| BasePart::of(stored)).collect()));
+    Ok(Checked { shard, path, object })
 }
 
 /// Shards whose objects do not follow each other.

@@ -1,11 +1,12 @@
 //! Carries out the phases of a standby: loads each new backup, and opens it when an operator says so.
 //!
 //! [`backup`] loads one backup, [`stream`] one of its streams, and [`sealing`] ends the logs. [`writer`] tells the
-//! source from its copies.
+//! source from its copies, and [`compacted`] finds topics that lack their bases.
 //!
 //! Holds: shards give up their records with their node only while the backups can be read, or if an operator forces it.
 
 mod backup;
+mod compacted;
 mod sealing;
 mod stream;
 mod writer;
@@ -225,6 +226,10 @@ impl Follower<'_> {
             }
             _ => {}
         }
+        let unread = match self.missing_bases(unread.as_ref()).await? {
+            Some(loss) if !self.task.is_forced => return Err(loss),
+            loss => loss.or(unread),
+        };
         Ok(self.site.change_standby(StandbyChange::Seal { unread: unread.map(|failure| failure.0) }).await?)
     }
 

@@ -156,6 +156,7 @@ pub(crate) fn standby(catalog: &Catalog, now: UnixMillis) -> Option<StandbyDescr
         StandbyPhase::Opening | StandbyPhase::Sealing => StandbyState::Opening,
         StandbyPhase::Open => StandbyState::Open,
     };
+    let lacks_bases = standby.unread.as_ref().is_some_and(|unread| unread.cause == TroubleCause::Incomplete);
     Some(StandbyDescription {
         location: location(&standby.from),
         source_cluster: standby.cluster.clone().unwrap_or_default(),
@@ -165,7 +166,7 @@ pub(crate) fn standby(catalog: &Catalog, now: UnixMillis) -> Option<StandbyDescr
         loaded_backup_ms: standby.loaded.as_ref().map_or(0, |_| standby.loaded_until().0),
         behind_ms: standby.opened_at.unwrap_or(now).0.saturating_sub(standby.loaded_until().0),
         // Without force, it opens only when it has loaded such shards again.
-        complete: standby.is_complete() || standby.phase == StandbyPhase::Open && !standby.is_forced,
+        complete: standby.is_complete() && !lacks_bases || standby.phase == StandbyPhase::Open && !standby.is_forced,
         streams: BTreeSet::from_iter(catalog.standby_streams().map(|(_, stream)| stream.id)).len() as u32,
         tables: standby.tables.iter().cloned().collect(),
         opened_ms: standby.opened_at.unwrap_or_default().0,

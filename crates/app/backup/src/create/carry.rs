@@ -74,7 +74,7 @@ pub(super) fn carried(attempt: ShardContent, earlier: Option<Earlier<'_>>, strea
         return ShardContent { complete_until_ms, ..attempt };
     };
     let is_same = |name: &str| earlier.has_same_reader(stream, name, id);
-    let mut carried = if attempt.next_index > old.next_index { attempt } else { old.clone() };
+    let mut carried = if attempt.next_index > old.next_index && !attempt.lacks_base() { attempt } else { old.clone() };
     carried.complete_until_ms = complete_until_ms;
     carried.positions = old.positions.iter().filter(|position| is_same(&position.group)).cloned().collect();
     carried.commits = old.commits.iter().filter(|commits| is_same(&commits.group)).cloned().collect();
@@ -119,6 +119,7 @@ mod tests {
     use thalweg_types::{HashRange, SequenceNumber, StreamId, UnixMillis};
 
     use super::*;
+    use crate::compacted::compacted_test::entry;
 
     /// A stream that was created at 5. Each shard is the child of the one before it, which was closed at 100, 200, …
     fn stream(shards: u32, group_generation: u64) -> StreamContent {
@@ -166,6 +167,13 @@ mod tests {
         }
         assert_eq!(carried(until(0, 2), None, &content).complete_until_ms, Some(5), "it was never copied");
         assert!(at(&content, 80).unwrap().trusted(ShardId(0)).is_none());
+    }
+
+    #[test]
+    fn a_longer_copy_replaces_the_earlier_one_only_with_its_whole_base() {
+        let content = stream(1, 1);
+        let kept = |copied_until| carried(entry(0, 10..copied_until), at(&content, 50), &content).next_index;
+        assert_eq!([kept(14), kept(15)], [10, 15]);
     }
 
     #[test]

@@ -1,10 +1,12 @@
 //! Copies one shard into a backup: the batches that no earlier backup has written, and that are not tiered there.
 //!
-//! Holds: if a read fails, the shard's entry has the records up to that point, without a hole.
+//! Holds: if a read fails, the shard's entry has the records up to that point, without a hole. If compaction removes
+//! batches before they are read, the copy starts again with a new end, so that it contains the base that replaces them.
 
 mod named;
 
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,7 +27,7 @@ use crate::source::{ShardEnd, ShardSource};
 use crate::store::Found;
 use crate::tiered::Coverage;
 use crate::written::{self, LARGE_GAP, Part, WrittenObjects};
-use crate::{BackupError, Progress, records, set_back};
+use crate::{BackupError, Progress, compacted, records, set_back};
 
 /// The longest pause after a page, in units of the time that the page took.
 const PAUSES_MAX: f64 = 20.0;
@@ -47,6 +49,8 @@ pub(super) struct ShardCopy<'a> {
     first_extended: OnceLock<u64>,
     /// Which of the tiered objects that the entry names is lost.
     loss: OnceLock<String>,
+    /// How often compaction has overtaken the copy.
+    overtaken: AtomicU32,
 }
 
 /// What the listings of the whole stream have found of one shard.
@@ -62,7 +66,7 @@ enum PartEnd {
     Complete,
     /// Before it: no replica has more.
     OfReplicas,
-    /// Retention was faster, and what was copied before has expired.
+    /// Retention or compaction was faster, and what was copied before has expired.
     Expired,
 }
 
@@ -78,6 +82,7 @@ impl<'a> ShardCopy<'a> {
             source,
             first_extended: OnceLock::new(),
             loss: OnceLock::new(),
+            overtaken: AtomicU32::new(0),
         }
     }
 
@@ -94,11 +99,13 @@ impl<'a> ShardCopy<'a> {
         Ok(self.source.tolerate(self.unless_deleted(self.source.end().await))?.flatten())
     }
 
-    /// A closed shard is deleted when all its records have expired, also while a backup is made.
+    /// A closed shard is deleted when all its records have expired, also while a backup is made. In a compacted topic,
+    /// even a shard that was open may be gone; the whole stream is then copied again.
     fn unless_deleted<T>(&self, done: Result<T, BackupError>) -> Result<Option<T>, BackupError> {
+        let may_be_deleted = self.is_closed || self.source.stream.definition().settings.kafka.is_compacted();
         match done {
             Err(BackupError::Read(ReadError::Refused { error, .. }))
-                if self.is_closed && error.reason == Reason::ShardNotFound =>
+                if may_be_deleted && error.reason == Reason::ShardNotFound =>
             {
                 Ok(None)
             }
@@ -134,25 +141,34 @@ impl<'a> ShardCopy<'a> {
         content: &mut ShardContent,
         objects: &mut Vec<RecordObject>,
     ) -> Result<(), BackupError> {
-        end.first_extended.map(|index| self.first_extended.set(index));
         loop {
-            let mut horizon = match &end.tiered {
+            end.first_extended.map(|index| self.first_extended.set(index));
+            let mut horizon = match (&end.tiered, end.base) {
                 // A read would need the storage of the tiered records, even if earlier backups have them all.
-                Some(tiered) => Horizon::tiered(tiered.first_index),
-                None => self.source.horizon().await?,
+                (Some(tiered), _) => Horizon::tiered(tiered.first_index),
+                (None, Some(base)) => Horizon { index: base.horizon(), arrived: None },
+                (None, None) => self.source.horizon().await?,
             };
+            if self.source.base() != end.base {
+                if self.overtaken.fetch_add(1, Ordering::Relaxed) + 1 >= compacted::ATTEMPTS_MAX {
+                    return Err(compacted::overtaken(self.source.to_string()));
+                }
+                end = self.source.end().await?;
+                continue;
+            }
             horizon.index = horizon.index.clamp(FIRST_INDEX, end.index.max(FIRST_INDEX));
             let (found, coverage) = listed.take().map(|listed| (listed.objects, listed.tiered)).unzip();
             let named = self.name_tiered(&end, coverage.flatten()).await?;
             self.compare_earlier_part(named.as_ref().map(|named| &named.part), end.index).await?;
             let from = named.as_ref().map_or(horizon.index, |named| named.part.next_index);
             let mut written = self.written(horizon.index, found).await?;
-            if named.is_some() {
-                // No record may be counted twice.
+            if named.is_some() || end.base.is_some() {
+                // No record may be counted twice, and no backup keeps what compaction has removed.
                 written.forget_before(from);
             }
             content.first_index = from;
             content.horizon = Some(horizon);
+            content.compacted = end.base;
             content.complete_until_ms = named.as_ref().and_then(|named| named.complete_until_ms);
             content.tiered = named.map(|named| named.part);
             if self.complete(&written, from, end.index, objects).await? {
@@ -295,6 +311,7 @@ impl<'a> ShardCopy<'a> {
         loop {
             let (next, begun) = (writer.next(), Instant::now());
             let page = match reader.next(self.how.memory.page_bytes as u32).await? {
+                _ if next < to && self.source.is_compacted(next) => return Ok(PartEnd::Expired),
                 Step::Page(page) => page,
                 Step::Reached | Step::Closed(_) => return Ok(PartEnd::Complete),
                 Step::Expired => return Ok(PartEnd::Expired),
@@ -303,10 +320,13 @@ impl<'a> ShardCopy<'a> {
                     return Ok(PartEnd::OfReplicas);
                 }
             };
-            let pause = pause(begun.elapsed(), page.write_load);
+            // With pauses, the next round could overtake the copy again.
+            let is_urgent = self.overtaken.load(Ordering::Relaxed) > 0;
+            let pause = if is_urgent { Duration::ZERO } else { pause(begun.elapsed(), page.write_load) };
             // The reader drops the batches from `to` on, so the page is empty if the whole part has expired.
             let gap = page.batches.first().map_or(page.next_index, |first| first.index).saturating_sub(next);
-            if gap > LARGE_GAP && self.source.horizon().await?.index > next {
+            // Only compaction trims a shard with a base, whose first batch may be far from the cut.
+            if gap > LARGE_GAP && self.source.base().is_none() && self.source.horizon().await?.index > next {
                 return Ok(PartEnd::Expired);
             }
             self.add(writer, page, to)?;

@@ -40,6 +40,9 @@ struct InShard {
     jobs: Vec<JobPosition>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     start_offsets: BTreeMap<u32, u64>,
+    /// In a compacted topic: the cut of a base without which the shard lacks keys or has outdated ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    required_cut: Option<u64>,
 }
 
 impl Positions {
@@ -51,10 +54,30 @@ impl Positions {
                 commits: shard.commits.clone(),
                 jobs: shard.jobs.clone(),
                 start_offsets: shard.start_offsets.clone(),
+                required_cut: None,
             };
             (shard.shard, in_shard)
         });
         Positions { shards: shards.collect(), ..Positions::default() }
+    }
+
+    pub(super) fn require_base(&mut self, shard: ShardId, cut_index: u64) {
+        self.shards.entry(shard).or_default().required_cut = Some(cut_index);
+    }
+
+    /// Whether a shard of a compacted topic must not open before it has loaded a certain base.
+    pub fn requires_base(&self, shard: ShardId) -> bool {
+        self.shards.get(&shard).is_some_and(|shard| shard.required_cut.is_some())
+    }
+
+    /// Whether the shard has the base that it [requires](Self::requires_base).
+    pub async fn has_base(&self, target: ShardTarget<'_>) -> Result<bool, BackupError> {
+        match self.shards.get(&target.to.shard) {
+            Some(&InShard { first_index, required_cut: Some(cut), .. }) => {
+                ShardWriter { target, first_index }.has_base(cut).await
+            }
+            _ => Ok(true),
+        }
     }
 
     /// The positions as JSON.
@@ -112,7 +135,7 @@ impl Positions {
     /// Ends the log of a shard with its positions. Returns the index from which on it lacks batches of the source.
     pub async fn seal(&self, target: ShardTarget<'_>, closed: UnixMillis) -> Result<u64, BackupError> {
         let none = InShard { first_index: FIRST_INDEX, ..InShard::default() };
-        let InShard { first_index, groups, commits, jobs, start_offsets } =
+        let InShard { first_index, groups, commits, jobs, start_offsets, .. } =
             self.shards.get(&target.to.shard).unwrap_or(&none);
         let writer = ShardWriter { target, first_index: *first_index };
         let loaded = *first_index..writer.next_index().await?;

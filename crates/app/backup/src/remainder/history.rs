@@ -11,9 +11,10 @@ use std::ops::Range;
 
 use futures::StreamExt;
 use thalweg_client::standby::SourceStream;
-use thalweg_client::{Client, Reason, ShardId, StreamId};
+use thalweg_client::{Client, Reason, ShardId, StreamId, StreamName, UnixMillis};
 
 use super::SHARDS_MAX;
+use super::offsets::Received;
 use crate::manifest::FIRST_INDEX;
 use crate::source::StreamSource;
 use crate::{BackupError, set_back};
@@ -38,6 +39,8 @@ pub(super) struct History {
     pub(super) is_recreated: bool,
     /// The shards that could not be compared. They are assumed to have no fork.
     pub(super) uncompared: Vec<(ShardId, BackupError)>,
+    /// For a compacted topic: the offsets that the standby has.
+    pub(super) received: Received,
 }
 
 impl History {
@@ -48,12 +51,7 @@ impl History {
         known: &[SourceStream],
     ) -> Result<History, BackupError> {
         let (stream, id) = (source.definition(), source.stream_id());
-        let namesake = match StreamSource::open(standby, &stream.name, false).await {
-            Err(BackupError::Call(error)) if matches!(error.reason(), Some(Reason::StreamNotFound | Reason::InUse)) => {
-                None
-            }
-            opened => Some(opened?),
-        };
+        let namesake = namesake(standby, &stream.name).await?;
         let followed = namesake.as_ref().and_then(|copy| {
             Some((copy, known.iter().find(|notes| was_followed(notes) && notes.stream_id == copy.stream_id().0)?))
         });
@@ -75,7 +73,12 @@ impl History {
             Start { noted_as, index }
         };
         let fork_id = StreamId(id.0 | FORK_BIT);
-        let mut history = History { starts: BTreeMap::new(), is_recreated, uncompared: Vec::new() };
+        let mut history = History {
+            starts: BTreeMap::new(),
+            is_recreated,
+            uncompared: Vec::new(),
+            received: Received::noted(id, known),
+        };
         let mut comparisons = Vec::new();
         for shard in stream.shards.iter().map(|shard| shard.id) {
             let is_fork = is_id_reused || noted(fork_id, shard).index.is_some();
@@ -96,7 +99,32 @@ impl History {
                 Err(error) => history.uncompared.push((shard, error)),
             }
         }
+        // A fork may reuse the offsets of the records that the standby has loaded.
+        let has_fork = history.starts.values().any(|start| start.noted_as == fork_id);
+        if has_fork {
+            history.received = Received::noted(fork_id, known);
+        }
+        if let Some((copy, notes)) = copy.filter(|_| stream.settings.kafka.is_compacted()) {
+            let loaded_ms = standby.standby().describe().await?.map_or(0, |it| it.loaded_backup_ms);
+            history.received.add_backup(UnixMillis(loaded_ms));
+            if !has_fork {
+                history.received.add_loaded(copy.definition(), notes.first_own_shard);
+            }
+        }
         Ok(history)
+    }
+}
+
+/// The standby's stream of this name, if it has one.
+pub(super) async fn namesake<'a>(
+    standby: &'a Client,
+    name: &'a StreamName,
+) -> Result<Option<StreamSource<'a>>, BackupError> {
+    match StreamSource::open(standby, name, false).await {
+        Err(BackupError::Call(error)) if matches!(error.reason(), Some(Reason::StreamNotFound | Reason::InUse)) => {
+            Ok(None)
+        }
+        opened => opened.map(Some),
     }
 }
 

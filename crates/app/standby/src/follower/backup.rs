@@ -143,8 +143,9 @@ impl Follower<'_> {
             let _ = tokio::time::timeout(DELETION_TIMEOUT, is_free).await;
         }
         if !exists || catalog.standby_stream(source).is_none_or(|known| known.sha256 != stream.sha256) {
-            let (definition, sha256, positions) =
-                (Box::new(saved.definition()), stream.sha256.clone(), saved.positions().encode());
+            let loaded = |id| self.loaded.lock().get(&catalog.followed_stream(source)?.shards.get(id)?.group).copied();
+            let positions = saved.positions_after(|id| loaded(id).unwrap_or_default()).encode();
+            let (definition, sha256) = (Box::new(saved.definition()), stream.sha256.clone());
             self.site.change_standby(StandbyChange::Define { backup, definition, sha256, positions }).await?;
         }
         *moves += u64::from(self.move_stranded(source).await?);

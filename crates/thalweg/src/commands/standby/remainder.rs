@@ -49,6 +49,9 @@ pub(crate) struct RemainderArgs {
     /// Append the records to the streams of this cluster, and create any missing streams
     #[arg(long)]
     put: bool,
+    /// Also append to compacted topics that have newer records, although older values then replace them
+    #[arg(long, requires = "put")]
+    overwrite: bool,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -76,7 +79,7 @@ pub(super) async fn run(args: RemainderArgs) -> anyhow::Result<()> {
     let (mut records, mut failed) = (0, None);
     let mut affected = Vec::new();
     for name in &names {
-        match sites.remainder(name, args.put).await {
+        match sites.remainder(name, &args).await {
             Ok(shards) => {
                 records += shards.iter().map(|shard| shard.records).sum::<u64>();
                 affected.extend((!shards.is_empty()).then_some(name.as_str()));
@@ -165,7 +168,8 @@ impl Sites {
         }
     }
 
-    async fn remainder(&self, name: &StreamName, put: bool) -> anyhow::Result<Vec<ShardRemainder>> {
+    async fn remainder(&self, name: &StreamName, args: &RemainderArgs) -> anyhow::Result<Vec<ShardRemainder>> {
+        let put = args.put;
         let remainder = Remainder::of(&self.source, &self.standby, name, &self.known).await?;
         let definition = remainder.definition();
         let expired_until = definition.expired_until(SystemClock.now());
@@ -184,9 +188,17 @@ impl Sites {
                  disks were rolled back: {error}"
             ));
         }
+        let age_ms = SystemClock.now().0.saturating_sub(self.described.loaded_backup_ms);
+        if definition.settings.compaction().is_some_and(|policy| age_ms > policy.tombstone_retention_ms) {
+            tell(&format!(
+                "warning: the remainder of {name} is older than its `delete.retention.ms`, so keys that were deleted in \
+                 the source cluster may remain here"
+            ));
+        }
+        let is_protected = !args.overwrite && remainder.may_overwrite().await?;
         let (done, is_video) = (Progress::default(), definition.settings.video.is_some());
         let work = async {
-            match put && !is_video {
+            match put && !is_video && !is_protected {
                 true => remainder.put(&done).await,
                 false => remainder.list(&done).await,
             }
@@ -197,6 +209,17 @@ impl Sites {
                 let text = "cannot append older video after newer video: export it from the source cluster with \
                     `thalweg video clip`";
                 Err(Failure::new(Exit::Conflict, text).into())
+            }
+            shards if is_protected && !shards.is_empty() => {
+                let text = format!(
+                    "the compacted topic {name} has received records since the promotion, and the remainder would \
+                     overwrite or undelete their keys: to accept that, use --put --overwrite"
+                );
+                if put {
+                    return Err(Failure::new(Exit::Conflict, text).into());
+                }
+                tell(&format!("warning: {text}"));
+                Ok(shards)
             }
             shards => Ok(shards),
         }
