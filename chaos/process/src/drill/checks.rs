@@ -180,19 +180,40 @@ impl Checks {
     /// Reads these streams of a site from their oldest record. They must contain what was promised at the time `due`.
     async fn read_streams(&self, site: &Site, streams: &[Stream], due: Duration) -> anyhow::Result<()> {
         for stream in streams {
-            let tail = format!("tail {} --from oldest --no-follow -o raw", stream.name());
+            let tail = tail_command(*stream);
             let read = site.attempt(&tail, "").await?;
             if !read.succeeded {
                 self.journal.finding(format_args!("`thalweg {tail}` failed at {site}: {}", read.stderr));
                 continue;
             }
             let destination = Destination::Stream(*stream);
-            self.observe(destination, &ledger::ids_in(read.stdout.as_bytes()));
+            let content = ledger::ids_in(read.stdout.as_bytes());
+            self.observe(destination, &content);
             let ledger = self.ledger.lock();
-            for violation in ledger.missing(destination, due).into_iter().chain(ledger.excess(destination)) {
+            let lost = match stream {
+                Stream::Profiles => ledger.wrong_keys(&content, due),
+                _ => Vec::from_iter(ledger.missing(destination, due)),
+            };
+            for violation in lost.into_iter().chain(ledger.excess(destination)) {
                 self.journal.finding(format_args!("at {site}, {violation}"));
             }
         }
+        Ok(())
+    }
+
+    /// Waits until compaction has removed a record that was sent at `since` or later.
+    async fn await_compaction(&self, production: &Site, since: Duration) -> anyhow::Result<()> {
+        if !production.compacts {
+            return Ok(());
+        }
+        let compacted = async || {
+            let due = self.journal.now();
+            let read = production.attempt(&tail_command(Stream::Profiles), "").await?;
+            let removed = self.ledger.lock().count_compacted(&ledger::ids_in(read.stdout.as_bytes()), since, due);
+            Ok((read.succeeded && removed > 0).then_some(removed).ok_or("no new record is compacted".to_owned()))
+        };
+        let removed = self.wait(production, compacted).await?;
+        self.journal.note(format_args!("compaction has removed {removed} new records at {production}"));
         Ok(())
     }
 
@@ -207,10 +228,12 @@ impl Checks {
         self.read_streams(standby, streams, point.at).await
     }
 
-    /// Checks everything after an episode: new records are accepted, every promised record is at every destination,
-    /// the standby has loaded a new backup, and both sites report that all is well.
+    /// Checks everything after an episode: new records are accepted and compacted, every promised record is at every
+    /// destination, the standby has loaded a new backup, and both sites report that all is well.
     pub(super) async fn settle(&self, production: &Site, standby: &Site) -> anyhow::Result<RecoveryPoint> {
+        let since = self.journal.now();
         self.await_writes(production).await?;
+        self.await_compaction(production, since).await?;
         let (point, ()) = tokio::try_join!(self.await_backup(production), self.await_readers(production))?;
         self.read_streams(production, &Stream::ALL, self.journal.now()).await?;
         let loaded = async || {
@@ -227,6 +250,12 @@ impl Checks {
         }
         Ok(point)
     }
+}
+
+/// The command that prints a whole stream with the ids of its records. Only JSON shows headers.
+fn tail_command(stream: Stream) -> String {
+    let format = if stream == Stream::Profiles { "json" } else { "raw" };
+    format!("tail {} --from oldest --no-follow -o {format}", stream.name())
 }
 
 /// Whether the object of a backup lists all these streams, and none of them as stale. Its first line is the content.

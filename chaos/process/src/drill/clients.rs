@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use anyhow::Context;
 use parking_lot::Mutex;
-use thalweg_client::{Client, Options, QueueRecord, Record, StreamName, Unhandled};
+use thalweg_client::{Attributes, Client, Header, Marks, Options, QueueRecord, Record, StreamName, Unhandled};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::journal::Journal;
-use super::ledger::{self, Destination, Ledger, Outcome, Stream};
+use super::ledger::{self, Change, Destination, Ledger, Outcome, RecordId, Stream};
 use super::site::Site;
 
 /// The name of the queue.
@@ -58,8 +58,8 @@ async fn produce(client: Client, stream: Stream, ledger: Arc<Mutex<Ledger>>, jou
     let producer = client.producer(&name).idempotent(true).delivery_deadline(WRITE_DEADLINE).build();
     loop {
         let id = ledger.lock().send(stream, journal.now());
-        let record = Record::new((id % KEYS).to_string(), ledger::payload(id));
-        let outcome = match async { producer.send(record).await?.await }.await {
+        let (record, attributes) = record_of(id, ledger.lock().change(id));
+        let outcome = match async { producer.send_with(record, attributes).await?.await }.await {
             Ok(_) => Outcome::Acknowledged(journal.now()),
             Err(error) => {
                 journal.note(format_args!("record {id} for `{name}`: {error}"));
@@ -69,6 +69,17 @@ async fn produce(client: Client, stream: Stream, ledger: Arc<Mutex<Ledger>>, jou
         ledger.lock().answer(id, outcome);
         sleep(WRITE_PAUSE).await;
     }
+}
+
+/// A tombstone has no data, so the records of the compacted topic carry their id in a header.
+fn record_of(id: RecordId, change: Option<Change>) -> (Record, Attributes) {
+    let payload = ledger::payload(id);
+    let Some(Change { key, is_tombstone }) = change else {
+        return (Record::new((id % KEYS).to_string(), payload), Attributes::NONE);
+    };
+    let attributes = Attributes::new(Marks { is_tombstone, ..Marks::default() }, [Header::new("id", &payload)]);
+    let data = if is_tombstone { "" } else { "value" };
+    (Record::new(key.to_string(), data), attributes.expect("the header is small"))
 }
 
 async fn work(client: Client, ledger: Arc<Mutex<Ledger>>, journal: Arc<Journal>) {

@@ -5,9 +5,13 @@
 //! Holds: an acknowledged record stays promised until [`Ledger::rewind`] or [`Ledger::give_up`] releases it. Only
 //! the steps for which the manual announces a loss call these.
 
+mod compacted;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
+
+pub(super) use compacted::Change;
 
 /// Text before the id in each record. It survives every format in which a destination stores the record.
 const TAG: &str = "drill-";
@@ -28,11 +32,14 @@ pub(super) enum Stream {
     Events,
     /// Is tiered.
     Clicks,
+    /// The compacted topic.
+    Profiles,
 }
 
 impl Stream {
-    pub(super) const ALL: [Stream; 4] = [Stream::Payments, Stream::Signups, Stream::Events, Stream::Clicks];
-    pub(super) const UNTIERED: [Stream; 3] = [Stream::Payments, Stream::Signups, Stream::Events];
+    pub(super) const ALL: [Stream; 5] =
+        [Stream::Payments, Stream::Signups, Stream::Events, Stream::Clicks, Stream::Profiles];
+    pub(super) const UNTIERED: [Stream; 4] = [Stream::Payments, Stream::Signups, Stream::Events, Stream::Profiles];
 
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -40,6 +47,7 @@ impl Stream {
             Stream::Signups => "signups",
             Stream::Events => "events",
             Stream::Clicks => "clicks",
+            Stream::Profiles => "profiles",
         }
     }
 }
@@ -113,6 +121,8 @@ pub(super) enum Violation {
     Phantom(Destination, Vec<RecordId>),
     /// The records have a Kafka offset that another record had before.
     ReusedOffset(Vec<RecordId>),
+    /// The records are the last of their keys in the compacted topic, although a promised record has replaced them.
+    Outdated(Vec<RecordId>),
 }
 
 impl fmt::Display for Violation {
@@ -122,6 +132,7 @@ impl fmt::Display for Violation {
             Violation::Repeated(at, ids) => (ids, format!("records are in {at} more often than promised")),
             Violation::Phantom(at, ids) => (ids, format!("records are in {at} although they were not written")),
             Violation::ReusedOffset(ids) => (ids, "records have the Kafka offset of an earlier record".to_owned()),
+            Violation::Outdated(ids) => (ids, "overwritten or deleted values have returned".to_owned()),
         };
         write!(f, "{} {what}, beginning with {:?}", ids.len(), &ids[..ids.len().min(IDS_SHOWN)])
     }
@@ -132,6 +143,10 @@ struct Entry {
     stream: Stream,
     sent_at: Duration,
     outcome: Outcome,
+    /// Set in the compacted topic.
+    change: Option<Change>,
+    /// Whether it may have been appended with a remainder, after newer records.
+    is_remainder: bool,
     /// Whether the manual allows the record to be lost.
     is_released: bool,
     /// When the record was first seen in the bucket.
@@ -176,10 +191,14 @@ impl Ledger {
     /// Registers a record before it is sent.
     pub(super) fn send(&mut self, stream: Stream, now: Duration) -> RecordId {
         let id = self.next_id();
+        let earlier = self.entries.iter().filter(|entry| entry.stream == stream);
+        let change = (stream == Stream::Profiles).then(|| Change::nth(earlier.count() as u64));
         self.entries.push(Entry {
             stream,
             sent_at: now,
             outcome: Outcome::Unknown,
+            change,
+            is_remainder: false,
             is_released: false,
             archived_at: None,
             bucket_copies_max: 1,
@@ -239,7 +258,9 @@ impl Ledger {
     pub(super) fn put_remainder(&mut self, remainder: &[RecordId]) {
         for id in remainder {
             let entry = &mut self.entries[*id as usize];
-            entry.is_released = false;
+            // The returning site may have dropped a tombstone already.
+            entry.is_released = entry.change.is_some_and(|change| change.is_tombstone);
+            entry.is_remainder = true;
             entry.table_copies_max += 1;
         }
     }

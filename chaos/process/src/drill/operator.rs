@@ -24,6 +24,9 @@ pub(super) const ARCHIVE: &str = "lake/archive/";
 pub(super) const TRIGGER: &str = "mail";
 const DELIVERIES: [&str; 3] = ["archive", "rows", "lake"];
 const WEBHOOK_SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n";
+/// The options of the compacted topic. Rounds follow each other within seconds, and tombstones expire within an episode.
+const COMPACTED: &str = "--kafka-setting cleanup.policy=compact --kafka-setting min.cleanable.dirty.ratio=0.01 \
+                         --kafka-setting delete.retention.ms=20000";
 /// Pause before a command is repeated.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -78,6 +81,7 @@ impl Operator {
             "stream create signups".to_owned(),
             "stream create events --partitions 2".to_owned(),
             "stream create clicks --keep-local 4s".to_owned(),
+            format!("stream create profiles --partitions 2 {}", if site.compacts { COMPACTED } else { "" }),
             format!("queue create {QUEUE} --stream signups --visibility 10s --max-receives 0"),
             format!("deliver create archive {deliver} s3://{ARCHIVE}"),
             format!("deliver create rows {deliver} {}/{database}/payments --connection db", tables::postgres_url()),
@@ -175,6 +179,7 @@ impl Operator {
 
     /// Appends to `site` the records that only `returned` has.
     pub(super) async fn put_remainder(&self, site: &Site, returned: &Site) -> anyhow::Result<()> {
-        site.run(&format!("standby remainder --source-endpoint {} --put", returned.endpoints())).await
+        let option = if site.compacts { "--overwrite" } else { "" };
+        site.run(&format!("standby remainder --source-endpoint {} --put {option}", returned.endpoints())).await
     }
 }

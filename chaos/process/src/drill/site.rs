@@ -2,6 +2,7 @@
 //!
 //! Holds: no node reaches a node of another site, and no address is given to two sites unless a copy keeps one.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -63,6 +64,7 @@ pub(super) struct Sites {
     journal: Arc<Journal>,
     /// Number of nodes so far. Their ids count from 1.
     nodes: u64,
+    compacts: bool,
 }
 
 /// The data directories of all nodes of a site at one moment.
@@ -96,11 +98,20 @@ impl Sites {
         results: &Path,
         journal: Arc<Journal>,
     ) -> anyhow::Result<Sites> {
-        let settings = [("outgoing_hosts".to_owned(), format!("{}/32", net::address(net::CLIENTS)))];
-        let environment = cluster::environment(&ClusterPlan { settings: settings.into(), ..ClusterPlan::default() });
+        let help = Command::new(binary).args(["server", "--help"]).output().await?.stdout;
+        let compacts = String::from_utf8_lossy(&help).contains("--compaction-window");
+        let mut settings =
+            BTreeMap::from([("outgoing_hosts".to_owned(), format!("{}/32", net::address(net::CLIENTS)))]);
+        if compacts {
+            settings.insert("compaction_window".to_owned(), "2s".to_owned());
+            settings.insert("compaction_min_bytes".to_owned(), "1".to_owned());
+        } else {
+            journal.note("the program cannot compact, so `profiles` is an ordinary topic");
+        }
+        let environment = cluster::environment(&ClusterPlan { settings, ..ClusterPlan::default() });
         let launch = Launch { binary: binary.to_owned(), environment, seeds: Vec::new(), clock: false };
         let network = Network::start(seed).await?;
-        Ok(Sites { network, launch, dir: dir.to_owned(), results: results.to_owned(), journal, nodes: 0 })
+        Ok(Sites { network, launch, dir: dir.to_owned(), results: results.to_owned(), journal, nodes: 0, compacts })
     }
 
     /// Starts a new, empty cluster.
@@ -179,7 +190,14 @@ impl Sites {
     }
 
     fn site(&self, region: Region, nodes: Vec<Node>, is_copy: bool) -> Site {
-        Site { region, nodes, is_copy, binary: self.launch.binary.clone(), journal: self.journal.clone() }
+        Site {
+            region,
+            nodes,
+            compacts: self.compacts,
+            is_copy,
+            binary: self.launch.binary.clone(),
+            journal: self.journal.clone(),
+        }
     }
 }
 
@@ -204,6 +222,8 @@ fn share_address(nodes: &[NodeId], kept: NodeId) -> anyhow::Result<()> {
 pub(super) struct Site {
     pub(super) region: Region,
     pub(super) nodes: Vec<Node>,
+    /// False for an earlier release, which has no compacted topics.
+    pub(super) compacts: bool,
     /// Commands for a copy run in its own network, where no stale address can lead them to the original.
     is_copy: bool,
     binary: PathBuf,

@@ -102,3 +102,18 @@ fn ids_are_found_in_lines_in_quoted_json_and_between_binary_data() {
     let bytes = [payload(3).as_bytes(), b"\n\xff\x00drill-x", quoted.as_bytes()].concat();
     assert_eq!(ids_in(&bytes), [3, 12]);
 }
+
+#[test]
+fn a_compacted_topic_must_end_with_the_last_promised_record_of_each_key() {
+    // Record 3 deletes the key of record 0, record 2 overwrites record 1, and record 4 has a key of its own.
+    let mut ledger = acknowledged(Stream::Profiles, &[0, 1, 2, 3, 4]);
+    for sound in [&[0, 1, 2, 3, 4][..], &[2, 3, 4], &[2, 4]] {
+        assert_eq!(ledger.wrong_keys(sound, END), []);
+        assert_eq!(ledger.count_compacted(sound, at(0), END), 5 - sound.len());
+    }
+    assert_eq!(ledger.wrong_keys(&[4], END), [Missing(Destination::Stream(Stream::Profiles), vec![2])]);
+    assert_eq!(ledger.wrong_keys(&[0, 2, 4], END), [Violation::Outdated(vec![0])]);
+    assert_eq!(ledger.wrong_keys(&[2, 1, 4], END), [Violation::Outdated(vec![1])]);
+    ledger.rewind(at(1));
+    assert_eq!(ledger.wrong_keys(&[0, 1], END), []);
+}
