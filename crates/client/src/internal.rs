@@ -7,6 +7,7 @@
 //! Holds: any release may change this module. No signature outside it mentions its types, which `tests/released` checks.
 
 mod cluster_source;
+mod commit_search;
 mod home_port;
 mod merged;
 mod page;
@@ -17,6 +18,7 @@ mod rows;
 mod uncompacted;
 
 pub use cluster_source::ClusterSource;
+pub use commit_search::{CommitSearch, PartitionStart, position_of};
 pub use home_port::HomePort;
 pub use merged::append_merged;
 pub use page::{Fetch, Page, PageSource, Until};

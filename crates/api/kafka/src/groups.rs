@@ -14,7 +14,6 @@
 //! again. So its change makes no member read a record twice, if its heartbeats are at most five seconds apart.
 
 mod admin;
-mod commit_search;
 mod commits;
 mod delete_offsets;
 mod expiry;

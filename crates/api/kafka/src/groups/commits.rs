@@ -17,6 +17,7 @@ use kafka_protocol::messages::{
 };
 use thalweg_access::OneOf;
 use thalweg_catalog::{Catalog, CatalogOperation, ConsumerGroup};
+use thalweg_client::internal::{CommitSearch, PartitionStart, position_of};
 use thalweg_node_handles::catalog_with;
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::errors::Reason;
@@ -26,7 +27,6 @@ use thalweg_types::limits::COMMIT_TEXT_BYTES_MAX;
 use thalweg_types::{Partition, ShardId};
 
 use super::admin::streams_of;
-use super::commit_search::{CommitSearch, ShardStart, position_of};
 use super::group::Identity;
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Failure, Result};
@@ -234,7 +234,7 @@ impl<'s> Commits<'s> {
         let mut search = CommitSearch::default();
         for shard in &shards {
             let stored = self.in_shard(shard.id, partition).await?;
-            if let Some(commit) = search.visit(ShardStart::of(shard, self.topic.partitions, partition), stored) {
+            if let Some(commit) = search.visit(PartitionStart::of(shard, self.topic.partitions, partition), stored) {
                 return Ok(Some(commit));
             }
         }

@@ -11,13 +11,13 @@ use thalweg_proto::v1::OffsetCommit;
 use thalweg_types::{Partition, Partitions};
 
 /// `None` for a negative offset.
-pub(super) fn position_of(commit: &OffsetCommit) -> Option<u64> {
+pub fn position_of(commit: &OffsetCommit) -> Option<u64> {
     (commit.offset.cast_signed() >= 0).then_some(commit.offset)
 }
 
 /// Where a partition begins in one shard.
-#[derive(Clone, Copy, Default)]
-pub(super) struct ShardStart {
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PartitionStart {
     /// The offset at which the parents ended.
     inherited: u64,
     /// No record has a lower offset. A restore or a recovery raises it.
@@ -26,9 +26,10 @@ pub(super) struct ShardStart {
     follows_gap: bool,
 }
 
-impl ShardStart {
-    pub(super) fn of(shard: &Shard, partitions: Partitions, partition: Partition) -> ShardStart {
-        ShardStart {
+impl PartitionStart {
+    /// `partitions` are those of the topic.
+    pub fn of(shard: &Shard, partitions: Partitions, partition: Partition) -> PartitionStart {
+        PartitionStart {
             inherited: shard.inherited_offset(partitions, partition),
             floor: shard.offset_floor(partitions, partition),
             follows_gap: shard.offsets.gap.is_some(),
@@ -37,8 +38,8 @@ impl ShardStart {
 }
 
 /// Visits the shards of a partition from the newest to the oldest.
-#[derive(Default)]
-pub(super) struct CommitSearch {
+#[derive(Debug, Default)]
+pub struct CommitSearch {
     /// The highest floor of the visited shards.
     floor: u64,
     /// The first offset after the oldest gap among the visited shards.
@@ -48,7 +49,7 @@ pub(super) struct CommitSearch {
 
 impl CommitSearch {
     /// Returns the group's commit if this shard decides it.
-    pub(super) fn visit(&mut self, start: ShardStart, stored: Option<OffsetCommit>) -> Option<OffsetCommit> {
+    pub fn visit(&mut self, start: PartitionStart, stored: Option<OffsetCommit>) -> Option<OffsetCommit> {
         let precedes_loss = self.gap_end.is_some() || self.floor > start.floor;
         match stored {
             Some(commit) if precedes_loss && commit.offset == start.inherited && commit.metadata.is_empty() => {
@@ -69,7 +70,7 @@ impl CommitSearch {
     }
 
     /// The result if no shard has decided.
-    pub(super) fn oldest_marker(self) -> Option<OffsetCommit> {
+    pub fn oldest_marker(self) -> Option<OffsetCommit> {
         self.marker
     }
 }
@@ -80,11 +81,11 @@ mod tests {
 
     const RESTORED: u64 = 1 << 52;
 
-    fn from(inherited: u64) -> ShardStart {
-        ShardStart { inherited, ..ShardStart::default() }
+    fn from(inherited: u64) -> PartitionStart {
+        PartitionStart { inherited, ..PartitionStart::default() }
     }
 
-    fn committed(newest_first: &[(ShardStart, Option<u64>)]) -> Option<u64> {
+    fn committed(newest_first: &[(PartitionStart, Option<u64>)]) -> Option<u64> {
         let mut search = CommitSearch::default();
         let commit = |offset| OffsetCommit { offset, ..OffsetCommit::default() };
         let found = newest_first.iter().find_map(|(start, stored)| search.visit(*start, stored.map(commit)));
@@ -95,7 +96,7 @@ mod tests {
     fn a_commit_at_the_start_of_a_shard_takes_effect_whole_if_a_parent_has_missed_it() {
         for floor in [0, RESTORED] {
             let shard = |inherited, stored: Option<u64>| {
-                (ShardStart { floor, ..from(floor + inherited) }, stored.map(|offset| floor + offset))
+                (PartitionStart { floor, ..from(floor + inherited) }, stored.map(|offset| floor + offset))
             };
             let shards = [shard(400, None), shard(300, Some(300)), shard(179, Some(179)), shard(0, Some(179))];
             assert_eq!(committed(&shards), Some(floor + 300));
@@ -104,7 +105,9 @@ mod tests {
 
     #[test]
     fn a_marker_skips_no_record_after_the_commit_of_its_child_was_lost() {
-        for restored in [ShardStart { floor: RESTORED, ..from(400) }, ShardStart { follows_gap: true, ..from(400) }] {
+        for restored in
+            [PartitionStart { floor: RESTORED, ..from(400) }, PartitionStart { follows_gap: true, ..from(400) }]
+        {
             let shards = [(restored, None), (from(300), None), (from(179), Some(179)), (from(0), Some(18))];
             assert_eq!(committed(&shards), Some(18));
             assert_eq!(committed(&shards[..3]), Some(179), "the oldest shard has expired");
@@ -113,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_restored_commit_beyond_a_gap_continues_at_the_first_new_record() {
-        let restored = ShardStart { inherited: 100, floor: 110, follows_gap: true };
+        let restored = PartitionStart { inherited: 100, floor: 110, follows_gap: true };
         assert_eq!(committed(&[(restored, None), (from(0), Some(150))]), Some(110));
         assert_eq!(committed(&[(restored, Some(150)), (from(0), Some(100))]), Some(150));
         let negative = (-2_i64).cast_unsigned();
