@@ -89,6 +89,8 @@ impl Shard {
             ShardCommand::Queues { .. } => None,
             // So may the cut of an earlier leader. The shard remembers the producers of tiered records.
             ShardCommand::Tier { .. } => None,
+            // So may a base batch. The shard also remembers the producers of compacted records.
+            ShardCommand::Base { .. } => None,
             // Start offsets only rise, in whatever order they come.
             ShardCommand::DeleteRecords { .. } => None,
             ShardCommand::Trim { last, .. } => {

@@ -1,7 +1,7 @@
 //! The commands in a shard's log, as the head of a Raft entry encodes them. Version 1.
 //!
-//! Little endian. The body of an append is its record batch, byte for byte as it came, and that of `Tables`
-//! its writes. The other commands have none, so that a full disk takes them.
+//! Little endian. The body of an append is its record batch, byte for byte as it came, that of `Base` its base
+//! batch, and that of `Tables` its writes. The other commands have none, so that a full disk takes them.
 //!
 //! ```text
 //!  0  version u8 = 1      4  record count u32     16  append:  [producer u128 │ sequence u64]
@@ -55,6 +55,7 @@ const KIND_HIDE: u8 = 11;
 const KIND_RECALL: u8 = 12;
 const KIND_DELETE_RECORDS: u8 = 13;
 const KIND_APPEND_MERGED: u8 = 14;
+const KIND_BASE: u8 = 15;
 const COMMON_BYTES: usize = 16;
 const NUMBERING_RISING: u16 = 1;
 const NUMBERING_RISING_RETRY: u16 = 3;
@@ -114,6 +115,11 @@ pub enum ShardCommand {
         arrived: UnixMillis,
         /// The producer batches.
         batches: MergedBatches,
+    },
+    /// The entry's body is a base batch of a compacted topic. It is not an append, so ordinary readers never see it.
+    Base {
+        /// The leader's time.
+        at: UnixMillis,
     },
     /// The entry's body has writes to the lease tables.
     Tables {
@@ -230,6 +236,7 @@ impl ShardCommand {
                 }
             },
             ShardCommand::AppendMerged { arrived: _, batches: _ } => (FeatureLevel::OWNERSHIP, "merged batches"),
+            ShardCommand::Base { at: _ } => (FeatureLevel::OWNERSHIP, "compacted topics"),
             ShardCommand::Tables { at: _ } => (FeatureLevel::JOBS, "lease tables"),
             ShardCommand::Seal { reshard: _, at: _ } => (FeatureLevel::FIRST, "seals"),
             ShardCommand::Trim { last: _, at: _ } => (FeatureLevel::FIRST, "trims"),
@@ -269,6 +276,7 @@ impl ShardCommand {
         let (kind, record_count, time) = match self {
             ShardCommand::Append { arrived, record_count, .. } => (KIND_APPEND, *record_count, *arrived),
             ShardCommand::AppendMerged { arrived, batches } => (KIND_APPEND_MERGED, batches.record_count(), *arrived),
+            ShardCommand::Base { at } => (KIND_BASE, 0, *at),
             ShardCommand::Tables { at } => (KIND_TABLES, 0, *at),
             ShardCommand::Seal { at, .. } => (KIND_SEAL, 0, *at),
             ShardCommand::Trim { last, .. } => (KIND_TRIM, last.record_count, last.arrived),
@@ -298,7 +306,7 @@ impl ShardCommand {
         to.put_u32_le(record_count);
         to.put_u64_le(time.0);
         match self {
-            ShardCommand::Append { tag: None, .. } | ShardCommand::Tables { .. } => {}
+            ShardCommand::Append { tag: None, .. } | ShardCommand::Base { .. } | ShardCommand::Tables { .. } => {}
             ShardCommand::Append { tag: Some(tag), .. } => {
                 to.put_u128_le(tag.producer.0);
                 to.put_u64_le(tag.sequence);
@@ -352,6 +360,7 @@ impl ShardCommand {
                 let batches = batches.ok_or(CommandError("malformed merged batches"))?;
                 Ok(ShardCommand::AppendMerged { arrived: time, batches })
             }
+            (KIND_BASE, 0) => Ok(ShardCommand::Base { at: time }),
             (KIND_TABLES, 0) => Ok(ShardCommand::Tables { at: time }),
             (KIND_SEAL, 8) => Ok(ShardCommand::Seal { reshard: head.get_u64_le(), at: time }),
             (KIND_PLACE, 8) => Ok(ShardCommand::Place { placement: head.get_u64_le(), at: time }),
@@ -485,6 +494,7 @@ mod tests {
                 record_count,
                 tag
             }),
+            time().prop_map(|at| ShardCommand::Base { at }),
             time().prop_map(|at| ShardCommand::Tables { at }),
             (any::<u64>(), time()).prop_map(|(reshard, at)| ShardCommand::Seal { reshard, at }),
             (any::<u64>(), time()).prop_map(|(placement, at)| ShardCommand::Place { placement, at }),
@@ -524,6 +534,7 @@ mod tests {
         for (command, since) in [
             (append(None), 1),
             (append(tag(Numbering::Consecutive)), 1),
+            (ShardCommand::Base { at }, 5),
             (ShardCommand::Tables { at }, 3),
             (ShardCommand::Seal { reshard: 1, at }, 1),
             (ShardCommand::Trim { last: EntryFacts { index: 2, arrived: at, record_count: 1 }, at }, 1),

@@ -33,10 +33,12 @@ pub use led_log::{ChangeError, LedLog};
 pub use load::{LoadError, LoadedBatch, LoadedPage};
 pub use options::Options;
 pub use replica::Replica;
+pub use replica::compaction::BaseError;
 pub use service::{
     Directory, LeaderCheck, Located, RecordApi, cursor_service, load_service, partition_service, queue_shard_service,
     record_service, table_service, traffic_service,
 };
 pub use size::gate::{SizeGate, SizeGrant, SizeGrants};
 pub use size::{Amount, ShardBytes};
+pub use state::{Base, Bases, ClosedBase};
 pub use topic::starts::StartOffsets;

@@ -4,6 +4,9 @@
 //! batch gets the log index that it had, so that its records keep their sequence numbers. Indexes that had
 //! no batch get blank entries. The positions of consumer groups and jobs follow the last batch.
 //!
+//! Base batches are applied as at their source, so a closing batch trims the log. A base that lacks a batch is never closed,
+//! and [`ShardHost::loaded_cut`] lets the caller find that out.
+//!
 //! Holds: a batch is checked before it enters the log, as at an append, because applying must not fail. A
 //! repeated request writes nothing twice.
 
@@ -17,7 +20,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_catalog::{FeatureLevel, ReplicaSpec};
 use thalweg_raft::{CLOCK_TOLERANCE, LoadError as LogError, LogLoader, OpenError, Payload};
-use thalweg_types::{BatchError, GroupId, RecordBatch, ShardId, StreamId, UnixMillis};
+use thalweg_types::{BaseCut, BatchError, GroupId, RecordBatch, ShardId, StreamId, TopicBatch, UnixMillis, is_base};
 use tokio::sync::{OwnedMappedMutexGuard, OwnedMutexGuard};
 use tokio::time::Instant;
 
@@ -153,6 +156,12 @@ impl ShardHost {
         }
         Load::lock(host, &spec).await?.write(&spec, page, host.node.feature_level()).await
     }
+
+    /// The cut of the newest complete base in a shard that is being restored.
+    pub async fn loaded_cut(&self, stream: StreamId, shard: ShardId) -> Result<Option<BaseCut>, LoadError> {
+        let spec = loading_spec(self.host(), stream, shard)?;
+        Ok(Load::lock(self.host(), &spec).await?.state.with(|state| state.bases().cut))
+    }
 }
 
 fn loading_spec(host: &Host, stream: StreamId, shard: ShardId) -> Result<Arc<ReplicaSpec>, LoadError> {
@@ -189,12 +198,17 @@ impl Load {
         };
         if self.state.with(|state| state.sealed().is_some()) {
             // Not the end of the log, which has the positions and the seal.
-            return Ok(self.state.with(ReplicatedState::last).map_or(page.first_index, |last| last.index + 1));
+            return Ok(self.state.with(ReplicatedState::last_stored_index) + 1);
         }
         let new: Vec<LoadedBatch> = page.batches.into_iter().filter(|batch| batch.index >= next).collect();
         let checked = check(spec, next, self.state.with(ReplicatedState::last), new, level)?;
+        let horizon = self.state.with(ReplicatedState::horizon);
         if !checked.is_empty() {
             self.loader.append(checked).await?;
+        }
+        if self.state.with(ReplicatedState::horizon) > horizon {
+            // A closing batch has moved the horizon, and no group is running that would free the entries before it.
+            self.loader.shorten(&self.no_change(level)?).await?;
         }
         let mut next = self.loader.next_index().unwrap_or(next);
         if let Some(last) = page.continue_at.and_then(|at| at.checked_sub(1)).filter(|last| *last >= next) {
@@ -219,11 +233,15 @@ impl Load {
     /// Fills the log up to `last` without batches. Many lost batches take several calls, because each index takes memory.
     async fn pass_over(&self, next: u64, last: u64, level: FeatureLevel) -> Result<u64, LoadError> {
         let last = last.min(next + GAPS_MAX / 2 - 1);
-        let at = self.state.with(ReplicatedState::last).map_or(UnixMillis(0), |last| last.arrived);
-        // A log needs an entry at its end. This one changes nothing, and every version knows it.
-        let nothing = ShardCommand::Place { placement: 0, at };
-        self.loader.append(vec![(last, nothing.to_payload(Bytes::new(), level)?)]).await?;
+        // A log needs an entry at its end.
+        self.loader.append(vec![(last, self.no_change(level)?)]).await?;
         Ok(last + 1)
+    }
+
+    /// A command that changes nothing, and that every version knows.
+    fn no_change(&self, level: FeatureLevel) -> Result<Payload, NotUpgraded> {
+        let at = self.state.with(ReplicatedState::last).map_or(UnixMillis(0), |last| last.arrived);
+        ShardCommand::Place { placement: 0, at }.to_payload(Bytes::new(), level)
     }
 
     /// Begins the log as if everything below the first index had been trimmed.
@@ -252,7 +270,7 @@ fn check(
     let (mut checked, mut gaps) = (Vec::with_capacity(batches.len()), 0);
     for LoadedBatch { index, arrived, batch } in batches {
         let misplaced = |problem: String| Err(LoadError::Misplaced { index, problem });
-        let batch = RecordBatch::parse(batch).map_err(|error| LoadError::Batch { index, error })?;
+        let damaged = |error| LoadError::Batch { index, error };
         if index < next {
             return misplaced("the batches are not in order".to_owned());
         }
@@ -260,6 +278,16 @@ fn check(
         if gaps > GAPS_MAX {
             return misplaced(format!("batches are missing: the preceding batch has an index below {next}"));
         }
+        next = index + 1;
+        if is_base(&batch) {
+            if spec.topic.is_none() {
+                return misplaced("it has compacted records, but the shard has no partitions".to_owned());
+            }
+            TopicBatch::parse(batch.clone(), arrived).map_err(damaged)?;
+            checked.push((index, ShardCommand::Base { at: arrived }.to_payload(batch, level)?));
+            continue;
+        }
+        let batch = RecordBatch::parse(batch).map_err(damaged)?;
         if arrived < arrived_last {
             return misplaced("its arrival time is earlier than that of the preceding batch".to_owned());
         }
@@ -268,7 +296,7 @@ fn check(
         }
         let command = ShardCommand::Append { arrived, record_count: batch.record_count() as u32, tag: None };
         checked.push((index, command.to_payload(batch.bytes().clone(), level)?));
-        (next, arrived_last) = (index + 1, arrived);
+        arrived_last = arrived;
     }
     Ok(checked)
 }

@@ -27,8 +27,8 @@ mod tail;
 mod unconfirmed;
 
 pub use cold::{ColdError, ColdRange, ColdRecords};
+pub(crate) use data::{Batches, as_data, batches_from, data_from};
 pub use data::{DataEntry, DataPage};
-pub(crate) use data::{as_data, data_from};
 pub use error::ReadError;
 pub(crate) use memo::{ColdMemo, Memo};
 pub(crate) use page::read_page;

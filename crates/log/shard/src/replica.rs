@@ -2,12 +2,14 @@
 //!
 //! [`spec`] has the rules that follow from the catalog, and [`machine`] applies what the group has committed. The
 //! leader has more to do: it changes the voters to the catalog's [`placement`], trims what is past [`retention`],
-//! measures the [`traffic`] and its [`heavy_keys`], and keeps readers and writers to the [`allowance`] of the shard.
+//! measures the [`traffic`] and its [`heavy_keys`], and keeps readers and writers to the [`allowance`] of the shard. In a
+//! compacted topic it also writes the results of [`compaction`].
 //!
 //! An idle replica takes a few hundred bytes, and has no timer and no buffer.
 
 pub(crate) mod allowance;
 mod commit;
+pub(crate) mod compaction;
 pub(crate) mod heavy_keys;
 pub(crate) mod machine;
 pub(crate) mod placement;
@@ -267,7 +269,7 @@ impl Replica {
     async fn move_horizon(&self, last: EntryFacts, command: ShardCommand) -> Result<(), thalweg_raft::ProposeError> {
         let _only_trim = self.trims.lock().await;
         let is_readable = last.index >= self.extent().horizon();
-        let unhandled = if is_readable { self.unhandled_until(last).await } else { Vec::new() };
+        let unhandled = if is_readable { self.unhandled_until(last, |_| true).await } else { Vec::new() };
         let proposal = self.group.propose(command.to_payload(Bytes::new(), self.node.feature_level())?).await?;
         proposal.outcome().await?;
         self.count_expired(unhandled).await;

@@ -11,7 +11,7 @@ use thalweg_catalog::ByteSpan;
 use thalweg_types::UnixMillis;
 
 use crate::queue::Place;
-use crate::read::{ColdError, ReadError, data_from, last_before};
+use crate::read::{Batches, ColdError, ReadError, batches_from, last_before};
 use crate::replica::Replica;
 use crate::state::Extent;
 
@@ -91,7 +91,7 @@ impl Replica {
     pub async fn count_bytes(&self) -> Result<bool, ReadError> {
         for _ in 0..COUNTED_PAGES_MAX {
             let Some(from) = self.state().ledger().next_to_count() else { return Ok(false) };
-            let (entries, next_index) = match data_from(self, from, PAGE_BYTES).await {
+            let (entries, next_index) = match batches_from(self, from, PAGE_BYTES, Batches::WithBase).await {
                 // A batch of which no node has an intact copy must not keep the others from being counted.
                 Err(ReadError::Corrupt { index, .. }) if index >= from => (Vec::new(), index + 1),
                 page => page.map(|page| (page.entries, page.next_index))?,

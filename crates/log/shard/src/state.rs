@@ -17,8 +17,10 @@
 //! consumer groups and the starts and ends of partitions, which only rise. It also contains the newest state of the queues, which skip the entries they have.
 //!
 //! The log of a [tiered] shard begins after its last tiered batch instead. That may be seconds old, so the snapshot
-//! then has the newest batches of the producers as well, and the appends that they include are not checked again.
+//! then has the newest batches of the producers as well, and the appends that they include are not checked again. The same
+//! applies to a compacted shard, whose log begins after the cut of its [base](bases).
 
+mod bases;
 mod codec;
 mod outcome;
 mod producers;
@@ -35,6 +37,8 @@ use crate::queue::state::LogEnds;
 use crate::topic::ends::PartitionEnds;
 use crate::topic::starts::StartOffsets;
 
+pub(crate) use bases::last_batch;
+pub use bases::{Base, Bases, ClosedBase};
 pub use codec::StateCodecError;
 pub use outcome::ApplyOutcome;
 pub use producers::{PRODUCERS_MAX, ProducerWindows, SequenceCheck, WINDOW_BATCHES};
@@ -80,6 +84,7 @@ pub struct ReplicatedState {
     start_offsets: StartOffsets,
     first_extended: Option<u64>,
     has_large_headers: bool,
+    bases: Bases,
 }
 
 impl ReplicatedState {
@@ -104,12 +109,15 @@ impl ReplicatedState {
                 let facts = EntryFacts { index, arrived: *arrived, record_count: batches.record_count() };
                 self.append(facts, Tags::Merged(batches), offsets)
             }
+            // It has no effect without its body: see `apply_base`.
+            ShardCommand::Base { .. } => ApplyOutcome::NotUnderstood,
             // The tables are kept beside this state.
             ShardCommand::Tables { .. } => ApplyOutcome::Done,
             ShardCommand::Seal { reshard, at } => {
                 self.sealed.get_or_insert(ShardSeal { index, reshard: *reshard, at: *at });
                 ApplyOutcome::Done
             }
+            ShardCommand::Trim { .. } | ShardCommand::Tier { .. } if self.bases.is_used() => ApplyOutcome::Superseded,
             ShardCommand::Trim { last, .. } => self.trim_to(index, *last),
             ShardCommand::DeleteRecords { starts, .. } => {
                 for (partition, offset) in starts.iter() {
@@ -127,7 +135,8 @@ impl ReplicatedState {
                 ApplyOutcome::Done
             }
             ShardCommand::Queues { change, at } => {
-                match self.queues.apply(index, change, *at, LogEnds { trim: self.trim, last: self.last }) {
+                let log = LogEnds { trim: self.trim(), last: self.last };
+                match self.queues.apply(index, change, *at, log) {
                     true => ApplyOutcome::Done,
                     false => ApplyOutcome::Superseded,
                 }
@@ -227,9 +236,19 @@ impl ReplicatedState {
         self.last
     }
 
-    /// The newest batch that was trimmed.
+    /// The newest batch that was trimmed or compacted.
     pub fn trim(&self) -> Option<EntryFacts> {
-        self.trim
+        self.trim.into_iter().chain(self.bases.cut.and_then(last_batch)).max_by_key(|facts| facts.index)
+    }
+
+    /// The index of the newest batch, including base batches; 0 if there has been none.
+    pub(crate) fn last_stored_index(&self) -> u64 {
+        self.last.map_or(0, |last| last.index).max(self.bases.last_index())
+    }
+
+    /// The time until which batches of producers may have been forgotten.
+    pub(crate) fn producers_forgotten_until(&self) -> Option<UnixMillis> {
+        self.producers.evicted_until().max(self.trim.map(|trim| trim.arrived))
     }
 
     /// The first index that may be read.
@@ -239,9 +258,11 @@ impl ReplicatedState {
 
     /// Where the records are.
     pub fn extent(&self) -> Extent {
+        let cut = self.bases.cut.map(|cut| EntryFacts { index: cut.index, arrived: cut.arrived, record_count: 0 });
+        let trim = self.trim.into_iter().chain(cut).max_by_key(|facts| facts.index);
         Extent {
-            trim: self.trim,
-            deleted: self.hiding.map_or(self.trim, |hiding| hiding.deleted),
+            trim,
+            deleted: self.hiding.map_or(trim, |hiding| hiding.deleted),
             generation: self.generation,
             tiered: self.tiered,
             last: self.last,
@@ -249,7 +270,7 @@ impl ReplicatedState {
         }
     }
 
-    /// Whether nothing is left to read.
+    /// Whether nothing is left to read, apart from a base.
     pub fn is_empty(&self) -> bool {
         self.last.is_none_or(|last| last.index < self.horizon())
     }
@@ -303,16 +324,17 @@ impl ReplicatedState {
         let rejected_entries = self.rejected_entries.clone();
         let extent = self.extent();
         let newest = self.producers_until.or(self.last.map(|last| last.index));
-        let (producers, producers_until) = match self.tiered {
-            Some(_) => (self.producers.clone(), newest.filter(|newest| *newest >= extent.local_first())),
-            None => (ProducerWindows::default(), None),
+        let (producers, producers_until) = match self.tiered.is_some() || self.bases.cut.is_some() {
+            true => (self.producers.clone(), newest.filter(|newest| *newest >= extent.local_first())),
+            false => (ProducerWindows::default(), None),
         };
         ReplicatedState {
             trim: self.trim,
             tiered: self.tiered,
             hiding: self.hiding,
             generation: self.generation,
-            last: extent.before_local(),
+            last: if self.bases.cut.is_some() { self.trim() } else { extent.before_local() },
+            bases: Bases { cut: self.bases.cut, ..Bases::default() },
             sealed: None,
             producers,
             producers_until,

@@ -9,13 +9,14 @@
 //! [`seek`], and an offset is found by a binary search, without an index that backups or object storage would have to keep.
 //! The replicated state has only the [`ends`], and the [`starts`] of partitions whose oldest records were [`removed`].
 //! [`read`] serves many partitions with one pass over the log, [`times`] finds records by time, and [`commits`] are the
-//! positions of Kafka's groups.
+//! positions of Kafka's groups. In a compacted topic, the offsets below the horizon are read from the [`base`].
 //!
 //! The cost of a consumer should not depend on the other partitions. So [`readers`] share an [`index`] in memory, with which a
 //! pass can [`select`] the batches that it needs, and an append wakes only its own [`waiters`].
 //!
 //! Holds: the offsets of a partition rise with the log, and are counted without gaps unless a proposed batch is refused.
 
+mod base;
 pub(crate) mod commits;
 pub(crate) mod ends;
 pub(crate) mod index;

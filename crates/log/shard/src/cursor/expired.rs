@@ -18,8 +18,12 @@ use crate::replica::Replica;
 const COUNTED_BYTES: usize = 4 * 1024 * 1024;
 
 impl Replica {
-    /// How many records up to the batch `last` each reader has not handled, if any.
-    pub(crate) async fn unhandled_until(&self, last: EntryFacts) -> Vec<(ReaderKey, u64)> {
+    /// How many records up to the batch `last` each of the counted readers has not handled, if any.
+    pub(crate) async fn unhandled_until(
+        &self,
+        last: EntryFacts,
+        is_counted: fn(&ConsumerGroup) -> bool,
+    ) -> Vec<(ReaderKey, u64)> {
         let spec = self.spec();
         let stream = self.node().catalog().and_then(|catalog| catalog.stream_by_id(spec.stream_id).cloned());
         let Some(stream) = stream else { return Vec::new() };
@@ -27,6 +31,9 @@ impl Replica {
         let mut counted = BTreeMap::new();
         let mut unhandled = Vec::new();
         for group in stream.groups.values() {
+            if !is_counted(group) {
+                continue;
+            }
             let (next, open) = self.first_unread(group, last).await;
             let next = next.max(horizon);
             let unread = match counted.get(&next) {

@@ -13,6 +13,7 @@
 use std::collections::VecDeque;
 
 use thalweg_types::compression::uncompressed_len;
+use thalweg_types::is_base;
 
 use crate::replica::Replica;
 
@@ -135,7 +136,7 @@ impl Replica {
         }
         // A page of the log is bounded by its stored size, so it is a larger sample of compressed batches.
         let page = self.group().read(first, SAMPLE_BYTES).await.unwrap_or_default();
-        let in_part = page.entries.iter().filter(|entry| entry.index <= last);
+        let in_part = page.entries.iter().filter(|entry| entry.index <= last && !is_base(&entry.payload.body));
         (in_part.map(|entry| uncompressed_len(&entry.payload.body) as u64).sum(), page.next_index)
     }
 }

@@ -62,6 +62,9 @@ impl LoadingLog {
 
     /// Trims what is past the retention of `spec`, and past the hold of every job that the stream will get.
     pub(crate) async fn expire(&self, spec: &ReplicaSpec, now: UnixMillis) -> Result<(), SweepError> {
+        if self.is_compacted() {
+            return Ok(());
+        }
         let catalog = self.host.node.catalog();
         let loading = catalog.as_ref().and_then(|catalog| catalog.stream_by_id(spec.stream_id)?.loading.as_ref());
         let Some(Loading { groups, .. }) = loading else { return Ok(()) };
@@ -77,7 +80,7 @@ impl LoadingLog {
     /// Trims the batches below an index. It leaves tiered ones until the index has passed them all.
     pub(super) async fn trim_below(&self, index: u64) -> Result<(), SweepError> {
         let extent = self.state.with(|state| state.extent());
-        if extent.is_sealed || index <= extent.horizon() || index < extent.local_first() {
+        if self.is_compacted() || extent.is_sealed || index <= extent.horizon() || index < extent.local_first() {
             return Ok(());
         }
         let last = if extent.last.is_none_or(|last| last.index < index) {
@@ -91,6 +94,11 @@ impl LoadingLog {
             self.shorten(|at| ShardCommand::Trim { last, at }).await?;
         }
         Ok(())
+    }
+
+    /// Whether only closing batches may trim the log. Any other trim could pass the cut of a base that has yet to arrive.
+    fn is_compacted(&self) -> bool {
+        self.spec.compaction.is_some() || self.state.with(|state| state.bases().is_used())
     }
 
     async fn first_from(&self, index: u64) -> Result<Option<EntryFacts>, ReadError> {

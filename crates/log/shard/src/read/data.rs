@@ -30,16 +30,49 @@ pub struct DataPage {
     pub next_index: u64,
 }
 
+/// Which batches a read returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Batches {
+    /// Those that producers have appended.
+    Appended,
+    /// Also base batches. Their records have no sequence numbers, so each batch counts as a single record.
+    WithBase,
+}
+
+impl Batches {
+    /// The batch in an entry, if it is one of these.
+    pub(crate) fn of(self, index: u64, payload: Payload) -> Option<DataEntry> {
+        let (arrived, record_count) = match ShardCommand::decode(&payload.head).ok()? {
+            ShardCommand::Base { at } if self == Batches::WithBase => (at, 1),
+            command => command.appended()?,
+        };
+        Some(DataEntry { facts: EntryFacts { index, arrived, record_count }, batch: payload.body })
+    }
+}
+
 /// Repairs in one page at most. More damage than this is left to the scrubber.
 const REPAIRS_MAX: usize = 16;
 
 /// The batches from `from` on: up to `max_bytes` before compression, but at least one if there is any.
 pub(crate) async fn data_from(replica: &Replica, from: u64, max_bytes: usize) -> Result<DataPage, ReadError> {
+    batches_from(replica, from, max_bytes, Batches::Appended).await
+}
+
+/// As [`data_from`], for the given kinds of batches.
+pub(crate) async fn batches_from(
+    replica: &Replica,
+    from: u64,
+    max_bytes: usize,
+    batches: Batches,
+) -> Result<DataPage, ReadError> {
     let mut next_index = from;
     let mut repairs = 0;
     loop {
-        let extent = replica.state().with(|state| state.extent());
+        let (extent, bases) = replica.state().with(|state| (state.extent(), state.bases().clone()));
         next_index = next_index.max(extent.horizon());
+        if batches == Batches::Appended {
+            next_index = bases.skip(next_index);
+        }
         let log_bytes = replica.compressed_part().log_bytes(max_bytes);
         if next_index < extent.local_first() {
             let spec = replica.spec();
@@ -80,7 +113,7 @@ pub(crate) async fn data_from(replica: &Replica, from: u64, max_bytes: usize) ->
             // A trim or a cut during the read makes the state forget which of the removed entries were rejected.
             let retained = page.entries.into_iter().filter(|entry| entry.index >= state.horizon());
             let data = retained.filter(|entry| state.is_data(entry.index));
-            (!is_cut(state)).then(|| data.filter_map(|entry| as_data(entry.index, entry.payload)).collect())
+            (!is_cut(state)).then(|| data.filter_map(|entry| batches.of(entry.index, entry.payload)).collect())
         });
         let Some(entries) = entries else { continue };
         if !entries.is_empty() || page.next_index == next_index {
@@ -93,8 +126,7 @@ pub(crate) async fn data_from(replica: &Replica, from: u64, max_bytes: usize) ->
 }
 
 pub(crate) fn as_data(index: u64, payload: Payload) -> Option<DataEntry> {
-    let (arrived, record_count) = ShardCommand::decode(&payload.head).ok()?.appended()?;
-    Some(DataEntry { facts: EntryFacts { index, arrived, record_count }, batch: payload.body })
+    Batches::Appended.of(index, payload)
 }
 
 fn failure(error: LogError) -> ReadError {

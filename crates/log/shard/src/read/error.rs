@@ -1,6 +1,6 @@
 //! Why a read returned no page.
 
-use thalweg_types::{NodeId, SequenceNumber};
+use thalweg_types::{BatchError, NodeId, SequenceNumber};
 
 use crate::read::ColdError;
 use crate::read::subscriptions::SubscriptionError;
@@ -58,4 +58,18 @@ pub enum ReadError {
         /// Why.
         reason: String,
     },
+}
+
+impl ReadError {
+    pub(crate) fn damaged(index: u64, error: &BatchError) -> ReadError {
+        ReadError::Corrupt { index, reason: error.to_string() }
+    }
+
+    pub(crate) fn base_replaced() -> ReadError {
+        ReadError::Io { reason: "the shard was compacted during the read; try again".to_owned() }
+    }
+
+    pub(crate) fn base_awaited() -> ReadError {
+        ReadError::Io { reason: "this replica is still receiving the compacted records; try again".to_owned() }
+    }
 }

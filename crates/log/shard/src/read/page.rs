@@ -5,7 +5,7 @@ use thalweg_types::compression::{counted_bytes, uncompressed_len};
 use thalweg_types::{ShardId, UnixMillis};
 use tokio::time::Instant;
 
-use super::{ReadError, data_from};
+use super::{Batches, ReadError, batches_from};
 use crate::command::EntryFacts;
 use crate::replica::Replica;
 
@@ -62,15 +62,20 @@ impl Page {
 }
 
 /// Reads one page; does not wait.
-pub(crate) async fn read_page(replica: &Replica, from: ReadPosition, max_bytes: usize) -> Result<Page, ReadError> {
+pub(crate) async fn read_page(
+    replica: &Replica,
+    from: ReadPosition,
+    max_bytes: usize,
+    kinds: Batches,
+) -> Result<Page, ReadError> {
     let (published, since) = (replica.applied(), Instant::now());
     let is_read = |facts: &EntryFacts| facts.index == from.index && facts.record_count <= from.skip_records;
     // A reader that has all tiered records must not depend on their storage.
     let is_past_cold = replica.extent().before_local().is_some_and(|last| is_read(&last));
-    let mut data = data_from(replica, from.index + u64::from(is_past_cold), max_bytes).await?;
+    let mut data = batches_from(replica, from.index + u64::from(is_past_cold), max_bytes, kinds).await?;
     // An empty page tells a waiting reader that nothing follows, so look further before returning one.
     if matches!(&data.entries[..], [only] if is_read(&only.facts)) {
-        data = data_from(replica, data.next_index, max_bytes).await?;
+        data = batches_from(replica, data.next_index, max_bytes, kinds).await?;
     }
     let skip_of = |facts: &EntryFacts| if facts.index == from.index { from.skip_records } else { 0 };
     let batches = data.entries.into_iter().filter_map(|entry| {
@@ -87,7 +92,7 @@ pub(crate) async fn read_page(replica: &Replica, from: ReadPosition, max_bytes: 
         metrics.read_latency.record(since.elapsed());
     }
     let newest_read = batches.last().map(|batch| batch.facts.arrived);
-    let end = end_at(replica, next);
+    let end = end_at(replica, next, kinds);
     Ok(Page { next, millis_behind_latest: millis_behind(replica, next, published, newest_read), end, batches })
 }
 
@@ -115,10 +120,13 @@ fn is_unread(last: u64, next: u64, published: u64) -> bool {
 }
 
 /// The children, when nothing is left to read and the catalog has opened them.
-fn end_at(replica: &Replica, next: ReadPosition) -> Option<Vec<ShardId>> {
+fn end_at(replica: &Replica, next: ReadPosition, kinds: Batches) -> Option<Vec<ShardId>> {
     let spec = replica.spec();
     let all_read = replica.state().with(|state| {
-        let last = state.last().map_or(0, |last| last.index);
+        let last = match kinds {
+            Batches::Appended => state.last().map_or(0, |last| last.index),
+            Batches::WithBase => state.last_stored_index(),
+        };
         state.sealed().is_some() && next.index > last
     });
     (spec.closed && all_read).then(|| spec.children.clone())

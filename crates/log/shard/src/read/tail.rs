@@ -9,7 +9,7 @@ use std::time::Duration;
 use thalweg_memory::Unsent;
 use tokio::time::Instant;
 
-use super::{Page, ReadError, ReadPosition, Subscription, read_page};
+use super::{Batches, Page, ReadError, ReadPosition, Subscription, read_page};
 use crate::replica::Replica;
 
 /// The page of a reader whose share of the memory is nearly used up.
@@ -26,16 +26,26 @@ struct Pages {
     next: ReadPosition,
     max_bytes: usize,
     memory: Option<Unsent>,
+    kinds: Batches,
 }
 
 impl Tail {
     pub(crate) fn new(replica: Arc<Replica>, from: ReadPosition, max_bytes: usize) -> Tail {
-        Tail { pages: Pages { replica, next: from, max_bytes, memory: None }, subscription: None }
+        Tail {
+            pages: Pages { replica, next: from, max_bytes, memory: None, kinds: Batches::Appended },
+            subscription: None,
+        }
     }
 
     /// The same tail, with pages that wait for this memory, and are smaller while it is short.
     pub(crate) fn within(mut self, memory: Option<Unsent>) -> Tail {
         self.pages.memory = memory;
+        self
+    }
+
+    /// The same tail for these kinds of batches.
+    pub(crate) fn of(mut self, kinds: Batches) -> Tail {
+        self.pages.kinds = kinds;
         self
     }
 
@@ -76,13 +86,15 @@ impl Tail {
 
 impl Pages {
     async fn read(&self) -> Result<Page, ReadError> {
-        let Some(memory) = &self.memory else { return read_page(&self.replica, self.next, self.max_bytes).await };
+        let Some(memory) = &self.memory else {
+            return read_page(&self.replica, self.next, self.max_bytes, self.kinds).await;
+        };
         let max_bytes = self.max_bytes.min((memory.share().free_bytes() / 2).max(PAGE_BYTES_MIN));
         // A reader that has caught up receives its heartbeats without memory.
         let mut expected = if self.next.index > self.replica.applied() { 0 } else { max_bytes };
         loop {
             let mut reserved = memory.share().reserve(expected).await;
-            let page = read_page(&self.replica, self.next, max_bytes).await?;
+            let page = read_page(&self.replica, self.next, max_bytes, self.kinds).await?;
             expected = page.batches.iter().map(|read| read.batch.len()).sum();
             // A single batch may exceed the page. It is read again, so that it is not in memory during the wait.
             if reserved.try_grow(expected) {

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use thalweg_raft::{Payload, RestoreError, StateMachine, UnknownCommand};
 
 use super::ReadError;
-use super::data::{DataEntry, as_data};
+use super::data::{Batches, DataEntry};
 use crate::replica::Replica;
 use crate::replica::machine::{ShardMachine, SharedState};
 
@@ -65,7 +65,7 @@ impl StateMachine for Collector {
     fn apply(&mut self, index: u64, payload: &Payload) -> Result<Bytes, UnknownCommand> {
         let response = self.machine.apply(index, payload)?;
         let is_data = index >= self.first && self.machine.0.with(|state| state.is_data(index));
-        if let Some(entry) = as_data(index, payload.clone()).filter(|_| is_data) {
+        if let Some(entry) = Batches::WithBase.of(index, payload.clone()).filter(|_| is_data) {
             let mut found = self.found.lock();
             if !found.entries.is_empty() && found.bytes + entry.batch.len() > self.max_bytes {
                 return Err(UnknownCommand { index, reason: "the page is full".to_owned() });

@@ -10,12 +10,12 @@ use thalweg_catalog::FeatureLevel;
 use thalweg_lease_tables::Tables;
 use thalweg_lease_tables::limits::REQUEST_BYTES_MAX;
 use thalweg_raft::{Payload, RestoreError, StateMachine, UnknownCommand};
-use thalweg_types::{BatchFormat, BatchOffsets, Record, RecordBatch, UnixMillis, is_extended};
+use thalweg_types::{BaseSummary, BatchError, BatchFormat, BatchOffsets, Record, RecordBatch, UnixMillis, is_extended};
 use tokio::sync::watch;
 
-use crate::command::{CommandError, ShardCommand};
+use crate::command::{CommandError, EntryFacts, ShardCommand};
 use crate::size::ledger::Ledger;
-use crate::state::ReplicatedState;
+use crate::state::{ApplyOutcome, ReplicatedState};
 use crate::tables::decoding;
 use crate::tables::state::TablesState;
 use crate::topic::readers::TopicReaders;
@@ -92,11 +92,31 @@ impl SharedState {
         answers
     }
 
-    /// An estimate of the memory of its queues, commits and lease tables.
+    fn apply_base(&self, index: u64, at: UnixMillis, body: &[u8]) -> Result<ApplyOutcome, BatchError> {
+        let summary = BaseSummary::of(body)?;
+        let facts = EntryFacts { index, arrived: at, record_count: summary.record_count };
+        let is_closing = summary.closing.is_some();
+        let mut state = self.state.lock();
+        let outcome = state.apply_base(index, summary, body.len() as u64);
+        if outcome != ApplyOutcome::Done {
+            return Ok(outcome);
+        }
+        self.ledger().append(facts, body.len() as u64);
+        if let Some(cut) = state.extent().trim.filter(|_| is_closing) {
+            self.ledger().trim(cut);
+            drop(state);
+            self.topic_readers.summaries.clear();
+            self.state_changes.send_modify(|count| *count += 1);
+        }
+        Ok(outcome)
+    }
+
+    /// An estimate of the memory of its queues, commits, bases and lease tables.
     pub(crate) fn memory_bytes(&self) -> usize {
         let open_records = self.with(|state| state.queues().open_records());
         let commits = self.with(|state| state.cursors().commits_size(|_| true));
-        let copied_bytes = self.tables.lock().tables().bytes() + commits.metadata_bytes;
+        let bases_bytes = self.with(|state| state.bases().memory_bytes());
+        let copied_bytes = self.tables.lock().tables().bytes() + commits.metadata_bytes + bases_bytes;
         open_records * OPEN_RECORD_BYTES + commits.count * COMMIT_BYTES + copied_bytes * SAVED_COPIES
     }
 
@@ -107,7 +127,7 @@ impl SharedState {
     }
 
     fn replace(&self, (state, tables): (ReplicatedState, TablesState), ledger: Option<Ledger>) {
-        let last = state.last().map_or(0, |last| last.index);
+        let last = state.last_stored_index();
         *self.ledger() = ledger.unwrap_or_else(|| Ledger::unread(state.extent().local_first() - 1, last));
         *self.state.lock() = state;
         *self.tables.lock() = tables;
@@ -137,6 +157,10 @@ impl StateMachine for ShardMachine {
             let answers = self.0.apply_to_tables(index, at, &payload.body);
             return answers.map_err(|reason| UnknownCommand { index, reason });
         }
+        if let ShardCommand::Base { at } = command {
+            let outcome = self.0.apply_base(index, at, &payload.body);
+            return outcome.map(|it| it.encode()).map_err(|error| UnknownCommand { index, reason: error.to_string() });
+        }
         let is_append = command.appended().is_some();
         let is_extended = is_append && is_extended(&payload.body);
         let offsets = match is_extended {
@@ -146,6 +170,13 @@ impl StateMachine for ShardMachine {
             false => BatchOffsets::default(),
         };
         let mut state = self.0.state.lock();
+        if matches!(command, ShardCommand::Seal { .. }) && state.awaits_base() {
+            tracing::error!(
+                index,
+                "a recovery closed a shard before this replica had received its compacted records, so keys of any \
+                 age are lost: restore the topic from a backup"
+            );
+        }
         let after_previous_batch = state.last().map_or(1, |last| last.index + 1);
         let outcome = state.apply_counted(index, &command, offsets);
         if is_extended {

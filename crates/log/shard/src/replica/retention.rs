@@ -10,6 +10,9 @@
 //!
 //! The leader also trims the batches of a topic whose records were all [deleted](crate::topic::removed).
 //!
+//! In a compacted topic, the rounds remove expired and deleted records instead. A closed shard has no more rounds: it is
+//! trimmed as usual if it never had one, and otherwise expires as a whole.
+//!
 //! Holds: no record is trimmed too early because the wall clock of one node jumped, or was wrong when the
 //! node started. If there are other nodes, nothing is trimmed until a majority of the cluster agrees on
 //! the time.
@@ -41,7 +44,9 @@ pub(crate) enum SweepError {
 /// Trims what is past the retention of `spec`, if this replica leads. Returns whether anything was
 /// trimmed.
 pub(crate) async fn sweep(replica: &Replica, spec: &ReplicaSpec, now: UnixMillis) -> Result<bool, SweepError> {
-    if !replica.status().leading {
+    let is_compacted =
+        replica.state().with(|state| state.bases().is_used() || spec.compaction.is_some() && state.sealed().is_none());
+    if !replica.status().leading || is_compacted {
         return Ok(false);
     }
     settle_hidden(replica, spec, now).await?;
@@ -139,6 +144,7 @@ async fn settle_hidden(replica: &Replica, spec: &ReplicaSpec, now: UnixMillis) -
 /// neither a clock nor a confirmation, and no job holds it.
 pub(crate) async fn trim_dropped(replica: &Replica) -> Result<(), SweepError> {
     if let Some(until) = replica.spec().dropped_until
+        && !replica.bases().is_used()
         && replica.has_records_before(until).await?
         && let Some(last) = last_before(replica, until).await?
     {
@@ -162,9 +168,12 @@ fn held_for(replica: &Replica, spec: &ReplicaSpec, index: u64) -> Option<u64> {
 /// Whether the shard is closed and every record it ever had is past retention. If a reader has just lost records in it,
 /// the shard stays for a while, because it has the count that operators have to see.
 pub(crate) fn is_expired(replica: &Replica, now: UnixMillis) -> bool {
-    let cutoff = replica.spec().deletable_until(now);
+    let spec = replica.spec();
+    let (has_bases, last) = replica.state().with(|state| (state.bases().is_used(), state.last()));
+    let hold_ms = last.filter(|_| has_bases).and_then(|last| held_for(replica, &spec, last.index));
+    let cutoff = spec.deletable_until(now).minus_ms(hold_ms.unwrap_or(0));
     replica.state().with(|state| {
         let shows_loss = || state.cursors().all_counts().any(|(_, counts)| counts.expired.is_recent(now));
-        state.is_empty() && state.sealed().is_some_and(|sealed| sealed.at < cutoff) && !shows_loss()
+        (has_bases || state.is_empty()) && state.sealed().is_some_and(|sealed| sealed.at < cutoff) && !shows_loss()
     })
 }

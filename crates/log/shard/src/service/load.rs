@@ -71,7 +71,8 @@ impl LoadApi {
         };
         let loaded = self.host.load(stream, shard, page).await;
         let next_index = loaded.map_err(|error| self.refusal(stream, shard, &error))?;
-        Ok(LoadBatchesResponse { next_index, base_cut_index: 0 })
+        let cut = self.host.loaded_cut(stream, shard).await.map_err(|error| self.refusal(stream, shard, &error))?;
+        Ok(LoadBatchesResponse { next_index, base_cut_index: cut.map_or(0, |cut| cut.index) })
     }
 
     fn refusal(&self, stream: StreamId, shard: ShardId, error: &LoadError) -> WireError {

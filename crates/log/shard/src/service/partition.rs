@@ -17,9 +17,9 @@ use thalweg_proto::v1::{
     PartitionRead, ProducerBatch, ProducerTag, ReadPartitionsRequest, ReadPartitionsResponse, StartOffset,
 };
 use thalweg_quotas::{Flow, Meter};
-use thalweg_types::Partition;
 use thalweg_types::compression::uncompressed_len;
 use thalweg_types::limits::{COMMIT_TEXT_BYTES_MAX, PARTITIONS_MAX};
+use thalweg_types::{Partition, UnixMillis};
 use tonic::{Request, Response, Status};
 
 use super::cursor::consumer_group_key;
@@ -63,14 +63,9 @@ async fn wait_for_records(replica: &Replica, wanted: &[PartitionRead], wait: Dur
     let _ = tokio::time::timeout(wait, replica.wait_for_records(shard, &offsets)).await;
 }
 
-/// Whether the shard has a complete base, which contains the surviving records of its ancestors.
-fn has_base(_view: &TopicView<'_>) -> bool {
-    false
-}
-
 /// The offset below which a reader has to query the parents of the shard.
 fn in_parents_until(view: &TopicView<'_>, read: &PartitionRead) -> u64 {
-    if has_base(view) { 0 } else { view.shard.inherited_offset(read.partition as Partition) }
+    if view.has_base() { 0 } else { view.shard.inherited_offset(read.partition as Partition) }
 }
 
 /// Reads within the share of a client's unsent responses. Calls of nodes have no such share.
@@ -101,34 +96,52 @@ async fn read(
     wanted: &[PartitionRead],
     max_bytes: usize,
 ) -> Result<ReadPartitionsResponse, ReadError> {
-    let mut view = replica.topic().await?;
+    let view = replica.topic().await?;
     let places = wanted.iter().map(|read| view.place(read.partition)).collect::<Result<Vec<_>, _>>()?;
     let is_outside = |(read, place): (&PartitionRead, &usize)| {
         read.max_bytes > 0 && !(in_parents_until(&view, read)..=view.ends[*place].offset).contains(&read.offset)
     };
+    let has_records =
+        |(read, place): (&PartitionRead, &usize)| read.max_bytes > 0 && read.offset < view.ends[*place].offset;
+    // A leader that was replaced may have a value whose tombstone its successor has already removed.
+    let may_be_deleted =
+        replica.spec().compaction.is_some() && max_bytes > 0 && wanted.iter().zip(&places).any(has_records);
     // The caller tells its client that the offset does not exist. A leader that was replaced cannot know that.
-    if wanted.iter().zip(&places).any(is_outside) {
+    if may_be_deleted || wanted.iter().zip(&places).any(is_outside) {
         replica.read_barrier().await?;
-        view = replica.topic().await?;
     }
+    replica.with_topic(|view| read_view(replica, view, wanted, &places, max_bytes)).await
+}
+
+async fn read_view(
+    replica: &Replica,
+    view: TopicView<'_>,
+    wanted: &[PartitionRead],
+    places: &[usize],
+    max_bytes: usize,
+) -> Result<ReadPartitionsResponse, ReadError> {
+    // Serving the shard's own records would skip the last values of keys in its parents.
+    let is_compacted = replica.spec().compaction.is_some();
+    let is_in_parents =
+        |read: &PartitionRead| is_compacted && read.max_bytes > 0 && read.offset < in_parents_until(&view, read);
     let mut progress = vec![Progress::default(); view.ends.len()];
-    for (read, place) in wanted.iter().zip(&places) {
-        let (index, bytes_left) = (Some(read.index).filter(|index| *index > 0), read.max_bytes as usize);
-        progress[*place] = Progress { offset: read.offset, index, bytes_left, is_expired: false };
+    for (read, place) in wanted.iter().zip(places) {
+        let bytes_left = if is_in_parents(read) { 0 } else { read.max_bytes as usize };
+        progress[*place] = Progress::resumed(read.offset, read.index, bytes_left);
     }
-    let batches = view.read(&mut progress, &places, max_bytes).await?;
+    let batches = view.read(&mut progress, places, max_bytes).await?;
     let metrics = &replica.node().metrics;
     metrics.read_pages.add(1);
     metrics.read_bytes.add(batches.iter().map(|entry| uncompressed_len(&entry.batch) as u64).sum());
     view.cache_trimmed_offsets().await;
-    let partitions = wanted.iter().zip(places).map(|(read, place)| {
-        let Progress { offset, index, is_expired, .. } = progress[place];
+    let partitions = wanted.iter().zip(places).map(|(read, &place)| {
+        let Progress { offset, is_expired, .. } = progress[place];
         let removed_until = replica.removed_until(read.partition as Partition);
         PartitionProgress {
             offset,
-            index: index.unwrap_or(0),
+            index: progress[place].bookmark(),
             end: view.ends[place].offset,
-            is_expired,
+            is_expired: is_expired || is_in_parents(read),
             removed_until,
             in_parents_until: in_parents_until(&view, read),
         }
@@ -139,6 +152,28 @@ async fn read(
         arrived_ms,
         partitions: partitions.collect(),
         is_sealed: view.extent.is_sealed,
+    })
+}
+
+/// The offsets at a position, which was resolved to `index`.
+async fn find_offsets(view: TopicView<'_>, start: StartPosition, index: u64) -> Result<FindOffsetsResponse, ReadError> {
+    let offsets = match start {
+        StartPosition::TrimHorizon => view.offsets_at(0).await?,
+        StartPosition::AtTime(time) => view.offsets_since(time, index).await?,
+        // A base does not keep sequence numbers, so the reader begins with the second in which the record arrived.
+        StartPosition::At(number) | StartPosition::After(number) if view.is_compacted_at(index) => {
+            view.offsets_since(UnixMillis(number.record_secs() * 1_000), index).await?
+        }
+        StartPosition::AtIndex(_) if view.is_compacted_at(index) => Vec::new(),
+        // The retry of a producer is answered with the offsets of its batch, even if they are deleted.
+        StartPosition::AtIndex(_) => view.stored_offsets_at(index).await?,
+        _ => view.offsets_at(index.max(view.extent.horizon())).await?,
+    };
+    Ok(FindOffsetsResponse {
+        offsets,
+        ends: view.end_offsets(),
+        is_sealed: view.extent.is_sealed,
+        has_base: view.has_base(),
     })
 }
 
@@ -228,18 +263,7 @@ impl PartitionService for PartitionApi {
             // If this shard seems to have no such record, the caller passes on to its child.
             replica.read_barrier().await?;
             let index = replica.resolve(start).await?.index;
-            let view = replica.topic().await?;
-            let offsets = match start {
-                // The retry of a producer is answered with the offsets of its batch, even if they are deleted.
-                StartPosition::AtIndex(_) => view.stored_offsets_at(index).await?,
-                _ => view.offsets_at(index).await?,
-            };
-            Ok(FindOffsetsResponse {
-                offsets,
-                ends: view.end_offsets(),
-                is_sealed: view.extent.is_sealed,
-                has_base: has_base(&view),
-            })
+            replica.with_topic(|view| find_offsets(view, start, index)).await
         };
         self.answer(&replica, found.await)
     }
@@ -249,7 +273,10 @@ impl PartitionService for PartitionApi {
         let replica = self.0.replica(shard.as_ref())?;
         let found = async {
             replica.read_barrier().await?;
-            Ok(to_found_time(replica.topic().await?.first_since(partition, time_ms).await?))
+            replica
+                .with_topic(move |view| async move { view.first_since(partition, time_ms).await })
+                .await
+                .map(to_found_time)
         };
         self.answer(&replica, found.await)
     }
@@ -262,7 +289,7 @@ impl PartitionService for PartitionApi {
         let replica = self.0.replica(shard.as_ref())?;
         let found = async {
             replica.read_barrier().await?;
-            Ok(to_found_time(replica.topic().await?.highest_time(partition).await?))
+            replica.with_topic(move |view| async move { view.highest_time(partition).await }).await.map(to_found_time)
         };
         self.answer(&replica, found.await)
     }
@@ -343,7 +370,7 @@ impl PartitionService for PartitionApi {
         };
         let described = |_| {
             replica.state().with(|state| {
-                let forgotten = state.producers().evicted_until().max(state.trim().map(|trim| trim.arrived));
+                let forgotten = state.producers_forgotten_until();
                 let batches = state.producers().batches(producer).map(batch).collect();
                 let forgotten_until_ms = forgotten.map_or(0, |time| time.0);
                 DescribeProducerResponse { batches, forgotten_until_ms, is_sealed: state.sealed().is_some() }

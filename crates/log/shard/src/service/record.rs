@@ -13,7 +13,7 @@ use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::record_service_server::RecordService;
 use thalweg_proto::v1::{
     AppendRequest, AppendResponse, AppendStreamRequest, AppendStreamResponse, ChargeRequest, ChargeResponse,
-    ReadRequest, ReadResponse, ShardLimits, TailRequest, TailResponse, TieredRecords,
+    ReadRequest, ReadResponse, ShardBase, ShardLimits, TailRequest, TailResponse, TieredRecords,
 };
 use thalweg_quotas::{Flow, Meter};
 use thalweg_types::BatchFormat;
@@ -28,9 +28,10 @@ use super::{Directory, append_stream, position, tail_stream, wire};
 use crate::append::{APPEND_TIMEOUT_MAX, Appended};
 use crate::command::{Numbering, ProducerTag};
 use crate::host::ShardHost;
-use crate::read::{ReadError, StartPosition};
+use crate::read::{Batches, ReadError, StartPosition};
 use crate::replica::Replica;
 use crate::replica::allowance::{Charge, Rates};
+use crate::state::ClosedBase;
 
 /// How long an append waits if the caller sets no timeout.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -161,9 +162,17 @@ impl RecordApi {
             meter.check(Flow::Read, &stream)?;
         }
         let max_bytes = meter.page_bytes(&stream, page_bytes(request.max_bytes, READ_BYTES));
-        let page =
-            async { replica.tail(replica.resolve(start).await?, max_bytes).within(memory).next_page(wait).await };
+        let kinds = if request.with_base { Batches::WithBase } else { Batches::Appended };
+        let page = async {
+            replica.tail(replica.resolve(start).await?, max_bytes).of(kinds).within(memory).next_page(wait).await
+        };
         let page = page.await.map_err(|error| self.read_error(&replica, error))?;
+        // Read after the page, so that a backup notices a round that has trimmed the batches it asked for.
+        let (awaits_base, base) = replica.state().with(|state| (state.awaits_base(), state.bases().current.clone()));
+        if awaits_base && request.with_base {
+            return Err(self.read_error(&replica, ReadError::base_awaited()));
+        }
+        let base = base.as_deref().map(to_shard_base);
         match start {
             // A retry would begin after these records.
             StartPosition::Latest => meter.pay(Flow::Read, &stream, page.counted_bytes()).await,
@@ -190,7 +199,7 @@ impl RecordApi {
         let is_complete = !has_large_headers || format == BatchFormat::LargeHeaders;
         let first_extended = replica.state().with(|state| state.first_extended());
         let first_extended_index = first_extended.filter(|_| is_complete).unwrap_or(0);
-        Ok(ReadResponse { write_load_percent, tiered, first_extended_index, has_large_headers, ..response })
+        Ok(ReadResponse { write_load_percent, tiered, first_extended_index, has_large_headers, base, ..response })
     }
 
     fn charge_one(
@@ -242,6 +251,17 @@ impl RecordApi {
             permit.check(stream, record_use)
         };
         Ok(Box::pin(tail_stream::pages(self.clone(), replica, tail, accepted, check)))
+    }
+}
+
+fn to_shard_base(ClosedBase { base, closing_index, closing }: &ClosedBase) -> ShardBase {
+    ShardBase {
+        cut_index: base.cut.index,
+        closing_index: *closing_index,
+        cut_arrived_ms: base.cut.arrived.0,
+        closed_ms: closing.at.0,
+        records: base.records(),
+        bytes: base.bytes,
     }
 }
 

@@ -17,7 +17,10 @@ impl Replica {
         mut max_bytes: usize,
     ) -> Result<UnhandledRecords, ReadError> {
         let mut unhandled = UnhandledRecords { group: group.name.clone(), ..UnhandledRecords::default() };
-        let Some(last) = last_before(self, before).await? else { return Ok(unhandled) };
+        // A group of Kafka may have unread records in the base, even if no batch follows the cut.
+        let cut =
+            self.extent().trim.filter(|cut| group.is_kafka && cut.arrived < before && self.bases().current.is_some());
+        let Some(last) = last_before(self, before).await?.or(cut) else { return Ok(unhandled) };
         let end = Place::after_batch(last);
         let (mut next, open) = self.first_unread(group, last).await;
         let dead_letters = self.state().with(|state| {

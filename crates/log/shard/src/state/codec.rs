@@ -15,20 +15,30 @@
 //! has had an extended batch, the byte 7 and the index of the first one come first. Before even that, a shard that has hidden
 //! records or whose objects have moved has `8 │ generation u32 │ [index u64 │ deleted facts?]?`, see `tiered`.
 //! If records were deleted, the state begins with the byte 9 and the [start offsets](crate::topic::starts).
+//!
+//! A shard that has had a base batch has its [bases](super::bases) before everything else. A cut, positions and a closing
+//! are encoded as in a base batch.
+//!
+//! ```text
+//! 16 │ cut? │ [base │ closing index u64 │ closing]? │ growing base? │ producers until u64?
+//! base = cut │ count u32, indexes u64 … │ positions │ bytes u64 │ tombstones u64 │ oldest arrival u64?
+//! ```
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use thalweg_types::{ProducerId, UnixMillis};
+use thalweg_types::{BaseClosing, BaseCut, BasePosition, ProducerId, UnixMillis};
 
 use super::producers::{ProducerWindows, Window};
-use super::{Hiding, ReplicatedState, ShardSeal, Tiered};
+use super::{Base, Bases, ClosedBase, Hiding, ReplicatedState, ShardSeal, Tiered};
 use crate::command::EntryFacts;
 use crate::cursor::{CursorTable, codec};
 use crate::queue::{self, QueueTable};
 use crate::topic::ends::PartitionEnds;
 use crate::topic::starts::StartOffsets;
 
+const WITH_BASES: u8 = 16;
 const WITH_START_OFFSETS: u8 = 9;
 /// Follows the index of the first extended batch, in a shard that has had large headers.
 const WITH_LARGE_HEADERS: u8 = 15;
@@ -51,6 +61,11 @@ impl ReplicatedState {
     /// The state as bytes.
     pub fn encode(&self) -> Bytes {
         let mut to = BytesMut::with_capacity(64);
+        if self.bases.is_used() {
+            to.put_u8(WITH_BASES);
+            put_bases(&mut to, &self.bases);
+            put_option(&mut to, self.producers_until, BytesMut::put_u64_le);
+        }
         if !self.start_offsets.is_empty() {
             to.put_u8(WITH_START_OFFSETS);
             self.start_offsets.encode(&mut to);
@@ -121,6 +136,13 @@ impl ReplicatedState {
 
     /// The state from the bytes that `encode` returned.
     pub fn decode(mut from: &[u8]) -> Result<ReplicatedState, StateCodecError> {
+        let mut bases = Bases::default();
+        let mut producers_until = None;
+        if let Some(rest) = from.strip_prefix(&[WITH_BASES]) {
+            from = rest;
+            bases = get_bases(&mut from)?;
+            producers_until = get_option(&mut from, get_index)?;
+        }
         let mut start_offsets = StartOffsets::default();
         if let Some(rest) = from.strip_prefix(&[WITH_START_OFFSETS]) {
             from = rest;
@@ -169,7 +191,7 @@ impl ReplicatedState {
         let cursors = if version >= VERSION_WITHOUT_QUEUES { get_cursors(&mut from)? } else { CursorTable::default() };
         let (tiered, producers_until) = match version {
             VERSION => (Some(get_tiered(&mut from)?), get_option(&mut from, get_index)?),
-            _ => (None, None),
+            _ => (None, producers_until),
         };
         let has_queues = version == VERSION_WITHOUT_TIERING || version == VERSION && get_u8(&mut from, "queue")? == 1;
         let queues = match has_queues {
@@ -196,8 +218,56 @@ impl ReplicatedState {
             start_offsets,
             first_extended,
             has_large_headers,
+            bases,
         })
     }
+}
+
+fn put_bases(to: &mut BytesMut, bases: &Bases) {
+    put_option(to, bases.cut, |to, cut| cut.encode(to));
+    put_option(to, bases.current.as_deref(), |to, closed| {
+        put_base(to, &closed.base);
+        to.put_u64_le(closed.closing_index);
+        closed.closing.encode(to);
+    });
+    put_option(to, bases.growing.as_deref(), put_base);
+}
+
+fn get_bases(from: &mut &[u8]) -> Result<Bases, StateCodecError> {
+    let cut = get_option(from, get_cut)?;
+    let current = get_option(from, |from| {
+        Ok(Arc::new(ClosedBase {
+            base: get_base(from)?,
+            closing_index: get_index(from)?,
+            closing: BaseClosing::decode(from).ok_or(StateCodecError("closing batch"))?,
+        }))
+    })?;
+    Ok(Bases { cut, current, growing: get_option(from, get_base)?.map(Arc::new) })
+}
+
+fn put_base(to: &mut BytesMut, base: &Base) {
+    base.cut.encode(to);
+    to.put_u32_le(base.indexes.len() as u32);
+    base.indexes.iter().for_each(|index| to.put_u64_le(*index));
+    BasePosition::encode_all(&base.positions, to);
+    to.put_u64_le(base.bytes);
+    to.put_u64_le(base.tombstones);
+    put_option(to, base.oldest, |to, oldest| to.put_u64_le(oldest.0));
+}
+
+fn get_base(from: &mut &[u8]) -> Result<Base, StateCodecError> {
+    let cut = get_cut(from)?;
+    let count = get_count(from, 8, "base")?;
+    let indexes = (0..count).map(|_| from.get_u64_le()).collect();
+    let positions = BasePosition::decode_all(from).ok_or(StateCodecError("base"))?;
+    need(from, 16, "base")?;
+    let bytes = from.get_u64_le();
+    let tombstones = from.get_u64_le();
+    Ok(Base { cut, indexes, positions, bytes, tombstones, oldest: get_option(from, get_index)?.map(UnixMillis) })
+}
+
+fn get_cut(from: &mut &[u8]) -> Result<BaseCut, StateCodecError> {
+    BaseCut::decode(from).ok_or(StateCodecError("cut"))
 }
 
 fn get_tiered(from: &mut &[u8]) -> Result<Tiered, StateCodecError> {

@@ -152,6 +152,7 @@ impl Model {
                 self.tiered = last.index;
                 ApplyOutcome::Done
             }
+            ShardCommand::Base { .. } => ApplyOutcome::NotUnderstood,
             ShardCommand::Tier { .. } => ApplyOutcome::Superseded,
             ShardCommand::Append { .. } | ShardCommand::AppendMerged { .. } if self.sealed.is_some() => {
                 ApplyOutcome::Closed

@@ -79,7 +79,7 @@ pub enum TierChange {
 /// Where the records of a shard are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
-    /// The newest batch that has expired.
+    /// The newest batch that has expired. In a compacted shard it is the cut, as a batch without records.
     pub trim: Option<EntryFacts>,
     /// The newest batch that has expired permanently. Those after it, up to `trim`, are hidden.
     pub deleted: Option<EntryFacts>,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_catalog::ConsumerGroup;
 use thalweg_proto::v1::PartitionLag;
-use thalweg_types::{Partition, ReaderCounts, Tally};
+use thalweg_types::{BaseBounds, Partition, ReaderCounts, Tally, UnixMillis};
 
 use super::read::Progress;
 use super::seek::{TopicView, higher};
@@ -99,8 +99,10 @@ impl Replica {
         if self.spec().topic.is_none() {
             return Ok(Unread::default());
         }
-        let view = self.topic().await?;
-        self.glance(!view.extent.cold().is_empty(), view.unread(&self.commits(reader), start)).await
+        self.with_topic(move |view| async move {
+            self.glance(!view.extent.cold().is_empty(), view.unread(&self.commits(reader), start)).await
+        })
+        .await
     }
 
     /// How many records up to this batch a group of Kafka has not read.
@@ -130,24 +132,80 @@ impl TopicView<'_> {
         ranges.map(|((partition, from), to)| self.records_between(partition, *from, to)).sum()
     }
 
-    /// The same for one partition. Offsets of the parents, and those below the floor, have no record here.
+    /// The same for one partition. Offsets of the parents, and those below the floor, have no record here, except in
+    /// a base. The count for a base is an upper bound.
     fn records_between(&self, partition: Partition, from: u64, to: u64) -> u64 {
-        to.saturating_sub(self.shard.inherited_offset(partition).max(self.shard.offset_floor(partition)).max(from))
+        let first = self.shard.inherited_offset(partition).max(self.shard.offset_floor(partition)).max(from);
+        match self.base() {
+            Some(base) => base.records_between(partition, from, to) + to.saturating_sub(first.max(base.end(partition))),
+            None => to.saturating_sub(first),
+        }
+    }
+
+    /// For each group of Kafka that has any, the records after its commits that are below the starts of a new base.
+    pub(crate) fn unread_below(&self, bounds: &BTreeMap<Partition, BaseBounds>) -> Vec<(ReaderKey, u64)> {
+        let readers = self
+            .replica
+            .state()
+            .with(|state| Vec::from_iter(state.cursors().all_commits().map(|(reader, _)| reader.clone())));
+        let counted = readers.into_iter().map(|reader| {
+            let commits = self.replica.commits(&reader);
+            let lost = self.shard.own.clone().zip(&self.starts).filter_map(|(partition, start)| {
+                Some(self.records_between(
+                    partition,
+                    commits.position(partition)?.max(*start),
+                    bounds.get(&partition)?.start,
+                ))
+            });
+            (reader, lost.sum::<u64>())
+        });
+        counted.filter(|(_, records)| *records > 0).collect()
+    }
+
+    /// For each partition, the offset from which records count as lag here. A parent counts its own records while it exists.
+    fn lag_starts(&self) -> Vec<u64> {
+        let spec = self.replica.spec();
+        let catalog = self.replica.node().catalog().filter(|_| self.has_base());
+        let has_parent =
+            catalog.as_ref().and_then(|catalog| catalog.stream_by_id(spec.stream_id)).is_some_and(|stream| {
+                let shard = stream.shards.get(spec.shard);
+                shard.is_some_and(|shard| shard.parents.iter().any(|parent| stream.shards.get(*parent).is_some()))
+            });
+        let inherited = |partition| if has_parent { self.shard.inherited_offset(partition) } else { 0 };
+        higher(self.shard.own.clone().map(inherited).collect(), &self.starts)
     }
 
     /// The offset of the next record that a group reads in each partition. Deleted records are neither lag nor a loss.
     async fn positions(&self, commits: &Commits, start: CursorStart) -> Result<Vec<u64>, ReadError> {
         let committed = |partition| commits.position(partition);
         if let Some(all) = self.shard.own.clone().map(committed).collect() {
-            return Ok(higher(all, &self.starts));
+            return Ok(higher(all, &self.lag_starts()));
         }
         let index = match (start.after, start.since) {
             (Some(after), _) => after.raft_index() + 1,
             (None, Some(since)) => first_since(self.replica, since).await?,
             (None, None) => 0,
         };
-        let starts = self.shard.own.clone().zip(self.offsets_at(index).await?);
-        Ok(higher(starts.map(|(partition, start)| committed(partition).unwrap_or(start)).collect(), &self.starts))
+        let since = start.after.map(|after| UnixMillis(after.record_secs() * 1_000)).or(start.since);
+        let base = self.base().filter(|_| start.after.is_none() || self.is_compacted_at(index));
+        // Lag is measured every few seconds, so the base is not searched: one unread survivor makes the partition count in full.
+        let begins_in_base =
+            |partition| base.and_then(|base| base.position(partition)).is_some_and(|it| Some(it.arrived) >= since);
+        let in_log = self.offsets_at(index.max(self.extent.horizon())).await?;
+        let positions = self.shard.own.clone().zip(in_log).map(|(partition, in_log)| {
+            committed(partition).unwrap_or(if begins_in_base(partition) { 0 } else { in_log })
+        });
+        Ok(higher(positions.collect(), &self.lag_starts()))
+    }
+
+    /// About how many bytes these many unread records have, if the oldest is in the batch at `index`.
+    async fn unread_bytes(&self, records: u64, index: u64) -> Result<u64, ReadError> {
+        let base = self.base().map(|base| &base.closed.base).filter(|base| base.indexes.binary_search(&index).is_ok());
+        let (index, base_records, base_bytes) =
+            base.map_or((index, 0, 0), |base| (self.extent.horizon(), base.records(), base.bytes));
+        let all_records = base_records + self.between(&self.stored_offsets_at(index).await?, self.end_offsets());
+        let all_bytes = base_bytes + self.replica.bytes_after(index - 1).await;
+        Ok((u128::from(all_bytes) * u128::from(records) / u128::from(all_records.max(1))) as u64)
     }
 
     async fn unread(&self, commits: &Commits, start: CursorStart) -> Result<Unread, ReadError> {
@@ -166,10 +224,8 @@ impl TopicView<'_> {
         let partitions = Vec::from_iter(self.shard.own.clone().zip(positions).zip(self.end_offsets()).map(lag_of));
         let Some(oldest) = oldest else { return Ok(Unread { partitions, has_lost, ..Unread::default() }) };
         let records: u64 = partitions.iter().map(|partition| partition.records_behind).sum();
-        let all_records = self.between(&self.stored_offsets_at(oldest.index).await?, self.end_offsets()).max(1);
-        let bytes = u128::from(self.replica.bytes_after(oldest.index - 1).await) * u128::from(records)
-            / u128::from(all_records);
-        let lag = Lag { records, bytes: bytes as u64, oldest: Some(oldest.arrived), ..Lag::default() };
+        let bytes = self.unread_bytes(records, oldest.index).await?;
+        let lag = Lag { records, bytes, oldest: Some(oldest.arrived), ..Lag::default() };
         Ok(Unread { lag, partitions, index: Some(oldest.index), has_lost })
     }
 

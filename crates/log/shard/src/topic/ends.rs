@@ -55,14 +55,18 @@ impl PartitionEnds {
 
     /// Lets a partition end at `offset` or later. A restored log may lack the records that a start offset has passed.
     pub(crate) fn raise(&mut self, partition: Partition, offset: u64) {
-        let least = End { offset, latest_ms: i64::MIN };
+        self.raise_to(partition, End { offset, latest_ms: i64::MIN });
+    }
+
+    /// The same, with a time that records of the partition have reached.
+    pub(crate) fn raise_to(&mut self, partition: Partition, least: End) {
         self.ends.entry(partition).and_modify(|end| *end = end.max(least)).or_insert(least);
     }
 
-    /// The end of a partition of this shard.
+    /// The end of a partition of this shard. A start offset may have been set among the offsets of its parents.
     pub(crate) fn get(&self, shard: &TopicShard, partition: Partition) -> End {
-        let inherited = || End { offset: shard.inherited_offset(partition), latest_ms: i64::MIN };
-        self.ends.get(&partition).copied().unwrap_or_else(inherited)
+        let inherited = End { offset: shard.inherited_offset(partition), latest_ms: i64::MIN };
+        self.ends.get(&partition).map_or(inherited, |end| end.max(inherited))
     }
 
     /// The ends of all its partitions, in the order of [`TopicShard::own`].

@@ -1,11 +1,12 @@
 //! Reads many partitions of a shard by offset. One pass over the log serves every partition whose next records it contains.
-//! In the local log, a pass loads only the batches of those partitions.
+//! In the local log, a pass loads only the batches of those partitions. A partition of a compacted topic first receives
+//! its records from the [`base`](super::base).
 //!
 //! Holds: a partition gets its runs in order and leaves none out, and learns it if its next record has expired or was
 //! deleted. The offsets of an abandoned object are skipped like those of a compacted topic.
 
 use thalweg_types::compression::uncompressed_len;
-use thalweg_types::{BatchOffsets, Partition, Run};
+use thalweg_types::{BatchOffsets, Partition, Run, is_base};
 
 use super::ends::End;
 use super::seek::{PROBE_PAGE_BYTES, TopicView, offsets_of};
@@ -13,7 +14,9 @@ use super::select::PAGE_BYTES;
 use crate::read::{DataEntry, DataPage, ReadError, data_from};
 
 /// How many bytes a read passes over at most, unless it has searched and found nothing yet.
-const SCAN_BYTES_MAX: usize = 16 * 1024 * 1024;
+pub(super) const SCAN_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Marks a bookmark as the index of a base batch. Appended batches with higher offsets may precede that index.
+const BOOKMARK_IN_BASE: u64 = 1 << 63;
 
 /// How far one partition is read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,9 +28,35 @@ pub(crate) struct Progress {
     /// How many more bytes it takes. The last run may exceed them.
     pub(crate) bytes_left: usize,
     pub(crate) is_expired: bool,
+    /// Whether its next record is in the base. It has no `index` then.
+    pub(super) is_in_base: bool,
+    /// If this is the index of a batch of the current base, no earlier batch of that base has a record from `offset` on.
+    pub(super) base_index: Option<u64>,
 }
 
 impl Progress {
+    /// Continues at an offset, with the [`Self::bookmark`] that came with it, or 0.
+    pub(crate) fn resumed(offset: u64, bookmark: u64, bytes_left: usize) -> Progress {
+        let index = Some(bookmark).filter(|index| (1..BOOKMARK_IN_BASE).contains(index));
+        Progress {
+            offset,
+            index,
+            bytes_left,
+            base_index: bookmark.checked_sub(BOOKMARK_IN_BASE),
+            ..Progress::default()
+        }
+    }
+
+    /// A number that saves the next read a search; 0 if there is none.
+    pub(crate) fn bookmark(&self) -> u64 {
+        let in_base = self.base_index.filter(|_| self.is_in_base).map(|index| index | BOOKMARK_IN_BASE);
+        self.index.or(in_base).unwrap_or(0)
+    }
+
+    pub(super) fn wants_base(&self) -> bool {
+        self.is_in_base && self.bytes_left > 0
+    }
+
     /// Takes a run of the batch at `index`, if it is the next one.
     fn take(&mut self, run: Run, offer: Offer, index: u64, bytes: usize) -> bool {
         let is_next = self.index >= Some(offer.from) || offer.has_all_batches && run.first <= self.offset;
@@ -61,7 +90,8 @@ struct Read<'v> {
 }
 
 impl TopicView<'_> {
-    /// The batches with the next records of the partitions, by rising index. `order` has the places of those that are preferred first.
+    /// The batches with the next records of the partitions, by rising index, but base batches first.
+    /// `order` has the places of those that are preferred first.
     ///
     /// A batch that also has other records is replaced by a copy without them, so an index may appear several times.
     pub(crate) async fn read(
@@ -77,14 +107,26 @@ impl TopicView<'_> {
                 false => progress.index.filter(|index| *index >= self.extent.horizon()),
             };
         }
+        if let Some(base) = self.base() {
+            for (partition, progress) in self.shard.own.clone().zip(progress.iter_mut()) {
+                if progress.bytes_left > 0 && !progress.is_expired {
+                    base.settle(partition, progress);
+                }
+            }
+        }
+        let mut unread_base = self.base();
         let (bytes_left, scan_bytes_left) = (max_bytes, SCAN_BYTES_MAX);
         let mut read = Read { view: self, progress, batches: Vec::new(), bytes_left, scan_bytes_left };
         for &place in order {
+            if let Some(base) = unread_base.take_if(|_| read.progress[place].wants_base()) {
+                let copies = base.read(read.progress, &mut read.bytes_left).await?;
+                read.batches.extend(copies);
+            }
             if read.bytes_left > 0 && read.scan_bytes_left > 0 && read.is_wanting(place) {
                 read.serve(place).await?;
             }
         }
-        read.batches.sort_by_key(|entry| entry.facts.index);
+        read.batches.sort_by_key(|entry| (!is_base(&entry.batch), entry.facts.index));
         Ok(read.batches)
     }
 }
@@ -92,7 +134,10 @@ impl TopicView<'_> {
 impl Read<'_> {
     fn is_wanting(&self, place: usize) -> bool {
         let progress = self.progress[place];
-        progress.bytes_left > 0 && !progress.is_expired && progress.offset < self.view.ends[place].offset
+        progress.bytes_left > 0
+            && !progress.is_expired
+            && !progress.is_in_base
+            && progress.offset < self.view.ends[place].offset
     }
 
     fn wanting(&self) -> impl Iterator<Item = usize> {
@@ -133,6 +178,8 @@ impl Read<'_> {
             Some(index) => index,
             // A client that is told that its offset has expired may jump to the end, and skip the records behind the gap.
             None if self.view.replica.spec().gap_at(self.view.extent.horizon()).is_some() => self.view.extent.horizon(),
+            // The offsets between the cut and the first batch were never used.
+            None if self.view.has_base() => self.view.extent.horizon(),
             None => {
                 let starts = self.view.offsets_at(0).await?;
                 let partitions = Vec::from_iter(self.view.shard.own.clone());
@@ -231,8 +278,7 @@ impl Read<'_> {
         if taken.is_empty() || !has_others {
             return Ok((!taken.is_empty()).then_some(entry));
         }
-        let batch = BatchOffsets::select(&entry.batch, &taken)
-            .map_err(|error| ReadError::Corrupt { index, reason: error.to_string() })?;
+        let batch = BatchOffsets::select(&entry.batch, &taken).map_err(|error| ReadError::damaged(index, &error))?;
         Ok(Some(DataEntry { facts: entry.facts, batch }))
     }
 }

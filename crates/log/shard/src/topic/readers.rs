@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use thalweg_types::BatchOffsets;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
+use super::base::Summaries;
 use super::index::PartitionIndex;
 use super::seek::Probes;
 use super::waiters::Waiters;
@@ -16,6 +17,7 @@ use super::waiters::Waiters;
 pub(crate) struct TopicReaders {
     pub(crate) index: Mutex<PartitionIndex>,
     pub(crate) probes: Probes,
+    pub(crate) summaries: Summaries,
     pub(super) waiters: Waiters,
     /// The scans that are running, by the log index near which they begin.
     scans: Mutex<BTreeMap<u64, Weak<AsyncMutex<()>>>>,
@@ -35,6 +37,7 @@ impl TopicReaders {
     pub(crate) fn clear_caches(&self) {
         self.index.lock().clear();
         self.probes.clear();
+        self.summaries.clear();
     }
 
     /// Waits until no other reader has locked a scan of the local log at this index. Consumers that start together need the

@@ -5,8 +5,10 @@
 //!
 //! Holds: a start offset is never above the end of its partition, so a deletion never affects a later record.
 
+use std::collections::BTreeMap;
+
 use parking_lot::Mutex;
-use thalweg_types::Partition;
+use thalweg_types::{BaseBounds, BaseCut, Partition};
 
 use super::seek::{TopicView, offsets_of};
 use super::starts::StartOffsets;
@@ -47,11 +49,13 @@ impl TopicView<'_> {
     /// The start offsets that have to change so that the records below these offsets are deleted.
     pub(crate) fn raised_starts(&self, wanted: impl Iterator<Item = (u32, u64)>) -> Result<StartOffsets, ReadError> {
         let mut raised = StartOffsets::default();
+        // A compacted shard takes over the records of its parents, possibly in a round that is running now.
+        let is_compacted = self.replica.spec().compaction.is_some();
         for (partition, offset) in wanted {
             let place = self.place(partition)?;
             let partition = partition as Partition;
             let offset = offset.min(self.ends[place].offset);
-            if offset > self.starts[place].max(self.shard.inherited_offset(partition)) {
+            if offset > self.starts[place] && (is_compacted || offset > self.shard.inherited_offset(partition)) {
                 raised.raise(partition, offset);
             }
         }
@@ -61,16 +65,33 @@ impl TopicView<'_> {
     /// Brings [`Replica::removed_until`] up to date. It never waits for object storage, and a failure leaves the old values.
     pub(crate) async fn cache_trimmed_offsets(&self) {
         let horizon = self.extent.horizon();
-        if self.extent.trim.is_none() || self.replica.trimmed_offsets.lock().horizon == horizon {
+        if self.extent.trim.is_none() || self.has_base() || self.replica.trimmed_offsets.lock().horizon == horizon {
             return;
         }
         if !self.extent.cold().is_empty() && self.replica.probes().get(&horizon).is_none() {
             return;
         }
         let Ok(offsets) = self.offsets_at(0).await else { return };
+        // If the first base was closed meanwhile, these may be the offsets at its cut.
+        if self.replica.bases().cut != self.bases.cut {
+            return;
+        }
         let starts = self.shard.own.clone().zip(offsets);
         let starts = starts.filter(|(partition, start)| self.has_expired(*partition, 0, *start)).collect();
         *self.replica.trimmed_offsets.lock() = TrimmedOffsets { horizon, starts };
+    }
+
+    /// See [`Replica::bounds_at`].
+    pub(crate) async fn bounds_at(&self, cut: BaseCut) -> Result<BTreeMap<Partition, BaseBounds>, ReadError> {
+        let retained = self.offsets_at(0).await?;
+        let at_cut = self.stored_offsets_at(cut.index + 1).await?;
+        let bounds = self.shard.own.clone().enumerate().map(|(place, partition)| {
+            // Retention may have trimmed the log before the topic became compacted.
+            let is_trimmed = self.extent.trim.is_some() && self.has_expired(partition, 0, retained[place]);
+            let start = if is_trimmed { retained[place] } else { self.starts[place] };
+            (partition, BaseBounds { start, end: at_cut[place], latest_ms: self.ends[place].latest_ms })
+        });
+        Ok(bounds.collect())
     }
 
     /// An index below which all records are deleted. If the oldest batch has a record that is not, only that batch is read.

@@ -12,9 +12,11 @@ use super::ends::End;
 use crate::read::{DataEntry, Memo, ReadError, data_from};
 use crate::replica::Replica;
 use crate::replica::spec::ReplicaRules;
-use crate::state::Extent;
+use crate::state::{Bases, Extent};
 
 pub(super) const PROBE_PAGE_BYTES: usize = 64 * 1024;
+/// How often a read is attempted while compaction rounds keep replacing the base.
+const VIEW_ATTEMPTS_MAX: usize = 4;
 
 /// The last probes of a replica. The offsets at an index change only if a snapshot replaces the state.
 pub(crate) type Probes = Memo<u64, Arc<Probe>, 64>;
@@ -35,6 +37,7 @@ pub(crate) struct TopicView<'r> {
     pub(crate) ends: Vec<End>,
     /// For each partition, the offset below which its records were deleted; otherwise 0.
     pub(super) starts: Vec<u64>,
+    pub(super) bases: Bases,
 }
 
 impl Replica {
@@ -51,19 +54,44 @@ impl Replica {
         let view = self.state().with(|state| {
             let ends = state.partitions().all(&shard);
             let starts = shard.own.clone().map(|partition| state.start_offsets().get(partition)).collect();
-            TopicView { replica: self, shard, extent: state.extent(), ends, starts }
+            let bases = state.bases().clone();
+            (!state.awaits_base()).then(|| TopicView {
+                replica: self,
+                shard,
+                extent: state.extent(),
+                ends,
+                starts,
+                bases,
+            })
         });
+        let view = view.ok_or_else(ReadError::base_awaited)?;
         self.applied_changes()
-            .wait_for(|applied| *applied + 1 >= view.end_index())
+            .wait_for(|applied| *applied + 1 >= view.end_index() && *applied >= view.bases.last_index())
             .await
             .map_err(|_| ReadError::Gone)?;
         Ok(view)
     }
+
+    /// Runs `read` on a view, and repeats it if a base was closed meanwhile. The records that the closing has trimmed would
+    /// otherwise appear to have expired.
+    pub(crate) async fn with_topic<'r, T, F>(&'r self, read: impl Fn(TopicView<'r>) -> F) -> Result<T, ReadError>
+    where
+        F: Future<Output = Result<T, ReadError>>,
+    {
+        for _ in 0..VIEW_ATTEMPTS_MAX {
+            let view = self.topic().await?;
+            let cut = view.bases.cut;
+            let result = read(view).await;
+            if self.state().with(|state| state.bases().cut) == cut {
+                return result;
+            }
+        }
+        Err(ReadError::base_replaced())
+    }
 }
 
 pub(super) fn offsets_of(entry: &DataEntry) -> Result<BatchOffsets<'_>, ReadError> {
-    BatchOffsets::of(&entry.batch)
-        .map_err(|error| ReadError::Corrupt { index: entry.facts.index, reason: error.to_string() })
+    BatchOffsets::of(&entry.batch).map_err(|error| ReadError::damaged(entry.facts.index, &error))
 }
 
 /// The higher of two offsets, for each partition.
@@ -72,9 +100,9 @@ pub(super) fn higher(offsets: Vec<u64>, others: &[u64]) -> Vec<u64> {
 }
 
 impl TopicView<'_> {
-    /// The index after the newest batch.
+    /// The index after the newest batch, or after the cut if that is later.
     pub(crate) fn end_index(&self) -> u64 {
-        self.extent.last.map_or(1, |last| last.index + 1)
+        self.extent.last.map_or(1, |last| last.index + 1).max(self.extent.horizon())
     }
 
     /// The place of a partition in the lists of this shard.
@@ -86,7 +114,11 @@ impl TopicView<'_> {
     }
 
     /// For each partition, the offset of its first record from `index` on that is retained and not deleted, or its end.
+    /// An index that a base has replaced yields the start of each partition.
     pub(crate) async fn offsets_at(&self, index: u64) -> Result<Vec<u64>, ReadError> {
+        if self.is_compacted_at(index) {
+            return Ok(self.starts.clone());
+        }
         Ok(higher(self.stored_offsets_at(index).await?, &self.starts))
     }
 
@@ -96,6 +128,11 @@ impl TopicView<'_> {
         let floors = self.shard.own.clone().map(|partition| self.shard.offset_floor(partition));
         let offset = |((at, end), floor): ((&End, &End), u64)| at.offset.max(floor).min(end.offset);
         Ok(probe.ends.iter().zip(&self.ends).zip(floors).map(offset).collect())
+    }
+
+    /// Whether a base has replaced a batch from this index on. The records of ancestors count as index 0.
+    pub(crate) fn is_compacted_at(&self, index: u64) -> bool {
+        self.base().is_some_and(|base| index <= base.closed.base.cut.batch_index)
     }
 
     /// Whether records from `offset` on have expired, in a partition whose retained records begin at `start`.

@@ -7,15 +7,16 @@
 
 use std::cmp::Reverse;
 
-use thalweg_types::{BatchError, RecordBatch, Run};
+use thalweg_types::{Partition, Run, TopicBatch, is_base};
 
+use super::base::Since;
 use super::ends::End;
 use super::read::Progress;
 use super::seek::{PROBE_PAGE_BYTES, TopicView, offsets_of};
 use crate::read::{DataEntry, ReadError, data_from};
 
 /// How much a search by time reads after its probes. It then returns the next record, whatever its time.
-const TIME_SCAN_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(super) const TIME_SCAN_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How many reads compare the times of the newest records, and how many bytes each of them returns.
 const COMPARING_READS_MAX: usize = 12;
 const COMPARING_READ_BYTES: usize = 4 * 1024 * 1024;
@@ -29,6 +30,9 @@ impl TopicView<'_> {
     /// The first record of a partition whose time is not below `time_ms`.
     pub(crate) async fn first_since(&self, partition: u32, time_ms: i64) -> Result<Option<TimedOffset>, ReadError> {
         let place = self.place(partition)?;
+        if let Some(found) = self.first_in_base(partition, time_ms).await? {
+            return Ok(Some(found));
+        }
         let start = self.starts[place];
         let is_past = |ends: &[End]| ends[place].latest_ms < time_ms || ends[place].offset <= start;
         if is_past(&self.ends) {
@@ -54,6 +58,13 @@ impl TopicView<'_> {
         Ok(None)
     }
 
+    /// The same among the records of the base.
+    async fn first_in_base(&self, partition: u32, time_ms: i64) -> Result<Option<TimedOffset>, ReadError> {
+        let Some(base) = self.base() else { return Ok(None) };
+        let start = (partition as Partition, self.starts[self.place(partition)?]);
+        Ok(base.first_since([start].into(), Since::Time(time_ms)).await?.into_values().next())
+    }
+
     /// The first record of a partition from a log index on.
     async fn first_from_index(&self, partition: u32, index: u64) -> Result<Option<TimedOffset>, ReadError> {
         let place = self.place(partition)?;
@@ -66,14 +77,20 @@ impl TopicView<'_> {
 
     /// The first record of a partition that has its highest time.
     pub(crate) async fn highest_time(&self, partition: u32) -> Result<Option<TimedOffset>, ReadError> {
-        let highest_ms = self.ends[self.place(partition)?].latest_ms;
+        let base_ms =
+            self.base().and_then(|base| base.position(partition as Partition)).map_or(i64::MIN, |it| it.latest_ms);
+        let highest_ms = self.ends[self.place(partition)?].latest_ms.max(base_ms);
         if highest_ms == i64::MIN {
             // The shard has never had a record of the partition.
             return Ok(None);
         }
         match self.first_since(partition, highest_ms).await? {
             Some(found) if found.1 >= highest_ms => Ok(Some(found)),
-            _ => self.highest_among_newest(partition).await,
+            _ => {
+                let candidates =
+                    [self.first_in_base(partition, base_ms).await?, self.highest_among_newest(partition).await?];
+                Ok(candidates.into_iter().flatten().max_by_key(|(offset, time_ms)| (*time_ms, Reverse(*offset))))
+            }
         }
     }
 
@@ -107,15 +124,12 @@ impl TopicView<'_> {
 
 /// The records of a partition in a batch whose times are not below `time_ms`.
 fn records_since(entry: &DataEntry, partition: u32, time_ms: i64) -> Result<Vec<TimedOffset>, ReadError> {
-    let offsets = offsets_of(entry)?;
-    let run = offsets.runs().enumerate().find(|(_, run)| u32::from(run.partition) == partition);
-    let Some((place, run)) = run.filter(|(_, run)| run.records > 0 && run.latest_ms >= time_ms) else {
+    let may_match = |run: Run| u32::from(run.partition) == partition && run.records > 0 && run.latest_ms >= time_ms;
+    if !is_base(&entry.batch) && !offsets_of(entry)?.runs().any(may_match) {
         return Ok(Vec::new());
-    };
-    let damaged = |error: BatchError| ReadError::Corrupt { index: entry.facts.index, reason: error.to_string() };
-    let batch = RecordBatch::parse(entry.batch.clone()).map_err(damaged)?;
-    let records = batch.refs().zip(offsets.places()).filter(|(_, of)| *of == place);
-    let times =
-        records.map(|(record, _)| record.attributes.marks().producer_time_ms.unwrap_or(entry.facts.arrived.0 as i64));
-    Ok(run.offsets().zip(times).filter(|(_, time)| *time >= time_ms).collect())
+    }
+    let batch = TopicBatch::parse(entry.batch.clone(), entry.facts.arrived)
+        .map_err(|error| ReadError::damaged(entry.facts.index, &error))?;
+    let records = batch.records().filter(|record| u32::from(record.partition) == partition);
+    Ok(records.map(|record| (record.offset, record.time_ms())).filter(|(_, time)| *time >= time_ms).collect())
 }
