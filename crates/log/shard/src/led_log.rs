@@ -2,6 +2,8 @@
 //!
 //! A standby cluster loads its shards for months, so they are tiered like the others.
 
+pub(crate) mod compacted;
+
 use std::sync::Arc;
 
 use thalweg_catalog::{ByteSpan, ReplicaSpec};

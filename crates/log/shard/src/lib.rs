@@ -29,6 +29,7 @@ mod topic;
 
 pub use cursor::lag::CursorStart;
 pub use host::ShardHost;
+pub use led_log::compacted::AdoptError;
 pub use led_log::{ChangeError, LedLog};
 pub use load::{LoadError, LoadedBatch, LoadedPage};
 pub use options::Options;

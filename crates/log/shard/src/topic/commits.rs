@@ -71,7 +71,11 @@ impl Replica {
     }
 
     /// Checks that the commits of a group may grow to `size`, and returns the changes that drop those of deleted groups.
-    fn make_room(&self, reader: &ReaderKey, size: CommitsSize) -> Result<Vec<CursorChange>, CommitsTooLarge> {
+    pub(crate) fn make_room(
+        &self,
+        reader: &ReaderKey,
+        size: CommitsSize,
+    ) -> Result<Vec<CursorChange>, CommitsTooLarge> {
         let gone = BTreeSet::from_iter(self.gone_readers().into_iter().filter(|gone| gone != reader));
         let stays = |other: &ReaderKey| other != reader && !gone.contains(other);
         size.check(self.state().with(|state| state.cursors().commits_size(stays)), self.node().feature_level())?;
