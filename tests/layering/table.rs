@@ -59,6 +59,11 @@ pub(crate) const TABLE: &[Row] = &[
         floor: 3,
         uses: &["types", "memory", "catalog", "proto", "client", "node-handles", "backup", "ownership", "shard"],
     },
+    Row {
+        name: "compaction",
+        floor: 3,
+        uses: &["types", "memory", "catalog", "proto", "client", "node-handles", "shard"],
+    },
     Row { name: "controller", floor: 3, uses: &["types", "proto", "catalog", "raft"] },
     Row {
         name: "aws-api",
@@ -216,6 +221,7 @@ const SERVER_BUILDS: &[&str] = &[
     "ownership",
     "standby",
     "tiering",
+    "compaction",
 ];
 
 /// Libraries that only some crates may use.
@@ -314,6 +320,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "ownership",
             "standby",
             "tiering",
+            "compaction",
             "definitions",
             "sql",
             "cli",

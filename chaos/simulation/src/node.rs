@@ -101,6 +101,7 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
         seed: u64::from_le_bytes(entropy[8..16].try_into().expect("eight bytes")),
         outside: outside(world, machine),
         triggers: trigger::node_options(world, machine),
+        compaction: thalweg_server::CompactionOptions::default(),
         stores: Some(store::opener(world, user(world, machine))),
     };
     let kafka_access = world.plan.extras.has_kafka.then(|| open_access(&core));

@@ -56,6 +56,8 @@ pub struct DevOptions {
     pub account: String,
     /// Hosts that the nodes may call besides this machine, as in the setting `outgoing_hosts`.
     pub outgoing_hosts: Vec<String>,
+    /// As the setting of this name.
+    pub compaction_window: Duration,
 }
 
 impl Default for DevOptions {
@@ -72,6 +74,7 @@ impl Default for DevOptions {
             regions: Regions::Shared,
             account: Config::default().account,
             outgoing_hosts: Vec::new(),
+            compaction_window: Config::default().compaction_window,
         }
     }
 }
@@ -160,6 +163,9 @@ impl DevCluster {
                 outgoing_dir: Some(data_dir.join(DELIVERED)),
                 buckets_as_folders: true,
                 kafka_auto_create_topics: true,
+                compaction_window: options.compaction_window,
+                // An application under test should meet compaction even though it writes little.
+                compaction_min_bytes: 0,
                 // The ports change at each start.
                 confirm_move: true,
                 memory_bytes: Some(available_memory_bytes() / u64::from(options.nodes.max(1))),

@@ -12,6 +12,7 @@
 
 mod access_keys;
 mod calls_end;
+mod compaction;
 mod console;
 mod consumer_groups;
 mod deliveries;
@@ -66,6 +67,7 @@ const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     sizes::front,
     quotas::front,
     tiering::front,
+    compaction::front,
     standby::front,
     ownership::front,
     access_keys::front,
@@ -98,6 +100,8 @@ pub struct Calling {
     pub outside: Outside,
     /// What a simulation changes about its triggers.
     pub triggers: thalweg_triggers::TriggerOptions,
+    /// How the node compacts topics.
+    pub compaction: thalweg_compaction::Options,
     /// The storage of a simulation for tiered records and backups, in place of what `outside` reaches.
     pub stores: Option<OpenStore>,
 }
@@ -162,7 +166,7 @@ pub(crate) fn build(
     kafka_access: Option<&Arc<Access>>,
 ) -> PublicServices {
     let calls_end = calls_end::watch(core);
-    let sizes = Sizes::new(core, calling.client.clone());
+    let sizes = Sizes::new(core, calling.client.clone(), calling.compaction.window);
     let steady_clock = core.host().steady_clock();
     let node = NodeHandles {
         client: calling.client.clone(),

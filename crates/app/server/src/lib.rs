@@ -61,6 +61,7 @@ pub use ports::grpc::{serve, without_access_control};
 pub use ports::in_process::InProcessPort;
 pub use thalweg_access::{Auth, is_key_in_use};
 pub use thalweg_aws_api::{AccountLimits, Regions};
+pub use thalweg_compaction::Options as CompactionOptions;
 pub use thalweg_console::ConsoleMode;
 pub use thalweg_memory::{Budget, MEMORY_BYTES_MIN};
 pub use thalweg_sealing::OPERATOR_FILE;

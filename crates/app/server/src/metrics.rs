@@ -6,6 +6,7 @@
 pub(crate) mod access_keys;
 pub(crate) mod calls;
 mod cluster;
+pub(crate) mod compaction;
 pub(crate) mod consumer_groups;
 pub(crate) mod deliveries;
 mod encode;

@@ -84,7 +84,7 @@ impl Measured {
 }
 
 impl Sizes {
-    pub(crate) fn new(core: &Core, client: Client) -> Sizes {
+    pub(crate) fn new(core: &Core, client: Client, compaction_window: Duration) -> Sizes {
         Sizes {
             host: core.host().clone(),
             image: core.image(),
@@ -92,7 +92,7 @@ impl Sizes {
             client,
             change: Arc::new(core.controller().changer()),
             clock: core.clock(),
-            compaction_window: Duration::from_secs(15 * 60),
+            compaction_window,
             tiering: Arc::default(),
         }
     }

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::builder::BoolishValueParser;
@@ -103,9 +103,19 @@ pub(crate) struct DevArgs {
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', value_parser = names::plain)]
     #[arg(env = usable("THALWEG_DEV_OUTGOING_HOSTS"))]
     outgoing_hosts: Vec<String>,
+    /// How long the records of compacted topics stay uncompacted; at least 1s
+    #[arg(long, value_name = "DURATION", default_value = "15min", value_parser = compaction_window)]
+    #[arg(env = usable("THALWEG_DEV_COMPACTION_WINDOW"))]
+    compaction_window: Duration,
     /// Write one JSON line with the endpoints to this file once the cluster is ready
     #[arg(long, value_name = "PATH", env = usable("THALWEG_DEV_READY_FILE"))]
     ready_file: Option<PathBuf>,
+}
+
+fn compaction_window(given: &str) -> anyhow::Result<Duration> {
+    let window = thalweg_input::duration::parse(given)?;
+    anyhow::ensure!(window >= Duration::from_secs(1), "the window must be at least 1s");
+    Ok(window)
 }
 
 /// Runs the cluster until Ctrl-C or SIGTERM, or until a node fails.
@@ -132,6 +142,7 @@ pub(crate) async fn run(args: DevArgs) -> anyhow::Result<()> {
         regions: args.regions,
         account: args.account,
         outgoing_hosts: args.outgoing_hosts,
+        compaction_window: args.compaction_window,
     };
     create_files_privately(options.data_dir.as_deref().unwrap_or(&std::env::temp_dir()));
     let cluster = tokio::select! {

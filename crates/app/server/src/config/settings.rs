@@ -296,6 +296,18 @@ settings! {
     /// How often shard leaders check for expired records.
     #[serde(with = "duration::setting")]
     retention_interval: Duration = Duration::from_secs(60), at_least = Duration::from_secs(1);
+    /// How long the records of a compacted topic stay uncompacted. In production, keep it longer than producers retry a
+    /// write: closed shards are deleted after two windows, and a later retry can be stored twice.
+    #[serde(with = "duration::setting")]
+    compaction_window: Duration = thalweg_compaction::Options::default().window, at_least = Duration::from_secs(1);
+    /// How many uncompacted bytes a shard of a compacted topic must have before its size starts a compaction. Fewer
+    /// bytes are compacted after a day, or sooner if the topic's settings require it.
+    #[serde(with = "size::setting")]
+    compaction_min_bytes: u64 = thalweg_compaction::Options::default().min_bytes;
+    /// The maximum memory for the keys that the node is compacting, at about 34 bytes per key. A small `memory_bytes`
+    /// lowers this limit. If the keys do not fit, the node reads the log several times.
+    #[serde(with = "size::setting")]
+    compaction_memory_bytes: u64 = thalweg_compaction::Options::default().memory_bytes as u64, at_least = 1024;
     /// What the node does at startup if its record store (the on-disk database of records) is damaged. If `true`, it
     /// moves the store aside and rebuilds its data from other nodes. If `false`, it refuses to start. Do not enable
     /// this if any stream has a single replica, because data that exists only on this node would be lost.

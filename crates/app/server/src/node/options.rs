@@ -37,6 +37,12 @@ pub(super) fn calling(
         seed,
         outside: outside(config, listeners)?,
         triggers: thalweg_triggers::TriggerOptions::default(),
+        compaction: thalweg_compaction::Options {
+            window: config.compaction_window,
+            min_bytes: config.compaction_min_bytes,
+            memory_bytes: usize::try_from(config.compaction_memory_bytes).unwrap_or(usize::MAX),
+            ..thalweg_compaction::Options::default()
+        },
         stores: None,
     })
 }

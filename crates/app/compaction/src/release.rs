@@ -1,0 +1,108 @@
+//! Releases the ancestors of a shard whose base contains their records, so that the catalog can delete them.
+//!
+//! Holds: before the release, the shard has a copy of every commit that Kafka's groups made in an ancestor, and the native
+//! readers have handled the ancestors' records.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use thalweg_catalog::{CatalogOperation, ConsumerGroup};
+use thalweg_client::internal::{CommitSearch, PartitionStart};
+use thalweg_client::sizes::LossSubject;
+use thalweg_proto::convert::to_shard_ref;
+use thalweg_proto::v1::{GroupRef, ListCommitsRequest, OffsetCommit};
+use thalweg_shard::cursor::Commit;
+use thalweg_types::{ShardId, UnixMillis};
+
+use crate::error::{CALL_TIMEOUT, CompactionError, in_time};
+use crate::turn::{LedShard, Outcome};
+
+impl LedShard {
+    /// When the shard absorbed its ancestors, if it is time to release them.
+    pub(crate) fn release_due(&self) -> Option<UnixMillis> {
+        let shard = self.stream.shards.get(self.log.spec().shard)?;
+        let absorbed_at = self.replica.bases().current?.closing.first_at;
+        let is_pending = !shard.offsets.has_released_ancestors && !self.stream.parents_of(shard.id).is_empty();
+        // The delay lets the reads and backups finish that began in an ancestor.
+        (is_pending && self.terms.has_passed(self.terms.options.window_ms(), absorbed_at)).then_some(absorbed_at)
+    }
+
+    pub(crate) async fn release(&self, absorbed_at: UnixMillis) -> Result<Outcome, CompactionError> {
+        if self.awaits_reader(absorbed_at).await? {
+            return Ok(Outcome::Deferred);
+        }
+        let catalog = in_time(self.compaction.node.confirmed_catalog()).await?;
+        let confirmed = catalog.stream_by_id(self.stream.id);
+        let generations = |group: &ConsumerGroup| (group.generation, group.shard_starts.clone());
+        if confirmed
+            .is_none_or(|now| now.groups.values().map(generations).ne(self.stream.groups.values().map(generations)))
+        {
+            return Ok(Outcome::Deferred);
+        }
+        for group in self.stream.groups.values() {
+            if group.is_kafka {
+                self.copy_commits(group).await?;
+            }
+        }
+        let shard = self.log.spec().shard;
+        let release =
+            CatalogOperation::ReleaseAncestors { stream: self.stream.name.clone(), id: self.stream.id, shard };
+        in_time((self.compaction.node.change)(release)).await?;
+        Ok(Outcome::Done)
+    }
+
+    /// Whether a native reader may need an ancestor. That becomes a problem when the reader's hold has ended.
+    async fn awaits_reader(&self, absorbed_at: UnixMillis) -> Result<bool, CompactionError> {
+        if self.stream.groups.values().all(|group| group.is_kafka) {
+            return Ok(false);
+        }
+        let streams = self.compaction.node.client.streams();
+        let subject = LossSubject::StreamName(self.stream.name.to_string());
+        let mut awaits = false;
+        for unhandled in in_time(streams.preview_loss(subject, Some(absorbed_at))).await?.lost {
+            let hold_ms = self.stream.groups.get(&unhandled.group).and_then(ConsumerGroup::compaction_hold_ms);
+            if hold_ms.is_some_and(|hold_ms| self.terms.has_passed(hold_ms, absorbed_at)) {
+                return Err(CompactionError::ReaderBehind(unhandled.group));
+            }
+            awaits |= hold_ms.is_some();
+        }
+        Ok(awaits)
+    }
+
+    async fn copy_commits(&self, group: &ConsumerGroup) -> Result<(), CompactionError> {
+        let own = self.log.spec().topic.as_ref().map(|topic| Vec::from_iter(topic.own.clone()));
+        let (own, partitions) = own.zip(self.stream.settings.partitions).ok_or(CompactionError::Overtaken)?;
+        let mut stored = BTreeMap::new();
+        let mut commits = BTreeMap::new();
+        for partition in own {
+            let mut search = CommitSearch::default();
+            let mut found = None;
+            let shards = Vec::from_iter(self.stream.shards_of_partition(partition));
+            for shard in shards {
+                if let Entry::Vacant(unknown) = stored.entry(shard.id) {
+                    unknown.insert(self.commits_in(shard.id, group).await?);
+                }
+                let commit = stored[&shard.id].get(&u32::from(partition)).cloned();
+                found = search.visit(PartitionStart::of(shard, partitions, partition), commit);
+                if found.is_some() {
+                    break;
+                }
+            }
+            if let Some(OffsetCommit { offset, metadata, .. }) = found.or(search.oldest_marker()) {
+                commits.insert(partition, Commit { offset, metadata });
+            }
+        }
+        in_time(self.replica.adopt_commits(group, commits)).await
+    }
+
+    async fn commits_in(
+        &self,
+        shard: ShardId,
+        group: &ConsumerGroup,
+    ) -> Result<BTreeMap<u32, OffsetCommit>, CompactionError> {
+        let calls = self.compaction.node.client.partitions(&self.stream.name, CALL_TIMEOUT);
+        let group = Some(GroupRef { group: group.name.clone(), generation: group.generation_in(shard) });
+        let request = ListCommitsRequest { shard: Some(to_shard_ref(self.stream.id, shard)), group };
+        Ok(in_time(calls.commits(request)).await?.into_iter().map(|commit| (commit.partition, commit)).collect())
+    }
+}

@@ -1,0 +1,125 @@
+//! The log of a shard as one round sees it: the base or the ancestors, and then the batches up to the cut.
+//!
+//! Holds: if the start of the log moves during the round, the next read fails instead of skipping records.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use thalweg_client::partitions::PartitionCalls;
+use thalweg_proto::v1::PartitionRead;
+use thalweg_shard::read::DataEntry;
+use thalweg_shard::{ClosedBase, LedLog, Replica};
+use thalweg_types::{BaseCut, TopicBatch};
+
+use crate::Compaction;
+use crate::ancestors::Ancestor;
+use crate::error::{CompactionError, in_time};
+use crate::round::{Page, RoundLog};
+
+const PAGE_BYTES: usize = 256 * 1024;
+/// A round stops while the disk still has space for this many batches, so that it does not cause writes to be refused.
+const SPARE_BATCHES: u64 = 64;
+
+/// What one round reads and writes.
+pub(crate) struct ShardLog {
+    pub(crate) compaction: Arc<Compaction>,
+    pub(crate) log: LedLog,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) calls: PartitionCalls,
+    pub(crate) base: Option<Arc<ClosedBase>>,
+    /// Empty if there is a base.
+    pub(crate) ancestors: Vec<Ancestor>,
+    /// The first index of the log.
+    pub(crate) horizon: u64,
+    pub(crate) cut: BaseCut,
+}
+
+/// The next page.
+#[derive(Clone)]
+pub(crate) enum Cursor {
+    Base { number: usize, index: u64 },
+    Ancestor { number: usize, reads: Vec<PartitionRead> },
+    Tail { index: u64 },
+}
+
+impl ShardLog {
+    pub(crate) fn start(&self) -> Cursor {
+        self.at_base(0)
+    }
+
+    fn at_base(&self, number: usize) -> Cursor {
+        match self.base.as_ref().and_then(|closed| closed.base.indexes.get(number)) {
+            Some(&index) => Cursor::Base { number, index },
+            None => self.at_ancestor(0),
+        }
+    }
+
+    fn at_ancestor(&self, number: usize) -> Cursor {
+        match self.ancestors.get(number) {
+            Some(ancestor) => Cursor::Ancestor { number, reads: ancestor.first_reads() },
+            None => Cursor::Tail { index: self.horizon },
+        }
+    }
+
+    fn page_of(&self, entries: Vec<DataEntry>) -> Result<Page, CompactionError> {
+        if self.log.extent().horizon() != self.horizon {
+            return Err(CompactionError::Overtaken);
+        }
+        let batches = entries.into_iter().map(|entry| TopicBatch::parse(entry.batch, entry.facts.arrived));
+        Ok(Page { batches: batches.collect::<Result<_, _>>()?, only: None })
+    }
+}
+
+impl Compaction {
+    pub(crate) fn check_disk_space(&self, bytes: u64) -> Result<(), CompactionError> {
+        let needed = bytes + SPARE_BATCHES * self.options.batch_bytes as u64;
+        if (self.free_disk_bytes)() >= needed { Ok(()) } else { Err(CompactionError::DiskSpace(needed)) }
+    }
+}
+
+impl RoundLog for ShardLog {
+    type Cursor = Cursor;
+
+    fn after_base(&self, cursor: &Cursor) -> Option<Cursor> {
+        matches!(cursor, Cursor::Base { .. }).then(|| self.at_ancestor(0))
+    }
+
+    async fn read(&self, cursor: &mut Cursor) -> Result<Option<Page>, CompactionError> {
+        if !self.replica.is_leading() || self.log.extent().is_sealed {
+            return Err(CompactionError::Overtaken);
+        }
+        match cursor {
+            Cursor::Base { number, index } => {
+                let entry = in_time(self.replica.read_base(*index)).await?;
+                *cursor = self.at_base(*number + 1);
+                self.page_of(vec![entry]).map(Some)
+            }
+            Cursor::Ancestor { number, reads } => {
+                let page = in_time(self.ancestors[*number].read(&self.calls, reads)).await?;
+                if reads.is_empty() {
+                    *cursor = self.at_ancestor(*number + 1);
+                }
+                Ok(Some(page))
+            }
+            Cursor::Tail { index } if *index > self.cut.index => Ok(None),
+            Cursor::Tail { index } => {
+                let mut page = in_time(self.log.read(*index, PAGE_BYTES)).await?;
+                if page.next_index <= *index {
+                    return Err(CompactionError::Overtaken);
+                }
+                *index = page.next_index;
+                page.entries.retain(|entry| entry.facts.index <= self.cut.index && entry.facts.record_count > 0);
+                self.page_of(page.entries).map(Some)
+            }
+        }
+    }
+
+    async fn append(&self, batch: Bytes) -> Result<(), CompactionError> {
+        let bytes = batch.len() as u64;
+        self.compaction.check_disk_space(bytes)?;
+        in_time(self.replica.append_base(batch)).await?;
+        self.compaction.report.written_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(())
+    }
+}
