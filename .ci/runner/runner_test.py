@@ -109,7 +109,8 @@ class Plans(unittest.TestCase):
         jobs = plan.divide([], {}, [main.BY_NAME["new-seeds"]])
         ordered = plan.longest_first(jobs, {"new-seeds/7000000": 2000, "new-seeds/4500000": 300})
         self.assertEqual(ordered, jobs)
-        self.assertEqual([job.command[-1] for job in ordered[:2]], ["simulate-new-4500000", "simulate-new-12000000"])
+        kafka_targets = ["simulate-new-4500000", "simulate-new-12000000", "simulate-new-13000000"]
+        self.assertEqual([job.command[-1] for job in ordered[:3]], kafka_targets)
         self.assertEqual(len({job.title for job in jobs}), len(jobs))
         self.assertTrue(all(job.background and not job.alone for job in jobs))
 

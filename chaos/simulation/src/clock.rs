@@ -25,6 +25,9 @@ struct Told {
     slept_first_at: Option<u64>,
     /// The latest time that any clock without an error of its own has shown.
     shown_max_ms: u64,
+    /// The most that any single clock was ahead, and behind, when it was read.
+    ahead_max_ms: i64,
+    behind_max_ms: i64,
 }
 
 impl Told {
@@ -70,6 +73,12 @@ impl SimTime {
     /// Whether wall clocks ever showed more time than the simulation has taken.
     pub fn was_moved(&self) -> bool {
         self.0.lock().moved
+    }
+
+    /// The largest possible error of a duration that was measured with any two readings of the machines' clocks.
+    pub fn error_spread_ms(&self) -> u64 {
+        let told = self.0.lock();
+        (told.ahead_max_ms + told.behind_max_ms).unsigned_abs()
     }
 
     /// The correct wall clock time.
@@ -134,7 +143,10 @@ impl SimClock {
 impl Clock for SimClock {
     fn now(&self) -> UnixMillis {
         let now = self.time.now_ms();
-        let shown = self.time.0.lock().shown_ms();
-        UnixMillis(shown.saturating_add_signed(self.error.lock().at(now)))
+        let error_ms = self.error.lock().at(now);
+        let mut told = self.time.0.lock();
+        told.ahead_max_ms = told.ahead_max_ms.max(error_ms);
+        told.behind_max_ms = told.behind_max_ms.max(-error_ms);
+        UnixMillis(told.shown_ms().saturating_add_signed(error_ms))
     }
 }

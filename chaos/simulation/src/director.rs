@@ -24,6 +24,7 @@ mod events;
 mod identity;
 mod machines;
 mod operator;
+mod rounds;
 mod settle;
 mod standby;
 mod verdict;
@@ -300,6 +301,7 @@ impl Director {
             events.filter(|event| now >= from + event.at_ms && !seen.contains(&event.id)).copied().collect()
         };
         for event in due {
+            let Some(event) = self.aim(event) else { continue };
             self.happened.push(event.id);
             let began = self.begin(event);
             self.world.trace(format_args!("event {event:?} {}", if began { "begins" } else { "is passed over" }));

@@ -8,9 +8,10 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::faults::{Event, FaultKind};
-use crate::plan::Plan;
+use crate::plan::{Load, Plan};
 use crate::workload::delivery::DeliveryPlan;
 use crate::workload::failover::FailoverPlan;
+use crate::workload::kafka::compacted::CompactionPlan;
 use crate::workload::queue::QueuePlan;
 use crate::workload::tables::TablesPlan;
 use crate::workload::tiering::TieringPlan;
@@ -48,6 +49,8 @@ pub const TIERING_SEED: u64 = 10_000_000;
 pub const FAILOVER_SEED: u64 = 11_000_000;
 /// These seeds have only the additions of [`KAFKA_SEEDS`], and clients that delete records and add partitions.
 pub const TOPIC_CHANGE_SEEDS: std::ops::Range<u64> = 12_000_000..13_000_000;
+/// These seeds have the faults of [`KAFKA_SEEDS`], but their Kafka clients use a compacted topic, which is also restored.
+pub const COMPACTION_SEEDS: std::ops::Range<u64> = 13_000_000..14_000_000;
 /// First event numbers of the additions, so that all other events keep their numbers.
 const FIRST_EVENT: u32 = 10_000;
 const LATER_EVENT: u32 = 20_000;
@@ -58,6 +61,9 @@ pub(crate) const APART_EVENT: u32 = 50_000;
 const TIERING_EVENT: u32 = 60_000;
 const FAILOVER_EVENT: u32 = 70_000;
 const KAFKA_EVENT: u32 = 80_000;
+const COMPACTION_EVENT: u32 = 90_000;
+/// These events wait for a step of a compaction round, and then hit the shard's leader.
+pub(crate) const AIMED_EVENTS: std::ops::Range<u32> = 100_000..100_008;
 
 /// Additional clients of a seed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -88,11 +94,20 @@ pub struct Extras {
     pub has_kafka: bool,
     /// Kafka's clients also delete records and add partitions.
     pub changes_topic: bool,
+    /// A compacted topic, with Kafka clients of its own.
+    pub compaction: Option<CompactionPlan>,
+}
+
+impl Extras {
+    /// Whether the nodes serve Kafka's protocol.
+    pub(crate) fn serves_kafka(&self) -> bool {
+        self.has_kafka || self.compaction.is_some()
+    }
 }
 
 /// The number that decides which additions a seed has, by comparison with the limits above.
 pub(crate) fn rank(seed: u64) -> u64 {
-    if TOPIC_CHANGE_SEEDS.contains(&seed) { KAFKA_SEEDS.start } else { seed }
+    if TOPIC_CHANGE_SEEDS.contains(&seed) || COMPACTION_SEEDS.contains(&seed) { KAFKA_SEEDS.start } else { seed }
 }
 
 /// Adds the additional events and clients of a plan's seed. If `only` is not empty, only these kinds are added.
@@ -168,7 +183,11 @@ pub(crate) fn add(plan: &mut Plan, only: &[FaultKind]) {
     }
     if KAFKA_SEEDS.contains(&rank) {
         drawing.events.retain(|event| !event.kind.moves_time());
-        drawing.events.extend(add_kafka(plan));
+        drawing.events.extend(if COMPACTION_SEEDS.contains(&plan.seed) {
+            add_compaction(plan)
+        } else {
+            add_kafka(plan)
+        });
         plan.extras.changes_topic = TOPIC_CHANGE_SEEDS.contains(&plan.seed);
     }
     let wanted = |event: &Event| event.at_ms < plan.load_ms && (only.is_empty() || only.contains(&event.kind));
@@ -294,6 +313,33 @@ fn add_kafka(plan: &mut Plan) -> Vec<Event> {
     let mut drawing = Drawing { events: Vec::new(), nodes: plan.nodes, first: KAFKA_EVENT };
     drawing.reshards_under_fire(&mut StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_6b61));
     drawing.events
+}
+
+/// Adds a compacted topic. Returns a long absence of one node, reshards, and faults that are aimed at rounds.
+fn add_compaction(plan: &mut Plan) -> Vec<Event> {
+    use FaultKind::{ClockJump, DiskFull, Halves, Isolate, Kill, Merge, PowerCut, PowerCutAll, Split, TornWrite};
+    let mut random = StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_636f);
+    let compaction = *plan.extras.compaction.insert(CompactionPlan::draw(&mut random));
+    // Other seeds cover the clients of the ordinary stream, so these spend little CPU time on them.
+    plan.extras.workers = 0;
+    plan.extras.plain_producers = 0;
+    plan.load = Load { producers: 1, records_per_second: 2, tails: 1, catch_ups: 0, ..plan.load };
+    let mut drawing = Drawing { events: Vec::new(), nodes: plan.nodes, first: COMPACTION_EVENT };
+    let absence = [Kill, Halves][random.random_range(0..2)];
+    let at_ms = random.random_range(8_000..35_000);
+    drawing.event(&mut random, absence, at_ms, compaction.tombstone_retention_ms + 20_000);
+    // The node is alone in its half. Clients still reach it, and it still stores values that are deleted meanwhile.
+    drawing.events[0].dice = 1 << drawing.events[0].node;
+    drawing.at_most_once(&mut random, &[(Split, 0.7), (Merge, 0.7), (DiskFull, 0.4), (ClockJump, 0.15)]);
+    let mut aimed = Drawing { events: Vec::new(), nodes: plan.nodes, first: AIMED_EVENTS.start };
+    let kinds = [Kill, PowerCut, PowerCutAll, TornWrite, Isolate, DiskFull, Split, Merge];
+    for _ in AIMED_EVENTS {
+        let kind = kinds[random.random_range(0..kinds.len())];
+        let at_ms = random.random_range(3_000..60_000);
+        let for_ms = random.random_range(200..3_000);
+        aimed.event(&mut random, kind, at_ms, for_ms);
+    }
+    [drawing.events, aimed.events].concat()
 }
 
 struct Drawing {

@@ -27,6 +27,7 @@ use crate::network::{Accepted, Dialler, KAFKA_PORT, PEER_PORT, PUBLIC_PORT, list
 use crate::plan::Tuning;
 use crate::storage;
 use crate::store::{self, User};
+use crate::workload::kafka::compacted::CompactionPlan;
 use crate::workload::trigger;
 use crate::world::World;
 
@@ -101,10 +102,10 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
         seed: u64::from_le_bytes(entropy[8..16].try_into().expect("eight bytes")),
         outside: outside(world, machine),
         triggers: trigger::node_options(world, machine),
-        compaction: thalweg_server::CompactionOptions::default(),
+        compaction: world.plan.extras.compaction.map(CompactionPlan::node_options).unwrap_or_default(),
         stores: Some(store::opener(world, user(world, machine))),
     };
-    let kafka_access = world.plan.extras.has_kafka.then(|| open_access(&core));
+    let kafka_access = world.plan.extras.serves_kafka().then(|| open_access(&core));
     let services = core.public_services(&calling, kafka_access.as_ref());
     if let Some(kafka) = services.kafka {
         let connections = listen(KAFKA_PORT).await.map_err(|error| error.to_string())?;
@@ -114,7 +115,7 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
         core.add_task(tokio::spawn(services.jobs));
     }
     // Lower seeds keep the runs that they had without these tasks.
-    if world.plan.extras.tiering.is_some() || world.plan.extras.has_kafka {
+    if world.plan.extras.tiering.is_some() || world.plan.extras.serves_kafka() {
         services.tasks.into_iter().for_each(|task| core.add_task(tokio::spawn(task)));
     }
     let public_routes = without_access_control(services.routes);

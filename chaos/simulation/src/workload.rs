@@ -114,6 +114,9 @@ pub async fn run(world: Arc<World>) -> turmoil::Result {
     if world.plan.extras.has_kafka {
         producing.push(tokio::spawn(kafka::run(world.clone())));
     }
+    if let Some(plan) = world.plan.extras.compaction {
+        producing.push(tokio::task::spawn_local(kafka::compacted::run(world.clone(), plan)));
+    }
     if let Some(plan) = world.plan.extras.tiering {
         tokio::spawn(tiering::operate(world.clone(), plan));
     }
@@ -153,6 +156,9 @@ async fn prepare(world: &World, ops: &Client) {
     world.trace(format_args!("app: the stream is there"));
     if world.plan.extras.has_kafka {
         kafka::prepare(world, ops).await;
+    }
+    if let Some(plan) = world.plan.extras.compaction {
+        kafka::compacted::prepare(world, ops, plan).await;
     }
 }
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use thalweg_simulation::extras::{
-    FIRST_SEED, IDENTITY_SEED, KAFKA_SEEDS, LATER_SEED, OPERATOR_SEED, RESERVE_SEED, TOPIC_CHANGE_SEEDS,
+    COMPACTION_SEEDS, FIRST_SEED, IDENTITY_SEED, KAFKA_SEEDS, LATER_SEED, OPERATOR_SEED, RESERVE_SEED,
+    TOPIC_CHANGE_SEEDS,
 };
 use thalweg_simulation::faults::FaultKind;
 use thalweg_simulation::{Plan, Request};
@@ -57,6 +58,17 @@ fn only_the_later_seeds_with_kafka_change_their_topic() {
             assert_eq!((extras.has_kafka, extras.changes_topic), (true, changes_topic));
             assert!(extras.failover.is_none() && extras.tiering.is_none() && extras.delivery.is_none());
         }
+    }
+}
+
+#[test]
+fn only_the_compaction_seeds_have_a_compacted_topic_and_a_node_misses_its_tombstones() {
+    assert!(Plan::of(&request(COMPACTION_SEEDS.start - 1)).extras.compaction.is_none());
+    for seed in COMPACTION_SEEDS.take(50) {
+        let plan = Plan::of(&request(seed));
+        let retention_ms = plan.extras.compaction.unwrap().tombstone_retention_ms;
+        let mut absences = plan.events.iter().filter(|event| matches!(event.kind, FaultKind::Kill | FaultKind::Halves));
+        assert!(absences.any(|event| event.for_ms > 2 * retention_ms));
     }
 }
 

@@ -25,7 +25,7 @@ impl Director {
                 let is_cut = |at_ms: &u64| (*at_ms..at_ms + OFF_MS).contains(&now);
                 self.peace_from.is_some() || !plan.power_cuts_at_ms.iter().flatten().any(is_cut)
             }
-            None => world.plan.extras.backs_up && self.peace_from.is_some(),
+            None => (world.plan.extras.backs_up || world.plan.extras.compaction.is_some()) && self.peace_from.is_some(),
         };
         let machine = world.standby.clone();
         match (self.standby, is_wanted) {

@@ -5,6 +5,7 @@
 //! a group gets back its last commit; a deletion removes the records below its offset, and no others.
 
 mod admin;
+pub mod compacted;
 mod ledger;
 mod readers;
 mod wire;
@@ -25,6 +26,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{APP, REPLICATION, client, create};
+use crate::extras::Extras;
 use crate::logs;
 use crate::network::Dialler;
 use crate::world::{Phase, World};
@@ -47,9 +49,10 @@ const ENDS_WITHIN: Duration = Duration::from_secs(45);
 /// Time in which a record that the native producer has given up may still be written, and replicas catch up.
 const LATE: Duration = Duration::from_secs(5);
 
-/// The streams of these clients.
-pub(super) fn streams() -> [StreamName; 2] {
-    [TOPIC, KEYED].map(name)
+/// The streams that Kafka's clients use in a run.
+pub(super) fn streams(extras: Extras) -> impl Iterator<Item = StreamName> {
+    let uncompacted = [TOPIC, KEYED].into_iter().filter(move |_| extras.has_kafka).map(name);
+    uncompacted.chain(extras.compaction.map(|_| compacted::stream()))
 }
 
 fn name(stream: &str) -> StreamName {
@@ -71,12 +74,7 @@ pub(super) async fn prepare(world: &World, client: &Client) {
 
 /// Runs the clients until the faults end, and then reads and judges both streams.
 pub async fn run(world: Arc<World>) {
-    let shared = Arc::new(Shared {
-        world: world.clone(),
-        topic: Mutex::default(),
-        keyed: Mutex::default(),
-        partitions: AtomicI32::new(PARTITIONS),
-    });
+    let shared = Shared::new(world.clone());
     let mut numbers = FIRST_CLIENT..;
     let mut actor = || Actor::new(shared.clone(), numbers.next().expect("the range has no end"));
     let mut actors = JoinSet::new();
@@ -139,6 +137,11 @@ struct Shared {
 }
 
 impl Shared {
+    fn new(world: Arc<World>) -> Arc<Shared> {
+        let partitions = AtomicI32::new(PARTITIONS);
+        Arc::new(Shared { world, topic: Mutex::default(), keyed: Mutex::default(), partitions })
+    }
+
     fn acknowledge(&self, partition: Partition, first_offset: i64, marks: &[Mark]) {
         for (offset, mark) in (first_offset..).zip(marks) {
             match partition.stream {
@@ -163,12 +166,14 @@ struct Actor {
     number: u32,
     random: StdRng,
     connection: Option<Connection>,
+    /// The machine that it calls, if it is a client of the second cluster.
+    host: Option<String>,
 }
 
 impl Actor {
     fn new(shared: Arc<Shared>, number: u32) -> Actor {
         let random = StdRng::seed_from_u64(shared.world.plan.seed ^ u64::from(number) << 32);
-        Actor { shared, number, random, connection: None }
+        Actor { shared, number, random, connection: None, host: None }
     }
 
     fn is_loading(&self) -> bool {
@@ -187,14 +192,22 @@ impl Actor {
     ) -> Result<T, Failure> {
         let world = &self.shared.world;
         let is_loading = self.is_loading();
-        let mut connection = match self.connection.take() {
-            Some(open) => open,
-            None => {
+        let mut connection = match (self.connection.take(), &self.host) {
+            (Some(open), _) => open,
+            (None, Some(host)) => Connection::open(&Dialler::new(APP, world.connections.clone()), host).await?,
+            (None, None) => {
                 // After the faults, a machine without a node is gone for good.
                 let is_tried = |node: &u64| is_loading || world.machine(*node).view().is_some();
-                let node = (1..=world.plan.nodes).filter(is_tried).choose(&mut self.random).unwrap_or(1);
+                // The clients of a compacted topic must reach the group coordinator, which may be on a spare machine.
+                let spares = if world.plan.extras.compaction.is_some() { world.plan.spares } else { 0 };
+                let is_known = |node: &u64| *node <= world.plan.nodes || world.machine(*node).view().is_some();
+                let node = (1..=world.plan.nodes + spares)
+                    .filter(is_known)
+                    .filter(is_tried)
+                    .choose(&mut self.random)
+                    .unwrap_or(1);
                 world.trace(format_args!("kafka {}: connects to node {node}", self.number));
-                Connection::open(&Dialler::new(APP, world.connections.clone()), node).await?
+                Connection::open(&Dialler::new(APP, world.connections.clone()), &world.machine(node).name).await?
             }
         };
         let outcome = call(&mut connection).await;

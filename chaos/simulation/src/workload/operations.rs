@@ -45,8 +45,10 @@ pub async fn operate(world: Arc<World>, client: Client) {
     while let Some(operation) = to_do.recv().await {
         let is_about_shards =
             matches!(operation.kind, FaultKind::Split | FaultKind::Merge | FaultKind::Scale | FaultKind::Transfer);
-        let others = kafka::streams().into_iter().filter(|_| world.plan.extras.has_kafka && is_about_shards);
-        for name in [stream()].into_iter().chain(others) {
+        let others = kafka::streams(world.plan.extras).filter(|_| is_about_shards);
+        // Every shard costs CPU time, so a run with a compacted topic reshards only that topic.
+        let affects_load = !is_about_shards || world.plan.extras.compaction.is_none();
+        for name in affects_load.then(stream).into_iter().chain(others) {
             tokio::spawn(execute(world.clone(), client.clone(), name, operation));
         }
     }

@@ -64,8 +64,8 @@ pub(super) struct Partition {
 pub(super) struct Connection(Wire);
 
 impl Connection {
-    pub(super) async fn open(dialler: &Dialler, node: u64) -> Result<Connection, Failure> {
-        let wire = timeout(ANSWER_TIMEOUT, dialler.wire(&format!("node-{node}"), KAFKA_PORT)).await;
+    pub(super) async fn open(dialler: &Dialler, host: &str) -> Result<Connection, Failure> {
+        let wire = timeout(ANSWER_TIMEOUT, dialler.wire(host, KAFKA_PORT)).await;
         Ok(Connection(wire.map_err(|_| Failure::Lost)??))
     }
 
