@@ -1,6 +1,7 @@
 //! Topics with real processes: an offset names the same record whatever happens to shards, nodes and sites, and the groups of
 //! Kafka's clients are saved and described like others. The few requests of Kafka's protocol are encoded by hand.
 
+mod compacted_copies;
 mod compaction_rounds;
 mod deleted_records;
 mod offset_gap;

@@ -27,6 +27,8 @@ pub(crate) enum Gate {
     Hangs,
     /// Only the uploads of records wait.
     HoldsUploads,
+    /// Only the listings of record objects wait. A backup makes one after it has found the ends of the shards.
+    HoldsListings,
     /// Each connection is cut.
     Closed,
 }
@@ -37,7 +39,7 @@ pub(crate) struct Bucket {
     direct: String,
     gated: String,
     gate: watch::Sender<Gate>,
-    /// Notified when an upload is held.
+    /// Notified when a request is held.
     held: Arc<Notify>,
     server: Option<SeaweedFs>,
 }
@@ -88,6 +90,11 @@ impl Bucket {
         tokio::time::timeout(super::PATIENCE, self.held.notified()).await.expect("a node uploads records");
     }
 
+    /// Waits until [`Gate::HoldsListings`] has stopped a listing.
+    pub(crate) async fn holds_listing(&self) {
+        tokio::time::timeout(super::PATIENCE, self.held.notified()).await.expect("a backup lists its objects");
+    }
+
     pub(crate) fn url(&self) -> String {
         format!("s3://{}/site", self.name)
     }
@@ -123,6 +130,12 @@ impl Bucket {
     /// The same location for backups.
     pub(crate) fn store(&self) -> Store {
         self.url().parse::<Location>().unwrap().open(&self.access()).unwrap()
+    }
+
+    /// As [`Bucket::store`], behind the gate.
+    pub(crate) fn gated_store(&self) -> Store {
+        let access = S3Access { endpoint: Some(self.endpoint()), ..self.access() };
+        self.url().parse::<Location>().unwrap().open(&access).unwrap()
     }
 
     fn objects(&self) -> Arc<dyn Storage> {
@@ -172,9 +185,11 @@ async fn pass(mut socket: TcpStream, target: String, mut gate: watch::Receiver<G
         while let length @ 1.. = from_node.read(&mut buffer).await.ok()? {
             let bytes = &buffer[..length];
             let is_upload = bytes.starts_with(b"PUT ") && bytes.windows(9).any(|part| part == b".records ");
-            if is_upload && *states.borrow() == Gate::HoldsUploads {
+            let is_listing = bytes.starts_with(b"GET ") && bytes.windows(10).any(|part| part == b"records%2F");
+            let holding = *states.borrow();
+            if is_upload && holding == Gate::HoldsUploads || is_listing && holding == Gate::HoldsListings {
                 held.notify_one();
-                states.wait_for(|state| *state != Gate::HoldsUploads).await.ok()?;
+                states.wait_for(|state| *state != holding).await.ok()?;
             }
             to_server.write_all(bytes).await.ok()?;
         }
