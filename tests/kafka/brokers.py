@@ -82,6 +82,13 @@ class Brokers(Cluster):
         with patch.dict(self.environment, self.settings):
             return super().start(*arguments)
 
+    def restart_coordinator(self):
+        """Kills the node that coordinates all groups, and waits until it has returned."""
+        admin = Topic(self).admin()
+        node = admin.describe_consumer_groups(["any"])["any"].result().coordinator
+        self.restart(self.servers.split(",").index(f"{node.host}:{node.port}"))
+        self.await_all_replicas()
+
     def log(self):
         return (self.folder / "log").read_text()
 

@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-pytest.register_assert_rewrite("brokers", "programs")
+pytest.register_assert_rewrite("brokers", "compacted", "programs")
 
 from brokers import Brokers, Topic  # noqa: E402
 

@@ -11,13 +11,16 @@ FIRST = numbered(range(300))
 SECOND = numbered(range(300, 500))
 
 
+def read_in_group(name, topic, group, count):
+    printed = output(client(name, "read", topic.cluster.servers, topic.name, group, str(count)))
+    rows = [line.split("\t") for line in printed.splitlines()]
+    return [Record(int(partition), int(offset), key.encode(), value.encode()) for partition, offset, key, value in rows]
+
+
 def write_and_read(name, topic, records):
     """Returns what a new member of the group has read, and the commits of the group after it has left."""
     output(client(name, "write", topic.cluster.servers, topic.name), lines(records))
-    printed = output(client(name, "read", topic.cluster.servers, topic.name, topic.name, str(len(records))))
-    rows = [line.split("\t") for line in printed.splitlines()]
-    read = [Record(int(partition), int(offset), key.encode(), value.encode()) for partition, offset, key, value in rows]
-    return read, topic.committed()
+    return read_in_group(name, topic, topic.name, len(records)), topic.committed()
 
 
 def two_runs(name, cluster):

@@ -100,7 +100,7 @@ def test_kafka_configs_changes_and_lists_overrides(topic):
     assert topic.cluster.run("stream", "describe", topic.name)[0]["retention_hours"] == 72
 
 
-def test_a_compacted_topic_keeps_every_record_and_refuses_what_could_lose_one(cluster):
+def test_a_compacted_topic_keeps_recent_records_and_refuses_what_could_lose_a_key(cluster):
     topic = create(Topic(cluster, partitions=1), {"cleanup.policy": "compact"})
     assert overrides(topic) == {"cleanup.policy": "compact", "retention.ms": "-1"}
     written = topic.write([("key", "old"), ("key", "new"), ("key", None)])

@@ -1,4 +1,4 @@
-"""Long-running Java programs, and the topics that they create."""
+"""Long-running programs, most of them in Java, and the topics that they create."""
 
 import subprocess
 from contextlib import contextmanager
@@ -46,13 +46,15 @@ class Program:
         return existing(cluster, name).read()
 
 
-@contextmanager
 def running(folder, project, main, *arguments):
+    return started(folder / f"{main}.log", [*command(project, main), *arguments])
+
+
+@contextmanager
+def started(log, words):
     """Starts a program, and stops it with SIGTERM."""
-    log = folder / f"{main}.log"
     with log.open("ab") as output:
-        words = [*command(project, main), *arguments]
-        process = subprocess.Popen(words, cwd=folder, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+        process = subprocess.Popen(words, cwd=log.parent, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
     try:
         yield Program(log, process)
         process.terminate()

@@ -9,6 +9,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 import pytest
 
 from cluster import PATIENCE_SECONDS, free_address
+from compacted import survivors
 from jvm import existing, running, write_properties
 from postgresql import PROGRAMS, Server
 
@@ -77,6 +78,10 @@ def operations(cluster):
     return "".join(json.loads(record.value)["payload"]["op"] if record.value else "-" for record in records)
 
 
+def task_status(topic):
+    return max((record for record in survivors(topic) if record.key == b"status-task-shop-0"), default=None)
+
+
 def test_a_standalone_worker_creates_its_topic(cluster, source, tmp_path):
     settings = worker(cluster, free_address()) | {"offset.storage.file.filename": tmp_path / "offsets"}
     files = [write_properties(tmp_path / "worker", settings), write_properties(tmp_path / "shop", source.connector)]
@@ -93,22 +98,38 @@ def test_a_distributed_worker_reloads_its_connector_and_its_position(cluster, so
     settings = write_properties(tmp_path / "worker", worker(cluster, address) | topics | {"group.id": "connect"})
     command = ("apache", "org.apache.kafka.connect.cli.ConnectDistributed", settings)
 
-    def create_connector():
-        body, headers = json.dumps(source.connector).encode(), {"Content-Type": "application/json"}
-        request = Request(f"http://{address}/connectors/shop/config", body, headers, method="PUT")
-        with suppress(OSError), build_opener(ProxyHandler({})).open(request, timeout=PATIENCE_SECONDS):
-            return True
-        return False
+    def call(method, path, body=None):
+        data, headers = body and json.dumps(body).encode(), {"Content-Type": "application/json"}
+        request = Request(f"http://{address}/connectors/shop/{path}", data, headers, method=method)
+        with suppress(OSError), build_opener(ProxyHandler({})).open(request, timeout=PATIENCE_SECONDS) as response:
+            return json.load(response)
+        return None
+
+    def stored():
+        return [survivors(existing(cluster, name)) for name in topics.values()]
+
+    def reconfigure(connect, total):
+        """A changed setting restarts the task, which overwrites its configuration, its position and its status."""
+        status = existing(cluster, "connect-status")
+        before = task_status(status)
+        source.connector["max.batch.size"] = str(1_000 + total)
+        connect.until(lambda: call("PUT", "config", source.connector))
+        connect.until(lambda: (now := task_status(status)) != before and b"RUNNING" in now.value)
+        source.sql(f"UPDATE orders SET total = {-total} WHERE id = 1")
+        connect.until(lambda: source.is_mirrored(cluster))
 
     with running(tmp_path, *command) as connect:
-        connect.until(create_connector)
+        connect.until(lambda: call("PUT", "config", source.connector))
         connect.until(lambda: source.is_mirrored(cluster))
-        cluster.restart(0)
-        source.sql("UPDATE orders SET total = -1 WHERE id = 1")
-        cluster.await_all_replicas()
-        connect.until(lambda: source.is_mirrored(cluster))
+        reconfigure(connect, updates := 1)
+        first_state = stored()
+        cluster.restart_coordinator()
+        while any(set(first) <= set(now) for first, now in zip(first_state, stored(), strict=True)):
+            assert updates < 20, "compaction has not removed records from all three topics"
+            reconfigure(connect, updates := updates + 1)
     source.sql("INSERT INTO orders VALUES (21, 21)")
     with running(tmp_path, *command) as connect:
         connect.until(lambda: source.is_mirrored(cluster))
+        assert connect.until(lambda: call("GET", "config"))["max.batch.size"] == source.connector["max.batch.size"]
     # A worker that had lost its position would take a second snapshot.
-    assert operations(cluster) == "r" * 20 + "uc"
+    assert operations(cluster) == "r" * 20 + "u" * updates + "c"

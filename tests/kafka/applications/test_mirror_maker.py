@@ -19,7 +19,12 @@ SETTINGS = {
     "short": {"retention.ms": "3600000", "segment.bytes": "104857600", "compression.type": "lz4"},
     "forever": {"retention.ms": "-1", "retention.bytes": "-1", "max.message.bytes": "2097152"},
     "bounded": {"retention.bytes": "1073741824", "file.delete.delay.ms": "1000", "index.interval.bytes": "8192"},
-    "state": {"cleanup.policy": "compact", "delete.retention.ms": "3600000", "min.cleanable.dirty.ratio": "0.1"},
+    "state": {
+        "cleanup.policy": "compact",
+        "delete.retention.ms": "3600000",
+        "min.cleanable.dirty.ratio": "0.1",
+        "min.compaction.lag.ms": "3600000",
+    },
 }
 
 

@@ -1,13 +1,20 @@
+import java.time.Duration;
 import java.util.List;
 import java.util.Properties;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.StreamsConfig;
+import org.apache.kafka.streams.kstream.JoinWindows;
 import org.apache.kafka.streams.kstream.KStream;
+import org.apache.kafka.streams.kstream.Materialized;
 import org.apache.kafka.streams.kstream.Repartitioned;
+import org.apache.kafka.streams.kstream.TimeWindows;
 
-/** Splits `lines` into `words`, and counts them into `counts`: WordCount SERVERS STATE_DIRECTORY */
+/**
+ * Splits `lines` into `words`, counts them into `counts` and `hourly-counts`, and joins `orders` with `payments` into
+ * `paid-orders`: WordCount SERVERS STATE_DIRECTORY
+ */
 public final class WordCount {
     private WordCount() {}
 
@@ -25,7 +32,19 @@ public final class WordCount {
                 .selectKey((key, word) -> word)
                 .repartition(Repartitioned.as("by-word"));
         words.to("words");
-        words.groupByKey().count().toStream().mapValues(count -> count.toString()).to("counts");
+        words.groupByKey().count(Materialized.as("total")).toStream().mapValues(count -> count.toString()).to("counts");
+        words.groupByKey()
+                .windowedBy(TimeWindows.ofSizeWithNoGrace(Duration.ofHours(1)))
+                .count(Materialized.as("hourly"))
+                .toStream((window, count) -> window.key())
+                .mapValues(count -> count.toString())
+                .to("hourly-counts");
+        builder.<String, String>stream("orders")
+                .join(
+                        builder.<String, String>stream("payments"),
+                        (order, payment) -> order + " and " + payment,
+                        JoinWindows.ofTimeDifferenceWithNoGrace(Duration.ofHours(1)))
+                .to("paid-orders");
 
         KafkaStreams streams = new KafkaStreams(builder.build(), settings);
         Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
