@@ -28,7 +28,8 @@ BUILD_TESTED := $(if $(THALWEG_BIN),@true,$(BUILD) -p thalweg)
 .DEFAULT_GOAL := help
 .PHONY: help dev test test-all test-sql check-sql unsteady soak simulate simulate-known simulate-new simulate-seed chaos \
 	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
-	compare install test-postgres test-iceberg test-debezium test-video test-teams test-kafka test-kafka-applications test-roles drill
+	compare install test-postgres test-iceberg test-debezium test-video test-teams test-kafka test-kafka-applications test-roles drill \
+	measure-compaction
 
 help: ## say what there is
 	@echo "Thalweg: make TARGET [ARGS=...] [PROFILE=release]"
@@ -92,7 +93,7 @@ test-kafka: ## test the Kafka front with seven clients and Kafka's tools, also w
 	$(CARGO) build $(LOCKED) -p thalweg-checker
 	THALWEG_CHECK=$(CARGO_TARGET_DIR)/debug/thalweg-check tests/kafka/run $(TESTED) $(ARGS)
 
-test-kafka-applications: ## run Spring, Kafka Streams, Connect, MirrorMaker 2 and Flink with their defaults (ARGS="-k spring")
+test-kafka-applications: ## run Spring, Kafka Streams, Quix, Connect, MirrorMaker 2 and Flink with their defaults (ARGS="-k spring")
 	$(BUILD_TESTED)
 	tests/kafka/run $(TESTED) applications $(ARGS)
 
@@ -217,6 +218,10 @@ bench: ## measure a three-node cluster on this machine (ARGS="produce --help"; S
 compare: ## measure beside Kafka, NATS and a bare pipeline, in turns (ARGS="--only thalweg,kafka --rounds 1"; THALWEG_BIN=...)
 	$(if $(THALWEG_BIN),,$(CARGO) build $(LOCKED) --release -p thalweg)
 	@THALWEG_BIN="$(or $(THALWEG_BIN),$(CARGO_TARGET_DIR)/release/thalweg)" python3 -B tests/compare/driver/compare.py $(ARGS)
+
+measure-compaction: ## measure the disk use, memory and write latency of compacted topics (RECORDS=1000000; THALWEG_BIN=...)
+	$(if $(THALWEG_BIN),,$(CARGO) build $(LOCKED) --release -p thalweg)
+	tests/kafka/run "$(or $(THALWEG_BIN),$(CARGO_TARGET_DIR)/release/thalweg)" -s measure_compaction.py $(ARGS)
 
 CUTS ?= 200
 CORRUPTIONS ?= 500

@@ -281,6 +281,7 @@ SUITES = (
             "chaos/checker",
             "crates/api/access",
             "crates/api/kafka",
+            "crates/app/compaction",
             "crates/base/catalog",
             "crates/base/types",
             "crates/client",
@@ -295,8 +296,15 @@ SUITES = (
     ),
     Suite(
         "applications",
-        "Spring Kafka, Kafka Streams, Connect with Debezium, MirrorMaker 2 and Flink, with their defaults",
-        subject=("crates/api/kafka", "crates/base/catalog", "crates/log/shard", "tests/kafka", "tests/sql/cluster.py"),
+        "Spring Kafka, Kafka Streams, Quix, Connect with Debezium, MirrorMaker 2 and Flink, with their defaults",
+        subject=(
+            "crates/api/kafka",
+            "crates/app/compaction",
+            "crates/base/catalog",
+            "crates/log/shard",
+            "tests/kafka",
+            "tests/sql/cluster.py",
+        ),
         tools=(*LANGUAGES, "kcat", "openssl", "postgresql"),
         commands=(
             Job("applications", ("make", "--no-print-directory", "test-kafka-applications"), repeat=Repeat.PYTEST),
