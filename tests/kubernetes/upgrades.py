@@ -55,7 +55,8 @@ def mistyped_image(trial: Trial) -> None:
         assert uids(cluster.pods()) == before, "a pod was replaced"
     else:
         raise AssertionError("nothing noticed that there is no such image")
-    trial.helm.upgrade({**mistyped, "upgradeCheck": {"enabled": False}})
+    # The job that checks the settings of an earlier behaviour would notice the image too.
+    trial.helm.upgrade({**mistyped, "upgradeCheck": {"enabled": False}}, "--no-hooks")
 
     def away() -> list[str]:
         return [name for name, pod in cluster.pods().items() if not cluster.is_ready(pod)]
