@@ -184,3 +184,6 @@ impl ReplicatedState {
         self.bases = Bases { current: Some(Arc::new(closed)), growing: None, cut: Some(cut) };
     }
 }
+
+#[cfg(test)]
+mod bases_test;

@@ -19,13 +19,13 @@ use tonic::transport::Channel;
 use crate::support::*;
 use crate::topics::{INHERITED, PARTITIONS, SHARD, client, read, topic};
 
-type Client = PartitionServiceClient<Channel>;
+pub(crate) type Client = PartitionServiceClient<Channel>;
 
 /// Longer than a producer retries a batch.
 const RETRIES_OVER_MS: u64 = 6 * 60 * 1_000;
 
 /// A batch with one record, whose data is its time.
-fn record(partition: Partition, time: i64) -> RecordBatch {
+pub(crate) fn record(partition: Partition, time: i64) -> RecordBatch {
     let key = PARTITIONS.range(partition).end();
     let attributes = Attributes::NONE.with_producer_time_ms(time).unwrap();
     let data = &time.to_le_bytes();
@@ -44,18 +44,23 @@ async fn write(cluster: &Cluster, shard: &Replica, records: &[(Partition, i64)])
 }
 
 /// Returns the new start of the partition.
-async fn delete(client: &mut Client, shard: Option<ShardRef>, partition: u32, offset: u64) -> Result<u64, Status> {
+pub(crate) async fn delete(
+    client: &mut Client,
+    shard: Option<ShardRef>,
+    partition: u32,
+    offset: u64,
+) -> Result<u64, Status> {
     let request = DeleteRecordsRequest { shard, starts: vec![StartOffset { partition, offset }] };
     Ok(client.delete_records(request).await?.into_inner().removed_until[0])
 }
 
-async fn earliest(client: &mut Client) -> Vec<u64> {
+pub(crate) async fn earliest(client: &mut Client) -> Vec<u64> {
     let request = FindOffsetsRequest { shard: SHARD, position: Some(Position { at: Some(At::TrimHorizon(true)) }) };
     client.find_offsets(request).await.unwrap().into_inner().offsets[..2].to_vec()
 }
 
 /// The times of the records that the log has, deleted or not.
-async fn stored(shard: &Arc<Replica>) -> Vec<i64> {
+pub(crate) async fn stored(shard: &Arc<Replica>) -> Vec<i64> {
     let time = |batch: &Bytes| {
         let batch = RecordBatch::parse(batch.clone()).unwrap();
         i64::from_le_bytes(batch.refs().next().unwrap().data.try_into().unwrap())

@@ -2,6 +2,7 @@
 //! store, and a clock that the test sets.
 
 mod append;
+mod compaction;
 mod cursors;
 mod deleted_records;
 mod feature_levels;

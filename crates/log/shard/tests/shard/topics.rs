@@ -12,8 +12,8 @@ use thalweg_proto::v1::{
 };
 use thalweg_shard::{LoadedBatch, LoadedPage, Replica};
 use thalweg_types::{
-    Attributes, BatchBuilder, BatchOffsets, HashRange, Partition, PartitionLayout, Partitions, Record, RecordBatch,
-    RecordRef, Run, ShardId, StreamId, crc32c,
+    Attributes, BatchBuilder, BatchOffsets, HashRange, Partition, PartitionLayout, Partitions, Record, RecordRef, Run,
+    ShardId, StreamId, TopicBatch, crc32c,
 };
 use tonic::transport::Channel;
 
@@ -101,13 +101,10 @@ pub(crate) async fn read(
     panic!("the read makes no progress: {partitions:?}");
 }
 
-fn records_of(batch: &bytes::Bytes, partition: u32) -> Vec<(u64, i64)> {
-    let (offsets, batch) = (BatchOffsets::of(batch).unwrap(), RecordBatch::parse(batch.clone()).unwrap());
-    let Some((place, run)) = offsets.runs().enumerate().find(|(_, run)| u32::from(run.partition) == partition) else {
-        return Vec::new();
-    };
-    let records = batch.refs().zip(offsets.places()).filter(|(_, of)| *of == place);
-    run.offsets().zip(records.map(|(record, _)| i64::from_le_bytes(record.data.try_into().unwrap()))).collect()
+pub(crate) fn records_of(batch: &bytes::Bytes, partition: u32) -> Vec<(u64, i64)> {
+    let batch = TopicBatch::parse(batch.clone(), START).unwrap();
+    let records = batch.records().filter(|it| u32::from(it.partition) == partition);
+    records.map(|it| (it.offset, i64::from_le_bytes(it.record.data.try_into().unwrap()))).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
