@@ -314,6 +314,22 @@ groups:
           summary: Expired tiered objects are not being deleted
           description: The bucket keeps growing. `thalweg tiering describe` shows the cause.
           runbook_url: docs/operations.md#thalwegtieringdeletesnothing
+      - alert: ThalwegCompactionFails
+        expr: thalweg_compaction_failing_shards > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Compaction of topics is failing on {{ $labels.instance }}"
+          description: The topics grow with every write. `thalweg status` shows the cause.
+          runbook_url: docs/operations.md#thalwegcompactionfails
+      - alert: ThalwegCompactionBehind
+        expr: thalweg_compaction_overdue_seconds > 21600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Compaction on {{ $labels.instance }} is {{ $value | humanizeDuration }} overdue"
+          description: Compacted topics grow faster than the node compacts them.
+          runbook_url: docs/operations.md#thalwegcompactionbehind
       - alert: ThalwegMemoryTakenByState
         expr: thalweg_memory_replicated_bytes > thalweg_memory_limit_bytes / 4
         for: 15m

@@ -486,6 +486,26 @@ spec:
           for: 1h
           labels:
             severity: warning
+        - alert: ThalwegCompactionFails
+          annotations:
+            description: The topics grow with every write. `thalweg status` shows the cause.
+            runbook_url: https://handbook.example/thalweg#thalwegcompactionfails
+            summary: Compaction of topics is failing on {{ $labels.pod }}
+          expr: thalweg_compaction_failing_shards{namespace="default",job="streams-thalweg-nodes"}
+            > 0
+          for: 15m
+          labels:
+            severity: warning
+        - alert: ThalwegCompactionBehind
+          annotations:
+            description: Compacted topics grow faster than the node compacts them.
+            runbook_url: https://handbook.example/thalweg#thalwegcompactionbehind
+            summary: Compaction on {{ $labels.pod }} is {{ $value | humanizeDuration }} overdue
+          expr: thalweg_compaction_overdue_seconds{namespace="default",job="streams-thalweg-nodes"}
+            > 21600
+          for: 15m
+          labels:
+            severity: warning
         - alert: ThalwegMemoryTakenByState
           annotations:
             description: Drop dead letters and unused tables, or give the node more memory.
@@ -2668,6 +2688,71 @@ data:
             }
           ],
           "description": "For a live camera, this stays near the length of one fragment."
+        },
+        {
+          "id": 35,
+          "type": "timeseries",
+          "title": "Compaction: shards due and failing",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 0,
+            "y": 136,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "short",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "sum(thalweg_compaction_due_shards{namespace=\"$namespace\",job=\"$job\"})",
+              "legendFormat": "due"
+            },
+            {
+              "refId": "B",
+              "expr": "sum(thalweg_compaction_failing_shards{namespace=\"$namespace\",job=\"$job\"})",
+              "legendFormat": "failing"
+            }
+          ],
+          "description": "`thalweg status` shows why a shard fails."
+        },
+        {
+          "id": 36,
+          "type": "timeseries",
+          "title": "Compaction: records removed",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 12,
+            "y": 136,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "ops",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "sum(rate(thalweg_compaction_removed_records_total{namespace=\"$namespace\",job=\"$job\"}[$__rate_interval]))",
+              "legendFormat": "removed"
+            }
+          ],
+          "description": "Records that a newer record of the same key has replaced, and expired tombstones."
         }
       ]
     }

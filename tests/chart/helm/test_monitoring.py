@@ -134,6 +134,8 @@ TROUBLE = {
     "ThalwegTieringBehind": ("thalweg_tiering_behind_seconds", "400x90", 10),
     "ThalwegTieredObjectDamaged": ("thalweg_tiering_damaged", "1x90", 1),
     "ThalwegTieringDeletesNothing": ("thalweg_tiering_deletions_stopped", "1x90", 60),
+    "ThalwegCompactionFails": ("thalweg_compaction_failing_shards", "1x90", 15),
+    "ThalwegCompactionBehind": ("thalweg_compaction_overdue_seconds", "22000x90", 15),
     "ThalwegMemoryTakenByState": ("thalweg_memory_replicated_bytes", "300x90", 15),
     "ThalwegConnectionsRefused": ("thalweg_connections_refused_total", "0+5x90", 6),
     "ThalwegRequestsFail": ("thalweg_kinesis_errors_total", "0+30x90", 11),
@@ -343,7 +345,9 @@ def test_alerts_and_dashboard_use_only_metrics_of_the_page() -> None:
         assert named <= known, query
 
 
-@pytest.mark.parametrize("part", ["tiering", "backup", "standby", "kafka", "quota", "access_key", "oidc", "video"])
+@pytest.mark.parametrize(
+    "part", ["tiering", "compaction", "backup", "standby", "kafka", "quota", "access_key", "oidc", "video"]
+)
 def test_the_dashboard_shows_each_part(part: str) -> None:
     """An operator who follows one of its alerts finds a panel."""
     assert any(f"thalweg_{part}_" in query for query in dashboard_queries())
