@@ -9,10 +9,13 @@ use thalweg_shard::Replica;
 /// The state of one shard; `None` unless the stream is a compacted topic. `window` is the setting of this node.
 pub(super) fn of_shard(stream: &Stream, replica: &Replica, window: Duration) -> Option<CompactionState> {
     let policy = stream.settings.compaction()?;
+    let current = replica.bases().current;
     Some(CompactionState {
-        window_ms: policy.min_lag_ms.max(window.as_millis() as u64),
+        window_ms: policy.min_lag_ms.min(stream.retention_ms()).max(window.as_millis() as u64),
         tail_start_ms: replica.extent().before_local().map_or(0, |trimmed| trimmed.arrived.0 + 1),
-        ..CompactionState::default()
+        compacted_bytes: current.as_ref().map_or(0, |closed| closed.base.bytes),
+        last_round_ms: current.map_or(0, |closed| closed.closing.at.0),
+        unknown_shards: 0,
     })
 }
 
