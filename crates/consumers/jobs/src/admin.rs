@@ -195,6 +195,17 @@ impl JobAdmin {
         }
     }
 
+    /// Refuses a position that [`JobAdmin::seek`] would refuse, for a caller that changes something else first.
+    pub async fn check_seek(
+        &self,
+        FoundJob { stream, group, .. }: &FoundJob,
+        start: GroupStart,
+    ) -> Result<(), WireError> {
+        let checked = stream.settings.kafka.check_native_start(&stream.name, start);
+        checked.map_err(|refusal| WireError::new(Reason::InvalidArgument, refusal.to_string()))?;
+        self.groups.check_start_time(&stream.name, &group.name, start).await
+    }
+
     /// Moves a job to another position in all shards.
     pub async fn seek(&self, name: &str, start: GroupStart) -> Result<FoundJob, WireError> {
         let FoundJob { stream, group, .. } = self.find(name).await?;

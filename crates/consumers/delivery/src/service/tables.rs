@@ -35,6 +35,7 @@ impl DeliveryApi {
             }
             return self.jobs.seek(&name, wire::group_start(start)).await;
         }
+        self.jobs.check_seek(&found, wire::group_start(start)).await?;
         if keep_positions {
             self.keep_positions(&found).await?;
         }
