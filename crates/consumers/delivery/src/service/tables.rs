@@ -1,8 +1,9 @@
 //! What the service does differently for deliveries into tables: seeks and retries keep their history.
 
 use thalweg_catalog::{DestinationKind, JobChange};
+use thalweg_client::internal::UncompactedTail;
 use thalweg_jobs::FoundJob;
-use thalweg_proto::errors::WireError;
+use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::v1::{GroupShardState, SeekDeliveryRequest};
 use thalweg_proto::wire;
@@ -90,7 +91,12 @@ impl DeliveryApi {
         let described = self.describe(name, permit).await?;
         let is_unknown = described.shards.iter().any(|shard| shard.state() == GroupShardState::Unknown);
         let stream = &found.stream;
-        let retained_since = self.clock.now().minus_ms(stream.retention_ms().saturating_sub(SKEW_MS));
+        let mut retained_since = self.clock.now().minus_ms(stream.retention_ms().saturating_sub(SKEW_MS));
+        if stream.settings.kafka.is_compacted() {
+            let tail = UncompactedTail::of(&self.client, &stream.name).await;
+            let tail = tail.map_err(|error| WireError::new(Reason::Unavailable, error.to_string()))?;
+            retained_since = retained_since.max(tail.start);
+        }
         Ok(Standing {
             pass,
             is_replaying: is_unknown || described.oldest_waiting_ms.is_some_and(|oldest| oldest <= pass + SKEW_MS),
