@@ -77,6 +77,14 @@ def test_each_restore_has_the_last_values_of_its_backup_at_their_offsets(cluster
         assert survivors(restore(copy, tmp_path)[0]) == third
 
 
+@pytest.mark.parametrize("policy", ["compact", "delete"])
+def test_a_restore_warns_of_local_state_only_for_compacted_topics(cluster, tmp_path, policy):
+    topic = create(cluster, 1, {"cleanup.policy": policy})
+    back_up(topic, tmp_path)
+    ended = cluster.attempt("backup", "restore", str(tmp_path), "--stream", topic.name, "--as", f"{topic.name}-copy")
+    assert (ended.returncode, "state.dir" in ended.stderr) == (0, policy == "compact"), ended.stderr
+
+
 def test_every_backup_of_a_busy_topic_is_complete_and_pruning_frees_the_earlier_bases(cluster, tmp_path):
     topic, stop = create(cluster, 2, QUICK), Event()
     untouched = topic.write((f"old-{key}", "value") for key in range(50))
@@ -167,7 +175,8 @@ def test_a_standby_catches_up_after_an_outage_and_protects_its_own_values_from_t
         records = compact(topic, records + missed)
         standby.restart(0)
         cluster.run("backup", "create", str(folder))
-        standby.run("standby", "open")
+        opened = standby.attempt("standby", "open")
+        assert (opened.returncode, "state.dir" in opened.stderr) == (0, True), opened.stderr
         copy = Topic(standby, 2, topic.name)
         assert survivors(copy) == records
 

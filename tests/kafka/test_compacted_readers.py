@@ -112,6 +112,43 @@ def test_tail_follows_from_the_compacted_records_into_added_partitions(cluster):
             following.kill()
 
 
+def test_the_log_does_not_advise_creating_a_changelog_by_hand(cluster):
+    admin, name = Topic(cluster, 1).admin(), "app-changelog"
+    eventually(lambda: admin.list_topics(name, PATIENCE_SECONDS) and cluster.has_logged(name, "their own topics"))
+    assert not cluster.has_logged(name, "--partitions")
+
+
+def grown(cluster):
+    """A topic that grew from two partitions to four, with one key from a Kafka client in each."""
+    topic = compacted(cluster, partitions=2)
+    cluster.run("stream", "change", topic.name, "--partitions", "4")
+    topic.send([{"key": f"k{nth}", "value": "v", "partition": nth} for nth in range(4)])
+    return topic
+
+
+def test_put_deletes_keys_in_the_partition_that_it_is_given(cluster):
+    name = grown(cluster).name
+    cluster.run("put", name, "--input", "json", "--partition", "1", '{"partition_key": "k1", "tombstone": true}')
+    cluster.run("put", name, "--input", "json", '{"partition_key": "k2", "partition": 2, "tombstone": true}')
+    eventually(lambda: pairs(cluster.records(name)) == [("k0", "v"), ("k1", ""), ("k2", ""), ("k3", "v")])
+    shown = cluster.attempt("tail", name, "--from", "oldest", "--no-follow", "-o", "table")
+    assert shown.stdout.count("(tombstone)") == 2
+    assert_refused(cluster, f"put {name} v --key k --partition 4", "no partition 4")
+
+
+@pytest.mark.parametrize("count", [None, 3, 4])
+def test_put_copies_each_key_to_where_its_client_writes_it(cluster, count):
+    source, native = grown(cluster).name, [(f"native-{nth}", "v") for nth in range(20)]
+    cluster.put(source, native)
+    copy, records = f"{source}-copy", cluster.records(source)
+    cluster.run("stream", "create", copy, *(["--partitions", str(count)] if count else []))
+    cluster.run("put", copy, "--input", "json", given="\n".join(map(json.dumps, records)))
+    cluster.put(copy, native)
+    places = {(record["partition_key"], record.get("partition")) for record in cluster.records(copy)}
+    assert len(places) == len(records)
+    assert places >= {(f"k{nth}", nth) for nth in range(count or 0)}
+
+
 def test_tail_needs_only_the_right_to_read(tmp_path):
     with closing(Brokers(tmp_path, 1, KEY, **EAGER)) as secured:
         topic = compacted(secured)

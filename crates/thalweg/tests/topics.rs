@@ -168,6 +168,7 @@ fn a_compacted_topic_keeps_its_settings_through_export_and_apply() {
     let create = "stream create state --partitions 2 --kafka-setting cleanup.policy=compact --config segment.ms=600000";
     let created = line(&dev, &format!("{create} -o table"));
     assert!(created.contains("cleanup.policy=compact") && created.contains("only the uncompacted tail"), "{created}");
+    assert!(!created.contains("unknown"), "{created}");
     line(&dev, "stream create history --partitions 1 --retention unlimited");
     line(&dev, "stream create plain");
     assert!(page(&dev, "stream?stream=history").contains("<dd>unlimited</dd>"));

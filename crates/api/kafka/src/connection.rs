@@ -451,8 +451,8 @@ pub(crate) fn serving(catalog: &Catalog, name: &StreamName) -> Result<Arc<Stream
         // A node that has just started knows no stream yet.
         None if catalog.cluster().is_none() => Err(Code::LeaderNotAvailable.into()),
         None => Err(Code::UnknownTopic.because(format!(
-            "stream `{name}` does not exist: run `thalweg stream create {name} --partitions 12`, or let clients create \
-             topics with the node setting `kafka_auto_create_topics`"
+            "stream `{name}` does not exist. Applications such as Kafka Streams create their own topics, and need no \
+             action. Otherwise, use `thalweg stream create` with the partitions and settings that the application needs"
         ))),
     }
 }

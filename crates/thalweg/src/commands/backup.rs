@@ -1,6 +1,7 @@
 //! `thalweg backup`: backs up streams to a folder or to S3-compatible storage, and restores them.
 
 mod delete;
+mod local_state;
 mod restore;
 mod restore_jobs;
 mod restore_quotas;
@@ -23,6 +24,7 @@ use crate::exit::{Exit, Failure};
 use crate::names::StreamArg;
 use crate::output::{Listing, print_facts, tell};
 use crate::{human, progress};
+pub(crate) use local_state::warn_of_local_state;
 pub(crate) use restore_jobs::tell_what_jobs_need;
 
 /// The time limit of each call if `--timeout` is not given: opening thousands of shards takes longer than other calls.

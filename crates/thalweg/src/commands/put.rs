@@ -12,6 +12,7 @@ mod keys;
 mod notes;
 mod objects;
 mod outcome;
+mod placement;
 mod producer;
 mod report;
 mod source;
@@ -30,7 +31,7 @@ use thalweg_client::{
 };
 use thalweg_input::duration;
 use thalweg_input::lines::SavedAs;
-use thalweg_types::{Clock, SystemClock};
+use thalweg_types::{Clock, Partition, SystemClock};
 use tokio::sync::{mpsc, watch};
 
 use super::signals::Signals;
@@ -43,6 +44,7 @@ use keys::{KeyFrom, Keys};
 use notes::Failures;
 use objects::Object;
 use outcome::StopReason;
+use placement::Placement;
 use report::{Report, Tally};
 use source::{InputPlace, Source};
 use split::Split;
@@ -110,6 +112,9 @@ pub(crate) struct PutArgs {
     /// Explicit hash key that selects the shard, instead of the hash of the partition key
     #[arg(long, value_name = "HASH_KEY", value_parser = names::hash_key)]
     hash_key: Option<HashKey>,
+    /// Write to this partition of a topic, for example to delete a key that a Kafka client wrote
+    #[arg(short, long, value_name = "N", conflicts_with = "hash_key")]
+    partition: Option<Partition>,
     #[command(flatten)]
     headers: HeaderArgs,
     /// How long to retry each record; if omitted, --timeout applies [default: 30s]
@@ -174,6 +179,7 @@ async fn write(client: &Client, args: PutArgs, attributes: Attributes, signals: 
         input: args.input,
         keys: Keys::new(args.key, args.key_from, separator, args.hash_key, StdRng::from_os_rng()),
         attributes,
+        placement: Placement::new(client, args.partition, deadline),
         producer: producer::build(client, &args.stream, deadline).await,
         routing,
         deadline,
@@ -241,6 +247,7 @@ struct Writer {
     keys: Keys,
     /// Those of the command line.
     attributes: Attributes,
+    placement: Placement,
     producer: Producer,
     routing: Routing,
     deadline: Duration,
@@ -267,7 +274,7 @@ impl Writer {
                 continue;
             }
             let written = match data.and_then(|data| self.record(data)) {
-                Ok((record, attributes)) => self.send(place.clone(), record, attributes).await,
+                Ok((record, attributes, partition)) => self.send(place.clone(), record, attributes, partition).await,
                 Err(bad) => Err(StopReason::BadRecord(place, bad.into())),
             };
             match written {
@@ -286,21 +293,22 @@ impl Writer {
     }
 
     /// The record that a line or an argument stands for. Keys from the command line count before those of an object.
-    fn record(&mut self, input: Bytes) -> Result<(Record, Attributes), Failure> {
+    fn record(&mut self, input: Bytes) -> Result<(Record, Attributes, Option<Partition>), Failure> {
         match self.input {
             InputForm::Data => {
                 self.check_key(false)?;
-                Ok((self.keys.record(input)?, self.attributes.clone()))
+                Ok((self.keys.record(input)?, self.attributes.clone(), None))
             }
             InputForm::Json => {
-                let Object { partition_key, hash_key, attributes, data } = Object::parse(&input)?;
+                let Object { partition_key, hash_key, partition, attributes, data } = Object::parse(&input)?;
                 self.check_key(partition_key.is_some() && !matches!(attributes.view().marks().key, OriginalKey::Null))?;
                 let mut record = self.keys.record(data)?;
                 if let Some(key) = partition_key.filter(|_| !self.keys.are_constant()) {
                     record.partition_key = key;
                 }
+                let partition = partition.filter(|_| record.explicit_hash_key.is_none());
                 record.explicit_hash_key = record.explicit_hash_key.or(hash_key);
-                Ok((record, headers::merged(&attributes, &self.attributes, !self.keys.are_constant())?))
+                Ok((record, headers::merged(&attributes, &self.attributes, !self.keys.are_constant())?, partition))
             }
         }
     }
@@ -338,7 +346,14 @@ impl Writer {
         }
     }
 
-    async fn send(&mut self, place: InputPlace, record: Record, attributes: Attributes) -> Result<(), StopReason> {
+    async fn send(
+        &mut self,
+        place: InputPlace,
+        mut record: Record,
+        attributes: Attributes,
+        partition: Option<Partition>,
+    ) -> Result<(), StopReason> {
+        self.placement.apply(&self.routing, &place, partition, &mut record).await?;
         self.check_size(&place, record.counted_bytes() + attributes.counted_bytes()).await?;
         // Reserve the slot in the report first, so that no await separates sending a record from counting it.
         let slot = self.sent.reserve().await.map_err(|_| StopReason::Unprinted)?;

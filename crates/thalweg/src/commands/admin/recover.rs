@@ -18,6 +18,8 @@ const CONFIRMATION: &str = "recover";
 /// How long the survivors have to elect a leader if --timeout is not given.
 const WAIT_DEFAULT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(500);
+/// How long a cluster without a leader has to list its streams.
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Most shards whose names are shown; the JSON output has all.
 const NAMES_MAX: usize = 10;
 
@@ -49,6 +51,12 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<()> {
     let (cluster, left_out) = (connection.cluster(), args.leave_out.iter().copied().map(NodeId).collect::<Vec<_>>());
     let plan = connection.wait("checking what each node stores", cluster.plan_recovery_without(&left_out)).await?;
     show(&plan, &args)?;
+    if !plan.uncertain_shards.is_empty() {
+        let compacted = compacted_topics(&connection).await;
+        if let Some(warning) = compaction_warning(&plan.uncertain_shards, compacted) {
+            tell(&warning);
+        }
+    }
     confirmed(&plan, args.yes)?;
     let recovering = connection.cluster();
     connection.change("recovering the cluster", NODES_COMMAND, recovering.recover(&plan)).await?;
@@ -64,6 +72,26 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<()> {
         if plan.lost_nodes.is_empty() { "" } else { "; add nodes so that the missing replicas can be rebuilt" };
     tell(&format!("recovered from node {}{missing}", plan.founder));
     Ok(())
+}
+
+/// `None` if the cluster cannot list its streams.
+async fn compacted_topics(connection: &Connection) -> Option<Vec<StreamName>> {
+    let streams = timeout(LIST_TIMEOUT, connection.watcher().streams().list()).await.ok()?.ok()?;
+    Some(streams.into_iter().filter(|stream| stream.settings.kafka.is_compacted()).map(|stream| stream.name).collect())
+}
+
+/// A lagging replica of a compacted topic can lack old records too.
+fn compaction_warning(uncertain: &[(StreamName, ShardId)], compacted: Option<Vec<StreamName>>) -> Option<String> {
+    let mut affected = uncertain.to_vec();
+    affected.retain(|(stream, _)| compacted.as_ref().is_none_or(|topics| topics.contains(stream)));
+    let condition = if compacted.is_some() { "because" } else { "if" };
+    (!affected.is_empty()).then(|| {
+        format!(
+            "warning: {condition} they belong to compacted topics, these shards may lack keys of any age ({}); after \
+             the recovery, compare such topics with a backup or with the source of their data",
+            shards(&affected)
+        )
+    })
 }
 
 fn show(plan: &Recovery, args: &RecoverArgs) -> anyhow::Result<()> {
@@ -177,5 +205,20 @@ async fn led(connection: &Connection, plan: &Recovery) {
             return;
         }
         sleep(POLL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_plan_warns_of_compacted_topics_that_may_lack_old_keys() {
+        let name = |name: &str| name.parse::<StreamName>().unwrap();
+        let uncertain = [(name("orders"), ShardId(0)), (name("prices"), ShardId(0))];
+        let warning = compaction_warning(&uncertain, Some(vec![name("prices")])).unwrap();
+        assert!(warning.contains("prices/") && !warning.contains("orders/"), "{warning}");
+        assert_eq!(compaction_warning(&uncertain, Some(vec![name("other")])), None);
+        assert!(compaction_warning(&uncertain, None).unwrap().contains("if they belong"));
     }
 }

@@ -11,7 +11,9 @@ use thalweg_client::{Client, Reason, StreamName, StreamStatus, UnixMillis};
 use thalweg_types::{Clock, SystemClock};
 
 use super::restore_jobs::Jobs;
-use super::{PLACE_HELP, client, restore_quotas, restore_tables, s3_access, warn_of_limits, watched};
+use super::{
+    PLACE_HELP, client, restore_quotas, restore_tables, s3_access, warn_of_limits, warn_of_local_state, watched,
+};
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::commands::offset_gap::OffsetGapArgs;
 use crate::exit::{Exit, Failure};
@@ -127,6 +129,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
         listing.push(cells, json!({ "stream": name.as_str(), "result": result.1 }));
     }
     listing.print(args.output.format())?;
+    warn_of_local_state(&client, Some(restored_now.as_slice())).await;
     let tables = if args.stream.is_none() { &backup.tables[..] } else { &[] };
     let tables = restore_tables::all(&client, &store, tables, args.with_jobs, args.output.format()).await;
     let jobs = if args.with_jobs { jobs.report(&client, &restored_now, args.output.format()).await } else { Ok(()) };

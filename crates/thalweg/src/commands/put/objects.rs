@@ -6,7 +6,7 @@ use base64_simd::STANDARD as BASE64;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 use thalweg_client::{Attributes, HashKey};
-use thalweg_types::AttributeFields;
+use thalweg_types::{AttributeFields, Partition};
 
 use crate::exit::Failure;
 use crate::names;
@@ -16,6 +16,8 @@ use crate::names;
 pub(super) struct Object {
     pub(super) partition_key: Option<String>,
     pub(super) hash_key: Option<HashKey>,
+    /// `None` also for a record that `tail` printed without a hash key: its partition key has to place it again.
+    pub(super) partition: Option<Partition>,
     pub(super) attributes: Attributes,
     pub(super) data: Bytes,
 }
@@ -33,16 +35,30 @@ impl Object {
                 let decoded = BASE64.decode_to_vec(data);
                 decoded.map_err(|error| Failure::usage(format!("`data_base64` is not valid base64: {error}")))?.into()
             }
+            (None, None) if object.get("tombstone") == Some(&Value::Bool(true)) => Bytes::new(),
+            (None, None) if object.contains_key("data") => {
+                return Err(Failure::usage(
+                    r#"`data` is null: add "tombstone": true to delete the key, or use "data": "" for an empty value"#,
+                ));
+            }
             (None, None) => return Err(Failure::usage("it has neither `data` nor `data_base64`")),
             (Some(_), Some(_)) => return Err(Failure::usage("it has both `data` and `data_base64`: remove one")),
         };
         let partition_key = text(&object, "partition_key")?.map(str::to_owned);
+        let partition = partition(&object).filter(|_| hash_key.is_some() || !object.contains_key("offset"));
         let attributes = attributes(object)?;
         if attributes.view().marks().is_tombstone && !data.is_empty() {
             return Err(Failure::usage("a `tombstone` has no data: remove `tombstone`, or make `data` empty"));
         }
-        Ok(Object { partition_key, hash_key, attributes, data })
+        Ok(Object { partition_key, hash_key, partition, attributes, data })
     }
+}
+
+/// The number in `partition`, quoted or not. Other values are not refused, because earlier releases accepted them.
+fn partition(object: &Map<String, Value>) -> Option<Partition> {
+    let value = object.get("partition")?;
+    let number = value.as_u64().or_else(|| value.as_str()?.parse::<u64>().ok())?;
+    Some(Partition::try_from(number).unwrap_or(Partition::MAX))
 }
 
 fn attributes(mut object: Map<String, Value>) -> Result<Attributes, Failure> {
@@ -90,9 +106,23 @@ mod tests {
             let partition_key = Some("k \" é".to_owned());
             assert_eq!(
                 object,
-                Object { partition_key, hash_key: Some(HashKey(u128::MAX)), attributes, data: data.to_vec().into() }
+                Object {
+                    partition_key,
+                    hash_key: Some(HashKey(u128::MAX)),
+                    partition: None,
+                    attributes,
+                    data: data.to_vec().into()
+                }
             );
         }
+    }
+
+    #[test]
+    fn a_tombstone_needs_no_data() {
+        for line in [r#"{"tombstone": true}"#, r#"{"tombstone": true, "data": null}"#] {
+            assert!(Object::parse(line.as_bytes()).unwrap().attributes.view().marks().is_tombstone);
+        }
+        assert!(Object::parse(br#"{"data": null}"#).unwrap_err().to_string().contains("tombstone"));
     }
 
     #[test]

@@ -26,7 +26,10 @@ pub(super) fn facts(stream: &StreamDescription, size: Option<&StreamSize>) -> Ve
         ("uncompacted tail", tail),
         ("readers", Some(READERS.to_owned())),
     ];
-    facts.into_iter().map(|(name, value)| (name, value.unwrap_or_else(|| "unknown".to_owned()))).collect()
+    // The shards of a topic that has just been created were not asked for their state.
+    let is_new = size.is_some_and(|size| size.compaction.is_none());
+    let shown = facts.into_iter().filter(|(_, value)| value.is_some() || !is_new);
+    shown.map(|(name, value)| (name, value.unwrap_or_else(|| "unknown".to_owned()))).collect()
 }
 
 /// The JSON field; null unless the stream is a compacted topic.

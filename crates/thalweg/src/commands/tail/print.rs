@@ -69,6 +69,9 @@ fn render(form: Form, record: &UserRecord, out: &mut Vec<u8>) {
                 let value = header.value.map(|value| format!("={}", shown(value))).unwrap_or_default();
                 out.extend_from_slice(format!("[{}{value}]  ", shown(header.name.as_bytes())).as_bytes());
             }
+            if record.attributes.view().marks().is_tombstone {
+                out.extend_from_slice(b"(tombstone)");
+            }
             out.extend_from_slice(shown(&record.data).as_bytes());
         }
     }
