@@ -5,6 +5,7 @@ import os
 import socket
 import subprocess
 import time
+from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from http import HTTPStatus
@@ -15,12 +16,18 @@ from typing import Any, TypeVar
 BINARY = os.environ["THALWEG_BIN"]
 PATIENCE_SECONDS = 180
 T = TypeVar("T")
+_recent_addresses: deque[str] = deque(maxlen=1_000)
 
 
 def free_address() -> str:
     """An address of this machine at which nothing listens. Its host is one that outgoing connections do not take."""
-    with socket.create_server(("127.0.0.77", 0)) as probe:
-        return "{}:{}".format(*probe.getsockname())
+    while True:
+        with socket.create_server(("127.0.0.77", 0)) as probe:
+            address = "{}:{}".format(*probe.getsockname())
+        # The kernel can choose a port again before the program that it was meant for has started.
+        if address not in _recent_addresses:
+            _recent_addresses.append(address)
+            return address
 
 
 def eventually(condition: Callable[[], T]) -> T:
