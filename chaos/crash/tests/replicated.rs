@@ -291,4 +291,8 @@ async fn a_damaged_node_gets_everything_back_from_its_peers() {
         cluster.is_whole(&damage).await;
         std::fs::remove_dir_all(cluster.dir().join(STORE).with_extension("damaged")).unwrap();
     }
+    // RocksDB aborts the process if a background thread closes a store while the process exits.
+    for node in std::mem::take(&mut cluster.nodes).into_iter().flatten() {
+        node.stop(true).await;
+    }
 }
