@@ -12,6 +12,7 @@ mod backoff;
 mod batch;
 mod bucket;
 mod clock;
+mod encryption_key;
 mod hash_key;
 mod ids;
 pub mod limits;
@@ -37,6 +38,7 @@ pub use batch::{
 };
 pub use bucket::Bucket;
 pub use clock::{Agreement, Clock, ManualClock, SystemClock, UnixMillis};
+pub use encryption_key::{KeyFingerprint, KeyFingerprintError, KeyName, KeyNameError, KeyReference, KeyVersion};
 pub use hash_key::{HashKey, HashKeyError, HashRange};
 pub use ids::{GroupId, Incarnation, NodeId, ProducerId, ProducerIdError, StreamId};
 pub use partitions::{Partition, PartitionLayout, PartitionRange, Partitions};

@@ -19,6 +19,14 @@ pub const COMMIT_TEXT_BYTES_MAX: usize = 4_096;
 
 /// Most bytes of an encoded record batch: the largest record and its framing.
 pub const BATCH_BYTES_MAX: usize = RECORD_BYTES_MAX + 64 * 1024;
+/// Most bytes that encryption adds to a batch.
+pub const ENVELOPE_BYTES_MAX: usize = 2 * 1024;
+/// Most bytes of a batch as it is replicated and stored, which may be encrypted.
+pub const STORED_BATCH_BYTES_MAX: usize = BATCH_BYTES_MAX + ENVELOPE_BYTES_MAX;
+/// Most bytes of a data key that AWS KMS has encrypted. Those of AWS have about 200.
+pub const WRAPPED_KEY_BYTES_MAX: usize = 1024;
+/// Most keys in the encryption key file.
+pub const FILE_KEYS_MAX: usize = 4_096;
 /// Most records in one batch. The record part of a sequence number has 20 bits, and its highest value
 /// stands for "after this batch", so no record may have it.
 pub const BATCH_RECORDS_MAX: usize = (1 << 20) - 1;

@@ -10,7 +10,7 @@ use std::str::FromStr;
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{HashKey, ProducerId, SequenceNumber, ShardId, StreamName};
+use crate::{HashKey, KeyFingerprint, KeyName, ProducerId, SequenceNumber, ShardId, StreamName};
 
 struct FromText<T>(PhantomData<T>);
 
@@ -45,7 +45,7 @@ macro_rules! serde_as_text {
     )*};
 }
 
-serde_as_text!(HashKey, ProducerId, SequenceNumber, ShardId, StreamName);
+serde_as_text!(HashKey, KeyFingerprint, KeyName, ProducerId, SequenceNumber, ShardId, StreamName);
 
 #[cfg(test)]
 mod tests {
