@@ -9,6 +9,7 @@
 pub mod create;
 pub(crate) mod definition;
 pub(crate) mod desired;
+mod firehose;
 pub(crate) mod index;
 mod internal;
 pub(crate) mod lineage;
