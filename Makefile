@@ -29,7 +29,7 @@ BUILD_TESTED := $(if $(THALWEG_BIN),@true,$(BUILD) -p thalweg)
 .PHONY: help dev test test-all test-sql check-sql unsteady soak simulate simulate-known simulate-new simulate-seed chaos \
 	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
 	compare install test-postgres test-iceberg test-debezium test-video test-teams test-kafka test-kafka-applications test-roles drill \
-	measure-compaction
+	measure-compaction test-encryption
 
 help: ## say what there is
 	@echo "Thalweg: make TARGET [ARGS=...] [PROFILE=release]"
@@ -83,6 +83,10 @@ test-video: ## test video streams with AWS's clients, ffmpeg and GStreamer, also
 test-roles: ## test roles with boto3, the KCL and a Kafka client, and Kubernetes as the issuer (ARGS=test_sts.py)
 	$(BUILD_TESTED)
 	tests/oidc/run $(TESTED) $(ARGS)
+
+test-encryption: ## test encryption at rest, with key files and with moto as AWS KMS (ARGS=test_kms.py)
+	$(BUILD_TESTED)
+	tests/encryption/run $(TESTED) $(ARGS)
 
 test-teams: ## test that one team cannot take a small node from another (ARGS="-s -k kafka")
 	$(BUILD_TESTED)

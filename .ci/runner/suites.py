@@ -328,6 +328,12 @@ SUITES = (
         commands=(Job("roles", ("make", "--no-print-directory", "test-roles"), repeat=Repeat.PYTEST),),
     ),
     Suite(
+        "encryption",
+        "encryption at rest through every API, with key files and with moto as AWS KMS",
+        subject=("crates", "tests/encryption", "tests/kafka/brokers.py", "tests/sql/cluster.py"),
+        commands=(Job("encryption", ("make", "--no-print-directory", "test-encryption"), repeat=Repeat.PYTEST),),
+    ),
+    Suite(
         "browser",
         "the console in Chromium",
         subject=("crates/api/access", "crates/api/console", *VIDEO, *in_client_tests("console", "console.rs")),

@@ -1,0 +1,75 @@
+"""Clusters in which each node has its own key file, which tests can edit while the node runs."""
+
+import base64
+import json
+import os
+from contextlib import closing
+from http.client import HTTPConnection
+
+import boto3
+from botocore.config import Config
+
+from brokers import KEY, Brokers
+from cluster import PATIENCE_SECONDS
+
+
+def key_line(name="default"):
+    """A line of a key file, with a new random key."""
+    return f"{name} {base64.b64encode(os.urandom(32)).decode()}"
+
+
+def aws_client(service, url, key=KEY):
+    """A client of boto3 that does not retry, so that tests see the first error."""
+    login = {"aws_access_key_id": key[0], "aws_secret_access_key": key[1]}
+    config = Config(retries={"total_max_attempts": 1}, proxies={})
+    return boto3.client(service, "us-east-1", endpoint_url=url, config=config, **login)
+
+
+class KeyedCluster(Brokers):
+    """Nodes are numbered from 0 here; their ids start at 1."""
+
+    def __init__(self, folder, size=1, keys=None, access_key=None, **settings):
+        """`keys` are the lines of every node's key file. With `None`, the nodes have no `encryption_key_file`."""
+        self.keys = keys
+        self.key_files = [folder / f"keys-{nth}" for nth in range(size)]
+        self.data_dirs = [folder / f"node-{nth}" for nth in range(size)]
+        if keys is not None:
+            self.write_keys(keys)
+        super().__init__(folder, size, access_key, **settings)
+
+    def start(self, *arguments):
+        if self.keys is not None and arguments[0] == "server":
+            node_id = int(arguments[arguments.index("--node-id") + 1])
+            arguments += ("--encryption-key-file", str(self.key_files[node_id - 1]))
+        return super().start(*arguments)
+
+    def write_keys(self, lines, nodes=None):
+        """Atomically replaces the key files of these nodes, or of all nodes. Does not wait for the nodes."""
+        for nth, file in enumerate(self.key_files):
+            if nodes is None or nth in nodes:
+                draft = file.with_suffix(".new")
+                draft.touch(0o600)
+                draft.write_text("".join(f"{line}\n" for line in lines))
+                draft.replace(file)
+
+    def aws(self, service, nth=0):
+        return aws_client(service, f"http://{self.servers.split(',')[nth]}")
+
+    def report(self, *arguments):
+        """The JSON of a command, such as `status`, that also prints it when its exit code reports a problem."""
+        ended = self.attempt(*arguments)
+        assert ended.stdout, ended.stderr
+        return json.loads(ended.stdout)
+
+    def refused(self, *arguments, given=""):
+        """The error message of a command that must fail."""
+        ended = self.attempt(*arguments, given=given)
+        assert ended.returncode != 0, ended.stdout
+        return ended.stderr
+
+    def metric(self, prefix, nth=0):
+        """The sum of a node's series whose name and labels start with `prefix`."""
+        with closing(HTTPConnection(self.admins[nth], timeout=PATIENCE_SECONDS)) as connection:
+            connection.request("GET", "/metrics")
+            lines = connection.getresponse().read().decode().splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith(prefix))
