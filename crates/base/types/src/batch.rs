@@ -16,7 +16,7 @@
 //! ```
 //! The records may be compressed: see [`compression`]. [`BatchSummary`] explains the flags of the header. The magic number
 //! names the [`BatchFormat`], which determines whether the batch may have [`attributes`] or [`offsets`]. Compaction
-//! writes a separate kind of batch: see [`base`].
+//! writes a separate kind of batch: see [`base`]. An encrypted batch of either kind is stored in an [`envelope`].
 //!
 //! Holds: a [`RecordBatch`] always has a correct checksum and well-formed records, and never changes.
 //! Arrival time and sequence numbers are not part of it; they come from the entry of the shard's log
@@ -27,6 +27,7 @@ mod base;
 mod builder;
 pub mod compression;
 mod downgrade;
+mod envelope;
 mod format;
 mod frame;
 mod offsets;
@@ -46,6 +47,8 @@ pub use base::{
 };
 pub use builder::BatchBuilder;
 pub use downgrade::OMITTED_HEADERS;
+use envelope::{Content, Sections};
+pub use envelope::{Envelope, Salt, is_encrypted};
 pub use format::BatchFormat;
 use frame::{Frame, RECORD_HEADER_BYTES};
 pub use frame::{RecordRef, Records};
@@ -104,6 +107,9 @@ pub enum BatchError {
         /// The checksum of the bytes.
         found: u32,
     },
+    /// The batch is encrypted, and the operation needs its records.
+    #[error("the batch is encrypted, but a plain batch is required; only nodes encrypt and decrypt batches")]
+    Encrypted,
     /// A partition key is empty or too long.
     #[error("partition key must be 1 to 256 characters long, but has {chars} characters")]
     PartitionKey {
@@ -151,10 +157,13 @@ pub fn is_extended(batch: &[u8]) -> bool {
     BatchFormat::of(batch) >= BatchFormat::Extended
 }
 
-/// How many bytes follow the records, by the header.
+fn length_at(batch: &[u8], at: usize) -> usize {
+    batch.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |length| u32::from_le_bytes(*length) as usize)
+}
+
+/// How many bytes the offsets have, by the header.
 fn offset_bytes(batch: &[u8]) -> usize {
-    let length = batch.get(OFFSET_BYTES_AT..).and_then(<[u8]>::first_chunk).filter(|_| is_extended(batch));
-    length.map_or(0, |length| u32::from_le_bytes(*length) as usize)
+    if is_extended(batch) { length_at(batch, OFFSET_BYTES_AT) } else { 0 }
 }
 
 /// The records as they are stored, in a batch whose header was checked.
@@ -185,6 +194,9 @@ impl RecordBatch {
 
     /// Parses a batch, and checks the header, the checksum and the frame of every record.
     pub fn parse(bytes: Bytes) -> Result<RecordBatch, BatchError> {
+        if is_encrypted(&bytes) {
+            return Err(BatchError::Encrypted);
+        }
         check_header(&bytes)?;
         check_checksum(&bytes)?;
         let batch = RecordBatch::of(bytes);
@@ -325,7 +337,11 @@ fn check_record(rest: &[u8], format: BatchFormat) -> Result<&[u8], BatchError> {
     Ok(&rest[frame.end()..])
 }
 
+/// Checks the header of a record batch, which may be encrypted.
 fn check_header(bytes: &[u8]) -> Result<(), BatchError> {
+    if let Some(Content::Records(_)) = Content::of(bytes) {
+        return Sections::of(bytes).map(drop);
+    }
     if bytes.len() < HEADER_BYTES + offset_bytes(bytes) || BatchFormat::named_by(bytes).is_none() {
         return Err(BatchError::Malformed("no batch header"));
     }

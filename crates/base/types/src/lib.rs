@@ -32,9 +32,9 @@ pub use backoff::Backoff;
 pub use batch::compression;
 pub use batch::{
     AttributeError, AttributeView, Attributes, BaseBounds, BaseBuilder, BaseClosing, BaseCut, BasePosition,
-    BasePositions, BaseSummary, BatchBuilder, BatchError, BatchFormat, BatchOffsets, BatchSummary, Header, Marks,
-    OMITTED_HEADERS, OriginalKey, PACKED_MAGIC, Record, RecordBatch, RecordRef, Records, Run, TRACEPARENT,
-    TombstoneMark, TopicBatch, TopicRecord, crc32c, is_base, is_extended, looks_packed,
+    BasePositions, BaseSummary, BatchBuilder, BatchError, BatchFormat, BatchOffsets, BatchSummary, Envelope, Header,
+    Marks, OMITTED_HEADERS, OriginalKey, PACKED_MAGIC, Record, RecordBatch, RecordRef, Records, Run, Salt, TRACEPARENT,
+    TombstoneMark, TopicBatch, TopicRecord, crc32c, is_base, is_encrypted, is_extended, looks_packed,
 };
 pub use bucket::Bucket;
 pub use clock::{Agreement, Clock, ManualClock, SystemClock, UnixMillis};

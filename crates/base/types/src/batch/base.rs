@@ -23,8 +23,11 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+use super::envelope::{Content, Sections, is_encrypted};
 use super::frame::Frame;
-use super::{BatchError, BatchFormat, TopicRecord, check_checksum, check_record, compression, finish_header};
+use super::{
+    BatchError, BatchFormat, TopicRecord, check_checksum, check_record, compression, finish_header, length_at,
+};
 use crate::UnixMillis;
 use crate::limits::BATCH_BYTES_MAX;
 pub use builder::BaseBuilder;
@@ -35,22 +38,18 @@ const MAGIC: [u8; 4] = *b"TWK1";
 const LENGTH_AT: usize = 8;
 const STORED_BODY_AT: usize = 12;
 const PLAIN_BODY_AT: usize = 16;
-const SUMMARY_AT: usize = 20;
+pub(super) const SUMMARY_AT: usize = 20;
 /// The partition, the offset and the arrival of a record.
 const PREFIX_BYTES: usize = 18;
 
 const MISMATCH: BatchError = BatchError::Malformed("its records do not match its summary");
 
-/// Whether these are the bytes of a base batch.
+/// Whether these are the bytes of a base batch, which may be encrypted.
 pub fn is_base(batch: &[u8]) -> bool {
-    batch.starts_with(&MAGIC)
+    batch.starts_with(&MAGIC) || Content::of(batch) == Some(Content::Base)
 }
 
-fn length_at(batch: &[u8], at: usize) -> usize {
-    batch.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |length| u32::from_le_bytes(*length) as usize)
-}
-
-fn body_start(batch: &[u8]) -> usize {
+pub(super) fn body_start(batch: &[u8]) -> usize {
     batch.len().saturating_sub(length_at(batch, STORED_BODY_AT))
 }
 
@@ -61,6 +60,10 @@ pub(super) fn uncompressed_len(batch: &[u8]) -> usize {
 
 /// Checks the lengths and the checksum, and returns the encoded summary.
 fn checked_summary(batch: &[u8]) -> Result<&[u8], BatchError> {
+    if Content::of(batch) == Some(Content::Base) {
+        let sections = Sections::of(batch)?;
+        return check_checksum(batch).map(|()| sections.clear);
+    }
     if !is_base(batch) || body_start(batch) < SUMMARY_AT || length_at(batch, LENGTH_AT) != batch.len() {
         return Err(BatchError::Malformed("no header of a base batch"));
     }
@@ -84,6 +87,9 @@ fn encode(summary: &BaseSummary, stored_body: &[u8], plain_body_bytes: usize) ->
 
 /// Checks a whole batch, and returns its body without compression.
 pub(super) fn checked_body(batch: &Bytes) -> Result<Bytes, BatchError> {
+    if is_encrypted(batch) {
+        return Err(BatchError::Encrypted);
+    }
     let summary = BaseSummary::of(batch)?;
     let stored = batch.slice(body_start(batch)..);
     let body = match length_at(batch, PLAIN_BODY_AT) {

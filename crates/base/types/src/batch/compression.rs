@@ -10,7 +10,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use zstd::bulk::{Compressor, Decompressor};
 use zstd::zstd_safe::{CParameter, ResetDirective, find_frame_compressed_size};
 
-use super::{BatchError, BatchFormat, HEADER_BYTES, base, finish_header, offset_bytes, record_area};
+use super::{BatchError, BatchFormat, HEADER_BYTES, base, envelope, finish_header, offset_bytes, record_area};
 
 /// Where the header has the length of the records before compression.
 pub(super) const RECORD_BYTES_AT: usize = 48;
@@ -57,12 +57,13 @@ pub fn counted_bytes(batch: &[u8], record_count: usize) -> usize {
     uncompressed_len(batch).saturating_sub(HEADER_BYTES + record_count * super::frame::RECORD_HEADER_BYTES)
 }
 
-/// Length that a batch has without compression and offsets, by its header, which may be damaged.
+/// Length that a batch has without compression, encryption and offsets, by its header, which may be damaged.
 pub fn uncompressed_len(batch: &[u8]) -> usize {
     match batch.get(RECORD_BYTES_AT..RECORD_BYTES_AT + 4) {
         Some(length) if is_compressed(batch) => {
             HEADER_BYTES + u32::from_le_bytes(length.try_into().expect("four bytes")) as usize
         }
+        _ if envelope::is_encrypted(batch) => envelope::uncompressed_len(batch),
         _ if base::is_base(batch) => base::uncompressed_len(batch),
         _ => batch.len().saturating_sub(offset_bytes(batch)),
     }

@@ -2,7 +2,7 @@
 //!
 //! Holds: a copy has the same keys, data and hash range as its batch, and is never larger before compression.
 
-use super::{BatchBuilder, BatchError, RecordBatch, RecordRef, record_area};
+use super::{BatchBuilder, BatchError, Content, RecordBatch, RecordRef, record_area};
 
 /// What a batch may contain. Each format includes the lower ones. The magic number of a batch names its format, so a
 /// release refuses a format that it does not know.
@@ -19,9 +19,12 @@ pub enum BatchFormat {
 impl BatchFormat {
     const ALL: [BatchFormat; 3] = [BatchFormat::Basic, BatchFormat::Extended, BatchFormat::LargeHeaders];
 
-    /// The format of an encoded batch, by its magic number. Bytes that are not a batch count as `Basic`.
+    /// The format of an encoded batch, or of the batch in an envelope. Bytes that are not a batch count as `Basic`.
     pub fn of(batch: &[u8]) -> BatchFormat {
-        BatchFormat::named_by(batch).unwrap_or(BatchFormat::Basic)
+        match Content::of(batch) {
+            Some(Content::Records(format)) => format,
+            _ => BatchFormat::named_by(batch).unwrap_or(BatchFormat::Basic),
+        }
     }
 
     /// The highest format that a reader can parse, by the fields `accepts_…` of its request.

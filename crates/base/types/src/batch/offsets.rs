@@ -12,7 +12,7 @@ use std::ops::Range;
 
 use bytes::{Buf, BufMut};
 
-use super::{BatchError, HEADER_BYTES, check_header, offset_bytes, record_count};
+use super::{BatchError, HEADER_BYTES, Sections, check_header, is_encrypted, offset_bytes, record_count};
 use crate::Partition;
 
 const RUN_BYTES: usize = 22;
@@ -53,7 +53,10 @@ impl<'a> BatchOffsets<'a> {
     /// Those of an encoded batch, without a look at its checksum or its records. One that is not of a topic has no runs.
     pub fn of(batch: &'a [u8]) -> Result<BatchOffsets<'a>, BatchError> {
         check_header(batch)?;
-        let mut bytes = &batch[HEADER_BYTES.max(batch.len() - offset_bytes(batch))..];
+        let mut bytes = match is_encrypted(batch) {
+            true => Sections::of(batch)?.clear,
+            false => &batch[HEADER_BYTES.max(batch.len() - offset_bytes(batch))..],
+        };
         let Ok(count) = bytes.try_get_u16_le() else { return Ok(BatchOffsets::default()) };
         let (runs, places) = bytes.split_at_checked(usize::from(count) * RUN_BYTES).ok_or(MALFORMED)?;
         Ok(BatchOffsets { runs: runs.as_chunks().0, places: places.as_chunks().0 })
