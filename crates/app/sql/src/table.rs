@@ -183,7 +183,8 @@ impl StreamTable {
     ) -> Result<Partition, SqlError> {
         let began = state.execution_props().query_execution_start_time;
         let now = UnixMillis(began.map_or(0, |time| time.timestamp_millis().cast_unsigned()));
-        if let Some(tail) = self.uncompacted().await? {
+        let uncompacted = self.uncompacted().await?;
+        if let Some(tail) = uncompacted {
             tail.check_query(bounds.since, now).map_err(SqlError::Invalid)?;
         }
         let mut archive = match &self.archive {
