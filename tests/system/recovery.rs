@@ -154,7 +154,7 @@ async fn two_nodes_without_their_fence_files_cost_no_record() {
     for node in [2, 3].map(NodeId) {
         std::fs::remove_file(cluster.node(node).data_dir().join("wal/fence")).unwrap();
     }
-    start_and_recover(&mut cluster, &[1, 2, 3]).await;
+    assert!(!start_and_recover(&mut cluster, &[1, 2, 3]).await, "a recovery must not overtake the election");
     let client = client_of(&mut cluster, NodeId(1));
     opened(&client).await;
     check(&client, &written).await;

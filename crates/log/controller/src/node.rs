@@ -15,6 +15,7 @@ use crate::dialer::Dialer;
 use crate::identity::Keeper;
 use crate::job_terms::Terms;
 use crate::membership::place::Place;
+use crate::membership::recovery::election::ElectionWatch;
 use crate::membership::swap::Sightings;
 use crate::random::Random;
 use crate::{ClusterImage, Options};
@@ -37,6 +38,7 @@ pub(crate) struct Node {
     /// The catalog of the newest image, for readers that need nothing else. Both share one copy.
     pub(crate) catalog: watch::Sender<Arc<Catalog>>,
     pub(crate) replica: ControllerReplica,
+    pub(crate) election_watch: Mutex<ElectionWatch>,
     /// True once the node has to start again, to carry out a recovery.
     pub(crate) restart: watch::Sender<bool>,
     pub(crate) stop: CancellationToken,

@@ -92,6 +92,7 @@ impl Controller {
             options,
             keeper,
             place: place.into(),
+            election_watch: Default::default(),
             terms,
             sightings: watch::Sender::default(),
             clock: parts.clock,

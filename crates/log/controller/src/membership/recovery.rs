@@ -18,6 +18,7 @@
 //! what to do, however often it or the others are interrupted. The lost nodes have the old cluster id, by which all
 //! nodes of the new one refuse them.
 
+pub(crate) mod election;
 pub(crate) mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};

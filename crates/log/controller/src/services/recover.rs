@@ -1,7 +1,8 @@
 //! RecoverCluster: asks the nodes what their disks have, and lets the founder found the cluster anew.
 //!
 //! [`plan`](crate::membership::recovery::plan) decides who continues. The call is refused only while the controller has a
-//! leader that a majority confirms, however many nodes answer: most of them may be fenced, or from a copy.
+//! leader that a majority confirms, or [may soon elect one](recovery::election). It does not matter how many nodes answer:
+//! most of them may be fenced, or from a copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -62,6 +63,7 @@ pub(super) async fn recover(
             node.id()
         )));
     }
+    check_election(node, &plan, &catalog)?;
     let survivors: BTreeSet<NodeId> = plan.members.iter().map(|disk| disk.node()).collect();
     let confirmed: BTreeSet<NodeId> = request.survivors.iter().copied().map(NodeId).collect();
     if !confirmed.is_empty() && confirmed != survivors {
@@ -87,6 +89,19 @@ pub(super) async fn recover(
         let _ = timeout(FOLLOW_TIMEOUT, follow_founder(node, &cluster_id)).await.is_ok();
     }
     Ok(response(&plan, &silent(&catalog, &disks), answer))
+}
+
+fn check_election(node: &Node, plan: &Plan<'_>, catalog: &Catalog) -> Result<(), WireError> {
+    let wait = node.election_watch.lock().wait(&plan.members, catalog.controller_voters(), Instant::now());
+    if wait.is_zero() {
+        return Ok(());
+    }
+    Err(refused(&format!(
+        "enough nodes are running to elect a leader, and a recovery during that election could split the cluster: if \
+         there is still no leader in {} s, run the command again at node {}",
+        wait.as_millis().div_ceil(1000),
+        node.id()
+    )))
 }
 
 /// Lets this node leave the old cluster before its caller continues: what it would write there might be lost.
