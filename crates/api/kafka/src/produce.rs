@@ -42,7 +42,7 @@ use tokio::time::Instant;
 use crate::connection::Session;
 use crate::failure::{Code, Failure, Result};
 use crate::first_bits;
-use crate::read::{Shards, has_lost_parent, log_start};
+use crate::read::{Shards, log_start};
 use crate::wire::batch::Batch;
 use divide::Division;
 use epochs::Admission;
@@ -292,7 +292,7 @@ impl Write<'_> {
         }));
         let shards = futures::stream::iter(asks).buffered(CALLS_MAX).try_collect().await?;
         // A parent that compaction has absorbed is deleted without raising `trimmed_until`.
-        let has_absorbed = |shard: &&Shard| stream.settings.kafka.is_compacted() && has_lost_parent(stream, shard);
+        let has_absorbed = |shard: &&Shard| stream.settings.kafka.is_compacted() && stream.has_lost_parent(shard);
         let absorbed = stream.shards_of_partition(*partition).filter(has_absorbed).map(|shard| shard.opened_at);
         let unasked_until =
             old.iter().filter_map(|shard| shard.closed_at()).chain(absorbed).fold(stream.trimmed_until, Ord::max);

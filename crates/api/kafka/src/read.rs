@@ -84,11 +84,6 @@ pub(crate) fn log_start(stream: &Stream, partition: Partition, removed_until: u6
     oldest.map_or(0, |(shard, partitions)| shard.inherited_offset(partitions, partition)).max(removed_until)
 }
 
-/// Whether a parent of the shard has expired, or was deleted after compaction.
-pub(crate) fn has_lost_parent(stream: &Stream, shard: &Shard) -> bool {
-    shard.parents.iter().any(|id| stream.shards.get(*id).is_none())
-}
-
 /// One of `count` partitions of a stream.
 pub(crate) fn partition(stream: &Stream, count: u32, given: i32) -> Result<Partition> {
     let unknown = || {

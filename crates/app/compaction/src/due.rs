@@ -69,9 +69,7 @@ impl Terms {
 
     /// A round includes the records that arrived before this time, unless a reader holds them.
     pub(crate) fn cutoff(&self) -> UnixMillis {
-        // Only a round frees expired records, so a lag that exceeds the retention must not delay it.
-        let lag_ms = self.policy.min_lag_ms.min(self.retention_ms);
-        self.now.minus_ms(lag_ms.max(self.options.window_ms()))
+        self.now.minus_ms(self.policy.window_ms(self.retention_ms, self.options.window_ms()))
     }
 
     /// The cutoff for a reader whose oldest unhandled record arrived at `unhandled`.

@@ -31,8 +31,6 @@ pub struct PartitionPage {
     pub batches: Vec<(Bytes, UnixMillis)>,
     /// Only the partition's records with these offsets belong to the page.
     pub offsets: Range<u64>,
-    /// The records below this offset have expired or were deleted, as far as the reader has seen.
-    pub removed_until: u64,
     /// Whether the shards had no further record.
     pub is_at_end: bool,
 }
@@ -150,7 +148,7 @@ impl PartitionReader {
         let is_at_end = chain.ends_with(route.shard) && !response.is_sealed && progress.offset >= progress.end;
         let batches = response.batches.into_iter().zip(response.arrived_ms.into_iter().map(UnixMillis)).collect();
         let offsets = from..progress.offset;
-        let page = PartitionPage { shard: route.shard, batches, offsets, removed_until: self.removed_until, is_at_end };
+        let page = PartitionPage { shard: route.shard, batches, offsets, is_at_end };
         Ok((is_at_end || !page.offsets.is_empty()).then_some(page))
     }
 

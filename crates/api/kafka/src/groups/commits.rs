@@ -30,7 +30,7 @@ use super::admin::streams_of;
 use super::group::Identity;
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Failure, Result};
-use crate::read::{Shards, Topic, has_lost_parent, oldest};
+use crate::read::{Shards, Topic, oldest};
 use crate::wire::text;
 
 /// Shards that are called at the same time.
@@ -248,8 +248,7 @@ impl<'s> Commits<'s> {
             (None, None) => At::TrimHorizon(true),
         };
         // The first shard of a partition that was added has parents, too, but they never had a commit of it.
-        let orphan =
-            shards.last().filter(|shard| has_lost_parent(&stream, shard) && group.created_at < shard.opened_at);
+        let orphan = shards.last().filter(|shard| stream.has_lost_parent(shard) && group.created_at < shard.opened_at);
         let offset = match orphan {
             _ if group.first_start.is_some() => Some(starts.first(partition, start).await?),
             // Compaction copies the commits of a parent before it deletes the parent, so only an expiry loses one.

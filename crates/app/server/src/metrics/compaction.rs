@@ -19,7 +19,7 @@ impl Collector for CompactionMetrics {
         let value = |figure: &AtomicU64| figure.load(Ordering::Relaxed);
         let help = "Compaction rounds that this node has completed";
         counter(&mut to, "rounds", help, None, value(&self.0.rounds))?;
-        let help = "Failed attempts to compact a shard or to release its ancestors";
+        let help = "Failed attempts to compact a shard or to delete the closed shards that it replaces";
         counter(&mut to, "failures", help, None, value(&self.0.failures))?;
         let help = "Records that compaction has removed on this node";
         counter(&mut to, "removed_records", help, None, value(&self.0.removed_records))?;

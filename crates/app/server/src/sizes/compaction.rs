@@ -11,7 +11,7 @@ pub(super) fn of_shard(stream: &Stream, replica: &Replica, window: Duration) -> 
     let policy = stream.settings.compaction()?;
     let current = replica.bases().current;
     Some(CompactionState {
-        window_ms: policy.min_lag_ms.min(stream.retention_ms()).max(window.as_millis() as u64),
+        window_ms: policy.window_ms(stream.retention_ms(), window.as_millis() as u64),
         tail_start_ms: replica.extent().before_local().map_or(0, |trimmed| trimmed.arrived.0 + 1),
         compacted_bytes: current.as_ref().map_or(0, |closed| closed.base.bytes),
         last_round_ms: current.map_or(0, |closed| closed.closing.at.0),
@@ -28,8 +28,7 @@ pub(super) fn of_topic<'m>(
     let answers = Vec::from_iter(shards.map(|shard| shard?.compaction));
     let known = || answers.iter().flatten();
     // The tail of a deleted parent is gone too.
-    let orphans =
-        stream.visible_shards().filter(|shard| shard.parents.iter().any(|id| stream.shards.get(*id).is_none()));
+    let orphans = stream.visible_shards().filter(|shard| stream.has_lost_parent(shard));
     let starts = known().map(|shard| shard.tail_start_ms).chain(orphans.map(|shard| shard.opened_at.0));
     Some(CompactionState {
         window_ms: known().map(|shard| shard.window_ms).min().unwrap_or(0),

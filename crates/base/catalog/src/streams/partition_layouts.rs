@@ -62,6 +62,11 @@ impl Stream {
         self.layout_of(shard).map(|layout| layout.within(shard.range))
     }
 
+    /// Whether a parent of the shard has expired, or was deleted after compaction.
+    pub fn has_lost_parent(&self, shard: &Shard) -> bool {
+        shard.parents.iter().any(|id| self.shards.get(*id).is_none())
+    }
+
     /// The shards that have had a partition, from the open one back to the oldest that is retained.
     pub fn shards_of_partition(&self, partition: Partition) -> impl Iterator<Item = &Shard> {
         let includes = move |layout: PartitionLayout| u32::from(partition) < layout.count;

@@ -42,6 +42,12 @@ impl CompactionPolicy {
         }
     }
 
+    /// How long records stay uncompacted on a node whose `compaction_window` is `least_ms`.
+    pub fn window_ms(&self, retention_ms: u64, least_ms: u64) -> u64 {
+        // Only a round frees expired records, so a lag that exceeds the retention must not delay it.
+        self.min_lag_ms.min(retention_ms).max(least_ms)
+    }
+
     /// Whether the uncompacted bytes have reached the share of the log that `min.cleanable.dirty.ratio` requires.
     pub fn is_dirty_enough(&self, uncompacted_bytes: u64, base_bytes: u64) -> bool {
         let uncompacted = u128::from(uncompacted_bytes);
