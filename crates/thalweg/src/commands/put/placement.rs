@@ -21,12 +21,15 @@ pub(super) struct Placement {
     fixed: Option<Partition>,
     /// `None` for a partition that cannot be addressed.
     starts: BTreeMap<Partition, Option<HashKey>>,
+    /// The last key of each partition that passed [`is_start`], which is slow for topics with many partitions.
+    source_starts: BTreeMap<Partition, HashKey>,
     has_warned: bool,
 }
 
 impl Placement {
     pub(super) fn new(client: &Client, fixed: Option<Partition>, deadline: Duration) -> Placement {
-        Placement { client: client.with_request_timeout(deadline), fixed, starts: BTreeMap::new(), has_warned: false }
+        let client = client.with_request_timeout(deadline);
+        Placement { client, fixed, starts: BTreeMap::new(), source_starts: BTreeMap::new(), has_warned: false }
     }
 
     /// Sets the record's hash key if it has to go to a certain partition. `named` comes from its JSON object.
@@ -62,8 +65,11 @@ impl Placement {
             self.starts.insert(partition, None);
             return Ok(());
         }
-        if self.fixed.is_none() && record.explicit_hash_key.is_some_and(|key| !is_start(key, partition, count)) {
-            return Ok(());
+        if let (None, Some(key)) = (self.fixed, record.explicit_hash_key) {
+            if self.source_starts.get(&partition) != Some(&key) && !is_start(key, partition, count) {
+                return Ok(());
+            }
+            self.source_starts.insert(partition, key);
         }
         if let Some(&start) = self.starts.get(&partition) {
             record.explicit_hash_key = start.or(record.explicit_hash_key);
