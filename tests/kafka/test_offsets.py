@@ -2,6 +2,7 @@
 
 import re
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import kafka
@@ -64,6 +65,34 @@ def test_offsets_have_no_gaps_through_splits_and_merges_and_a_member_reads_on(to
     assert grouped(texts(record for record in followed if record.key)) == grouped(numbered(range(250)))
     assert sorted(topic.read()) == sorted(followed)
     assert set(topic.offsets_at(OffsetSpec.earliest()).values()) == {0}
+
+
+def test_a_fetch_that_overlaps_a_commit_returns_the_old_or_the_new_offset(cluster):
+    topic = Topic(cluster, 2).create(shards=1)
+    groups = [f"{topic.name}-{nth}" for nth in range(10)]
+    fill(topic, 10)
+
+    def move(consumer, offset):
+        consumer.commit(offsets=topic.each_partition(offset), asynchronous=False)
+
+    def fetch(consumer):
+        return {place.offset for place in consumer.committed(topic.each_partition(), PATIENCE_SECONDS)}
+
+    for group in groups:
+        with topic.consumer(group) as consumer:
+            move(consumer, 3)
+    # The fetch visits the closed shards one by one, which gives the commit time to overtake it.
+    for change in [split, merge] * 6:
+        change(topic)
+        fill(topic, 1)
+    for group in groups:
+        with topic.consumer(group) as writer, topic.consumer(group) as reader, ThreadPoolExecutor() as pool:
+            assert fetch(writer) == fetch(reader) == {3}
+            moving = pool.submit(move, writer, 15)
+            while not moving.done():
+                assert fetch(reader) <= {3, 15}
+            moving.result()
+            assert fetch(reader) == {15}
 
 
 def test_lag_is_the_difference_of_offsets_and_a_group_goes_on_in_a_closed_shard(topic):

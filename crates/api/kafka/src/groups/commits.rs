@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, TopicName,
 };
 use thalweg_access::OneOf;
-use thalweg_catalog::{Catalog, CatalogOperation, ConsumerGroup};
+use thalweg_catalog::{Catalog, CatalogOperation, ConsumerGroup, Stream};
 use thalweg_client::internal::{CommitSearch, PartitionStart, position_of};
 use thalweg_node_handles::catalog_with;
 use thalweg_proto::convert::to_shard_ref;
@@ -163,7 +163,7 @@ impl Session {
             Vec::from_iter(partitions.unwrap_or(&all).iter().flat_map(|partition| topic.partition(*partition)));
         let mut starts = Shards::new(self, topic.stream.clone());
         let Some(mut commits) = Commits::of(self, topic, group) else { return Ok(found) };
-        commits.learn(commits.open_shards(&partitions)).await;
+        commits.learn_settled(&partitions).await?;
         for partition in partitions {
             found.extend(commits.position(partition, &mut starts).await?.map(|commit| (i32::from(partition), commit)));
         }
@@ -216,6 +216,48 @@ impl<'s> Commits<'s> {
     async fn in_shard(&mut self, shard: ShardId, partition: Partition) -> Result<Option<OffsetCommit>> {
         self.learn([shard].into()).await;
         Ok(self.known[&shard].as_ref().map_err(Clone::clone)?.get(&partition.into()).cloned())
+    }
+
+    /// Learns the newest value of each partition. A commit may reach the open shard just after that was asked, and a closed
+    /// shard just before. The closed shard then shows its own boundary, which no client has committed. So a boundary counts
+    /// only if the newer shards still have no value afterwards. Values only move to newer shards, which ends the loop.
+    async fn learn_settled(&mut self, partitions: &[Partition]) -> Result<()> {
+        let mut boundaries = self.boundaries(partitions).await?;
+        while !boundaries.is_empty() {
+            self.known.clear();
+            let earlier = std::mem::replace(&mut boundaries, self.boundaries(partitions).await?);
+            if boundaries == earlier {
+                break;
+            }
+        }
+        // After a reshard in the meantime, the commit may be in a shard that was not asked.
+        let (catalog, stream) = (self.session.catalog(), &self.topic.stream);
+        let newest = |stream: &Stream, partition| stream.shards_of_partition(partition).next().map(|shard| shard.id);
+        let is_same = |now: &Stream| partitions.iter().all(|it| newest(now, *it) == newest(stream, *it));
+        match catalog.stream_by_id(stream.id) {
+            Some(now) if is_same(now) => Ok(()),
+            _ => Err(Code::CoordinatorLoading.into()),
+        }
+    }
+
+    /// The partitions whose newest value is the start or the end of a closed shard, with that shard and value.
+    async fn boundaries(&mut self, asked: &[Partition]) -> Result<Vec<(Partition, ShardId, u64)>> {
+        self.learn(self.open_shards(asked)).await;
+        let Topic { stream, partitions } = self.topic.clone();
+        let mut found = Vec::new();
+        for &partition in asked {
+            let mut end = None;
+            for shard in Vec::from_iter(stream.shards_of_partition(partition)) {
+                let start = shard.inherited_offset(partitions, partition);
+                if let Some(OffsetCommit { offset, .. }) = self.in_shard(shard.id, partition).await? {
+                    let is_boundary = end.is_some_and(|end| offset == start || offset == end);
+                    found.extend(is_boundary.then_some((partition, shard.id, offset)));
+                    break;
+                }
+                end = Some(start);
+            }
+        }
+        Ok(found)
     }
 
     /// The closed shards that a commit has not passed, and the newest that it has.
