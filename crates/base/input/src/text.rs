@@ -3,6 +3,7 @@
 //! Holds: the byte-order mark is never part of the text.
 
 use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use thalweg_types::trim_invisible;
 
 /// The file cannot be read as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -38,6 +39,11 @@ pub fn decode(file: &[u8]) -> Result<String, TextError> {
         }
         _ => Ok(text),
     }
+}
+
+/// The trimmed lines of a file with their numbers, from 1. Empty lines and lines that begin with `#` are omitted.
+pub fn entries(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    (1..).zip(text.lines().map(trim_invisible)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
 }
 
 /// What the first bytes of a file reveal about its encoding.

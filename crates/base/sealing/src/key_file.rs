@@ -4,8 +4,6 @@
 
 use std::path::{Path, PathBuf};
 
-use thalweg_types::trim_invisible;
-
 use crate::SealingKey;
 use crate::text::{open, seal};
 
@@ -67,13 +65,9 @@ impl SealingKeys {
 }
 
 fn parse(text: &str) -> Result<Vec<SealingKey>, String> {
-    let lines = text.lines().map(trim_invisible).enumerate();
-    let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-    let keys = lines.map(|(number, line)| match line.chars().count() {
+    let keys = thalweg_input::text::entries(text).map(|(number, line)| match line.chars().count() {
         KEY_CHARS_MIN.. => Ok(SealingKey::new(line.as_bytes())),
-        _ => {
-            Err(format!("the sealing key on line {} is shorter than {KEY_CHARS_MIN} characters; {REMEDY}", number + 1))
-        }
+        _ => Err(format!("the sealing key on line {number} is shorter than {KEY_CHARS_MIN} characters; {REMEDY}")),
     });
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
     if keys.is_empty() { Err(format!("the file contains no sealing key; {REMEDY}")) } else { Ok(keys) }
