@@ -9,7 +9,7 @@ use std::time::Duration;
 use thalweg_memory::Unsent;
 use tokio::time::Instant;
 
-use super::{Batches, Page, ReadError, ReadPosition, Subscription, read_page};
+use super::{Batches, Page, ReadError, ReadPosition, Subscription, read_page, read_reserved};
 use crate::replica::Replica;
 
 /// The page of a reader whose share of the memory is nearly used up.
@@ -91,18 +91,9 @@ impl Pages {
         };
         let max_bytes = self.max_bytes.min((memory.share().free_bytes() / 2).max(PAGE_BYTES_MIN));
         // A reader that has caught up receives its heartbeats without memory.
-        let mut expected = if self.next.index > self.replica.applied() { 0 } else { max_bytes };
-        loop {
-            let mut reserved = memory.share().reserve(expected).await;
-            let page = read_page(&self.replica, self.next, max_bytes, self.kinds).await?;
-            expected = page.batches.iter().map(|read| read.batch.len()).sum();
-            // A single batch may exceed the page. It is read again, so that it is not in memory during the wait.
-            if reserved.try_grow(expected) {
-                reserved.resize(expected);
-                memory.keep(reserved);
-                return Ok(page);
-            }
-        }
+        let expected = if self.next.index > self.replica.applied() { 0 } else { max_bytes };
+        let read = || read_page(&self.replica, self.next, max_bytes, self.kinds);
+        read_reserved(memory, expected, read, |page| page.batches.iter().map(|read| read.batch.len()).sum()).await
     }
 
     async fn next(&mut self, wait: Duration) -> Result<Page, ReadError> {

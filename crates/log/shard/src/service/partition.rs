@@ -28,7 +28,7 @@ use crate::command::EntryFacts;
 use crate::cursor::Commit;
 use crate::cursor::commits::Commits;
 use crate::host::ShardHost;
-use crate::read::{ReadError, StartPosition};
+use crate::read::{ReadError, StartPosition, read_reserved};
 use crate::replica::Replica;
 use crate::topic::commits::CommitError;
 use crate::topic::read::Progress;
@@ -77,18 +77,8 @@ async fn read_within(
 ) -> Result<ReadPartitionsResponse, ReadError> {
     let Some(memory) = memory else { return read(replica, wanted, max_bytes).await };
     let max_bytes = max_bytes.min((memory.share().free_bytes() / 2).max(1));
-    let mut expected = max_bytes;
-    loop {
-        let mut reserved = memory.share().reserve(expected).await;
-        let response = read(replica, wanted, max_bytes).await?;
-        expected = response.batches.iter().map(|batch| batch.len()).sum();
-        // The last batch may exceed the limit. It is read again, so that it is not in memory during the wait.
-        if reserved.try_grow(expected) {
-            reserved.resize(expected);
-            memory.keep(reserved);
-            return Ok(response);
-        }
-    }
+    let bytes_of = |response: &ReadPartitionsResponse| response.batches.iter().map(|batch| batch.len()).sum();
+    read_reserved(&memory, max_bytes, || read(replica, wanted, max_bytes), bytes_of).await
 }
 
 async fn read(
