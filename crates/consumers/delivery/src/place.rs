@@ -2,6 +2,7 @@
 //!
 //! Holds: a place gets a key of the node only from files that the node's settings name.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 
 use thalweg_catalog::Place;
@@ -43,21 +44,21 @@ impl NodeKeys {
 
     /// How a bucket is reached at a place.
     pub fn access(&self, place: &Place, bucket: &BucketName) -> Result<S3Access, PlaceError> {
-        let key = place.key_id.clone().zip(place.secret.as_ref().map(|secret| secret.reveal().to_owned()));
-        let lacking = |options: &str| {
-            let name = &place.name;
-            PlaceError::Storage(format!(
-                "no credentials for {bucket}: run `thalweg connection change {name}` with {options}"
-            ))
-        };
         if bucket.api == StorageApi::Azure {
             let options = "--url https://ACCOUNT.blob.core.windows.net --key-id ACCOUNT";
-            let ((name, secret), url) = key.zip(place.endpoint.clone()).ok_or_else(|| lacking(options))?;
+            let ((name, secret), url) =
+                stored_key(place).zip(place.endpoint.clone()).ok_or_else(|| no_credentials(place, bucket, options))?;
             return Ok(S3Access { azure: Some(AzureAccount { name, secret, url }), ..S3Access::default() });
         }
+        self.aws_access(place, bucket)
+    }
+
+    /// How a service of AWS is reached at a place. Errors name it as `subject`.
+    pub fn aws_access(&self, place: &Place, subject: impl Display) -> Result<S3Access, PlaceError> {
+        let key = stored_key(place);
         let key_source = self.source(place)?;
         if key.is_none() && key_source.is_none() {
-            return Err(lacking("--key-id, --role or --profile"));
+            return Err(no_credentials(place, subject, "--key-id, --role or --profile"));
         }
         let (key_id, secret) = key.unzip();
         Ok(S3Access {
@@ -70,4 +71,13 @@ impl NodeKeys {
             ..S3Access::default()
         })
     }
+}
+
+fn stored_key(place: &Place) -> Option<(String, String)> {
+    place.key_id.clone().zip(place.secret.as_ref().map(|secret| secret.reveal().to_owned()))
+}
+
+fn no_credentials(place: &Place, subject: impl Display, options: &str) -> PlaceError {
+    let name = &place.name;
+    PlaceError::Storage(format!("no credentials for {subject}: run `thalweg connection change {name}` with {options}"))
 }

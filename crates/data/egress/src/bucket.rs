@@ -22,6 +22,7 @@ pub use azure::AzureAccount;
 pub use keys::{KeySource, Profile};
 pub use listing::{Continuation, ListedObject, Page, Pages};
 pub use name::{BucketName, StorageApi};
+pub(crate) use s3::credentials;
 pub use store::Bucket;
 
 /// How long the transfer of one large object may take. Three objects of up to 72 MiB share the connection, so 6 Mbit/s
@@ -69,7 +70,7 @@ impl S3Access {
         self.endpoint.clone().unwrap_or_else(|| format!("https://s3.{}.amazonaws.com", self.region()))
     }
 
-    fn region(&self) -> &str {
+    pub(crate) fn region(&self) -> &str {
         self.region.as_deref().unwrap_or("us-east-1")
     }
 }
@@ -84,7 +85,7 @@ pub fn open(bucket: &BucketName, access: &S3Access, outgoing: Option<&Outgoing>)
 }
 
 /// The address of a service, if it is well-formed and may be called.
-fn allowed(url: &str, outgoing: Option<&Outgoing>) -> Result<Url, PlaceError> {
+pub(crate) fn allowed(url: &str, outgoing: Option<&Outgoing>) -> Result<Url, PlaceError> {
     let checked = outgoing.map_or(Ok(()), |outgoing| outgoing.check(url));
     checked.and_then(|()| service_url(url)).map_err(|refused| PlaceError::Storage(refused.to_string()))
 }

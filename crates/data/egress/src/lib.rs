@@ -12,6 +12,7 @@ mod caller;
 mod echoes;
 mod error;
 pub mod folder;
+pub mod kms;
 mod meaning;
 mod outgoing;
 mod upload;

@@ -1,9 +1,9 @@
-//! Opens a bucket of S3-compatible storage.
+//! Opens a bucket of S3-compatible storage, and obtains credentials for AWS.
 
 use std::sync::Arc;
 
 use object_store::StaticCredentialProvider;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredentialProvider, Checksum};
 use reqwest::Url;
 use thalweg_types::visible;
 
@@ -19,16 +19,8 @@ const ROLE_SESSION: &str = "thalweg";
 
 pub(super) fn open(bucket: &BucketName, access: &S3Access, outgoing: Option<&Outgoing>) -> Result<Bucket, PlaceError> {
     let region = access.region();
-    // It becomes part of a header, and of the name of the host that gets the token for a role.
-    let is_label = region.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
-    let has_role = matches!(access.key_source, Some(KeySource::WebIdentity { .. }));
-    if region.contains(char::is_control) || has_role && !is_label {
-        return Err(PlaceError::Storage(format!(
-            "`{}` is not a valid region: use one such as eu-west-1",
-            visible(region)
-        )));
-    }
-    let (mut builder, sts) = builder_with_key(bucket, access, outgoing)?;
+    check_region(region, matches!(access.key_source, Some(KeySource::WebIdentity { .. })))?;
+    let (mut builder, sts) = builder_with_key(access, outgoing, PlaceError::NoCredentials { bucket: bucket.clone() })?;
     allowed(&access.url(), outgoing)?;
     let address = address(&bucket.name, access);
     let url = allowed(&address, None)?;
@@ -50,12 +42,39 @@ pub(super) fn open(bucket: &BucketName, access: &S3Access, outgoing: Option<&Out
     Ok(Bucket::new(store, Deleter { url, signer, transport, retries: retries(access.timeout) }))
 }
 
+/// The credentials that a bucket would use, for another service of AWS. The library exposes them only through a bucket,
+/// so this builds one whose transport reaches nothing but STS.
+pub(crate) fn credentials(access: &S3Access, outgoing: &Outgoing) -> Result<AwsCredentialProvider, PlaceError> {
+    check_region(access.region(), true)?;
+    let no_key = PlaceError::Storage("the connection has no credentials".to_owned());
+    let (builder, sts) = builder_with_key(access, Some(outgoing), no_key)?;
+    let store = builder
+        .with_retry(retries(access.timeout))
+        .with_bucket_name("unused")
+        .with_region(access.region())
+        .with_http_connector(Transport::to(sts, access.timeout, Some(outgoing))?)
+        .build()?;
+    Ok(store.credentials().clone())
+}
+
+/// A region always becomes part of a header, and for STS and KMS also part of a host name.
+fn check_region(region: &str, is_in_host_name: bool) -> Result<(), PlaceError> {
+    let is_label = region.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
+    if region.contains(char::is_control) || is_in_host_name && !is_label {
+        return Err(PlaceError::Storage(format!(
+            "`{}` is not a valid region: use one such as eu-west-1",
+            visible(region)
+        )));
+    }
+    Ok(())
+}
+
 /// A builder without a key would ask the metadata service of a cloud for one, so none is made. Also returns the address
 /// of STS, if that is called.
 fn builder_with_key(
-    bucket: &BucketName,
     access: &S3Access,
     outgoing: Option<&Outgoing>,
+    no_key: PlaceError,
 ) -> Result<(AmazonS3Builder, Option<Url>), PlaceError> {
     match (access.key_id.clone(), access.secret.clone(), &access.key_source) {
         (Some(id), Some(secret), _) => {
@@ -75,7 +94,7 @@ fn builder_with_key(
                 .with_config(AmazonS3ConfigKey::StsEndpoint, sts.as_str());
             Ok((builder, Some(sts)))
         }
-        _ => Err(PlaceError::NoCredentials { bucket: bucket.clone() }),
+        _ => Err(no_key),
     }
 }
 
