@@ -243,3 +243,6 @@ impl fmt::Debug for Keyring {
         f.debug_struct("Keyring").finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod keyring_test;
