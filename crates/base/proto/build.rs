@@ -26,6 +26,7 @@ const FILES: &[&str] = &[
     "thalweg/v1/traffic.proto",
     "thalweg/v1/size.proto",
     "thalweg/v1/quota.proto",
+    "thalweg/v1/encryption.proto",
     "thalweg/v1/tiering.proto",
     "thalweg/v1/delivery.proto",
     "thalweg/v1/trigger.proto",

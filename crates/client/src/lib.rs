@@ -134,9 +134,10 @@ pub use worker::{
 
 pub use thalweg_catalog::{
     AccessKey, AccountPatch, AccountSettings, Commitment, CommitmentStatus, ConsumerGroup, ConsumerPatch, ConsumerRef,
-    Distribution, Edit, FanOutConsumer, GroupStart, KafkaPatch, KafkaSettings, KeyPatch, LimitsProfile, OFFSET_GAP_MAX,
-    Refusal, RetentionChange, Secret, ShardLimits, ShardMetric, StreamDefinition, StreamMode, StreamPatch,
-    StreamSettings, TrustRule, VideoPatch, VideoSettings,
+    Distribution, Edit, EncryptionMode, EncryptionState, EncryptionStatus, EncryptionSummary, FanOutConsumer,
+    GroupStart, KafkaPatch, KafkaSettings, KeyPatch, KeyStatus, KmsKey, LimitsProfile, OFFSET_GAP_MAX, Refusal,
+    RetentionChange, Secret, ShardLimits, ShardMetric, StreamDefinition, StreamMode, StreamPatch, StreamSettings,
+    TrustRule, VideoPatch, VideoSettings,
 };
 pub use thalweg_proto::errors::{Reason, WireError};
 pub use thalweg_proto::v1::{
@@ -145,6 +146,7 @@ pub use thalweg_proto::v1::{
 pub use thalweg_proto::wire;
 pub use thalweg_tls::TlsFiles;
 pub use thalweg_types::{
-    AttributeError, AttributeView, Attributes, BatchFormat, HashKey, HashRange, Header, Marks, NodeId, OMITTED_HEADERS,
-    OriginalKey, Partitions, Record, SequenceNumber, ShardId, StreamId, StreamName, TRACEPARENT, UnixMillis,
+    AttributeError, AttributeView, Attributes, BatchFormat, HashKey, HashRange, Header, KeyFingerprint, KeyName,
+    KeyVersion, Marks, NodeId, OMITTED_HEADERS, OriginalKey, Partitions, Record, SequenceNumber, ShardId, StreamId,
+    StreamName, TRACEPARENT, UnixMillis,
 };

@@ -44,6 +44,7 @@ pub(crate) fn image(revision: u64, shards: Vec<ShardDescription>) -> Image {
         settings: StreamSettings::default(),
         consumer_count: 0,
         replicas: None,
+        encryption: Default::default(),
     };
     let nodes: BTreeMap<_, _> = (1..=3).map(|id| (NodeId(id), format!("n{id}:1"))).collect();
     Image::new(revision, stream, shards, nodes)

@@ -339,6 +339,7 @@ fn of_wire(error: &WireError) -> Diagnosis {
             (Exit::Unavailable, Some("`thalweg admin nodes` shows the state of the nodes; try again in a moment"))
         }
         Reason::Timeout | Reason::OutcomeUnknown => return UNKNOWN,
+        Reason::KeyUnavailable => (Exit::Unavailable, Some("`thalweg admin encryption status` shows the keys")),
         Reason::CorruptData => return DAMAGED,
         Reason::Unauthenticated | Reason::PermissionDenied => (Exit::Generic, None),
         Reason::Internal => (Exit::Generic, Some("check that node's log")),

@@ -17,6 +17,7 @@ mod console;
 mod consumer_groups;
 mod deliveries;
 mod earlier_backups;
+mod encryption;
 mod front;
 mod functions;
 mod health_paths;
@@ -66,6 +67,7 @@ const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     native::front,
     sizes::front,
     quotas::front,
+    encryption::front,
     tiering::front,
     compaction::front,
     standby::front,

@@ -12,9 +12,10 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-use thalweg_types::{GroupId, NodeId, ShardId, StreamId, StreamName, UnixMillis};
+use thalweg_types::{GroupId, KeyName, NodeId, ShardId, StreamId, StreamName, UnixMillis};
 
 use crate::changed;
+use crate::encryption::keys::{EncryptionMode, NamedKey};
 use crate::revisions::summary::{ShardPlace, Summary};
 use crate::settings::fan_out::Retired;
 use crate::settings::key_files::KeyFiles;
@@ -54,6 +55,10 @@ pub struct Catalog {
     pub(crate) functions: OrdMap<String, Arc<Function>>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) quotas: OrdMap<String, Arc<Quota>>,
+    #[serde(default, skip_serializing_if = "EncryptionMode::is_off")]
+    pub(crate) encryption_mode: EncryptionMode,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) encryption_keys: OrdMap<KeyName, Arc<NamedKey>>,
     #[serde(default, skip_serializing_if = "Retired::is_empty")]
     pub(crate) retired_consumers: Retired,
     #[serde(default, skip_serializing_if = "FeatureLevel::is_first")]
@@ -131,6 +136,8 @@ impl Default for Catalog {
             schemas: OrdMap::new(),
             functions: OrdMap::new(),
             quotas: OrdMap::new(),
+            encryption_mode: EncryptionMode::Off,
+            encryption_keys: OrdMap::new(),
             retired_consumers: Retired::default(),
             feature_level: FeatureLevel::FIRST,
             demands: Demands::default(),

@@ -197,7 +197,8 @@ fn check_stream_settings(stream: &Stream) -> Check {
 }
 
 fn check_status(stream: &Stream) -> Check {
-    let busy = !stream.reshards.is_empty() || stream.scaling.is_some();
+    let busy =
+        !stream.reshards.is_empty() || stream.scaling.is_some() || stream.serves() && stream.encryption.is_changing;
     let fits = match stream.status {
         StreamStatus::Updating => busy,
         StreamStatus::Creating | StreamStatus::Active | StreamStatus::Deleting => !busy,

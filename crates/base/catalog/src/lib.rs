@@ -26,6 +26,7 @@
 //! | [`streams`] | streams, their shards and lineage, and what each node has to run |
 //! | [`reshards`] | splits, merges and changes of the shard count, by users and by the cluster |
 //! | [`settings`] | settings of streams and of the account, consumers, tags and access keys |
+//! | [`encryption`] | the keys for encryption at rest, and which streams need them |
 //! | [`sites`] | the schedule of backups, the standby that loads them, and the ownership of their location |
 //! | [`revisions`] | how a catalog is encoded, and how its changes travel |
 //! | [`events`] | the log of changes for operators |
@@ -40,6 +41,7 @@ pub mod capacity;
 mod catalog;
 mod command;
 mod destination;
+mod encryption;
 pub mod events;
 mod findings;
 mod groups;
@@ -62,6 +64,10 @@ pub use apply::{Applied, Losses, Outcome, Survivors};
 pub use catalog::{Catalog, Cluster, FormerCluster};
 pub use command::{Command, NewStream, ReplicasSeen, ReshardCause, ReshardKind, RetentionChange};
 pub use destination::DestinationKind;
+pub use encryption::keys::{EncryptionChange, EncryptionMode, KeyRotation, KmsKey};
+pub use encryption::node_keys::{KeyLines, NodeKeyFiles, NodeKeys};
+pub use encryption::status::{EncryptionStatus, EncryptionSummary, KeyStatus};
+pub use encryption::stream_keys::{EncryptionState, KeyEpochs, RetiredKey, StreamEncryption};
 pub use events::{
     Event, EventKind, EventLog, EventPage, Incident, IncidentKind, LossCause, Proposed, StreamNote, UnhandledRecords,
 };

@@ -10,10 +10,10 @@ use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
 use thalweg_types::{HashKey, NodeId, Partitions, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 
 use crate::{
-    AccessKey, AccountPatch, Catalog, Command, ConsumerPatch, ConsumerRef, Function, GroupStart, GroupTrouble,
-    HandledRecords, Incident, JobChange, KeyChange, NewStream, NodeChange, OwnershipChange, Place, QuotaChange,
-    Refusal, ReshardCause, ReshardKind, RetentionChange, Rules, ScheduleChange, Secret, SizeLimit, StandbyChange,
-    StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange, placement, scale,
+    AccessKey, AccountPatch, Catalog, Command, ConsumerPatch, ConsumerRef, EncryptionChange, Function, GroupStart,
+    GroupTrouble, HandledRecords, Incident, JobChange, KeyChange, NewStream, NodeChange, OwnershipChange, Place,
+    QuotaChange, Refusal, ReshardCause, ReshardKind, RetentionChange, Rules, ScheduleChange, Secret, SizeLimit,
+    StandbyChange, StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange, placement, scale,
 };
 
 /// A user's request, without time and placement.
@@ -134,6 +134,8 @@ pub enum CatalogOperation {
     DeleteFunction { name: String },
     /// Sets or deletes a quota.
     ChangeQuota(QuotaChange),
+    /// Changes the keys for encryption at rest, or which streams use them.
+    ChangeEncryption(EncryptionChange),
     /// Changes the storage for tiered records, or the cluster's claim to it.
     ChangeTiering { change: TieringChange },
     /// Records in the event log what operators should know of a consumer group.
@@ -221,6 +223,7 @@ impl CatalogOperation {
             | CatalogOperation::PutFunction { .. }
             | CatalogOperation::DeleteFunction { .. }
             | CatalogOperation::ChangeQuota(_)
+            | CatalogOperation::ChangeEncryption(_)
             | CatalogOperation::ChangeTiering { .. }
             | CatalogOperation::CreateAccessKey { .. }
             | CatalogOperation::ChangeKeys { .. }
@@ -365,6 +368,7 @@ impl CatalogOperation {
             }
             CatalogOperation::DeleteFunction { name } => Command::DeleteFunction { name },
             CatalogOperation::ChangeQuota(change) => Command::ChangeQuota(change),
+            CatalogOperation::ChangeEncryption(change) => Command::ChangeEncryption(change),
             CatalogOperation::ChangeTiering { change } => Command::ChangeTiering { change, now },
             CatalogOperation::NoteGroup { stream, group, trouble } => Command::NoteGroup { stream, group, trouble },
             CatalogOperation::TrimStream { stream, id, before, by_limit } => {

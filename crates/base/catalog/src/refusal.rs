@@ -418,6 +418,15 @@ pub enum Refusal {
          open` always creates new shards"
     )]
     RollbackOfStandby,
+
+    // Encryption at rest.
+    #[error(
+        "the cluster has no encryption key named `{key}`, and none named `default`; add the key, or choose one that \
+         `thalweg admin encryption status` lists"
+    )]
+    EncryptionKeyUnknown { key: String },
+    #[error("{problem}")]
+    Encryption { problem: String },
 }
 
 /// The problem with a set of nodes.
@@ -476,6 +485,7 @@ impl Refusal {
         match self {
             Site { problem } => problem.kind(),
             OffsetGap { .. } => RefusalKind::Invalid,
+            EncryptionKeyUnknown { .. } | Encryption { .. } => RefusalKind::Invalid,
             ShardStale { .. } | RollbackOfStandby => RefusalKind::InUse,
             ShardNotStale { .. } => RefusalKind::Overtaken,
             NodeUnknown { .. } => RefusalKind::NotFound(Missing::Node),

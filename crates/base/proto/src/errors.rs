@@ -34,6 +34,8 @@ pub const META_QUOTA: &str = "quota";
 pub const META_RETRY_AFTER_MS: &str = "retry_after_ms";
 /// Metadata key: the message for a producer, in a refusal that readers and producers share.
 pub const META_FOR_WRITERS: &str = "for_writers";
+/// Metadata key: why an encryption key cannot be used: `missing`, `refused`, `unreachable` or `authentication`.
+pub const META_KEY_PROBLEM: &str = "key_problem";
 const META_APPLIED: &str = "applied";
 /// Metadata key: the id of the request, which finds it in the logs of the nodes.
 const META_REQUEST_ID: &str = "request_id";
@@ -137,13 +139,15 @@ reasons! {
     CorruptData = "CORRUPT_DATA" => DataLoss, perhaps_applied: false;
     /// A bug or a broken invariant; the node's log has more.
     Internal = "INTERNAL" => Internal, perhaps_applied: true;
+    /// The node cannot use an encryption key of the stream; [`META_KEY_PROBLEM`] gives the cause.
+    KeyUnavailable = "KEY_UNAVAILABLE" => Unavailable, perhaps_applied: false;
 }
 
 impl Reason {
     /// Whether the cluster is to blame, and not the caller. Redirects and limits are no faults.
     pub fn is_fault(self) -> bool {
-        use Reason::{CorruptData, DiskFull, Internal, OutcomeUnknown, Timeout, Unavailable};
-        matches!(self, Unavailable | Timeout | OutcomeUnknown | DiskFull | CorruptData | Internal)
+        use Reason::{CorruptData, DiskFull, Internal, KeyUnavailable, OutcomeUnknown, Timeout, Unavailable};
+        matches!(self, Unavailable | Timeout | OutcomeUnknown | DiskFull | CorruptData | Internal | KeyUnavailable)
     }
 }
 
@@ -166,6 +170,11 @@ pub struct WireError {
 }
 
 impl WireError {
+    /// Why an encryption key cannot be used, if that is the cause. See [`META_KEY_PROBLEM`].
+    pub fn key_problem(&self) -> Option<&str> {
+        self.metadata.get(META_KEY_PROBLEM).map(String::as_str)
+    }
+
     /// An error without metadata.
     pub fn new(reason: Reason, message: impl Into<String>) -> WireError {
         WireError { reason, message: message.into(), metadata: HashMap::new() }

@@ -11,6 +11,7 @@ pub mod attributes;
 mod codec;
 pub mod convert;
 pub mod credentials;
+pub mod encryption;
 pub mod errors;
 pub mod failure_log;
 pub mod grant;

@@ -190,6 +190,7 @@ impl Backups {
             without_majority,
             knows_topics: true,
             feature_level: FeatureLevel::CURRENT.0,
+            knows_encryption: true,
         };
         let call = |line| {
             let request = request.clone();
@@ -331,6 +332,7 @@ impl Backups {
             arrived_ms: batch.arrived.0,
             skip_records: 0,
             batch: batch.batch,
+            encrypted: false,
         };
         let position = |position: GroupPosition| position.into_message(stream.group_generation);
         let request = v1::LoadBatchesRequest {

@@ -1,10 +1,10 @@
 //! Descriptions of streams, shards and nodes, made from checked messages.
 
-use thalweg_catalog::{AccountSettings, StreamSettings};
+use thalweg_catalog::{AccountSettings, EncryptionSummary, StreamSettings};
 use thalweg_proto::convert::{optional_hash_key, sequence_number, shard_id, stream_name};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{self, Durability, NodeState, StreamStatus};
-use thalweg_proto::wire;
+use thalweg_proto::{encryption, wire};
 use thalweg_types::{HashRange, NodeId, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 
 /// A stream and its settings.
@@ -34,6 +34,8 @@ pub struct StreamDescription {
     pub consumer_count: u32,
     /// The replicas that exist; `replication` is the wanted number. `None` from nodes of earlier versions.
     pub replicas: Option<ReplicaCounts>,
+    /// Whether its records are encrypted at rest, and with which keys.
+    pub encryption: EncryptionSummary,
 }
 
 /// The replicas of a stream's shards.
@@ -69,6 +71,7 @@ impl TryFrom<v1::StreamSummary> for StreamDescription {
             record_bytes_max: wire.record_bytes_max,
             created: UnixMillis(wire.created_ms),
             consumer_count: wire.consumer_count,
+            encryption: encryption::summary(&wire),
             replicas: wire.replicas.map(Into::into),
             settings: wire::settings(wire.settings.unwrap_or_default())?,
         })

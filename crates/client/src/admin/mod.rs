@@ -9,6 +9,7 @@ pub mod backup;
 pub mod cluster;
 pub mod deliveries;
 pub mod describe;
+mod encryption;
 pub mod events;
 pub mod fan_out;
 pub mod functions;

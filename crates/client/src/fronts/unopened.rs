@@ -114,7 +114,7 @@ mod tests {
             let mut builder = BatchBuilder::with_capacity(0);
             ["a", "b"].into_iter().for_each(|key| builder.push(&Record::new(key, vec![7; 500])).unwrap());
             let batch = builder.finish().unwrap().into_compressed().bytes().clone();
-            v1::StoredBatch { index, arrived_ms: 9_000, skip_records: 0, batch }
+            v1::StoredBatch { index, arrived_ms: 9_000, skip_records: 0, batch, encrypted: false }
         };
         v1::ReadResponse { batches: vec![stored(4), stored(5)], shard_created_ms: 1_000, ..Default::default() }
     }

@@ -48,6 +48,7 @@ pub(super) fn of(error: &WireError) -> AppendFailureKind {
         | Reason::AccessKeyNotFound
         | Reason::GroupNotFound
         | Reason::JobNotFound
+        | Reason::KeyUnavailable
         | Reason::PlaceNotFound => AppendFailureKind::Refused,
         // Answers to tails, never to appends.
         Reason::AlreadySubscribed | Reason::TakenOver => AppendFailureKind::Refused,

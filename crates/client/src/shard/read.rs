@@ -547,6 +547,7 @@ pub(crate) fn request(stream: StreamId, shard: ShardId, position: Position, opti
         accepts_extended: true,
         accepts_large_headers: true,
         with_base: false,
+        accepts_encrypted: false,
     }
 }
 

@@ -5,6 +5,7 @@ use thalweg_proto::v1::backup_service_client::BackupServiceClient;
 use thalweg_proto::v1::cluster_service_client::ClusterServiceClient;
 use thalweg_proto::v1::cursor_service_client::CursorServiceClient;
 use thalweg_proto::v1::delivery_service_client::DeliveryServiceClient;
+use thalweg_proto::v1::encryption_service_client::EncryptionServiceClient;
 use thalweg_proto::v1::function_service_client::FunctionServiceClient;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::history_service_client::HistoryServiceClient;
@@ -132,4 +133,8 @@ pub(crate) fn records(channel: CallChannel) -> RecordServiceClient<CallChannel> 
 
 pub(crate) fn quotas(channel: CallChannel) -> QuotaServiceClient<CallChannel> {
     QuotaServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn encryption(channel: CallChannel) -> EncryptionServiceClient<CallChannel> {
+    EncryptionServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }

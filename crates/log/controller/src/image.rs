@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use thalweg_catalog::{Catalog, Node, NodeState, Stream};
+use thalweg_catalog::{Catalog, Node, NodeKeyFiles, NodeKeys, NodeState, Stream};
 use thalweg_types::{GroupId, NodeId};
 
 /// The leader of a group. Of two values, the greater is the newer.
@@ -38,6 +38,8 @@ pub struct ClusterImage {
     pub connected: BTreeSet<NodeId>,
     /// The problems of connected nodes.
     pub problems: NodeProblems,
+    /// The fingerprints of the encryption keys of connected nodes.
+    pub key_files: NodeKeyFiles,
     /// The node that leads the controller, where known.
     pub controller_leader: Option<NodeId>,
     /// See [`Options::fixed_nodes`](crate::Options::fixed_nodes).
@@ -45,6 +47,11 @@ pub struct ClusterImage {
 }
 
 impl ClusterImage {
+    /// The catalog together with the encryption keys that the nodes have.
+    pub fn node_keys(&self) -> NodeKeys<'_> {
+        NodeKeys { catalog: &self.catalog, connected: &self.connected, files: &self.key_files }
+    }
+
     /// `host:port` at which clients reach a node.
     pub fn public_address(&self, node: NodeId) -> Option<&str> {
         self.catalog.node(node).map(|node| node.public_address.as_str())

@@ -1,6 +1,6 @@
 //! The encoding of what a node reports to the controller.
 
-use thalweg_catalog::{ClientDemands, ReplicaReport, ReplicaReports, Stance, WriteRate, changed};
+use thalweg_catalog::{ClientDemands, KeyEpochs, ReplicaReport, ReplicaReports, Stance, WriteRate, changed};
 use thalweg_proto::{convert, peer};
 use thalweg_types::{GroupId, NodeId};
 
@@ -47,6 +47,8 @@ pub(crate) fn to_wire(group: GroupId, report: Option<&ReplicaReport>) -> peer::R
         end_offsets: report.end_offsets.clone(),
         expired: report.expired,
         behind: report.behind,
+        fenced_key_epoch: report.key_epochs.fenced,
+        oldest_key_epoch: report.key_epochs.oldest,
         write: report
             .write
             .map(|rate| peer::WriteRate { bytes_per_s: rate.bytes_per_s, records_per_s: rate.records_per_s }),
@@ -70,6 +72,7 @@ pub(crate) fn from_wire(line: &peer::ReplicaReport) -> (GroupId, Option<ReplicaR
         end_offsets: line.end_offsets.clone(),
         expired: line.expired,
         behind: line.behind,
+        key_epochs: KeyEpochs { fenced: line.fenced_key_epoch, oldest: line.oldest_key_epoch },
         write: line.write.map(|rate| WriteRate { bytes_per_s: rate.bytes_per_s, records_per_s: rate.records_per_s }),
     };
     (group, Some(report))
@@ -98,6 +101,7 @@ mod tests {
             end_offsets: vec![7, 0],
             expired: true,
             behind: true,
+            key_epochs: KeyEpochs { fenced: 3, oldest: 2 },
             write: Some(WriteRate { bytes_per_s: 70_000, records_per_s: 0 }),
         }
     }

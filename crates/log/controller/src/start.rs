@@ -37,8 +37,8 @@ use crate::services::forward::{Forwarder, Mutator};
 use crate::services::routing::{self, Watchers};
 use crate::services::{backup, cluster, peer, stream, wait};
 use crate::{
-    BackupApi, ClusterApi, ClusterImage, Leaderless, Membership, Options, PeerService, Problems, StreamApi, agent,
-    controller_replica, incidents, leader, leaderless, peer_addresses,
+    BackupApi, ClusterApi, ClusterImage, KeyReports, Leaderless, Membership, Options, PeerService, Problems, StreamApi,
+    agent, controller_replica, incidents, leader, leaderless, peer_addresses,
 };
 
 /// If the successor has not taken over within this time, an election follows.
@@ -94,6 +94,7 @@ impl Controller {
             place: place.into(),
             election_watch: Default::default(),
             terms,
+            key_reports: KeyReports::default(),
             sightings: watch::Sender::default(),
             clock: parts.clock,
             random,
@@ -222,6 +223,11 @@ impl ControllerHandle {
     /// What is wrong with this node although it runs.
     pub fn problems(&self) -> Problems {
         self.problems.clone()
+    }
+
+    /// Where this node reports the fingerprints of its encryption keys.
+    pub fn key_reports(&self) -> KeyReports {
+        self.node.key_reports.clone()
     }
 
     /// Why the controller has no leader; `None` while it has one.

@@ -35,5 +35,7 @@ pub(crate) fn spec(group: u64) -> ReplicaSpec {
         record_bytes_max: 1024 * 1024,
         topic: None,
         compaction: None,
+        encryption_key: None,
+        key_epoch: 0,
     }
 }

@@ -51,6 +51,9 @@ impl Catalog {
         if let Some((purpose, _)) = uses.filter(|_| self.places.contains_key(name)) {
             return Err(Refusal::PlaceInUse { name: name.to_owned(), purpose: purpose.to_owned() });
         }
+        if let Some((key, _)) = self.kms_keys().find(|(_, key)| key.connection == name) {
+            return Err(Refusal::PlaceInUse { name: name.to_owned(), purpose: format!("encryption key `{key}`") });
+        }
         match self.places.remove(name) {
             Some(_) => Ok(Applied::Changed),
             None => Err(Refusal::PlaceUnknown { name: tags::shown(name) }),

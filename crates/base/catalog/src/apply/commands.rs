@@ -38,6 +38,8 @@ enum CatalogGrowth<'c> {
     Partitions(&'c StreamName),
     /// By a child for each open shard of the cluster.
     Rollback,
+    /// By what a trial on a copy of the catalog adds.
+    Measured,
 }
 
 impl Command {
@@ -126,6 +128,10 @@ impl Command {
             Command::DeleteFunction { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
             // Quotas are few and small, and must be able to stop a team that has filled the catalog.
             Command::ChangeQuota(_) => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
+            Command::ChangeEncryption(change) if change.binds_streams() => {
+                (FeatureLevel::OWNERSHIP, CatalogGrowth::Measured)
+            }
+            Command::ChangeEncryption(_) => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
             Command::DeletePlace { .. } => (FeatureLevel::JOBS, CatalogGrowth::Nothing),
             Command::ChangeTiering {
                 change:
@@ -174,6 +180,10 @@ impl Command {
         let shards = match self.needs().1 {
             CatalogGrowth::Nothing => return 0,
             CatalogGrowth::Content => 0,
+            CatalogGrowth::Measured => {
+                let mut trial = catalog.clone();
+                return trial.apply(self).map_or(0, |_| trial.bytes().saturating_sub(catalog.bytes()));
+            }
             CatalogGrowth::Shards(shards) => shards as usize,
             CatalogGrowth::Restore(definition) => return self.restored_bytes_max(definition, catalog),
             CatalogGrowth::Rollback => {
@@ -194,7 +204,10 @@ impl Command {
     pub(crate) fn shard_demand(&self, catalog: &Catalog) -> Option<ShardDemand> {
         match (self, self.needs().1) {
             (Command::OfIncarnation { command, .. }, _) => command.shard_demand(catalog),
-            (_, CatalogGrowth::Nothing | CatalogGrowth::Content | CatalogGrowth::Rollback) => None,
+            (
+                _,
+                CatalogGrowth::Nothing | CatalogGrowth::Content | CatalogGrowth::Rollback | CatalogGrowth::Measured,
+            ) => None,
             (Command::PlanReshard { cause: ReshardCause::Rollback, .. }, _) => None,
             (Command::CreateStream { wanted, .. }, _) if wanted.name.is_internal() => None,
             (Command::PlanReshard { .. }, CatalogGrowth::Shards(1)) | (_, CatalogGrowth::Restore(_)) => {
@@ -295,6 +308,7 @@ impl Command {
             Command::UpdateAccount { .. } | Command::SetShardLimit { .. } => Some(EventKind::AccountChanged),
             Command::ChangeTiering { change, .. } => change.event(after),
             Command::ChangeQuota(change) => Some(change.event()),
+            Command::ChangeEncryption(change) => change.event(),
             Command::BeginRollback { offset_gap, .. } => {
                 Some(EventKind::RolledBack { shards: after.stale_shards().count() as u32, offset_gap: *offset_gap })
             }
@@ -348,11 +362,12 @@ impl Command {
     }
 }
 
-/// The level from which on all nodes understand the offsets of these shards and the settings of these jobs.
+/// The level from which on all nodes understand the keys, the offsets and the jobs of this stream.
 fn contents_level(definition: &StreamDefinition) -> FeatureLevel {
     let has_gap = definition.shards.iter().any(|shard| shard.offsets.gap.is_some() || !shard.offsets.floors.is_empty());
     let mut jobs = definition.groups.iter().filter_map(|group| group.job.as_ref());
     if has_gap
+        || !definition.encryption.is_default()
         || definition.has_changed_partitions()
         || crate::groups::exceed_former_limits(&definition.groups)
         || jobs.any(|job| job.has_mapping_or_predecessor())
@@ -441,11 +456,14 @@ impl Catalog {
                 self.seek_group_shard(stream, group, *shard, *after)
             }
             Command::DeleteGroup { stream, group } => self.delete_group(stream, group),
-            Command::ChangeJob { stream, group, change, now } => self.change_job(stream, group, change, *now),
+            Command::ChangeJob { stream, group, change, now } => {
+                self.with_firehose_mark(stream, |catalog| catalog.change_job(stream, group, change, *now))
+            }
             Command::PutPlace { place } => self.put_place(place),
             Command::DeletePlace { name } => self.delete_place(name),
             Command::PutSchema { schema } => self.put_schema(schema),
             Command::ChangeQuota(change) => self.change_quota(change),
+            Command::ChangeEncryption(change) => self.change_encryption(change),
             Command::DeleteSchema { name } => Ok(self.delete_schema(name)),
             Command::PutFunction { function } => self.put_function(function),
             Command::DeleteFunction { name } => Ok(self.delete_function(name)),

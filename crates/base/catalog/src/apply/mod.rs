@@ -13,6 +13,7 @@ mod backup_schedule;
 mod cluster;
 mod commands;
 mod consumers;
+mod encryption;
 mod groups;
 mod jobs;
 mod nodes;

@@ -18,6 +18,7 @@ use thalweg_types::{GroupId, NodeId, SequenceNumber, ShardId, StreamId, StreamNa
 use super::reshards::successors;
 use super::streams::check_settings;
 use super::wrong_status;
+use crate::encryption::stream_keys::RETIRED_KEYS_MAX;
 use crate::groups::check_saved;
 use crate::history_ids::first_shard_id;
 use crate::jobs::Job;
@@ -31,6 +32,8 @@ use crate::{
 const SHARD_IDS_END: u32 = 1 << 31;
 /// No cluster creates this many streams. A higher id in a damaged definition would leave no ids for other streams.
 pub(super) const STREAM_IDS_END: StreamId = StreamId(1 << 40);
+/// No stream changes its encryption key this often.
+const KEY_EPOCHS_END: u64 = 1 << 40;
 
 impl Catalog {
     pub(super) fn restore_stream(
@@ -154,6 +157,9 @@ impl Catalog {
         stream.consumers = loading.consumers.into_iter().map(|consumer| (consumer.name.clone(), consumer)).collect();
         stream.groups = loading.groups;
         stream.loading = None;
+        self.rebind(name);
+        // Only the successors accept records, and their replicas never see an earlier key.
+        self.stream_mut(name)?.encryption.is_changing = false;
         Ok(Applied::Changed)
     }
 }
@@ -189,6 +195,13 @@ pub(super) fn check_definition(definition: &StreamDefinition) -> Result<(), Refu
     let leaves: BTreeSet<ShardId> = definition.leaves().map(|shard| shard.id).collect();
     if definition.shards.iter().any(|shard| shard.closed.is_none() != leaves.contains(&shard.id)) {
         return refuse("an open shard has children, or a closed shard has none");
+    }
+    let encryption = &definition.encryption;
+    if encryption.retired.len() > RETIRED_KEYS_MAX
+        || encryption.epoch > KEY_EPOCHS_END
+        || encryption.is_used() && encryption.epoch == 0
+    {
+        return refuse("its list of encryption keys is invalid");
     }
     check_saved(&definition.groups)?;
     let as_it_was = definition.as_stream();

@@ -7,7 +7,8 @@ use thalweg_types::{StreamName, UnixMillis};
 use super::streams::{check_record_bytes_max, check_replication, check_retention};
 use crate::settings::stream_settings::{MODE_CHANGES_PER_DAY_MAX, within_day};
 use crate::{
-    Applied, Catalog, FeatureLevel, Outcome, Refusal, Rules, Stream, StreamMode, StreamPatch, StreamSettings, tags,
+    Applied, Catalog, Edit, FeatureLevel, Outcome, Refusal, Rules, Stream, StreamMode, StreamPatch, StreamSettings,
+    tags,
 };
 
 impl Catalog {
@@ -40,8 +41,16 @@ impl Catalog {
         if rules == Rules::Kinesis {
             self.check_service_rules(stream, patch, &settings, now)?;
         }
+        let encryption = match &patch.encryption_key {
+            Edit::Keep => stream.encryption.clone(),
+            Edit::Clear => self.requested_encryption(stream, stream.firehose_key().as_deref())?,
+            Edit::Set(mark) => self.requested_encryption(stream, Some(mark))?,
+        };
         let others = (record_bytes_max, replication);
-        if stream.settings == settings && (stream.record_bytes_max, stream.replication) == others {
+        if stream.settings == settings
+            && stream.encryption == encryption
+            && (stream.record_bytes_max, stream.replication) == others
+        {
             return Ok(Applied::Unchanged);
         }
         let stops_tiering = stream.is_tiered() && settings.keep_local_secs.is_none();
@@ -54,6 +63,7 @@ impl Catalog {
         }
         // The controller moves the replicas.
         (stream.record_bytes_max, stream.replication) = others;
+        self.set_encryption(name, encryption);
         Ok(Applied::Changed)
     }
 
@@ -102,7 +112,7 @@ impl Catalog {
         if changes_mode && within_day(&stream.settings.mode_changes, now) >= MODE_CHANGES_PER_DAY_MAX {
             return Err(Refusal::ModeChanges { stream: stream.name.clone() });
         }
-        let sets_warm = matches!(patch.warm_mibps, crate::Edit::Set(_));
+        let sets_warm = matches!(patch.warm_mibps, Edit::Set(_));
         if sets_warm && !self.account.commitment.is_enabled(now) {
             return Err(Refusal::WarmThroughputCommitment);
         }

@@ -14,7 +14,7 @@ use super::{known_shard, wrong_status};
 use crate::refusal::RECORD_BYTES_MAX_LEAST;
 use crate::{
     Applied, Catalog, FeatureLevel, NewStream, Outcome, Refusal, RetentionChange, Shard, ShardOffsets, ShardState,
-    Shards, SizeLimit, Stream, StreamSettings, StreamStatus, StreamTiering, VideoPatch,
+    Shards, SizeLimit, Stream, StreamEncryption, StreamSettings, StreamStatus, StreamTiering, VideoPatch,
 };
 
 impl Catalog {
@@ -31,9 +31,10 @@ impl Catalog {
         self.check_quota(&wanted.name, wanted.shard_count.max(crate::on_demand::warm_shards(&wanted.settings)))?;
         self.check_shard_limit(wanted.shard_count)?;
         self.check_placement(placement, wanted.shard_count as usize, wanted.replication)?;
+        let encryption = self.new_encryption(&wanted.name, wanted.settings.encryption_key.as_deref())?;
         // The next id of a standby belongs to the next stream of its source.
         let id = if self.closed_standby().is_some() { STREAM_IDS_END } else { self.next_stream };
-        let stream = self.new_stream(id, wanted, placement, now);
+        let stream = Stream { encryption, ..self.new_stream(id, wanted, placement, now) };
         self.next_stream = StreamId(self.next_stream.0 + u64::from(id == self.next_stream));
         self.next_group = GroupId(self.next_group.0 + u64::from(wanted.shard_count));
         self.streams.insert(stream);
@@ -74,6 +75,7 @@ impl Catalog {
             trimmed_until: UnixMillis(0),
             dropped_until: None,
             tiering: StreamTiering::default(),
+            encryption: StreamEncryption::default(),
             reshards: Vec::new(),
             scaling: None,
             settings: StreamSettings {
@@ -120,6 +122,7 @@ impl Catalog {
         stream.shards.edit(|by_id| by_id.extend(opened));
         stream.status = StreamStatus::Active;
         stream.resume_partition_change();
+        stream.refresh_status();
         Ok(Applied::Changed)
     }
 

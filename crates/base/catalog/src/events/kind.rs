@@ -92,6 +92,8 @@ pub enum EventKind {
     QuotaSet { name: String },
     /// A quota was deleted.
     QuotaDeleted { name: String },
+    /// The mode of encryption at rest, or one of its keys, was changed.
+    EncryptionChanged { what: String },
     /// A node noticed something that operators should know.
     Incident { incident: Incident },
     /// Something happened to the scheduled backups, or to the standby that this cluster is.
@@ -159,6 +161,7 @@ impl EventKind {
             EventKind::AccountChanged => "account_changed",
             EventKind::QuotaSet { .. } => "quota_set",
             EventKind::QuotaDeleted { .. } => "quota_deleted",
+            EventKind::EncryptionChanged { .. } => "encryption_changed",
             EventKind::Incident { incident } => incident.kind.name(),
             EventKind::Site { event } => event.name(),
         }
@@ -302,6 +305,7 @@ impl EventKind {
             EventKind::AccountChanged => "account settings changed".to_owned(),
             EventKind::QuotaSet { name } => format!("quota {name} set"),
             EventKind::QuotaDeleted { name } => format!("quota {name} deleted"),
+            EventKind::EncryptionChanged { what } => what.clone(),
             EventKind::Incident { incident } => incident.what.clone(),
             EventKind::Site { event } => event.what(),
         }

@@ -3,7 +3,7 @@
 use imbl::OrdMap;
 use thalweg_types::{GroupId, NodeId, SequenceNumber};
 
-use crate::{Command, WriteRate};
+use crate::{Command, KeyEpochs, WriteRate};
 
 /// The observed state of one group. It is not replicated: each new leader collects it again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,6 +22,8 @@ pub struct Observed {
     pub end_offsets: Vec<u64>,
     /// The rate of writes that the leader measures, once it has a value.
     pub write: Option<WriteRate>,
+    /// The epochs of the stream's encryption key in the shard's log.
+    pub key_epochs: KeyEpochs,
 }
 
 impl Observed {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use imbl::OrdMap;
 use thalweg_types::{GroupId, NodeId, SequenceNumber};
 
-use crate::WriteRate;
+use crate::{KeyEpochs, WriteRate};
 
 /// All replicas of a node.
 pub type ReplicaReports = OrdMap<GroupId, ReplicaReport>;
@@ -35,6 +35,8 @@ pub struct ReplicaReport {
     pub behind: bool,
     /// The rate of writes to the shard; only from the leader, once it has measured it.
     pub write: Option<WriteRate>,
+    /// The epochs of the stream's encryption key in the shard's log.
+    pub key_epochs: KeyEpochs,
 }
 
 impl ReplicaReport {

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-use thalweg_types::{NodeId, ShardId, StreamId, StreamName};
+use thalweg_types::{KeyName, NodeId, ShardId, StreamId, StreamName};
 
 use crate::changed;
 use crate::revisions::summary::Summary;
@@ -51,6 +51,8 @@ struct Gone {
     functions: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     quotas: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    encryption_keys: Vec<KeyName>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     standby_streams: Vec<StreamId>,
     retired_consumers: Vec<StreamName>,
@@ -94,7 +96,7 @@ impl Catalog {
                 (_, None) => gone.streams.push(name.clone()),
             }
         }
-        let (nodes, reshards, access_keys, places, schemas, functions, quotas, standby_streams, last);
+        let (nodes, reshards, access_keys, places, schemas, functions, quotas, encryption_keys, standby_streams, last);
         (nodes, gone.nodes) = difference(&older.nodes, &self.nodes);
         (reshards, gone.reshards) = difference(&older.reshards, &self.reshards);
         (access_keys, gone.access_keys) = difference(&older.access_keys, &self.access_keys);
@@ -102,6 +104,7 @@ impl Catalog {
         (schemas, gone.schemas) = difference(&older.schemas, &self.schemas);
         (functions, gone.functions) = difference(&older.functions, &self.functions);
         (quotas, gone.quotas) = difference(&older.quotas, &self.quotas);
+        (encryption_keys, gone.encryption_keys) = difference(&older.encryption_keys, &self.encryption_keys);
         (standby_streams, gone.standby_streams) = difference(&older.standby_streams, &self.standby_streams);
         (last, gone.retired_consumers) = difference(&older.retired_consumers.last, &self.retired_consumers.last);
         let rest = self.without_entries();
@@ -115,6 +118,7 @@ impl Catalog {
             schemas,
             functions,
             quotas,
+            encryption_keys,
             standby_streams,
             retired_consumers,
             ..rest
@@ -146,6 +150,7 @@ impl Catalog {
             schemas: merged(&self.schemas, next.schemas, &gone.schemas),
             functions: merged(&self.functions, next.functions, &gone.functions),
             quotas: merged(&self.quotas, next.quotas, &gone.quotas),
+            encryption_keys: merged(&self.encryption_keys, next.encryption_keys, &gone.encryption_keys),
             standby_streams: merged(&self.standby_streams, next.standby_streams, &gone.standby_streams),
             retired_consumers: Retired { last, ..next.retired_consumers },
             ..next

@@ -26,6 +26,7 @@ const SCHEMAS_SHELL: &str = r#","schemas":{}"#;
 /// The same for `functions`.
 const FUNCTIONS_SHELL: &str = r#","functions":{}"#;
 const QUOTAS_SHELL: &str = r#","quotas":{}"#;
+const ENCRYPTION_KEYS_SHELL: &str = r#","encryption_keys":{}"#;
 /// The same for `standby_streams`.
 const STANDBY_STREAMS_SHELL: &str = r#","standby_streams":{}"#;
 /// The JSON around the entries of `retired_consumers`, if the field contains nothing else.
@@ -119,6 +120,7 @@ impl Summary {
         summary.count_entries(&before.schemas, &after.schemas);
         summary.count_entries(&before.functions, &after.functions);
         summary.count_entries(&before.quotas, &after.quotas);
+        summary.count_entries(&before.encryption_keys, &after.encryption_keys);
         summary.count_entries(&before.standby_streams, &after.standby_streams);
         summary.count_entries(&before.retired_consumers.last, &after.retired_consumers.last);
         for (_, old, new) in changed(before.streams.by_name(), after.streams.by_name()) {
@@ -254,6 +256,7 @@ impl Catalog {
         let shell = shell + if self.schemas.is_empty() { 0 } else { SCHEMAS_SHELL.len() };
         let shell = shell + if self.functions.is_empty() { 0 } else { FUNCTIONS_SHELL.len() };
         let shell = shell + if self.quotas.is_empty() { 0 } else { QUOTAS_SHELL.len() };
+        let shell = shell + if self.encryption_keys.is_empty() { 0 } else { ENCRYPTION_KEYS_SHELL.len() };
         let shell = shell + if self.standby_streams.is_empty() { 0 } else { STANDBY_STREAMS_SHELL.len() };
         // The last entry of a map has no comma after it.
         let maps = [
@@ -264,6 +267,7 @@ impl Catalog {
             self.schemas.is_empty(),
             self.functions.is_empty(),
             self.quotas.is_empty(),
+            self.encryption_keys.is_empty(),
             self.standby_streams.is_empty(),
             retired.last.is_empty(),
             self.streams.by_name().is_empty(),
@@ -283,6 +287,7 @@ impl Catalog {
             schemas: OrdMap::new(),
             functions: OrdMap::new(),
             quotas: OrdMap::new(),
+            encryption_keys: OrdMap::new(),
             standby_streams: OrdMap::new(),
             retired_consumers: Retired { last: OrdMap::new(), forgotten: self.retired_consumers.forgotten },
             summary: Summary::default(),

@@ -38,7 +38,7 @@ pub struct StreamSettings {
     pub mode: StreamMode,
     /// The user's tags; at most 50.
     pub tags: BTreeMap<String, String>,
-    /// Name of the key with which the stream is said to be encrypted. It is stored but not used.
+    /// Selects the encryption key. Until encryption is enabled in the cluster, it only marks the stream.
     pub encryption_key: Option<String>,
     /// The enabled shard-level metrics.
     pub monitoring: BTreeSet<ShardMetric>,

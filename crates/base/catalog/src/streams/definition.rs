@@ -16,7 +16,7 @@ use thalweg_types::{GroupId, HashRange, SequenceNumber, ShardId, StreamId, Strea
 use super::stream::expired_until;
 use crate::{
     ConsumerGroup, Durability, FanOutConsumer, LostObject, NewStream, RetentionGrace, Rules, Shard, ShardOffsets,
-    ShardState, Shards, Stream, StreamSettings, StreamStatus, StreamTiering,
+    ShardState, Shards, Stream, StreamEncryption, StreamSettings, StreamStatus, StreamTiering,
 };
 
 /// A stream without the places where it runs.
@@ -57,6 +57,9 @@ pub struct StreamDefinition {
     /// Set while a lower retention can be undone. A standby keeps the records for as long.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention_grace: Option<RetentionGrace>,
+    /// The keys with which its records are encrypted.
+    #[serde(default, skip_serializing_if = "StreamEncryption::is_default")]
+    pub encryption: StreamEncryption,
 }
 
 /// A shard without the nodes that hold it.
@@ -109,6 +112,7 @@ impl StreamDefinition {
             shards: with_children(stream.shards.iter().filter(|shard| shard.is_visible()).map(ShardDefinition::of)),
             lost_objects: stream.tiering.lost.clone(),
             retention_grace: stream.tiering.grace,
+            encryption: StreamEncryption { is_changing: false, ..stream.encryption.clone() },
         }
     }
 
@@ -142,7 +146,10 @@ impl StreamDefinition {
     /// Whether a program of a release below level 5 would lose or misplace records of this stream, because it ignores parts
     /// of the definition. It may drop those of Kafka's settings that have no effect.
     pub fn needs_level_5_reader(&self) -> bool {
-        self.has_changed_partitions() || self.settings.kafka.has_effect() || self.retention_hours > RETENTION_HOURS_MAX
+        self.has_changed_partitions()
+            || self.settings.kafka.has_effect()
+            || self.retention_hours > RETENTION_HOURS_MAX
+            || self.encryption.is_used()
     }
 
     /// Encodes the definition as JSON.
@@ -211,6 +218,7 @@ impl StreamDefinition {
             trimmed_until: self.trimmed_until,
             dropped_until: None,
             tiering: StreamTiering { grace: self.retention_grace, ..StreamTiering::default() },
+            encryption: StreamEncryption { is_changing: false, ..self.encryption.clone() },
             reshards: Vec::new(),
             scaling: None,
             settings: self.settings.clone(),

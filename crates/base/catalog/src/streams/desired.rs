@@ -13,7 +13,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use thalweg_types::{GroupId, HashRange, NodeId, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
+use thalweg_types::{
+    GroupId, HashRange, KeyVersion, NodeId, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis,
+};
 
 use crate::changed;
 use crate::streams::shards::ById;
@@ -84,6 +86,10 @@ pub struct ReplicaSpec {
     pub topic: Option<TopicShard>,
     /// Set if the stream is a compacted topic.
     pub compaction: Option<CompactionPolicy>,
+    /// The key with which the leader encrypts new batches.
+    pub encryption_key: Option<KeyVersion>,
+    /// Rises with each change of that key. It is 0 for a stream that was never encrypted.
+    pub key_epoch: u64,
 }
 
 impl ReplicaSpec {
@@ -163,6 +169,7 @@ fn common_terms(stream: &Stream) -> impl PartialEq {
         stream.durability,
         stream.record_bytes_max,
         loading,
+        (stream.encryption.key.clone(), stream.encryption.epoch),
     )
 }
 
@@ -204,6 +211,8 @@ impl ReplicaSpec {
             record_bytes_max: stream.record_bytes_max,
             topic: stream.topic_shard(shard),
             compaction: stream.settings.compaction(),
+            encryption_key: stream.encryption.key.clone(),
+            key_epoch: stream.encryption.epoch,
         }
     }
 }

@@ -13,8 +13,8 @@ use thalweg_types::limits::RETENTION_HOURS_UNLIMITED;
 use thalweg_types::{HashKey, PartitionLayout, ShardId, StreamId, StreamName, UnixMillis};
 
 use crate::{
-    ConsumerGroup, ConsumerRef, FanOutConsumer, ReshardId, Shard, ShardClosing, Shards, StreamMode, StreamSettings,
-    StreamTiering,
+    ConsumerGroup, ConsumerRef, FanOutConsumer, ReshardId, Shard, ShardClosing, Shards, StreamEncryption, StreamMode,
+    StreamSettings, StreamTiering,
 };
 
 /// After skipped ids, the next shard has a multiple of this as its id. No stream gets as many shards.
@@ -55,6 +55,9 @@ pub struct Stream {
     /// What is known about its tiered records.
     #[serde(default, skip_serializing_if = "StreamTiering::is_default")]
     pub tiering: StreamTiering,
+    /// The keys with which its records are encrypted.
+    #[serde(default, skip_serializing_if = "StreamEncryption::is_default")]
+    pub encryption: StreamEncryption,
     /// Running reshards.
     pub reshards: Vec<ReshardId>,
     /// The running change of the shard count.
@@ -103,7 +106,7 @@ pub enum StreamStatus {
     Creating,
     /// All operations are allowed.
     Active,
-    /// Its shards change; reads and writes continue.
+    /// Its shards or its encryption key change; reads and writes continue.
     Updating,
     /// Its data is being deleted.
     Deleting,
@@ -238,10 +241,10 @@ impl Stream {
         }
     }
 
-    /// Sets the status to Active if nothing changes the shards, and otherwise to Updating.
+    /// Sets the status to Active if neither the shards nor the key are changing, and otherwise to Updating.
     pub(crate) fn refresh_status(&mut self) {
         if self.serves() {
-            let idle = self.reshards.is_empty() && self.scaling.is_none();
+            let idle = self.reshards.is_empty() && self.scaling.is_none() && !self.encryption.is_changing;
             self.status = if idle { StreamStatus::Active } else { StreamStatus::Updating };
         }
     }

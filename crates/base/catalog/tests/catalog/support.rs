@@ -87,6 +87,7 @@ fn ready<'s>(shards: impl Iterator<Item = &'s Shard>) -> Observations {
         sealed_at: Some(last_number(shard)),
         end_offsets: Vec::new(),
         write: None,
+        key_epochs: Default::default(),
     };
     shards.map(|shard| (shard.group, observe(shard))).collect()
 }

@@ -159,7 +159,7 @@ impl ShardSurvivors {
 
     async fn ask_most_complete(&self, from_index: u64, max_bytes: u32) -> Option<v1::ReadUnconfirmedResponse> {
         let shard = Some(to_shard_ref(self.stream, self.shard));
-        let request = v1::ReadUnconfirmedRequest { shard, from_index, max_bytes };
+        let request = v1::ReadUnconfirmedRequest { shard, from_index, max_bytes, accepts_encrypted: false };
         let answers = self.addresses.iter().map(async |address| {
             let deadline = Instant::now() + self.client.request_timeout();
             let read = |line| async move { stub::loads(line).read_unconfirmed(request).await };

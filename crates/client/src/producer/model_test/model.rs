@@ -266,6 +266,7 @@ fn appended(shard: ShardId, index: usize, batch: &RecordBatch, duplicate: bool) 
         duplicate,
         first_offset: None,
         removed_until: 0,
+        encrypted: false,
     }
 }
 

@@ -122,6 +122,7 @@ impl TailAttempt {
             accepts_compressed: true,
             accepts_extended: true,
             accepts_large_headers: true,
+            accepts_encrypted: false,
         };
         match stub::records(call_channel(Link::Socket(channel), self.client.options(), None)).tail(request).await {
             Ok(answer) => Ok(answer.into_inner()),

@@ -253,6 +253,7 @@ impl World {
             arrived_ms: ARRIVED.0,
             skip_records: 0,
             batch: shard.log[at].bytes().clone(),
+            encrypted: false,
         };
         let ended = to == shard.log.len() && !shard.children.is_empty();
         Ok(v1::ReadResponse {
@@ -344,5 +345,6 @@ fn appended(shard: ShardId, at: usize, batch: &RecordBatch, duplicate: bool) -> 
         duplicate,
         first_offset: None,
         removed_until: 0,
+        encrypted: false,
     }
 }

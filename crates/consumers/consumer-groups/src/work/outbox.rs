@@ -79,7 +79,7 @@ impl Outbox {
     /// Only if no message waits, so that heartbeats do not fill the outbox of a client that is busy.
     pub(super) fn send_heartbeat(&self) {
         if self.sender.capacity() == MESSAGES_MAX {
-            self.send(What::Heartbeat(Heartbeat {}));
+            self.send(What::Heartbeat(Heartbeat::default()));
         }
     }
 

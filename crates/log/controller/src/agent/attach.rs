@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_catalog::{ClientDemands, FeatureLevel, NodeState, Refusal, ReplicaReports};
+use thalweg_catalog::{ClientDemands, FeatureLevel, KeyLines, NodeKeyFiles, NodeState, Refusal, ReplicaReports};
 use thalweg_proto::errors::{META_LEADER_ADDRESS, WireError};
 use thalweg_proto::peer::{CatalogUpdate, OutgoingSettings, Report};
+use thalweg_types::NodeId;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -17,7 +18,7 @@ use super::merge::{merge, read};
 use super::trust::Trust;
 use crate::membership::Membership;
 use crate::node::Node;
-use crate::{Moves, Problems, job_terms, report};
+use crate::{ClusterImage, Moves, Problems, job_terms, key_reports, report};
 
 /// Changes within this time are sent in one report.
 const SPACING: Duration = Duration::from_millis(5);
@@ -92,6 +93,7 @@ async fn receive(
     let node = &agent.node;
     // The catalog that this leader sent last. The image may be newer for a while.
     let mut last_sent = node.image.borrow().catalog.clone();
+    let mut key_files = NodeKeyFiles::new();
     loop {
         let update = match updates.message().await {
             Ok(Some(update)) => update,
@@ -113,7 +115,12 @@ async fn receive(
             node.show_catalog(catalog);
         }
         job_terms::note_upgrade(node, &update, &last_sent);
-        node.image.send_modify(|image| *image = Arc::new(merge(image, decoded, address)));
+        for file in &update.key_files {
+            key_reports::replace(&mut key_files, NodeId(file.node), key_reports::from_wire(file));
+        }
+        node.image.send_modify(|image| {
+            *image = Arc::new(ClusterImage { key_files: key_files.clone(), ..merge(image, decoded, address) });
+        });
         if outcome.is_ok() {
             settle_in(node, &agent.membership);
         }
@@ -136,6 +143,17 @@ fn settle_in(node: &Node, membership: &watch::Sender<Membership>) {
     });
 }
 
+async fn settings_changed(
+    moves: &mut watch::Receiver<Moves>,
+    keys: &mut watch::Receiver<Arc<KeyLines>>,
+) -> Result<(), watch::error::RecvError> {
+    tokio::select! {
+        biased;
+        changed = moves.changed() => changed,
+        changed = keys.changed() => changed,
+    }
+}
+
 /// Reports changes without delay, but not more often than every [`SPACING`].
 struct Reporter {
     node_id: u64,
@@ -148,6 +166,8 @@ struct Reporter {
     moves: watch::Receiver<Moves>,
     outgoing: OutgoingSettings,
     memory_bytes: u64,
+    keys: watch::Receiver<Arc<KeyLines>>,
+    sent_keys: Arc<KeyLines>,
 }
 
 impl Reporter {
@@ -170,6 +190,8 @@ impl Reporter {
             problems,
             moves,
             outgoing,
+            keys: node.key_reports.watch(),
+            sent_keys: Arc::default(),
         }
     }
 
@@ -180,6 +202,9 @@ impl Reporter {
         let takes_changes = self.trust.borrow_and_update().takes_changes();
         let (node_id, incarnation) = (self.node_id, self.incarnation);
         let (problems, tenant_problems) = crate::problems::to_wire(&self.problems.all());
+        let keys = self.keys.borrow_and_update().clone();
+        let key_file = (keys != self.sent_keys).then(|| key_reports::to_wire(NodeId(node_id), &keys));
+        self.sent_keys = keys;
         Report {
             node_id,
             incarnation,
@@ -192,6 +217,7 @@ impl Reporter {
             moves: Some((*self.moves.borrow_and_update()).into()),
             outgoing: Some(self.outgoing.clone()),
             memory_bytes: self.memory_bytes,
+            key_file,
         }
     }
 
@@ -203,7 +229,7 @@ impl Reporter {
                 changed = self.observations.changed(), if open => open = changed.is_ok(),
                 Ok(()) = self.trust.changed() => {}
                 Ok(()) = problems.changed() => {}
-                Ok(()) = self.moves.changed() => {}
+                Ok(()) = settings_changed(&mut self.moves, &mut self.keys) => {}
                 () = tokio::time::sleep(KEEPALIVE) => {}
             }
             tokio::time::sleep_until(sent_at + SPACING).await;

@@ -12,7 +12,6 @@ use thalweg_types::NodeId;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use super::client_demands;
 use super::former_secret::FormerSecretEnd;
 use super::hub::ClusterView;
 use super::missing_replicas::MissingReplicas;
@@ -20,6 +19,7 @@ use super::propose::{Proposer, propose};
 use super::round::{self, RoundInput};
 use super::scope::{Rounds, Scope};
 use super::upgrade::Upgrade;
+use super::{client_demands, key_rotation};
 use crate::controller_replica::ControllerReplica;
 use crate::node::Node;
 
@@ -133,6 +133,9 @@ impl ControlLoopState {
         commands.extend(self.upgrade.due(catalog, &view, node.options.rollback_window, node.now()));
         commands.extend(self.former_secret.due(catalog, node.now()));
         commands.extend(client_demands::due(catalog, &view));
+        if scope == Scope::Everything {
+            commands.extend(key_rotation::due(catalog, &proposer.hub));
+        }
         commands
     }
 }

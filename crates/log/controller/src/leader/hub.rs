@@ -12,12 +12,14 @@ use std::time::Duration;
 
 use imbl::{OrdMap, OrdSet};
 use parking_lot::Mutex;
-use thalweg_catalog::{ClientDemands, FeatureLevel, Observations, Observed, OutgoingSettings, ReplicaReport};
+use thalweg_catalog::{
+    ClientDemands, FeatureLevel, KeyLines, NodeKeyFiles, Observations, Observed, OutgoingSettings, ReplicaReport,
+};
 use thalweg_types::{GroupId, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::{Followers, Leader, NodeProblems, Problem};
+use crate::{Followers, Leader, NodeProblems, Problem, key_reports};
 
 /// The soft state that the leader sends to all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +29,7 @@ pub(crate) struct SoftState {
     pub(crate) connected: Arc<BTreeSet<NodeId>>,
     pub(crate) problems: Arc<NodeProblems>,
     pub(crate) outgoing: Arc<BTreeMap<NodeId, OutgoingSettings>>,
+    pub(crate) key_files: NodeKeyFiles,
 }
 
 /// Identifies one Attach stream. A node that attaches again gets a new one.
@@ -52,6 +55,7 @@ struct State {
     left: BTreeMap<NodeId, Instant>,
     /// Outlasts the session, because a node that restarts still receives replicas.
     memory_bytes: BTreeMap<NodeId, u64>,
+    key_files: NodeKeyFiles,
     groups: BTreeMap<GroupId, BTreeMap<NodeId, ReplicaReport>>,
     // Derived from the reports of each group.
     leaders: OrdMap<GroupId, Leader>,
@@ -142,6 +146,15 @@ impl Hub {
         }
     }
 
+    /// Stores the lines of a node's key file.
+    pub(crate) fn note_keys(&self, session: Session, lines: KeyLines) {
+        let mut state = self.state.lock();
+        if state.sessions.get(&session.node).is_some_and(|live| live.session == session) {
+            key_reports::replace(&mut state.key_files, session.node, lines);
+            self.publish(&state);
+        }
+    }
+
     /// Takes the memory budget that a node reports; 0 stands for none.
     pub(crate) fn note_memory(&self, node: NodeId, bytes: u64) {
         self.state.lock().memory_bytes.insert(node, bytes);
@@ -201,7 +214,14 @@ impl Hub {
     fn publish(&self, state: &State) {
         let (leaders, followers) = (state.leaders.clone(), state.followers.clone());
         let (connected, problems) = (Arc::new(state.connected()), Arc::new(state.problems()));
-        let now = SoftState { leaders, followers, connected, problems, outgoing: Arc::new(state.outgoing()) };
+        let now = SoftState {
+            leaders,
+            followers,
+            connected,
+            problems,
+            outgoing: Arc::new(state.outgoing()),
+            key_files: state.key_files.clone(),
+        };
         self.soft.send_if_modified(|soft| {
             let same = *soft == now;
             *soft = now;
@@ -260,6 +280,7 @@ impl State {
 
     fn drop_session(&mut self, node: NodeId) {
         self.sessions.remove(&node);
+        self.key_files.remove(&node);
         self.left.insert(node, Instant::now());
         self.forget_reports(node);
     }
@@ -350,6 +371,7 @@ fn observed(reports: &BTreeMap<NodeId, ReplicaReport>) -> Observed {
             sealed_at: report.sealed_at,
             end_offsets: report.end_offsets.clone(),
             write: report.write,
+            key_epochs: report.key_epochs,
         },
         None => Observed { leader: leader(reports).map(|leader| leader.node), ..Observed::default() },
     }

@@ -12,7 +12,7 @@
 //! handover: unfinished work is in the catalog, and the nodes report their observations to it again.
 //!
 //! Order of reading: [`hub`], [`scope`], [`round`], [`drive`], [`propose`], [`connected_nodes`], [`missing_replicas`],
-//! [`upgrade`], [`former_secret`], [`client_demands`].
+//! [`upgrade`], [`former_secret`], [`client_demands`], [`key_rotation`].
 
 pub(crate) mod client_demands;
 pub(crate) mod connected_nodes;
@@ -20,6 +20,7 @@ pub(crate) mod drive;
 pub(crate) mod former_secret;
 mod founders;
 pub(crate) mod hub;
+mod key_rotation;
 pub(crate) mod missing_replicas;
 pub(crate) mod propose;
 pub(crate) mod round;

@@ -13,7 +13,7 @@ use thalweg_raft::{Group, Payload, ProposeError, SteadyClock};
 use thalweg_types::{NodeId, UnixMillis};
 
 use super::hub::Hub;
-use super::{connected_nodes, founders};
+use super::{connected_nodes, founders, key_rotation};
 use crate::answer::Answer;
 use crate::catalog_budget::CatalogBudget;
 use crate::controller_replica::ControllerReplica;
@@ -202,6 +202,7 @@ fn plan(proposer: &Proposer, catalog: &Catalog, operation: &CatalogOperation) ->
     let now = if operation.gives_up_by_time() { proposer.agreed_time() } else { node.now() };
     let seed = node.random.seed();
     let command = operation.command(catalog, now, seed)?;
+    key_rotation::check(catalog, &proposer.hub, &command)?;
     let on = |catalog: &Catalog| operation.command(catalog, now, seed).into_iter().collect();
     let connected = proposer.hub.soft().borrow().connected.clone();
     Ok(connected_nodes::place(catalog, &connected, on).pop().unwrap_or(command))

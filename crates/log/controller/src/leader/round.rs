@@ -120,8 +120,8 @@ fn is_left_behind(input: &RoundInput<'_>, node: &Node) -> bool {
         && is_replaced(input, node)
 }
 
-/// The next steps of one stream: opening it, deleting expired shards, finishing its deletion, or
-/// continuing its scaling.
+/// The next steps of one stream: opening it, deleting expired shards, finishing its deletion,
+/// continuing its scaling, or confirming its encryption key.
 fn stream_steps(input: &RoundInput<'_>, stream: &Stream) -> Vec<Command> {
     match stream.status {
         StreamStatus::Creating => match create::next_step(stream, &input.view.observed) {
@@ -132,6 +132,7 @@ fn stream_steps(input: &RoundInput<'_>, stream: &Stream) -> Vec<Command> {
         StreamStatus::Active | StreamStatus::Updating => {
             let mut commands: Vec<Command> = expire(input, stream).into_iter().collect();
             commands.extend(scaling_steps(input, stream));
+            commands.extend(input.catalog.encryption_step(stream, &input.view.observed).map(Command::ChangeEncryption));
             commands
         }
     }

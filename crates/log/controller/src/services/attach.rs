@@ -16,7 +16,7 @@ use crate::controller_replica::ControllerReplica;
 use crate::leader::hub::{AboutNode, Session, SoftState};
 use crate::leader::propose::Proposer;
 use crate::node::Node;
-use crate::{Leader, job_terms, report};
+use crate::{Leader, job_terms, key_reports, report};
 
 /// Fewest changes between two whole catalogs.
 const WHOLE_AFTER_MIN: usize = 1_000;
@@ -110,6 +110,9 @@ fn note(proposer: &Proposer, session: Session, report: &Report) -> bool {
     let problems = crate::problems::from_wire(&report.problems, &report.tenant_problems);
     hub.note_node(session, AboutNode { client_demands, problems, outgoing });
     hub.note_memory(session.node, report.memory_bytes);
+    if let Some(file) = &report.key_file {
+        hub.note_keys(session, key_reports::from_wire(file));
+    }
     hub.report(session, report.replicas.iter().map(report::from_wire).collect())
 }
 
@@ -219,6 +222,7 @@ fn difference(
         tells_followers: true,
         problems: now.problems.iter().map(problems).collect(),
         moves: None,
+        key_files: key_reports::changes(&before.key_files, &now.key_files),
         outgoing: now.outgoing.iter().map(|(node, settings)| job_terms::outgoing_to_wire(*node, settings)).collect(),
     }
 }

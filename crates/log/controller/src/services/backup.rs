@@ -66,6 +66,13 @@ impl BackupApi {
                 format!("stream `{name}` is a topic, which this client version cannot back up: upgrade the client");
             return Err(WireError::new(Reason::InvalidArgument, text));
         }
+        if stream.encryption.is_used() && !request.knows_encryption {
+            let text = format!(
+                "stream `{name}` has encrypted records, which this client version would save unencrypted: upgrade the \
+                 client"
+            );
+            return Err(WireError::new(Reason::InvalidArgument, text));
+        }
         let definition = StreamDefinition::of(stream);
         let is_earlier_program = FeatureLevel::reported(request.feature_level) < FeatureLevel::OWNERSHIP;
         if definition.needs_level_5_reader() && is_earlier_program {

@@ -2,7 +2,7 @@
 
 use thalweg_catalog::{Durability, Node, NodeState, Shard, ShardFilter, Stream, StreamStatus};
 use thalweg_proto::v1;
-use thalweg_proto::wire;
+use thalweg_proto::{encryption, wire};
 use thalweg_types::{NodeId, UnixMillis};
 
 use crate::{ClusterImage, Presence, ReplicaCounts};
@@ -21,6 +21,7 @@ pub(crate) fn summary(stream: &Stream) -> v1::StreamSummary {
         settings: Some(wire::to_settings(&stream.settings)),
         consumer_count: stream.consumers.len() as u32,
         replicas: None,
+        encryption: encryption::to_summary(stream),
     }
 }
 

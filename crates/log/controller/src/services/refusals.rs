@@ -10,7 +10,7 @@ pub(crate) fn applied(outcome: Outcome) -> Result<Applied, WireError> {
 
 /// A refusal as an error on the wire. The refusal itself is attached as JSON, for callers that need
 /// another text.
-pub(crate) fn wire_error(refusal: &Refusal) -> WireError {
+pub fn wire_error(refusal: &Refusal) -> WireError {
     let error = WireError::new(reason(refusal), refusal.to_string());
     match serde_json::to_string(refusal) {
         Ok(json) => error.with(META_REFUSAL, json),

@@ -1,6 +1,8 @@
 //! Changes the retention, settings and tags of a stream.
 
-use thalweg_catalog::{CatalogOperation, RetentionChange};
+use std::time::Duration;
+
+use thalweg_catalog::{CatalogOperation, Edit, RetentionChange};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::{
@@ -9,8 +11,15 @@ use thalweg_proto::v1::{
 };
 use thalweg_proto::wire;
 use thalweg_types::StreamName;
+use tokio::time::Instant;
 
 use super::stream::{StreamApi, about, rules};
+use super::wait;
+use crate::ClusterImage;
+
+/// How long the response to a change of the encryption key waits for the shards, so that the caller's next write uses the
+/// new key. After that, the response shows the stream as UPDATING.
+const KEY_CHANGE_WAIT: Duration = Duration::from_secs(2);
 
 impl StreamApi {
     pub(super) async fn set_retention(
@@ -31,10 +40,21 @@ impl StreamApi {
     pub(super) async fn update(&self, request: UpdateStreamRequest) -> Result<UpdateStreamResponse, WireError> {
         let stream = stream_name(&request.name)?;
         let patch = Box::new(wire::patch(request.patch.unwrap_or_default())?);
+        let changes_key = patch.encryption_key != Edit::Keep;
         let operation =
             CatalogOperation::UpdateStream { stream: stream.clone(), patch, rules: rules(request.kinesis_rules) };
-        let stream = self.set(stream, request.stream_id, operation).await?;
-        Ok(UpdateStreamResponse { stream: Some(stream) })
+        let deadline = self.0.deadline();
+        self.0.mutate(about(&stream, request.stream_id, operation), deadline).await?;
+        if changes_key {
+            let is_confirmed = |image: &ClusterImage| {
+                image.catalog.stream(&stream).is_none_or(|stream| !stream.encryption.is_changing)
+            };
+            let deadline = deadline.min(Instant::now() + KEY_CHANGE_WAIT);
+            let _ =
+                wait::until(&self.0.node.image, deadline, |image| is_confirmed(image).then_some(()), |_| String::new())
+                    .await;
+        }
+        Ok(UpdateStreamResponse { stream: Some(self.summary(&stream)?) })
     }
 
     pub(super) async fn tag(&self, request: TagStreamRequest) -> Result<TagStreamResponse, WireError> {

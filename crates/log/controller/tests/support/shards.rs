@@ -57,5 +57,6 @@ fn report(me: NodeId, spec: &ReplicaSpec, term: u64, up: &BTreeSet<NodeId>) -> R
         end_offsets: Vec::new(),
         expired: false,
         write: None,
+        key_epochs: Default::default(),
     }
 }

@@ -43,6 +43,7 @@ impl Host {
             expired: sealed.is_some() && self.steady_clock.now().is_ok_and(|now| retention::is_expired(replica, now)),
             behind,
             write: replica.write_rate(),
+            key_epochs: Default::default(),
         };
         let mut observed = self.observed.lock();
         if !replica.is_removed() && observed.get(&spec.group) != Some(&observation) {

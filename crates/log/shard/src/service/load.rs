@@ -138,6 +138,7 @@ impl LoadApi {
             arrived_ms: entry.facts.arrived.0,
             skip_records: 0,
             batch: entry.batch,
+            encrypted: false,
         };
         Ok(ReadUnconfirmedResponse {
             batches: page.entries.into_iter().map(stored).collect(),

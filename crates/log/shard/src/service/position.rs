@@ -72,5 +72,6 @@ pub(super) fn to_stored_batch(batch: ReadBatch, accepted: Accepted) -> v1::Store
         arrived_ms: batch.facts.arrived.0,
         skip_records: batch.skip_records,
         batch: bytes.unwrap_or(batch.batch),
+        encrypted: false,
     }
 }

@@ -122,6 +122,7 @@ impl RecordApi {
             duplicate: appended.duplicate,
             first_offset: appended.first_offset.map(|(_, offset)| offset),
             removed_until: appended.first_offset.map_or(0, |(partition, _)| replica.removed_until(partition)),
+            encrypted: false,
         })
     }
 

@@ -121,7 +121,7 @@ async fn the_last_node_shows_what_it_cannot_commit_to_those_who_ask_for_it() {
     let mut loads = LoadServiceClient::connect(format!("http://{}", cluster.address(1))).await.unwrap();
     let mut read = async |from_index| {
         let shard = Some(to_shard_ref(StreamId(1), ShardId(1)));
-        let request = ReadUnconfirmedRequest { shard, from_index, max_bytes: 1 };
+        let request = ReadUnconfirmedRequest { shard, from_index, max_bytes: 1, accepts_encrypted: false };
         loads.read_unconfirmed(request).await.unwrap().into_inner()
     };
     let expected = ["first", "second"].map(|payload| batch(&[payload]));

@@ -54,6 +54,7 @@ async fn an_append_reads_back_over_the_wire() {
         accepts_extended: true,
         accepts_large_headers: true,
         with_base: false,
+        accepts_encrypted: false,
     };
     let page = client.read(request).await.unwrap().into_inner();
     assert_eq!((page.batches.len(), page.shard_created_ms), (1, START.0));

@@ -263,6 +263,8 @@ pub(crate) fn spec(shard: u32, nodes: &[u64]) -> ReplicaSpec {
         record_bytes_max: 1024 * 1024,
         topic: None,
         compaction: None,
+        encryption_key: None,
+        key_epoch: 0,
     }
 }
 

@@ -124,6 +124,7 @@ mod tests {
             settings: StreamSettings::default(),
             consumer_count: 0,
             replicas: Some(ReplicaCounts { placed: 3, present, under_replicated_shards }),
+            encryption: Default::default(),
         }
     }
 

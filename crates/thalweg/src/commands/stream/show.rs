@@ -370,6 +370,7 @@ mod tests {
             settings: StreamSettings::default(),
             consumer_count: 0,
             replicas: Some(ReplicaCounts { placed, present, under_replicated_shards }),
+            encryption: Default::default(),
         }
     }
 

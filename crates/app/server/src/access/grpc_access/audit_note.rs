@@ -84,6 +84,13 @@ fn in_message(action: &str, message: &[u8]) -> Option<(&'static str, String)> {
         "DeleteSchema" => ("schema", decode::<DeleteSchemaRequest>(message).ok()?.name),
         "PutQuota" => ("quota", decode::<PutQuotaRequest>(message).ok()?.quota?.name),
         "DeleteQuota" => ("quota", decode::<DeleteQuotaRequest>(message).ok()?.name),
+        "SetEncryptionMode" => {
+            let mode = thalweg_proto::encryption::mode(decode::<SetEncryptionModeRequest>(message).ok()?.mode).ok()?;
+            ("mode", mode.as_str().to_owned())
+        }
+        "AddKmsKey" => ("encryption key", decode::<AddKmsKeyRequest>(message).ok()?.name),
+        "UseEncryptionKey" => ("encryption key", decode::<UseEncryptionKeyRequest>(message).ok()?.name),
+        "RemoveEncryptionKey" => ("encryption key", decode::<RemoveEncryptionKeyRequest>(message).ok()?.name),
         "PutFunction" => ("function", decode::<PutFunctionRequest>(message).ok()?.function?.name),
         "DeleteFunction" => ("function", decode::<DeleteFunctionRequest>(message).ok()?.name),
         "CreateDelivery" => ("delivery", decode::<CreateDeliveryRequest>(message).ok()?.name),
