@@ -24,7 +24,7 @@ pub use self::plan::{PutBackOptions, PutBackPlan, UnknownOrigin};
 use crate::routing::Routing;
 use crate::{
     AppendError, CallError, Client, ConsumeError, CreateStream, EndPosition, GroupStart, Position, ProduceError,
-    ReadError, ReadOptions, ShardStart, StartPosition, UserRecord, UserRecordConsumer,
+    ReadError, ReadOptions, ShardStart, StartPosition, StreamSettings, UserRecord, UserRecordConsumer,
 };
 
 /// The consumer group of a dead-letter stream whose positions are behind the letters that were put back.
@@ -121,6 +121,12 @@ impl DeadLetters {
     /// Creates the stream unless it exists: with one shard, 14 days of retention, and room for the largest records.
     /// Returns whether it is new.
     pub async fn create(&self) -> Result<bool, CallError> {
+        self.create_with_key(None).await
+    }
+
+    /// As [`DeadLetters::create`]. A new stream uses the encryption key of this name, which should be the key of the
+    /// stream that the letters come from.
+    pub async fn create_with_key(&self, encryption_key: Option<String>) -> Result<bool, CallError> {
         let streams = self.client.streams();
         if streams.exists(&self.stream).await? {
             self.check_not_compacted(&self.client.routing(&self.stream)).await.map_err(CallError::Refused)?;
@@ -130,6 +136,7 @@ impl DeadLetters {
             shard_count: Some(1),
             retention_hours: Some(RETENTION_HOURS),
             record_bytes_max: Some(RECORD_BYTES_MAX as u32),
+            settings: StreamSettings { encryption_key, ..StreamSettings::default() },
             ..CreateStream::default()
         };
         match streams.create(&self.stream, settings).await {

@@ -6,9 +6,11 @@
 //!
 //! Holds: any release may change this module. No signature outside it mentions its types, which `tests/released` checks.
 
+mod at_rest;
 mod cluster_source;
 mod commit_search;
 mod home_port;
+mod key_problem;
 mod merged;
 mod page;
 mod partition_chain;
@@ -17,9 +19,12 @@ mod reader;
 mod rows;
 mod uncompacted;
 
+pub use at_rest::{EncryptedBatches, EncryptionNotice, PageAtRest, WrittenAtRest, encryption_notices};
 pub use cluster_source::ClusterSource;
 pub use commit_search::{CommitSearch, PartitionStart, position_of};
 pub use home_port::HomePort;
+pub(crate) use key_problem::KeySearch;
+pub use key_problem::{KeyProblem, failing_without_key};
 pub use merged::append_merged;
 pub use page::{Fetch, Page, PageSource, Until};
 pub use partition_chain::{PartitionChain, PartitionRoute, Routed};

@@ -16,6 +16,7 @@ use thalweg_types::{ShardId, StreamName, UnixMillis};
 use tonic::Streaming;
 
 use crate::client::Client;
+use crate::internal::KeyProblem;
 use crate::transport::backoff::Backoff;
 use crate::transport::retry::{CallError, Idempotency, is_broken_connection};
 use crate::transport::{stub, version};
@@ -115,7 +116,7 @@ impl Follow {
             if !is_broken_connection(&status) && !may_pass(error.reason) {
                 return Err(CallError::Refused(error));
             }
-            if error.is_tiered() {
+            if error.is_tiered() || KeyProblem::of(&error).is_some() {
                 self.trouble = Some(self.client.read_trouble.show(error));
             }
             tokio::time::sleep(backoff.next_for_other_node()).await;

@@ -40,6 +40,7 @@ use thalweg_types::{Attributes, Record, SequenceNumber, ShardId, StreamName};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError, mpsc, oneshot};
 use tokio::time::Instant;
 
+use crate::internal::WrittenAtRest;
 pub use builder::ProducerBuilder;
 use headers::{Extras, TraceHook};
 use ticket::{Counters, DeliveryGroup, DeliveryResult, Pending, Ticket};
@@ -215,7 +216,7 @@ impl Producer {
                     let (hash_key, ticket) = (record.hash_key(), Ticket::of(group.clone(), place, bytes, deadline));
                     sent.push(Pending { record, extras, hash_key, ticket });
                 }
-                Err(error) => group.note(place, bytes, Err(error)),
+                Err(error) => group.note(place, bytes, Err(error), false),
             }
         }
         self.commands.send(Offer::Many(sent)).map_err(|_| ProduceError::Closed)?;
@@ -319,7 +320,7 @@ impl Future for Delivery {
 /// writes.
 #[derive(Debug)]
 pub struct Deliveries {
-    outcomes: oneshot::Receiver<Vec<DeliveryResult>>,
+    pub(crate) outcomes: oneshot::Receiver<WrittenAtRest>,
 }
 
 impl Future for Deliveries {
@@ -327,6 +328,6 @@ impl Future for Deliveries {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let outcomes = ready!(Pin::new(&mut self.outcomes).poll(cx));
-        Poll::Ready(outcomes.expect("a group reports its outcomes when it is dropped"))
+        Poll::Ready(outcomes.expect("a group reports its outcomes when it is dropped").outcomes)
     }
 }

@@ -75,7 +75,9 @@ impl Coordinator {
             self.readers.spawn(async move {
                 let read = match end {
                     Some(ShardProgress::ReadTo(end)) => reader::read_up_to(&context, shard, range, position, end).await,
-                    Some(ShardProgress::Finished) | None => reader::follow(&context, shard, range, position).await,
+                    Some(ShardProgress::Finished) | None => {
+                        reader::follow(&context, shard, range, position, end.is_some()).await
+                    }
                 };
                 (shard, read)
             });

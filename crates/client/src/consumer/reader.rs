@@ -33,16 +33,18 @@ pub(super) enum ReaderEnd {
     Reached,
 }
 
-/// Reads `shard` from `position` until its end.
+/// Reads `shard` from `position` until its end. A consumer that `has_end` fails instead of waiting for an encryption key.
 pub(super) async fn follow(
     context: &ReaderContext,
     shard: ShardId,
     range: HashRange,
     position: Position,
+    has_end: bool,
 ) -> Result<ReaderEnd, ConsumeError> {
     let ClusterSource { client, routing, stream, .. } = context.source.clone();
     let options = TailOptions { incarnation: Some(stream), max_bytes: context.page_bytes, ..TailOptions::default() };
     let mut tail = Tail::begin(client, routing, shard, position, options);
+    tail.waits_for_key = !has_end;
     while let Some(page) = tail.next_sized().await {
         match page {
             Ok((page, bytes)) => context.deliver(page, range, bytes).await,

@@ -129,10 +129,10 @@ impl Batch {
     }
 
     /// Reports its position to every record.
-    pub(super) fn resolve_at(self, shard: ShardId, first: SequenceNumber) {
+    pub(super) fn resolve_at(self, shard: ShardId, first: SequenceNumber, is_encrypted: bool) {
         for (place, ticket) in (0u32..).zip(self.tickets) {
             let sequence_number = first.later_in_batch(place);
-            ticket.resolve(Ok(RecordPosition { shard, sequence_number }));
+            ticket.resolve_stored(Ok(RecordPosition { shard, sequence_number }), is_encrypted);
         }
     }
 

@@ -3,6 +3,7 @@
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::AppendFailure;
 
+use crate::internal::KeyProblem;
 use crate::transport::retry::leader_hint;
 
 /// How an attempt failed.
@@ -43,12 +44,13 @@ pub(super) fn of(error: &WireError) -> AppendFailureKind {
         | Reason::LimitExceeded
         | Reason::Unauthenticated
         | Reason::PermissionDenied => AppendFailureKind::Refused,
+        Reason::KeyUnavailable if KeyProblem::of(error) == Some(KeyProblem::Unreachable) => AppendFailureKind::Later,
+        Reason::KeyUnavailable => AppendFailureKind::Refused,
         // Answers to administration, never to appends.
         Reason::ConsumerNotFound
         | Reason::AccessKeyNotFound
         | Reason::GroupNotFound
         | Reason::JobNotFound
-        | Reason::KeyUnavailable
         | Reason::PlaceNotFound => AppendFailureKind::Refused,
         // Answers to tails, never to appends.
         Reason::AlreadySubscribed | Reason::TakenOver => AppendFailureKind::Refused,

@@ -71,8 +71,8 @@ pub(super) struct ShardQueue {
     backoff: Backoff,
     resume_at: Instant,
     last_error: String,
-    /// The last refusal, if the disk of the shard's leader was full.
-    disk_full: Option<WireError>,
+    /// The last refusal, if the disk of the shard's leader was full or it could not use the encryption key.
+    blocked_by: Option<WireError>,
     /// When the cluster has refused attributes for the first time, and for the last.
     attributes_refused: Option<Range<Instant>>,
 }
@@ -96,7 +96,7 @@ impl ShardQueue {
             backoff: Backoff::seeded(seed),
             resume_at: now,
             last_error: "no response was received".to_owned(),
-            disk_full: None,
+            blocked_by: None,
             attributes_refused: None,
         }
     }
@@ -169,11 +169,11 @@ impl ShardQueue {
     }
 
     /// The shard has appended a batch.
-    pub(super) fn appended(&mut self, request: u64, first: SequenceNumber) {
+    pub(super) fn appended(&mut self, request: u64, first: SequenceNumber, is_encrypted: bool) {
         let Some(batch) = self.find(request).and_then(|at| self.unacked.remove(at)) else { return };
-        batch.resolve_at(self.shard, first);
+        batch.resolve_at(self.shard, first, is_encrypted);
         self.pipelining = !self.is_empty();
-        self.disk_full = None;
+        self.blocked_by = None;
         self.backoff.reset();
         self.turn = 0;
     }
@@ -190,8 +190,10 @@ impl ShardQueue {
     ) {
         let Some(at) = self.find(request) else { return };
         self.last_error = reason_text(&error);
-        self.disk_full = match &error {
-            ProduceError::Refused(refusal) if refusal.reason == Reason::DiskFull => Some(refusal.clone()),
+        self.blocked_by = match &error {
+            ProduceError::Refused(refusal) if matches!(refusal.reason, Reason::DiskFull | Reason::KeyUnavailable) => {
+                Some(refusal.clone())
+            }
             _ => None,
         };
         self.pipelining = false;
@@ -243,7 +245,7 @@ impl ShardQueue {
     pub(super) fn lost(&mut self, request: u64, sent: bool, why: &str, now: Instant, limits: &ProducerLimits) {
         let Some(at) = self.find(request) else { return };
         why.clone_into(&mut self.last_error);
-        self.disk_full = None;
+        self.blocked_by = None;
         self.pipelining = false;
         let batch = &mut self.unacked[at];
         batch.flight = SendState::Waiting;

@@ -258,7 +258,7 @@ impl ProducerState {
         };
         self.suspects.remove(&address);
         let Some(shard_queue) = self.shard_queues.get_mut(&shard) else { return };
-        shard_queue.appended(request, first);
+        shard_queue.appended(request, first, answer.encrypted);
         // The node may have led when the request was sent, and another one since.
         let news = |image: &Arc<Image>| {
             image.leader_term(shard) <= known_term && image.leader_address(shard) != Some(&address)

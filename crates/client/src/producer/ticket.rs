@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::headers::Extras;
 use super::{CloseReport, ProduceError, RecordPosition};
+use crate::internal::WrittenAtRest;
 
 /// The outcome of one record.
 pub(super) type DeliveryResult = Result<RecordPosition, ProduceError>;
@@ -83,13 +84,18 @@ impl Ticket {
     }
 
     pub(super) fn resolve(self, outcome: DeliveryResult) {
+        self.resolve_stored(outcome, false);
+    }
+
+    /// As [`Self::resolve`], for a record that may be stored encrypted.
+    pub(super) fn resolve_stored(self, outcome: DeliveryResult, is_encrypted: bool) {
         match self.reply {
             Reply::One { reply, counters, .. } => {
                 counters.count(&outcome);
                 // The receiver is gone if the caller dropped the delivery.
                 let _ = reply.send(outcome);
             }
-            Reply::Part { group, place, bytes } => group.note(place, bytes, outcome),
+            Reply::Part { group, place, bytes } => group.note(place, bytes, outcome, is_encrypted),
         }
     }
 }
@@ -101,7 +107,7 @@ impl Ticket {
 /// that other shards have taken, and a wake-up for every record would cost too much.
 pub(super) struct DeliveryGroup {
     state: Mutex<DeliveryGroupState>,
-    reply: Option<oneshot::Sender<Vec<DeliveryResult>>>,
+    reply: Option<oneshot::Sender<WrittenAtRest>>,
     part_bytes: usize,
     counters: Arc<Counters>,
     request_id: Option<RequestId>,
@@ -112,6 +118,7 @@ struct DeliveryGroupState {
     room: Option<OwnedSemaphorePermit>,
     /// Buffer space of the records without an outcome.
     open_bytes: usize,
+    encrypted_records: usize,
 }
 
 /// Most parts in which the space is released.
@@ -120,21 +127,22 @@ const PARTS: usize = 8;
 impl DeliveryGroup {
     pub(super) fn new(
         (records, open_bytes): (usize, usize),
-        reply: oneshot::Sender<Vec<DeliveryResult>>,
+        reply: oneshot::Sender<WrittenAtRest>,
         room: Option<OwnedSemaphorePermit>,
         counters: Arc<Counters>,
     ) -> DeliveryGroup {
         let part_bytes = room.as_ref().map_or(0, OwnedSemaphorePermit::num_permits).div_ceil(PARTS);
         let outcomes = (0..records).map(|_| None).collect();
-        let state = Mutex::new(DeliveryGroupState { outcomes, room, open_bytes });
+        let state = Mutex::new(DeliveryGroupState { outcomes, room, open_bytes, encrypted_records: 0 });
         DeliveryGroup { state, reply: Some(reply), part_bytes, counters, request_id: Origin::current().request_id }
     }
 
     /// Records the outcome of record number `place`, which used `bytes` of the space.
-    pub(super) fn note(&self, place: usize, bytes: u32, outcome: DeliveryResult) {
+    pub(super) fn note(&self, place: usize, bytes: u32, outcome: DeliveryResult, is_encrypted: bool) {
         self.counters.count(&outcome);
         let mut state = self.state.lock();
         state.outcomes[place] = Some(outcome);
+        state.encrypted_records += usize::from(is_encrypted);
         state.open_bytes = state.open_bytes.saturating_sub(bytes as usize);
         let needed = state.open_bytes;
         let spare = state.room.as_mut().and_then(|room| {
@@ -151,8 +159,10 @@ impl Drop for DeliveryGroup {
     fn drop(&mut self) {
         let outcomes = std::mem::take(&mut self.state.get_mut().outcomes);
         let outcomes = outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(|| Err(ProduceError::task_ended())));
+        let written =
+            WrittenAtRest { outcomes: outcomes.collect(), encrypted_records: self.state.get_mut().encrypted_records };
         // The receiver is gone if the caller dropped the deliveries.
-        let _ = self.reply.take().map(|reply| reply.send(outcomes.collect()));
+        let _ = self.reply.take().map(|reply| reply.send(written));
     }
 }
 
@@ -204,7 +214,7 @@ mod tests {
         assert_eq!(all.available_permits(), 1_000);
     }
 
-    fn group(records: usize) -> (Vec<Ticket>, oneshot::Receiver<Vec<DeliveryResult>>, Arc<Counters>) {
+    fn group(records: usize) -> (Vec<Ticket>, oneshot::Receiver<WrittenAtRest>, Arc<Counters>) {
         let (reply, outcomes) = oneshot::channel();
         let counters = Arc::new(Counters::default());
         let group = Arc::new(DeliveryGroup::new((records, 0), reply, None, counters.clone()));
@@ -224,7 +234,7 @@ mod tests {
         tickets.remove(0).resolve(Err(ProduceError::Closed));
         assert!(outcomes.try_recv().is_err(), "one record has no outcome yet");
         tickets.remove(0).resolve(at(1));
-        assert_eq!(outcomes.try_recv().unwrap(), [Err(ProduceError::Closed), at(1), at(2)]);
+        assert_eq!(outcomes.try_recv().unwrap().outcomes, [Err(ProduceError::Closed), at(1), at(2)]);
         assert_eq!(counters.report(), CloseReport { delivered: 2, failed: 1, unknown: 0 });
     }
 
@@ -233,7 +243,7 @@ mod tests {
         let (mut tickets, mut outcomes, _) = group(2);
         tickets.remove(0).resolve(at(5));
         drop(tickets);
-        let outcomes = outcomes.try_recv().unwrap();
+        let outcomes = outcomes.try_recv().unwrap().outcomes;
         assert_eq!(outcomes[0], at(5));
         assert!(outcomes[1].as_ref().is_err_and(ProduceError::perhaps_applied));
     }

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -23,6 +24,7 @@ use tokio::time::Instant;
 
 use super::{Queue, RECORDS_MAX, ReceiptFailure, Received, ReceivedRecord, Rejection};
 use crate::dead_letters::is_permanent;
+use crate::internal::KeyProblem;
 use crate::transport::retry::CallError;
 use crate::user_record::UserRecord;
 use crate::worker::{Unhandled, WorkError};
@@ -206,6 +208,8 @@ struct Run<'q> {
     has_received: bool,
     is_full: bool,
     error: Option<WireError>,
+    /// The key problem of the last receive. It is shown while it is kept here.
+    trouble: Option<Arc<WireError>>,
 }
 
 impl<'q> Run<'q> {
@@ -224,6 +228,7 @@ impl<'q> Run<'q> {
             has_received: false,
             is_full: false,
             error: None,
+            trouble: None,
         }
     }
 
@@ -249,10 +254,19 @@ impl<'q> Run<'q> {
 
     /// Keeps the records of a receive hidden from now on.
     fn hold(&mut self, received: Result<Received, CallError>) {
+        let had_trouble = self.trouble.take().is_some();
         let Received { records, visibility_ms, full, time_limit_ms } = match received {
             Ok(received) => received,
             Err(error @ CallError::Unreachable { .. }) if !self.has_received => {
                 self.error = Some(WireError::new(Reason::Unavailable, error.to_string()));
+                return;
+            }
+            Err(CallError::Refused(error)) if KeyProblem::of(&error).is_some() => {
+                if !had_trouble {
+                    tracing::warn!(queue = self.queue.name, %error, "the worker is waiting for an encryption key");
+                }
+                self.has_received = true;
+                self.trouble = Some(self.queue.client.read_trouble.show(error));
                 return;
             }
             Err(error) => {

@@ -4,6 +4,8 @@
 //! [`ReadPage::next_index`] continues right after the last of them. If a node returns an empty page but may lack
 //! records, a second node is asked before the caller gets the empty page.
 
+pub(crate) mod within;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +14,13 @@ use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_proto::v1::{self, position::At};
-use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{BatchOffsets, RecordBatch, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
 pub use super::record::ConsumedRecord;
 use crate::client::Client;
+use crate::internal::KeySearch;
 use crate::routing::{Routing, RoutingError};
 use crate::transport::backoff::Backoff;
 use crate::transport::call::ask_at;
@@ -297,32 +299,8 @@ impl Client {
         options: ReadOptions,
         records_max: usize,
     ) -> Result<Option<ReadPage>, ReadError> {
-        let (routing, limit) = (self.routing(stream), message_bytes(options.max_bytes));
-        let wanted = PageRequest {
-            client: self,
-            routing: &routing,
-            shard,
-            position,
-            options,
-            limit,
-            skips_leader: false,
-            has_reserved: true,
-            with_base: false,
-        };
-        let Some(wire) = wanted.fetch().await? else { return Ok(None) };
-        if wire.batches.first().is_some_and(|first| uncompressed_len(&first.batch) > options.max_bytes as usize) {
-            return Ok(None);
-        }
-        let page = decode_up_to(shard, wire, 0, records_max);
-        page.map(Some).map_err(|what| ReadError::BadAnswer { shard, what })
+        Ok(within::read(self, stream, shard, position, options, records_max).await?.map(|read| read.page))
     }
-}
-
-/// The largest answer with `batch_bytes` of batches. The fields around a batch take less than half of the
-/// smallest batch.
-fn message_bytes(batch_bytes: u32) -> usize {
-    let batches = batch_bytes as usize;
-    (batches + batches / 2 + 1024).min(MESSAGE_BYTES_MAX)
 }
 
 /// As [`Client::read_page`], with a routing that the caller holds.
@@ -412,13 +390,14 @@ impl PageRequest<'_> {
         let mut backoff = Backoff::seeded(client.random().seed());
         let (mut hint, mut missing_since, mut asked) = (None, None, Vec::new());
         let (mut needs_leader, mut of_storage) = (self.position == Position::Latest, None::<Arc<WireError>>);
+        let mut key_search = KeySearch::default();
         loop {
             let image = routing.known_of(options.incarnation, timeout).await?;
             let skips_leader = self.skips_leader && image.shard(shard).is_some_and(|shard| shard.replicas.len() > 1);
             let address =
                 hint.take().unwrap_or_else(|| image.candidate(shard, backoff.failures() + u32::from(skips_leader)));
             let answer = self.ask(&address, image.stream_id(), deadline).await;
-            asked.push(address);
+            asked.push(address.clone());
             let error = match answer {
                 Ok(Some(page)) if may_lack_records(&page) => {
                     return Ok(self.read_from_other_replica(page, image.stream_id(), &asked, deadline).await);
@@ -436,6 +415,10 @@ impl PageRequest<'_> {
                 deadline = resume_at + timeout;
                 // All nodes share the quota, so another node would not help.
                 hint = asked.pop();
+                continue;
+            }
+            if let Some(next) = key_search.after(&image, shard, &address, &error) {
+                hint = Some(next.map_err(|error| ReadError::Refused { shard, error })?);
                 continue;
             }
             needs_leader |= error.reason == Reason::NotLeader;

@@ -32,6 +32,7 @@ use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::fronts::home::is_part_of_backlog;
+use crate::internal::KeySearch;
 use crate::routing::{Routing, RoutingError};
 use crate::shard::read::{Position, ReadPage, decode, may_lack_records};
 use crate::transport::backoff::Backoff;
@@ -47,6 +48,8 @@ use route::Route;
 const DAMAGED_MAX: u32 = 5;
 /// Failures that last this long are no change of the leader, and show in [`Client::read_trouble`].
 const TROUBLE_AFTER: Duration = Duration::from_secs(5);
+/// The pause after no replica could use the encryption key.
+const KEY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A named reader of a shard. The shard's leader serves one tail per name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,6 +152,9 @@ pub struct Tail {
     refused_since: Option<Instant>,
     failing_since: Option<Instant>,
     trouble: Option<Arc<WireError>>,
+    key_search: KeySearch,
+    /// Whether the tail waits or fails when no replica can use the encryption key.
+    pub(crate) waits_for_key: bool,
     stage: TailStage,
 }
 
@@ -165,6 +171,8 @@ enum TailStage {
 impl Client {
     /// Follows a shard from `position` to its end, through failovers and broken connections. Nothing is sent before
     /// the tail is polled. [`Position::Latest`] is the end of the shard when the first page comes.
+    ///
+    /// While no replica can use the encryption key of the next records, the tail waits: see [`Client::read_trouble`].
     pub fn tail(&self, stream: &StreamName, shard: ShardId, position: Position, options: TailOptions) -> Tail {
         Tail::begin(self.clone(), self.routing(stream), shard, position, options)
     }
@@ -190,6 +198,8 @@ impl Tail {
             refused_since: None,
             failing_since: None,
             trouble: None,
+            key_search: KeySearch::default(),
+            waits_for_key: true,
             stage: TailStage::Ended,
             client,
             routing,
@@ -279,11 +289,14 @@ impl Tail {
                 }
             };
             self.stage = TailStage::Ended;
-            if let Err(error) = self.note(broken) {
-                return Some(Err(error));
+            let pause = match self.search_key(&broken) {
+                Some(pause) => pause,
+                None => self.note(broken).map(|()| self.backoff.next_for_other_node()),
+            };
+            match pause {
+                Ok(pause) => self.stage = self.opening(pause),
+                Err(error) => return Some(Err(error)),
             }
-            let pause = self.backoff.next_for_other_node();
-            self.stage = self.opening(pause);
         }
     }
 
@@ -358,6 +371,7 @@ impl Tail {
         }
         (self.damaged, self.missing_since, self.refused_since) = (0, None, None);
         (self.failing_since, self.trouble) = (None, None);
+        self.key_search = KeySearch::default();
         self.position = Position::Index(page.next_index);
         if page.end.is_some() {
             self.stage = TailStage::Ended;
@@ -370,6 +384,23 @@ impl Tail {
             TailStage::OpenTail(following) => following.damaged(what),
             _ => unreachable!("pages come from a node that is followed"),
         }
+    }
+
+    /// If a replica cannot use the encryption key, chooses the next replica and returns the pause before that attempt.
+    fn search_key(&mut self, broken: &TailFailure) -> Option<Result<Duration, TailError>> {
+        let TailFailure::Failed { address, error } = broken else { return None };
+        let image = self.routing.image()?;
+        Some(match self.key_search.after(&image, self.shard, address, error)? {
+            Ok(replica) => {
+                self.route.follow(Some(replica));
+                Ok(Duration::ZERO)
+            }
+            Err(error) if self.waits_for_key => {
+                self.trouble = Some(self.client.read_trouble.show(error));
+                Ok(KEY_PAUSE)
+            }
+            Err(error) => Err(TailError::Refused { shard: self.shard, error }),
+        })
     }
 
     /// Prepares the next attempt, or returns the final error.

@@ -13,6 +13,7 @@ use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Code, GrpcMethod, Request, Status};
 
+use crate::internal::KeyProblem;
 use crate::transport::link::Link;
 use crate::transport::session::SessionLink;
 use crate::{Credentials, Options};
@@ -145,6 +146,8 @@ pub(crate) enum RetryDecision {
 /// Decides what follows a failed attempt.
 pub(crate) fn retry_decision(error: &WireError, idempotency: Idempotency) -> RetryDecision {
     match error.reason {
+        // Another node would call the same leader. Reads that any replica can serve use `KeySearch`.
+        _ if KeyProblem::of(error).is_some() => RetryDecision::GiveUp,
         Reason::NotLeader => leader_hint(error).map_or(RetryDecision::TryElsewhere, RetryDecision::TryAt),
         Reason::Unavailable | Reason::Throttled => RetryDecision::TryElsewhere,
         Reason::Timeout | Reason::OutcomeUnknown if idempotency != Idempotency::NotIdempotent => {

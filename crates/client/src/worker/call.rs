@@ -6,7 +6,9 @@ use parking_lot::Mutex;
 
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::work_response::What;
-use thalweg_proto::v1::{Ack, Join, Leased, Release, Revoking, WorkRecord, WorkRequest, WorkResponse, work_request};
+use thalweg_proto::v1::{
+    Ack, Heartbeat, Join, Leased, Release, Revoking, WorkRecord, WorkRequest, WorkResponse, work_request,
+};
 use thalweg_types::{Attributes, ShardId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -55,7 +57,7 @@ pub(super) async fn run(
         let address = addresses[next_address % addresses.len()].clone();
         *leases.lock() = Leases::of_call(number);
         inbox.clear();
-        let call = Call { number, inbox: &inbox, leases: &leases, has_joined: false };
+        let call = Call { number, inbox: &inbox, leases: &leases, has_joined: false, trouble: None };
         let error = match call.run(&client, &address, &join, &mut done).await {
             CallEnd::Left => return,
             CallEnd::Failed { error, has_joined, is_answered } => {
@@ -104,6 +106,8 @@ struct Call<'w> {
     inbox: &'w Inbox,
     leases: &'w Mutex<Leases>,
     has_joined: bool,
+    /// Why the node cannot read a shard. It is shown while it is kept here.
+    trouble: Option<Arc<WireError>>,
 }
 
 impl Call<'_> {
@@ -117,7 +121,7 @@ impl Call<'_> {
         let (requests, receiver) = mpsc::unbounded_channel();
         let _ = requests.send(request(work_request::What::Join(join.clone())));
         let (ended, is_answered) = match open(client, address, receiver).await {
-            Ok(responses) => (self.follow(responses, requests, done).await, true),
+            Ok(responses) => (self.follow(client, responses, requests, done).await, true),
             Err((error, is_answered)) => (Err(error), is_answered),
         };
         match ended {
@@ -128,6 +132,7 @@ impl Call<'_> {
 
     async fn follow(
         &mut self,
+        client: &Client,
         mut responses: Streaming<WorkResponse>,
         requests: mpsc::UnboundedSender<WorkRequest>,
         done: &mut mpsc::UnboundedReceiver<Acknowledgement>,
@@ -163,7 +168,8 @@ impl Call<'_> {
                         }
                     }
                     Ok(Some(WorkResponse { what: Some(What::Heartbeat(heartbeat)) })) => {
-                        send(requests.as_ref(), work_request::What::Heartbeat(heartbeat));
+                        self.note_problem(client, heartbeat.problem);
+                        send(requests.as_ref(), work_request::What::Heartbeat(Heartbeat::default()));
                     }
                     Ok(Some(response)) => self.handle(response)?,
                     Ok(None) if requests.is_none() => return Ok(()),
@@ -174,6 +180,14 @@ impl Call<'_> {
                 },
             }
         }
+    }
+
+    fn note_problem(&mut self, client: &Client, problem: String) {
+        if self.trouble.is_none() && !problem.is_empty() {
+            tracing::warn!(problem, "the worker is waiting for a shard that cannot be read");
+        }
+        self.trouble =
+            (!problem.is_empty()).then(|| client.read_trouble.show(WireError::new(Reason::Unavailable, problem)));
     }
 
     fn handle(&mut self, response: WorkResponse) -> Result<(), WireError> {

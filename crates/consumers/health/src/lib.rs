@@ -8,10 +8,11 @@
 //! Holds: only [`assess`] decides a state, and a reader that was not measured in all its shards is never called active.
 //!
 //! Read in this order: [`assess`], [`measure`], [`observe`], [`refused_commits`], [`schedules`], [`service`], [`monitor`].
-//! [`cameras`] watches the sources of video streams.
+//! [`cameras`] watches the sources of video streams, and [`encryption_notices`] finds data that only seems encrypted.
 
 mod assess;
 mod cameras;
+mod encryption_notices;
 mod measure;
 mod monitor;
 mod observe;

@@ -12,7 +12,8 @@ use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::reader_service_server::{ReaderService, ReaderServiceServer};
 use thalweg_proto::v1::{
-    ListReadersRequest, ListReadersResponse, MeasureReadersRequest, MeasureReadersResponse, ReaderKind,
+    ListEncryptionNoticesRequest, ListEncryptionNoticesResponse, ListReadersRequest, ListReadersResponse,
+    MeasureReadersRequest, MeasureReadersResponse, ReaderKind,
 };
 use tonic::{Request, Response, Status};
 
@@ -160,6 +161,14 @@ impl ReaderService for Health {
     ) -> Result<Response<ListReadersResponse>, Status> {
         let permit = CallerPermit::of(&request);
         Ok(Response::new(self.list(Selection { request: request.into_inner(), permit }).await?))
+    }
+
+    async fn list_encryption_notices(
+        &self,
+        request: Request<ListEncryptionNoticesRequest>,
+    ) -> Result<Response<ListEncryptionNoticesResponse>, Status> {
+        let notices = self.encryption_notices(&CallerPermit::of(&request)).await;
+        Ok(Response::new(ListEncryptionNoticesResponse { notices }))
     }
 
     async fn measure_readers(

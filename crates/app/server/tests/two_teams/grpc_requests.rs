@@ -26,8 +26,9 @@ const REFERENCES: [&str; 9] = [
 const LISTS: [&str; 6] =
     ["ListReaders", "ListStreams", "ListDeliveries", "ListTriggers", "ListQueues", "ListFunctions"];
 /// Methods that any team may call, and that take no name.
-const NAMELESS: [&str; 7] = [
+const NAMELESS: [&str; 8] = [
     "AssumeRole",
+    "ListEncryptionNotices",
     "ListStreams",
     "ListStreamTraffic",
     "ListQuotas",

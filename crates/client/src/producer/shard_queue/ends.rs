@@ -21,7 +21,7 @@ impl ShardQueue {
         hung.into_iter().for_each(|request| self.lost(request, true, "the request timed out", now, limits));
         // A retry that is in flight at the deadline would turn the definite "disk full" into an unknown outcome.
         let margin = DISK_FULL_MARGIN.min(limits.delivery_deadline / 4);
-        let cutoff = if self.disk_full.is_some() { now + margin } else { now };
+        let cutoff = if self.blocked_by.is_some() { now + margin } else { now };
         let is_overdue = |batch: &Batch| batch.deadline <= if is_doubtful(batch) { now } else { cutoff };
         while let Some(at) = self.first_unacked(is_overdue) {
             let error = if is_doubtful(&self.unacked[at]) { unknown(&self.last_error) } else { self.overdue(limits) };
@@ -46,7 +46,7 @@ impl ShardQueue {
     /// Prepares to send all sent batches again, to `leader`. Returns the requests whose answers no longer count.
     pub(in crate::producer) fn leave_for(&mut self, leader: String) -> Vec<u64> {
         "the shard's leader did not respond, and has been replaced".clone_into(&mut self.last_error);
-        self.disk_full = None;
+        self.blocked_by = None;
         self.pipelining = false;
         self.address = Some(leader);
         let leave = |batch: &mut Batch| match std::mem::replace(&mut batch.flight, SendState::Waiting) {
@@ -59,10 +59,10 @@ impl ShardQueue {
         self.unacked.iter_mut().filter_map(leave).collect()
     }
 
-    /// The error for records that no attempt has written. A full disk is named as such, because only an operator can
-    /// help.
+    /// The error for records that no attempt has written. A full disk or an unavailable key is named as such, so that
+    /// an operator can help.
     fn overdue(&self, limits: &ProducerLimits) -> ProduceError {
-        match &self.disk_full {
+        match &self.blocked_by {
             Some(refusal) => ProduceError::Refused(refusal.clone()),
             None => ProduceError::DeadlineExceeded { waited: limits.delivery_deadline, last: self.last_error.clone() },
         }

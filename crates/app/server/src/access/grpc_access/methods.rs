@@ -286,6 +286,7 @@ const METHODS: &[Method] = &[
     records("thalweg.v1.PartitionService/DescribeProducer", Rule::Administrators),
     records("thalweg.v1.PartitionService/AppendMerged", Rule::Administrators),
     question("thalweg.v1.ReaderService/ListReaders", Rule::Permit),
+    question("thalweg.v1.ReaderService/ListEncryptionNotices", Rule::Permit),
     question("thalweg.v1.ReaderService/MeasureReaders", Rule::Administrators),
     question("thalweg.v1.HistoryService/GetHistory", Rule::Message(history)),
     question("thalweg.v1.HistoryService/SampleNode", ADMINISTERS),
