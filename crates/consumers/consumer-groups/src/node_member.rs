@@ -34,6 +34,8 @@ use crate::save::retry_for;
 const CALLS_MAX: usize = 32;
 /// How often a node that is leaving reports the shards that it has not released yet.
 const LEAVE_REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// Replaces an error message that would otherwise be written to a disk unencrypted.
+const MESSAGE_WITHHELD: &str = "the message is not stored, because it may quote a record of an encrypted stream";
 
 /// A shard in the hands of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -175,6 +177,11 @@ impl NodeMember {
             state.unsaved_error = Some(ReaderError::new(&problem, self.context.parts.node.clock.now()));
         }
         state.problem = problem;
+    }
+
+    /// What the node's log may show of a problem.
+    pub fn loggable<'a>(&self, problem: &'a str) -> &'a str {
+        if self.state.lock().image.stream.encryption.is_used() { MESSAGE_WITHHELD } else { problem }
     }
 
     /// Adds to the counts of the job, which are saved with the next position of this shard. `more` gets the present time.
@@ -333,6 +340,11 @@ impl NodeMember {
             present.note_number += 1;
             let number = present.note_number;
             present.counts.error = present.counts.error.take().max(state.unsaved_error.take());
+            if state.image.stream.encryption.is_used()
+                && let Some(error) = &mut present.counts.error
+            {
+                *error = ReaderError::new(MESSAGE_WITHHELD, error.at());
+            }
             let request = AdvanceCursorRequest {
                 shard: Some(state.image.shard_ref(shard)),
                 group: Some(state.image.group_ref_in(shard)),

@@ -220,7 +220,10 @@ impl Delivering {
             }
             self.member.set_problem(outcome.failure.as_ref().map(ToString::to_string).unwrap_or_default());
             if let Some(error) = outcome.failure {
-                tracing::warn!(delivery = self.member.job_name(), %error, "delivery attempt failed; retrying");
+                let message = error.to_string();
+                let logged =
+                    if matches!(error, CommitError::Target(_)) { self.member.loggable(&message) } else { &message };
+                tracing::warn!(delivery = self.member.job_name(), error = %logged, "delivery attempt failed; retrying");
                 self.parts.counts.count(&self.member.job_name(), |delivered| delivered.failures += 1);
                 pause = SHARD_PAUSE;
                 if error.is_of_destination() {

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::VISIBILITY_MS_MAX;
-use thalweg_client::UserRecord;
+use thalweg_client::internal::KeyProblem;
+use thalweg_client::{CallError, UserRecord};
 use thalweg_proto::attributes;
-use thalweg_proto::errors::WireError;
+use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::receipt::RECEIPTS_MAX;
 use thalweg_proto::v1::settle_request::What;
 use thalweg_proto::v1::{self, ReceiveRequest, ReceiveResponse, ReceivedRecord, WorkRecord};
@@ -58,10 +59,11 @@ impl QueueApi {
         &self,
         meter: &Meter,
         request: &ReceiveRequest,
-        deadline: Instant,
+        mut deadline: Instant,
     ) -> Result<ReceiveResponse, WireError> {
         let (mut catalog, mut calls_end) = (self.node.catalog.clone(), self.node.calls_end.clone());
         let mut is_late = false;
+        let mut key_error = None;
         loop {
             catalog.mark_unchanged();
             let image = self.image(&request.queue).await?;
@@ -92,7 +94,7 @@ impl QueueApi {
                 }
             }
             if is_late || Instant::now() >= deadline {
-                return Ok(respond(Vec::new()));
+                return key_error.map_or_else(|| Ok(respond(Vec::new())), Err);
             }
             // Operators pause a queue to look into its dead letters.
             let hands_out = request.dead_letters || !image.is_paused();
@@ -101,9 +103,16 @@ impl QueueApi {
                 let taking = Taking { image, watch: watch.clone(), shard, request: request.clone(), visibility_ms };
                 tokio::spawn(taking.run(self.clone(), answer));
                 match taken.await {
-                    Ok(records) if !records.is_empty() => {
+                    Ok(Ok(records)) if !records.is_empty() => {
                         meter.charge(Flow::Read, &stream, counted_bytes(&records));
                         return Ok(respond(records));
+                    }
+                    Ok(Err(error)) => {
+                        // Other shards get a moment to provide records.
+                        deadline = deadline.min(Instant::now() + Duration::from_millis(WAIT_MS_MIN));
+                        // Workers of released libraries exit on a reason that they do not know.
+                        key_error = Some(WireError { reason: Reason::Unavailable, ..error });
+                        continue;
                     }
                     _ => continue,
                 }
@@ -137,7 +146,8 @@ struct Taking {
 }
 
 impl Taking {
-    async fn run(self, api: QueueApi, answer: oneshot::Sender<Vec<ReceivedRecord>>) {
+    /// Answers with an error only if the leader cannot use the encryption key.
+    async fn run(self, api: QueueApi, answer: oneshot::Sender<Result<Vec<ReceivedRecord>, WireError>>) {
         let Taking { image, watch, shard, request, visibility_ms } = self;
         let ReceiveRequest { limit, dead_letters, whole_records, accepts_large_headers, .. } = request;
         let (queue, in_shard) = (Some(image.reference.clone()), Some(image.in_shard(shard)));
@@ -148,7 +158,14 @@ impl Taking {
             // The leader may still say that records are visible, such as when its disk cannot be read.
             tokio::time::sleep(FAILURE_PAUSE).await;
         }
-        let v1::TakeResponse { mut records, supply } = taken.unwrap_or_default();
+        let v1::TakeResponse { mut records, supply } = match taken {
+            Err(CallError::Refused(error)) if KeyProblem::of(&error).is_some() => {
+                watch.with(|all| all.answered(shard, limit, None));
+                let _ = answer.send(Err(error));
+                return;
+            }
+            taken => taken.unwrap_or_default(),
+        };
         watch.with(|all| all.answered(shard, limit, supply));
         let mut unwanted = match image.stream.visible_shard(shard) {
             Some(shard) if !whole_records => unpack_all(&mut records, &shard.range),
@@ -157,7 +174,7 @@ impl Taking {
         if !accepts_large_headers {
             records.iter_mut().flat_map(|delivery| &mut delivery.records).for_each(attributes::downgrade);
         }
-        unwanted.extend(answer.send(records).err().unwrap_or_default());
+        unwanted.extend(answer.send(Ok(records)).err().and_then(Result::ok).unwrap_or_default());
         if unwanted.is_empty() {
             return;
         }

@@ -13,6 +13,7 @@
 use std::time::Duration;
 
 use futures::Stream;
+use thalweg_client::internal::failing_without_key;
 use thalweg_client::{Position, ReadOptions, ReadPage, Tail, TailOptions, UserRecord};
 use thalweg_memory::Reservation;
 use thalweg_types::{HashRange, SequenceNumber, ShardId};
@@ -128,7 +129,8 @@ impl<'a> Feed<'a> {
                 heartbeats: false,
                 subscriber: None,
             };
-            *tail = Some((node.client.tail(stream, self.shard, Position::Index(index), options), turn));
+            let opened = node.client.tail(stream, self.shard, Position::Index(index), options);
+            *tail = Some((failing_without_key(opened), turn));
         }
         let page = Page::of(tail.as_mut()?.0.next_with_headers().await?.ok()?, &self.range);
         self.announce(page.next_index);

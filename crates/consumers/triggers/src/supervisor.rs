@@ -111,6 +111,7 @@ impl Supervisor {
             );
         }
         if self.problem.is_empty() && !problem.is_empty() {
+            let problem = self.member.loggable(&problem);
             tracing::warn!(trigger = self.member.job_name(), problem, "a trigger is blocked");
         }
         self.member.set_problem(problem.clone());

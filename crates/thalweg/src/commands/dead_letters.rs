@@ -105,8 +105,8 @@ pub(super) async fn prepare(
     let (letters, streams) = (cluster.watcher().dead_letters(stream), cluster.streams());
     // A mistake in the name of the source must leave no stream.
     let creating = async {
-        streams.describe(source).await?;
-        letters.create().await
+        let key = streams.describe(source).await?.encryption.key.map(|key| key.name.to_string());
+        letters.create_with_key(key).await
     };
     match cluster.wait(format!("looking for the stream `{stream}`"), creating).await {
         Ok(true) => tell(&format!("created the stream `{stream}` for dead letters")),
@@ -115,7 +115,22 @@ pub(super) async fn prepare(
         Err(error) if error.reason() == Some(Reason::PermissionDenied) => {}
         Err(error) => return Err(error.into()),
     }
+    warn_if_unencrypted(cluster, stream, source).await;
     Ok(letters)
+}
+
+/// Warns if the dead letters of an encrypted `source` go to a plain `stream`. The caller may lack the permission to
+/// describe them, so failures are ignored.
+pub(super) async fn warn_if_unencrypted(cluster: &Connection, stream: &StreamName, source: &StreamName) {
+    let streams = cluster.streams();
+    let Some(key) = streams.describe(source).await.ok().and_then(|source| source.encryption.key) else { return };
+    if streams.describe(stream).await.is_ok_and(|letters| letters.encryption.key.is_none()) {
+        tell(&format!(
+            "`{source}` is encrypted, but its dead letters in `{stream}` are not: run `thalweg stream change {stream} \
+             --encryption-key {}`",
+            key.name
+        ));
+    }
 }
 
 async fn open(args: &StreamArgs) -> anyhow::Result<(Connection, WaitingLetters)> {

@@ -174,6 +174,11 @@ async fn with_dead_letters(
     change: impl AsyncFn() -> Result<Trigger, CallError>,
 ) -> anyhow::Result<Trigger> {
     let first = cluster.wait(&doing, change()).await;
+    if first.is_ok()
+        && let Ok(letters) = settings.dead_letters.parse::<StreamName>()
+    {
+        dead_letters::warn_if_unencrypted(cluster, &letters, stream).await;
+    }
     let is_missing = first.as_ref().is_err_and(|error| error.reason() == Some(Reason::StreamNotFound));
     if !is_missing || settings.dead_letters.is_empty() {
         return cluster.change(doing, LOOK, std::future::ready(first)).await;

@@ -53,7 +53,7 @@ impl Lease {
         let mut position = self.image.position_after(done);
         let stream = &self.image.stream;
         let options = TailOptions { incarnation: Some(stream.id), ..TailOptions::default() };
-        let client = &self.context.parts.node.client;
+        let client = &self.reader;
         let tail_from = |position| client.tail(&stream.name, self.shard, position, options.clone()).beginning_at_home();
         let mut tail = tail_from(position);
         let passes_on = self.opens_batches && filter.is_none();

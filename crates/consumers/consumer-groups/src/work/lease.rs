@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use thalweg_client::Client;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{self, Ack, AdvanceCursorRequest, Leased};
@@ -23,6 +24,7 @@ use crate::save::SaveError;
 
 pub(super) struct Lease {
     pub(super) context: Arc<Context>,
+    pub(super) reader: Client,
     pub(super) image: ConsumerGroupImage,
     pub(super) shard: ShardId,
     /// Names it in the call.

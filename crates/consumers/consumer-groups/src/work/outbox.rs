@@ -77,9 +77,9 @@ impl Outbox {
     }
 
     /// Only if no message waits, so that heartbeats do not fill the outbox of a client that is busy.
-    pub(super) fn send_heartbeat(&self) {
+    pub(super) fn send_heartbeat(&self, problem: String) {
         if self.sender.capacity() == MESSAGES_MAX {
-            self.send(What::Heartbeat(Heartbeat::default()));
+            self.send(What::Heartbeat(Heartbeat { problem }));
         }
     }
 

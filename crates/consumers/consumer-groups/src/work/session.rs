@@ -7,7 +7,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use thalweg_client::CallError;
+use thalweg_client::internal::KeyProblem;
+use thalweg_client::{CallError, Client};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
@@ -90,6 +91,7 @@ async fn join(
     tracing::debug!(%stream, group = join.group, member = join.member, "a worker joined");
     let (began_ms, call_id) = (context.parts.node.clock.now().0, context.next_call());
     let session = MemberSession {
+        reader: context.parts.node.client.with_own_read_trouble(),
         context,
         permit,
         meter,
@@ -131,6 +133,8 @@ enum SessionEnd {
 
 struct MemberSession {
     context: Arc<Context>,
+    /// Reads the shards of this member, and knows why it cannot.
+    reader: Client,
     permit: CallerPermit,
     meter: Meter,
     join: Join,
@@ -273,7 +277,7 @@ impl MemberSession {
                     self.permit.check_group(&self.join.group)?;
                     self.start_report(MemberState::Working);
                 }
-                _ = heartbeats.tick(), if self.join.heartbeats => outbox.send_heartbeat(),
+                _ = heartbeats.tick(), if self.join.heartbeats => outbox.send_heartbeat(self.problem()),
                 changed = catalog.changed() => match changed {
                     Ok(()) => self.follow_catalog()?,
                     Err(_) => return Err(calls_ended("is stopping")),
@@ -320,6 +324,12 @@ impl MemberSession {
         }
     }
 
+    /// Names the encryption key for which a shard of the member waits; empty if none does.
+    fn problem(&self) -> String {
+        let trouble = self.reader.read_trouble().filter(|error| KeyProblem::of(error).is_some());
+        trouble.map(|error| error.message).unwrap_or_default()
+    }
+
     /// Tells the adviser of the member. `None` while the stream has no open shard.
     fn report(&self, state: MemberState) -> Option<BoxFuture<'static, Result<AdviseResponse, CallError>>> {
         let now = Instant::now();
@@ -341,7 +351,7 @@ impl MemberSession {
             address: self.context.parts.address.clone(),
             one_process: self.join.one_process,
             revision: self.image.revision,
-            problem: String::new(),
+            problem: self.problem(),
         };
         let cursors = self.context.cursors(&self.image.stream.name);
         Some(Box::pin(async move { cursors.advise(request).await }))
@@ -371,6 +381,7 @@ impl MemberSession {
         wanted.difference(&held).filter(|shard| !self.finished.contains(shard)).for_each(|shard| {
             let lease = Arc::new(Lease {
                 context: self.context.clone(),
+                reader: self.reader.clone(),
                 image: self.image.clone(),
                 shard: *shard,
                 id: self.next_lease,
