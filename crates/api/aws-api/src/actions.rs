@@ -8,7 +8,7 @@ pub(crate) mod create_stream;
 pub(crate) mod delete_stream;
 mod describe_limits;
 mod describe_stream;
-mod encryption;
+pub(crate) mod encryption;
 mod enhanced_monitoring;
 mod get_records;
 mod get_shard_iterator;

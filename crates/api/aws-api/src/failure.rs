@@ -5,7 +5,8 @@
 use thalweg_aws_protocol::texts::{self, ShardDemand};
 use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_catalog::{Catalog, Refusal, RefusalKind, Stream, is_reserved_tag};
-use thalweg_client::{CallError, ProduceError, ReadError, Reason, TailError};
+use thalweg_client::internal::KeyProblem;
+use thalweg_client::{CallError, ProduceError, ReadError, Reason, TailError, WireError};
 use thalweg_types::limits::RETENTION_HOURS_MAX;
 use thalweg_types::{HashRange, StreamName};
 
@@ -19,7 +20,10 @@ pub(crate) fn of_call(call: &Call, error: &CallError) -> ApiError {
     if let Some(refusal) = error.refusal() {
         return of_refusal(call, &refusal);
     }
-    let kind = error.reason().map_or(ErrorKind::InternalFailure, kind_of);
+    let kind = match error {
+        CallError::Refused(error) => kind_of(error),
+        _ => ErrorKind::InternalFailure,
+    };
     ApiError::new(kind, error.to_string())
 }
 
@@ -51,6 +55,7 @@ fn of_refusal(call: &Call, refusal: &Refusal) -> ApiError {
         Refusal::OnDemandReshard { stream } => texts::stream_on_demand(stream, account),
         Refusal::TagKey { key } if is_reserved_tag(key) => texts::tag_reserved(),
         Refusal::TagKey { .. } | Refusal::TagValue { .. } => texts::tag_characters(),
+        Refusal::EncryptionKeyUnknown { .. } => ApiError::new(ErrorKind::KmsNotFound, refusal.to_string()),
         other => ApiError::new(kind_of_refusal(other.kind()), other.to_string()),
     }
 }
@@ -121,9 +126,22 @@ pub(crate) fn of_queue(call: &Call, error: &CallError) -> ApiError {
     }
 }
 
+/// The error class if a node cannot use an encryption key. The message quotes the exception of AWS KMS.
+pub(crate) fn kind_of_key(error: &WireError) -> Option<ErrorKind> {
+    Some(match KeyProblem::of(error)? {
+        KeyProblem::Missing => ErrorKind::KmsNotFound,
+        KeyProblem::Refused if error.message.contains("NotFoundException") => ErrorKind::KmsNotFound,
+        KeyProblem::Refused if error.message.contains("DisabledException") => ErrorKind::KmsDisabled,
+        KeyProblem::Refused if error.message.contains("InvalidStateException") => ErrorKind::KmsInvalidState,
+        KeyProblem::Refused => ErrorKind::KmsAccessDenied,
+        KeyProblem::Authentication => ErrorKind::KmsInvalidState,
+        KeyProblem::Unreachable => ErrorKind::ServiceUnavailable,
+    })
+}
+
 /// The error class for a reason without a text of its own.
-fn kind_of(reason: Reason) -> ErrorKind {
-    match reason {
+fn kind_of(error: &WireError) -> ErrorKind {
+    match error.reason {
         Reason::InvalidArgument | Reason::CorruptBatch => ErrorKind::InvalidArgument,
         Reason::StreamNotFound | Reason::ShardNotFound | Reason::NodeNotFound | Reason::JobNotFound => {
             ErrorKind::ResourceNotFound
@@ -133,7 +151,7 @@ fn kind_of(reason: Reason) -> ErrorKind {
         Reason::LimitExceeded => ErrorKind::LimitExceeded,
         Reason::Throttled => ErrorKind::ProvisionedThroughputExceeded,
         Reason::DiskFull => ErrorKind::ServiceUnavailable,
-        _ => ErrorKind::InternalFailure,
+        _ => kind_of_key(error).unwrap_or(ErrorKind::InternalFailure),
     }
 }
 
@@ -150,6 +168,9 @@ pub(crate) fn of_produce(catalog: &Catalog, call: &Call, stream: &Stream, error:
             ApiError::new(ErrorKind::ProvisionedThroughputExceeded, refused.message.clone())
         }
         ProduceError::Refused(refused) if refused.reason == Reason::DiskFull => disk_full(stream),
+        ProduceError::Refused(refused) if refused.reason == Reason::KeyUnavailable => {
+            ApiError::new(kind_of(refused), refused.message.clone())
+        }
         // Of the two errors that the service has for a record, only this one says that it was not written.
         ProduceError::Refused(refused) if refused.reason == Reason::LimitExceeded => {
             let text = format!("The record was not written: {}.", refused.message);
@@ -178,10 +199,10 @@ fn disk_full(stream: &Stream) -> ApiError {
 /// As [`kind_of`], for a shard that was in this node's catalog a moment ago. A node that does not find
 /// the shard may only lag behind, and clients give up a shard that does not exist. So the error allows a
 /// retry, and then the catalog decides whether the shard exists.
-fn kind_of_read(reason: Reason) -> ErrorKind {
-    match reason {
+fn kind_of_read(error: &WireError) -> ErrorKind {
+    match error.reason {
         Reason::StreamNotFound | Reason::ShardNotFound => ErrorKind::InternalFailure,
-        other => kind_of(other),
+        _ => kind_of(error),
     }
 }
 
@@ -192,7 +213,11 @@ pub(crate) fn of_tail(error: &TailError) -> ApiError {
             ApiError::new(ErrorKind::ResourceInUse, error.message.clone())
         }
         TailError::LimitExceeded { error, .. } => ApiError::new(ErrorKind::LimitExceeded, error.message.clone()),
-        TailError::Refused { error, .. } => ApiError::new(kind_of_read(error.reason), error.message.clone()),
+        // The event stream has no other exception that consumers retry.
+        TailError::Refused { error, .. } if KeyProblem::of(error) == Some(KeyProblem::Unreachable) => {
+            ApiError::new(ErrorKind::InternalFailure, error.message.clone())
+        }
+        TailError::Refused { error, .. } => ApiError::new(kind_of_read(error), error.message.clone()),
         other => ApiError::new(ErrorKind::InternalFailure, other.to_string()),
     }
 }
@@ -200,17 +225,35 @@ pub(crate) fn of_tail(error: &TailError) -> ApiError {
 /// The error for a shard that was not read.
 pub(crate) fn of_read(error: &ReadError) -> ApiError {
     match error {
-        ReadError::Refused { error, .. } => ApiError::new(kind_of_read(error.reason), error.message.clone()),
+        ReadError::Refused { error, .. } => ApiError::new(kind_of_read(error), error.message.clone()),
         other => ApiError::new(ErrorKind::InternalFailure, other.to_string()),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use thalweg_client::{RoutingError, WireError};
+    use thalweg_client::RoutingError;
+    use thalweg_proto::errors::META_KEY_PROBLEM;
     use thalweg_types::ShardId;
 
     use super::*;
+
+    #[test]
+    fn only_an_outage_of_kms_is_a_key_problem_that_sdks_retry() {
+        for (problem, message, kind) in [
+            ("missing", "", ErrorKind::KmsNotFound),
+            ("refused", "NotFoundException", ErrorKind::KmsNotFound),
+            ("refused", "DisabledException", ErrorKind::KmsDisabled),
+            ("refused", "KMSInvalidStateException", ErrorKind::KmsInvalidState),
+            ("refused", "AccessDeniedException", ErrorKind::KmsAccessDenied),
+            ("authentication", "", ErrorKind::KmsInvalidState),
+            ("unreachable", "", ErrorKind::ServiceUnavailable),
+        ] {
+            for reason in [Reason::KeyUnavailable, Reason::Unavailable] {
+                assert_eq!(kind_of(&WireError::new(reason, message).with(META_KEY_PROBLEM, problem)), kind);
+            }
+        }
+    }
 
     #[test]
     fn a_shard_that_is_not_found_where_it_is_read_is_to_be_tried_again() {

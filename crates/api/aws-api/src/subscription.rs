@@ -22,6 +22,7 @@ use futures::stream::BoxStream;
 use thalweg_access::{Flow, Meter};
 use thalweg_aws_protocol::{ApiError, ErrorKind, Format, Struct, Value, codec, event, texts};
 use thalweg_catalog::{Catalog, ConsumerRef, FanOutConsumer, Stream};
+use thalweg_client::internal::PageAtRest;
 use thalweg_client::{ReadPage, Tail, TailError};
 use thalweg_types::ShardId;
 use tokio::sync::{mpsc, watch};
@@ -129,10 +130,10 @@ impl Registration {
 
 /// The next frame to send.
 enum Next {
-    Hello(Box<ReadPage>),
-    Event(Box<ReadPage>),
+    Hello(Box<PageAtRest>),
+    Event(Box<PageAtRest>),
     /// A page that waits for a quota. The future keeps its place among the waiting readers.
-    Unpaid(BoxFuture<'static, ReadPage>),
+    Unpaid(BoxFuture<'static, PageAtRest>),
     Page,
     Nothing,
 }
@@ -151,7 +152,7 @@ impl Subscription {
         shard: ShardId,
         consumer: FanOutConsumer,
         tail: Tail,
-        first: ReadPage,
+        first: PageAtRest,
         now: Instant,
     ) -> Subscription {
         let stream = stream.clone();
@@ -233,7 +234,7 @@ impl Subscription {
                 let (paid, until) = (self.pace.paid, due.unwrap_or(self.ends).min(self.ends));
                 let page = async {
                     tokio::time::sleep_until(paid).await;
-                    self.tail.next().await
+                    PageAtRest::next_of(&mut self.tail).await
                 };
                 // Both futures can be dropped without losing data.
                 let came = tokio::select! {
@@ -262,7 +263,7 @@ impl Subscription {
     }
 
     /// The event for a page once its quotas allow it, or an empty event if one is due before.
-    async fn event_when_paid(&mut self, mut page: BoxFuture<'static, ReadPage>) -> Option<Bytes> {
+    async fn event_when_paid(&mut self, mut page: BoxFuture<'static, PageAtRest>) -> Option<Bytes> {
         let until = (self.pace.told + PAUSED_EVERY).min(self.ends);
         let paid = tokio::time::timeout_at(until, &mut page).await;
         match (self.standing.check(), paid) {
@@ -289,8 +290,8 @@ impl Subscription {
         event::event("SubscribeToShardEvent", &codec::encode(Format::Json, &payload))
     }
 
-    async fn event(&mut self, page: ReadPage) -> Option<Bytes> {
-        let records: Value = page.records.iter().map(|record| present::record(&self.stream, record)).collect();
+    async fn event(&mut self, PageAtRest { page, encrypted }: PageAtRest) -> Option<Bytes> {
+        let records = present::records(&self.gateway, &self.stream, &page.records, &encrypted);
         let payload = Struct::new().with("Records", records);
         let payload = match page.end {
             None => payload.with("ContinuationSequenceNumber", page.next_sequence_number().to_string()),
@@ -358,9 +359,9 @@ impl Subscription {
     }
 }
 
-async fn paid_page(meter: Meter, stream: Arc<Stream>, page: ReadPage) -> ReadPage {
-    meter.pay(Flow::Read, &stream.name, read::bytes(&page.records)).await;
-    page
+async fn paid_page(meter: Meter, stream: Arc<Stream>, next: PageAtRest) -> PageAtRest {
+    meter.pay(Flow::Read, &stream.name, read::bytes(&next.page.records)).await;
+    next
 }
 
 /// Sends a piece of a frame that has held its memory since `since`. There is no time limit, unless the node is full
@@ -443,7 +444,8 @@ mod tests {
             data: Bytes::from(vec![0; 3 * PIECE_BYTES]),
         };
         let (records, end) = (vec![record], None);
-        let first = ReadPage { shard, records, next_index: 2, millis_behind_latest: 0, end, shard_created: arrived };
+        let page = ReadPage { shard, records, next_index: 2, millis_behind_latest: 0, end, shard_created: arrived };
+        let first = PageAtRest { page, encrypted: Default::default() };
         let tail = gateway.client().tail(&stream.name, shard, Position::TrimHorizon, TailOptions::default());
         let consumer = stream.consumers["reader"].clone();
         let begun = Subscription::begin(gateway.clone(), stream, shard, consumer, tail, first, Instant::now());

@@ -44,6 +44,8 @@ kinds! {
     InternalFailure = "InternalFailureException", 500;
     /// An argument is wrong for every state of the service.
     InvalidArgument = "InvalidArgumentException", 400;
+    /// The key of an encrypted Firehose delivery stream cannot be used.
+    InvalidKmsResource = "InvalidKMSResourceException", 400;
     /// The key of an encrypted stream may not be used.
     KmsAccessDenied = "KMSAccessDeniedException", 400;
     /// The key of an encrypted stream is disabled.
@@ -92,6 +94,11 @@ kinds! {
 }
 
 impl ErrorKind {
+    /// Whether it is one of the errors with which Kinesis reports an unusable encryption key.
+    pub fn is_kms(self) -> bool {
+        self.name().starts_with("KMS")
+    }
+
     /// The name of the message member: for one error of the service it is spelled differently.
     pub fn message_member(self) -> &'static str {
         if self == ErrorKind::Serialization { "Message" } else { "message" }

@@ -117,7 +117,7 @@ impl From<WireError> for Failure {
             Reason::LimitExceeded | Reason::InUse => Code::PolicyViolation,
             Reason::OutOfOrder => Code::OutOfOrder,
             Reason::CorruptData | Reason::CorruptBatch => Code::CorruptMessage,
-            Reason::DiskFull => Code::Storage,
+            Reason::DiskFull | Reason::KeyUnavailable => Code::Storage,
             _ if error.is_tiered() => Code::Storage,
             // Clients know that a batch may be written after this code, and not after the next.
             _ if error.perhaps_applied() => Code::TimedOut,

@@ -2,6 +2,7 @@
 //! asks for whole ones.
 
 use thalweg_catalog::Stream;
+use thalweg_client::internal::KeyProblem;
 use thalweg_client::{
     BatchStart, Checkpoint, Client, ConsumeError, ConsumerBuilder, EndPosition, RoutingError, ShardProgress,
     StartPosition, UserRecord, UserRecordBatch, UserRecordConsumer,
@@ -118,9 +119,13 @@ async fn read(
         let Ok(next) = tokio::time::timeout(PERMIT_INTERVAL, consumer.next()).await else {
             permit.check(stream.id, RecordUse::Read)?;
             // The client learns why nothing comes, and continues at its positions.
-            match client.read_trouble().filter(WireError::is_tiered) {
-                Some(error) => return Err(error),
-                None => continue,
+            match client.read_trouble() {
+                Some(error) if error.is_tiered() => return Err(error),
+                // The libraries would stop at the original reason.
+                Some(error) if KeyProblem::of(&error).is_some() => {
+                    return Err(WireError { reason: Reason::Unavailable, ..error });
+                }
+                _ => continue,
             }
         };
         let Some(batch) = next else { return Ok(()) };

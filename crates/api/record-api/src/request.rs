@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use thalweg_client::internal::KeyProblem;
 use thalweg_proto::attributes;
 use thalweg_proto::convert::{optional_hash_key, stream_name};
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
@@ -188,7 +189,11 @@ pub(crate) fn failed(error: &WireError, perhaps_applied: bool) -> PutResult {
 
 /// The message for an error.
 pub(crate) fn failure(error: &WireError, perhaps_applied: bool) -> PutFailure {
-    let reason = error::Reason::from_str_name(error.reason.as_str()).unwrap_or_default();
+    let reason = match KeyProblem::of(error) {
+        // Producers should retry during an outage of AWS KMS.
+        Some(KeyProblem::Unreachable) => error::Reason::Unavailable,
+        _ => error::Reason::from_str_name(error.reason.as_str()).unwrap_or_default(),
+    };
     PutFailure { reason: reason.into(), message: error.message.clone(), perhaps_applied }
 }
 

@@ -138,7 +138,7 @@ fn no_partition(stream: &Stream, request: &SeekPartitionRequest) -> WireError {
 
 fn to_wire(error: CallError) -> WireError {
     match error {
-        CallError::Refused(error) if error.is_tiered() => error,
+        CallError::Refused(error) if error.is_tiered() || error.reason == Reason::KeyUnavailable => error,
         // The caller did not choose the shard, so it must not be redirected to a leader or told that a shard is missing.
         error => WireError::new(Reason::Unavailable, format!("cannot query a shard of the partition: {error}")),
     }

@@ -24,7 +24,7 @@ pub(crate) fn handle(gateway: &Gateway, call: &Call, input: &Struct) -> Result<H
     let mut shards = listed.into_iter().filter(|shard| after.is_none_or(|after| shard.id > after));
     let page: Vec<Value> = shards.by_ref().take(limit).map(|shard| present::shard(shard).into()).collect();
     let description =
-        present::stream(call, &stream).with("Shards", page).with("HasMoreShards", shards.next().is_some());
+        present::stream(gateway, call, &stream).with("Shards", page).with("HasMoreShards", shards.next().is_some());
     Ok(Struct::new().with("StreamDescription", description).into())
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn summary(gateway: &Gateway, call: &Call, input: &Struct) -> Result<
     let stream = target::stream(gateway, call, input)?;
     let warm =
         stream.settings.warm_mibps.map(|mibps| Struct::new().with("TargetMiBps", mibps).with("CurrentMiBps", mibps));
-    let summary = present::stream(call, &stream)
+    let summary = present::stream(gateway, call, &stream)
         .with("OpenShardCount", stream.shards.open_count() as i64)
         .with("ConsumerCount", stream.consumers.len() as i64)
         .with_some("WarmThroughput", warm)

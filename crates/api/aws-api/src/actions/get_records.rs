@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use thalweg_access::{Flow, Throttle};
 use thalweg_aws_protocol::token::{ShardIteratorToken, TokenPosition};
-use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, Value, texts};
+use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, texts};
 use thalweg_catalog::{Catalog, Shard, Stream};
+use thalweg_client::internal::PageAtRest;
 use thalweg_client::{ConsumedRecord, ReadOptions, ReadPage};
 use thalweg_types::UnixMillis;
 
@@ -49,11 +50,12 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
         let options = ReadOptions { incarnation: Some(stream.id), max_bytes: size.bytes, ..ReadOptions::default() };
         // Read one more record, which shows where the next page begins.
         let records_max = size.records + 1;
-        let page = gateway.client().read_page_within(&stream.name, shard.id, position, options, records_max).await;
+        let page =
+            PageAtRest::read_within(gateway.client(), &stream.name, shard.id, position, options, records_max).await;
         page.map_err(|error| failure::of_read(&error))
     };
     let page = gateway.answers(call).page(wanted, SMALL_PAGE, read).await;
-    let (mut room, PageSize { records: limit, .. }, mut page) =
+    let (mut room, PageSize { records: limit, .. }, PageAtRest { mut page, encrypted }) =
         page.map_err(|error| refused(&gateway.catalog(), call, &token, error))?;
 
     // A page contains whole batches, and other requests may have used the quota meanwhile.
@@ -69,7 +71,9 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
     let behind = behind(call, &page, unread.as_ref());
     count(gateway, stream, &page, behind);
     room.shrink_to(PageSize { bytes: read::bytes(&page.records) as u32, records: page.records.len() });
-    let output = answer(stream, &page, behind);
+    let output = Struct::new()
+        .with("Records", present::records(gateway, stream, &page.records, &encrypted))
+        .with("MillisBehindLatest", behind as i64);
     let children = match page.end {
         Some(_) if unread.is_none() => present::children(stream, shard.id),
         _ => Vec::new(),
@@ -106,11 +110,6 @@ fn count(gateway: &Gateway, stream: &Stream, page: &ReadPage, behind: u64) {
         counts.outgoing_records += page.records.len() as u64;
         counts.iterator_age_ms = behind;
     });
-}
-
-fn answer(stream: &Stream, page: &ReadPage, behind: u64) -> Struct {
-    let records = page.records.iter().map(|record| Value::Struct(present::record(stream, record)));
-    Struct::new().with("Records", records.collect::<Vec<_>>()).with("MillisBehindLatest", behind as i64)
 }
 
 /// The position of a record that was read but not returned.

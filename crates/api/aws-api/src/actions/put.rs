@@ -97,9 +97,27 @@ fn record_too_long(member: &str, data: &Bytes, bytes: usize, limit: usize) -> Ap
     validate::broken(member, Some(&Value::Blob(data.clone())), &constraint)
 }
 
-/// `KMS` for a stream with encryption enabled.
-pub(crate) fn encryption_type(stream: &Stream) -> Option<&'static str> {
-    stream.settings.encryption_key.as_ref().map(|_| "KMS")
+/// The result of writing the records of one request.
+pub(crate) struct Written<T = RecordPosition> {
+    /// The outcome of each record, in order.
+    pub(crate) outcomes: Vec<Result<T, ApiError>>,
+    /// Whether all records that were written are reported as encrypted.
+    pub(crate) is_encrypted: bool,
+}
+
+impl<T> Written<T> {
+    pub(crate) fn encryption_type(&self) -> Option<&'static str> {
+        self.is_encrypted.then_some("KMS")
+    }
+
+    /// Fails the whole request if an unusable key has refused every record. Otherwise the caller needs each outcome.
+    pub(crate) fn check_key(&self) -> Result<(), ApiError> {
+        let all_refused = self.outcomes.iter().all(|outcome| outcome.as_ref().is_err_and(|error| error.kind.is_kms()));
+        match self.outcomes.first() {
+            Some(Err(error)) if all_refused => Err(error.clone()),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// The answer for a record that was written.

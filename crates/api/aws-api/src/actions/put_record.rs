@@ -4,11 +4,11 @@ use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, texts};
 use thalweg_catalog::{Distribution, Shard, Stream};
 use thalweg_types::SequenceNumber;
 
-use crate::actions::put;
+use crate::Gateway;
+use crate::actions::{put, put_records};
 use crate::call::Call;
 use crate::output::HandlerOutput;
 use crate::resources::{shard_ends, target};
-use crate::{Gateway, failure};
 
 pub(crate) async fn handle(gateway: &Gateway, call: &Call, mut input: Struct) -> Result<HandlerOutput, ApiError> {
     let stream = target::serving_stream(gateway, call, &input)?;
@@ -17,23 +17,13 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, mut input: Struct) ->
     }
     let record = put::record(gateway, &stream, &mut input, put::RecordPlace::Only)?;
     call.end_dry_run(input.flag("DryRun"))?;
-    if let Some(throttled) = put::charge(gateway, call, &stream, std::slice::from_ref(&record)).await.remove(&0) {
-        return Err(throttled);
-    }
-    let bytes = record.counted_bytes();
-    let producer = gateway.producers().of(&stream.name, stream.id);
-    let delivery = put::with_room(producer.send(record)).await;
-    let position = match delivery {
-        Ok(delivery) => delivery.await,
-        Err(error) => Err(error),
-    };
-    let position = position.map_err(|error| failure::of_produce(&gateway.catalog(), call, &stream, &error))?;
+    let mut written = put_records::written(gateway, call, &stream, vec![record]).await;
+    let position = written.outcomes.pop().expect("each record has an outcome")?;
     if input.get("SequenceNumberForOrdering").is_some() {
         // This caller's next request will name this number.
         gateway.ends().note(stream.id, position.shard, position.sequence_number.raft_index() + 1);
     }
-    put::count(gateway, &stream, [(position, bytes)]);
-    Ok(put::written(position).with_some("EncryptionType", put::encryption_type(&stream)).into())
+    Ok(put::written(position).with_some("EncryptionType", written.encryption_type()).into())
 }
 
 /// How far the clock of a shard's leader, which sets arrival times, may be ahead of this node's clock.

@@ -9,7 +9,8 @@ use std::time::Duration;
 use thalweg_access::{Flow, Throttle};
 use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, texts};
 use thalweg_catalog::{FanOutConsumer, Shard, Stream};
-use thalweg_client::{Position, ReadPage, Subscriber, Tail, TailError, TailOptions};
+use thalweg_client::internal::{PageAtRest, failing_without_key};
+use thalweg_client::{Position, Subscriber, Tail, TailError, TailOptions};
 use tokio::time::Instant;
 
 use super::get_shard_iterator::RequestedStart;
@@ -45,9 +46,9 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
     let max_bytes = meter.page_bytes(&stream.name, max_bytes as usize) as u32;
     let (incarnation, subscriber) = (Some(stream.id), Some(subscriber));
     let options = TailOptions { incarnation, subscriber, max_bytes, heartbeats: true };
-    let mut tail = gateway.client().tail(&stream.name, shard.id, position, options);
+    let mut tail = failing_without_key(gateway.client().tail(&stream.name, shard.id, position, options));
     let first = accepted(call, &stream, shard, &consumer, &mut tail).await?;
-    meter.admit(Flow::Read, &stream.name, read::bytes(&first.records)).map_err(over_quota)?;
+    meter.admit(Flow::Read, &stream.name, read::bytes(&first.page.records)).map_err(over_quota)?;
     let subscription = Subscription::begin(gateway.clone(), &stream, shard.id, consumer, tail, first, Instant::now());
     Ok(HandlerOutput::Events(subscription.metered(meter).frames(EventMemory::of(gateway, call), revoked)))
 }
@@ -84,8 +85,8 @@ async fn accepted(
     shard: &Shard,
     consumer: &FanOutConsumer,
     tail: &mut Tail,
-) -> Result<ReadPage, ApiError> {
-    match tokio::time::timeout(ACCEPT_TIMEOUT, tail.next()).await {
+) -> Result<PageAtRest, ApiError> {
+    match tokio::time::timeout(ACCEPT_TIMEOUT, PageAtRest::next_of(tail)).await {
         Ok(Some(Ok(page))) => Ok(page),
         Ok(Some(Err(TailError::AlreadySubscribed { .. }))) => {
             Err(texts::subscription_active(shard.id, &stream.name, &call.account, &consumer.name))

@@ -4,10 +4,13 @@ use thalweg_aws_protocol::arn::{ConsumerArn, StreamArn};
 use thalweg_aws_protocol::{Struct, Value};
 use thalweg_catalog::{FanOutConsumer, Shard, Stream};
 use thalweg_client::ConsumedRecord;
+use thalweg_client::internal::EncryptedBatches;
 use thalweg_types::limits::RETENTION_HOURS_MAX;
 use thalweg_types::{HashRange, ShardId, StreamName};
 
-use crate::actions::put::{NO_PARTITION_KEY, encryption_type};
+use crate::Gateway;
+use crate::actions::encryption;
+use crate::actions::put::NO_PARTITION_KEY;
 use crate::call::Call;
 use crate::conversions::settings;
 
@@ -32,8 +35,8 @@ pub(crate) fn consumer_arn(call: &Call, stream: &Stream, consumer: &FanOutConsum
 }
 
 /// The members that both descriptions of a stream have in common.
-pub(crate) fn stream(call: &Call, stream: &Stream) -> Struct {
-    let key = stream.settings.encryption_key.as_deref();
+pub(crate) fn stream(gateway: &Gateway, call: &Call, stream: &Stream) -> Struct {
+    let key = encryption::key_id(gateway, stream);
     Struct::new()
         .with("StreamName", stream.name.local())
         .with("StreamARN", stream_arn(call, stream).to_string())
@@ -42,7 +45,7 @@ pub(crate) fn stream(call: &Call, stream: &Stream) -> Struct {
         .with("RetentionPeriodHours", stream.retention_hours.min(RETENTION_HOURS_MAX))
         .with("StreamCreationTimestamp", stream.created_at)
         .with("EnhancedMonitoring", Value::from_iter([Struct::new().with("ShardLevelMetrics", metrics(stream))]))
-        .with("EncryptionType", encryption_type(stream).unwrap_or("NONE"))
+        .with("EncryptionType", if key.is_some() { "KMS" } else { "NONE" })
         .with_some("KeyId", key)
 }
 
@@ -86,15 +89,25 @@ pub(crate) fn children(stream: &Stream, parent: ShardId) -> Vec<Value> {
     stream.children_of(parent).into_iter().map(|shard| Value::Struct(child(shard))).collect()
 }
 
-/// A record.
-pub(crate) fn record(stream: &Stream, record: &ConsumedRecord) -> Struct {
+/// The records of a page.
+pub(crate) fn records(
+    gateway: &Gateway,
+    stream: &Stream,
+    records: &[ConsumedRecord],
+    encrypted: &EncryptedBatches,
+) -> Value {
+    let pretends = encryption::pretends(gateway, stream);
+    records.iter().map(|read| record(read, pretends || encrypted.contains(read.sequence_number))).collect()
+}
+
+fn record(record: &ConsumedRecord, is_encrypted: bool) -> Struct {
     let key = (record.partition_key != NO_PARTITION_KEY).then_some(record.partition_key.as_str());
     Struct::new()
         .with("SequenceNumber", record.sequence_number.to_string())
         .with("ApproximateArrivalTimestamp", record.arrived)
         .with("Data", record.data.clone())
         .with_some("PartitionKey", key)
-        .with_some("EncryptionType", encryption_type(stream))
+        .with_some("EncryptionType", is_encrypted.then_some("KMS"))
 }
 
 /// An enhanced fan-out consumer. It is active as soon as it is registered.

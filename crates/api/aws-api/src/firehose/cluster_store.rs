@@ -9,12 +9,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_access::{NamedUse, USE_PLACE};
 use thalweg_aws_protocol::firehose::{DeliverySource, DeliveryStream, DestinationKind, texts};
 use thalweg_aws_protocol::{ApiError, ErrorKind, FirehoseOperation};
-use thalweg_catalog::{Catalog, ConsumerGroup, FeatureLevel, Job, JobKind, Stream};
+use thalweg_catalog::{Catalog, ConsumerGroup, EncryptionMode, EncryptionState, FeatureLevel, Job, JobKind, Stream};
 use thalweg_client::deliveries::{DeliverySettings, MappingSettings};
 use thalweg_client::{CreateStream, GroupStart, Refusal, StreamMode, StreamSettings};
 use thalweg_types::{HashKey, Record, StreamName};
@@ -23,12 +24,15 @@ use super::secrets::{self, Login};
 use super::settings::{settings, time_unit};
 use super::store::DeliveryStreams;
 use super::{ChosenPlaces, OWN_PREFIX, arn};
-use crate::actions::put::NO_PARTITION_KEY;
-use crate::actions::{create_stream, put_records, started};
+use crate::actions::put::{NO_PARTITION_KEY, Written};
+use crate::actions::{create_stream, encryption, put_records, started};
 use crate::authorization::permit::{is_listed, permit, permit_uses, uses_of};
 use crate::call::Call;
 use crate::resources::{freshness, target};
 use crate::{Gateway, failure};
+
+/// How long CreateDeliveryStream waits for the shards to start encrypting.
+const ENCRYPTION_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The delivery streams of the cluster, for one request.
 pub(super) struct ClusterStore<'a> {
@@ -144,6 +148,19 @@ impl<'a> ClusterStore<'a> {
         secrets::put(self.gateway, place, login).await.map_err(|error| failure::of_call(self.call, &error))
     }
 
+    /// The stream of a new delivery stream is bound to its key only when the delivery is created. This wait keeps the
+    /// first records from being stored unencrypted.
+    async fn wait_for_encryption(&self, own: &StreamName) {
+        if self.gateway.catalog().encryption_mode() == EncryptionMode::Off {
+            return;
+        }
+        let is_settled =
+            |own: &Arc<Stream>| own.firehose_key().is_some() && own.encryption_state() != EncryptionState::Starting;
+        let mut catalogs = self.gateway.catalogs();
+        let settled = catalogs.wait_for(|catalog| catalog.stream(own).is_some_and(is_settled));
+        let _ = tokio::time::timeout(ENCRYPTION_TIMEOUT, settled).await;
+    }
+
     /// Creates the stream that clients write to. Returns whether it is new.
     async fn create_own_stream(&self, name: &StreamName) -> Result<bool, ApiError> {
         let mode = StreamMode::OnDemand;
@@ -239,6 +256,9 @@ impl DeliveryStreams for ClusterStore<'_> {
         let Err(error) = client.deliveries().create(&stream.name, &source, settings, start).await else {
             // A former one of this name leaves its login behind if it was deleted with its stream.
             secrets::delete_others(self.gateway, &stream.name, &[&place]).await;
+            if stream.encryption.is_some() {
+                self.wait_for_encryption(&source).await;
+            }
             return Ok(());
         };
         if matches!(error.refusal(), Some(Refusal::JobExists { .. })) {
@@ -298,11 +318,23 @@ impl DeliveryStreams for ClusterStore<'_> {
         Ok(())
     }
 
-    async fn put(&self, stream: &DeliveryStream, records: Vec<Bytes>) -> Vec<Result<String, ApiError>> {
+    fn encryption_status(&self, stream: &DeliveryStream) -> Option<&'static str> {
+        let DeliverySource::DirectPut { .. } = stream.source else { return None };
+        let own = self.gateway.catalog().stream(&self.own_stream(&stream.name).ok()?)?.clone();
+        match own.encryption_state() {
+            EncryptionState::Encrypted => Some("ENABLED"),
+            EncryptionState::Starting => Some("ENABLING"),
+            _ if stream.encryption.is_none() || encryption::is_echoed(self.gateway, &own) => None,
+            EncryptionState::Plain | EncryptionState::MarkedOnly => Some("ENABLING_FAILED"),
+        }
+    }
+
+    async fn put(&self, stream: &DeliveryStream, records: Vec<Bytes>) -> Written<String> {
+        let is_requested = stream.encryption.is_some();
         let own = self.own_stream(&stream.name).and_then(|own| target::stream_named(self.gateway, self.call, &own));
         let own = match own {
             Ok(own) => own,
-            Err(error) => return vec![Err(error); records.len()],
+            Err(error) => return Written { outcomes: vec![Err(error); records.len()], is_encrypted: is_requested },
         };
         // Each record goes to a shard of its own choice: a delivery stream promises no order.
         let record = |data| Record {
@@ -311,7 +343,10 @@ impl DeliveryStreams for ClusterStore<'_> {
             data,
         };
         let records = records.into_iter().map(record).collect();
-        let written = put_records::written(self.gateway, self.call, &own, records).await.into_iter();
-        written.map(|outcome| outcome.map(|position| position.sequence_number.to_string())).collect()
+        let written = put_records::written(self.gateway, self.call, &own, records).await;
+        let ids =
+            written.outcomes.into_iter().map(|outcome| outcome.map(|position| position.sequence_number.to_string()));
+        let is_encrypted = if encryption::is_echoed(self.gateway, &own) { is_requested } else { written.is_encrypted };
+        Written { outcomes: ids.collect(), is_encrypted }
     }
 }

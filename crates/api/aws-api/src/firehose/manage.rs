@@ -30,6 +30,10 @@ pub(super) async fn describe(store: &impl DeliveryStreams, call: &Call, input: &
         stream.destination.set_address(&masked);
     }
     let mut description = stream.describe(arn(call, &stream.name));
+    if let Some(status) = store.encryption_status(&stream) {
+        let key = stream.encryption.unwrap_or_else(default_key);
+        description.set("DeliveryStreamEncryptionConfiguration", key.with("Status", status));
+    }
     if input.text("ExclusiveStartDestinationId").is_some() {
         // There is only one, and nothing after it.
         description.set("Destinations", Value::List(Vec::new()));
@@ -53,6 +57,10 @@ pub(super) async fn update(store: &impl DeliveryStreams, call: &Call, input: Str
     store.replace(&stream, &stream.updated(input, call.now)?).await.map(|()| Struct::new())
 }
 
+fn default_key() -> Struct {
+    Struct::new().with("KeyType", "AWS_OWNED_CMK")
+}
+
 pub(super) async fn start_encryption(
     store: &impl DeliveryStreams,
     call: &Call,
@@ -60,7 +68,7 @@ pub(super) async fn start_encryption(
 ) -> Result<Struct, ApiError> {
     let stream = named(store, call, &input).await?;
     let given = input.take_structure("DeliveryStreamEncryptionConfigurationInput");
-    let encryption = given.unwrap_or_else(|| Struct::new().with("KeyType", "AWS_OWNED_CMK"));
+    let encryption = given.unwrap_or_else(default_key);
     rules::encryption(&stream.source, &encryption)?;
     let changed = DeliveryStream { encryption: Some(encryption), ..stream.clone() };
     store.replace(&stream, &changed).await.map(|()| Struct::new())

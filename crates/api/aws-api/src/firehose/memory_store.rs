@@ -9,6 +9,7 @@ use thalweg_aws_protocol::firehose::{DeliveryStream, DeliveryStreamStatus, texts
 use thalweg_aws_protocol::{ApiError, ErrorKind};
 
 use super::store::DeliveryStreams;
+use crate::actions::put::Written;
 use crate::testing;
 
 /// Delivery streams with the records that were put into them.
@@ -56,9 +57,16 @@ impl DeliveryStreams for MemoryStore {
         Ok(())
     }
 
-    async fn put(&self, stream: &DeliveryStream, records: Vec<Bytes>) -> Vec<Result<String, ApiError>> {
+    fn encryption_status(&self, _: &DeliveryStream) -> Option<&'static str> {
+        None
+    }
+
+    async fn put(&self, stream: &DeliveryStream, records: Vec<Bytes>) -> Written<String> {
+        let is_encrypted = stream.encryption.is_some();
         let mut streams = self.streams.lock();
-        let Some((_, written)) = streams.get_mut(&stream.name) else { return Vec::new() };
+        let Some((_, written)) = streams.get_mut(&stream.name) else {
+            return Written { outcomes: Vec::new(), is_encrypted };
+        };
         let put = |record: Bytes| match record.as_ref() {
             UNWRITABLE => Err(ApiError::new(ErrorKind::ServiceUnavailable, "the disk is full")),
             _ => {
@@ -66,6 +74,6 @@ impl DeliveryStreams for MemoryStore {
                 Ok(written.len().to_string())
             }
         };
-        records.into_iter().map(put).collect()
+        Written { outcomes: records.into_iter().map(put).collect(), is_encrypted }
     }
 }

@@ -58,7 +58,11 @@ pub(crate) async fn perform(
     input: Struct,
 ) -> Result<HandlerOutput, ApiError> {
     let store = ClusterStore::new(gateway, call, operation);
-    Ok(answer(&store, call, operation, input).await?.into())
+    match answer(&store, call, operation, input).await {
+        // This API has one error for all problems with a key.
+        Err(error) if error.kind.is_kms() => Err(ApiError { kind: ErrorKind::InvalidKmsResource, ..error }),
+        answered => Ok(answered?.into()),
+    }
 }
 
 async fn answer(

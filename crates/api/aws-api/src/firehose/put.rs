@@ -14,13 +14,14 @@ const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub(super) async fn one(store: &impl DeliveryStreams, call: &Call, mut input: Struct) -> Result<Struct, ApiError> {
     let stream = written_to(store, call, &input).await?;
     let record = input.take_structure("Record").map(data).unwrap_or_default();
-    let outcome = store.put(&stream, vec![record]).await.pop();
+    let mut written = store.put(&stream, vec![record]).await;
+    let outcome = written.outcomes.pop();
     let id = outcome.unwrap_or_else(|| Err(ApiError::bare(ErrorKind::InternalFailure))).map_err(|error| {
         // This API has one error for all that passes by itself.
         let kind = if is_busy(error.kind) { ErrorKind::ServiceUnavailable } else { error.kind };
         ApiError { kind, ..error }
     })?;
-    Ok(Struct::new().with("RecordId", id).with("Encrypted", stream.encryption.is_some()))
+    Ok(Struct::new().with("RecordId", id).with("Encrypted", written.is_encrypted))
 }
 
 pub(super) async fn batch(store: &impl DeliveryStreams, call: &Call, mut input: Struct) -> Result<Struct, ApiError> {
@@ -36,12 +37,14 @@ pub(super) async fn batch(store: &impl DeliveryStreams, call: &Call, mut input: 
         let text = format!("Records size exceeds 4 MB limit: the records have {bytes} bytes");
         return Err(ApiError::new(ErrorKind::InvalidArgument, text));
     }
-    let outcomes = store.put(&stream, records).await;
+    let written = store.put(&stream, records).await;
+    written.check_key()?;
+    let outcomes = written.outcomes;
     let failed = outcomes.iter().filter(|outcome| outcome.is_err()).count();
     let responses: Value = outcomes.into_iter().map(response).collect();
     Ok(Struct::new()
         .with("FailedPutCount", failed as i64)
-        .with("Encrypted", stream.encryption.is_some())
+        .with("Encrypted", written.is_encrypted)
         .with("RequestResponses", responses))
 }
 

@@ -6,6 +6,8 @@ use bytes::Bytes;
 use thalweg_aws_protocol::ApiError;
 use thalweg_aws_protocol::firehose::DeliveryStream;
 
+use crate::actions::put::Written;
+
 /// The delivery streams of a region.
 pub(super) trait DeliveryStreams: Sync {
     /// The delivery stream with this name.
@@ -27,10 +29,9 @@ pub(super) trait DeliveryStreams: Sync {
     /// Deletes a delivery stream, with the stream that clients write to.
     fn delete(&self, stream: &DeliveryStream) -> impl Future<Output = Result<(), ApiError>> + Send;
 
+    /// The real status of its encryption; `None` if the description only echoes what the client has requested.
+    fn encryption_status(&self, stream: &DeliveryStream) -> Option<&'static str>;
+
     /// Writes records. Returns an id or an error for each of them, in their order.
-    fn put(
-        &self,
-        stream: &DeliveryStream,
-        records: Vec<Bytes>,
-    ) -> impl Future<Output = Vec<Result<String, ApiError>>> + Send;
+    fn put(&self, stream: &DeliveryStream, records: Vec<Bytes>) -> impl Future<Output = Written<String>> + Send;
 }

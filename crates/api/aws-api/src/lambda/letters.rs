@@ -26,6 +26,8 @@ const DELIVERY_EVERY_MS: u64 = 1_000;
 pub(super) struct Letters<'a> {
     pub(super) gateway: &'a Gateway,
     pub(super) call: &'a Call,
+    /// The stream that the mapping reads.
+    pub(super) source: &'a StreamName,
     pub(super) uuid: &'a str,
 }
 
@@ -100,7 +102,10 @@ impl Letters<'_> {
     /// Returns the stream if this request has created it.
     async fn create_stream(&self, stream: Option<StreamName>) -> Result<Option<StreamName>, LambdaError> {
         let Some(stream) = stream else { return Ok(None) };
-        let is_new = self.gateway.client().dead_letters(&stream).create().await.map_err(|error| self.failed(&error))?;
+        let key = self.gateway.catalog().stream(self.source).and_then(|source| source.encryption.key.clone());
+        let letters = self.gateway.client().dead_letters(&stream);
+        let is_new =
+            letters.create_with_key(key.map(|key| key.name.to_string())).await.map_err(|error| self.failed(&error))?;
         Ok(is_new.then_some(stream))
     }
 

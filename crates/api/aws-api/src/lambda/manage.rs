@@ -92,7 +92,8 @@ impl<'a> Mappings<'a> {
             }
             DeleteEventSourceMapping => {
                 let found = self.find(uuid, "DeleteTrigger").await?;
-                self.change(uuid, &found.mapping, &Mapping::default(), self.triggers.delete(uuid)).await?;
+                self.change(&found.stream, uuid, &found.mapping, &Mapping::default(), self.triggers.delete(uuid))
+                    .await?;
                 accepted(self.describe(&found.trigger, "Deleting", &found.result))
             }
             ListTags => {
@@ -144,12 +145,13 @@ impl<'a> Mappings<'a> {
     /// Makes a change of the trigger, together with what its dead letters need.
     async fn change<T>(
         &self,
+        source: &StreamName,
         uuid: &str,
         before: &Mapping,
         after: &Mapping,
         change: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, LambdaError> {
-        let letters = Letters { gateway: self.gateway, call: self.call, uuid };
+        let letters = Letters { gateway: self.gateway, call: self.call, source, uuid };
         Box::pin(letters.around(before, after, change)).await?.map_err(|error| self.failed(&error))
     }
 
@@ -223,7 +225,7 @@ impl<'a> Mappings<'a> {
             paused: request.enabled == Some(false),
             ..CreateTriggerRequest::default()
         });
-        let created = self.change(&uuid, &Mapping::default(), &mapping, created).await?;
+        let created = self.change(&stream, &uuid, &Mapping::default(), &mapping, created).await?;
         Ok(self.describe(&created, "Creating", "No records processed"))
     }
 
@@ -236,7 +238,7 @@ impl<'a> Mappings<'a> {
         let changed = mapping.clone().changed(self.call, &stream, request)?;
         if changed != mapping {
             self.check(&stream, &changed).await?;
-            trigger = self.change(uuid, &mapping, &changed, self.replace(&trigger, changed.clone())).await?;
+            trigger = self.change(&stream, uuid, &mapping, &changed, self.replace(&trigger, changed.clone())).await?;
         }
         let mut state = "Updating";
         if let Some(enabled) = request.enabled.filter(|enabled| *enabled == trigger.paused) {

@@ -1,13 +1,16 @@
 //! The lines with which `PutMedia` answers. Pure.
 //!
-//! Holds: only bad input, or a stream that this node's catalog shows as deleted, gets an id upon which producers drop video.
+//! Holds: only bad input, an unusable encryption key, or a stream that this node's catalog shows as deleted, gets an id
+//! upon which producers drop video.
 
 use serde_json::{Value, json};
 use thalweg_aws_protocol::ErrorKind;
+use thalweg_client::ProduceError;
 use thalweg_video::media::MatroskaError;
 use thalweg_video::{Ack, UploadError};
 
 use super::{Exception, present};
+use crate::failure;
 
 pub(super) const IDLE: &str = "{\"EventType\":\"IDLE\"}\n";
 
@@ -20,14 +23,29 @@ pub(super) enum ErrorId {
     InvalidTimestamp = 4007,
     NotActive = 4008,
     UnknownTrack = 4010,
+    KeyDenied = 4500,
+    KeyDisabled = 4501,
+    KeyState = 4505,
+    KeyNotFound = 4506,
     Archival = 5001,
 }
 
 use ErrorId::*;
 
 impl ErrorId {
-    pub(super) const ALL: [ErrorId; 7] =
-        [StreamRead, FragmentSize, InvalidData, InvalidTimestamp, NotActive, UnknownTrack, Archival];
+    pub(super) const ALL: [ErrorId; 11] = [
+        StreamRead,
+        FragmentSize,
+        InvalidData,
+        InvalidTimestamp,
+        NotActive,
+        UnknownTrack,
+        KeyDenied,
+        KeyDisabled,
+        KeyState,
+        KeyNotFound,
+        Archival,
+    ];
 
     fn code(self) -> &'static str {
         match self {
@@ -37,6 +55,10 @@ impl ErrorId {
             InvalidTimestamp => "INVALID_PRODUCER_TIMESTAMP",
             NotActive => "STREAM_NOT_ACTIVE",
             UnknownTrack => "TRACK_NUMBER_MISMATCH",
+            KeyDenied => "KMS_KEY_ACCESS_DENIED",
+            KeyDisabled => "KMS_KEY_DISABLED",
+            KeyState => "KMS_KEY_INVALID_STATE",
+            KeyNotFound => "KMS_KEY_NOT_FOUND",
             Archival => "ARCHIVAL_ERROR",
         }
     }
@@ -51,6 +73,11 @@ pub(super) struct Failure {
 
 impl From<UploadError> for Failure {
     fn from(error: UploadError) -> Failure {
+        if let UploadError::Write(ProduceError::Refused(refusal)) = &error
+            && let Some(kind) = failure::kind_of_key(refusal)
+        {
+            return Exception::new(kind, refusal.message.clone()).into();
+        }
         let id = match error {
             UploadError::Input(MatroskaError::TooLarge) => FragmentSize,
             UploadError::Input(MatroskaError::Timestamp) => InvalidTimestamp,
@@ -70,6 +97,10 @@ impl From<Exception> for Failure {
         let id = match cause.kind {
             ErrorKind::ResourceNotFound => NotActive,
             ErrorKind::AccessDenied | ErrorKind::RequestTimeout => StreamRead,
+            ErrorKind::KmsAccessDenied => KeyDenied,
+            ErrorKind::KmsDisabled => KeyDisabled,
+            ErrorKind::KmsInvalidState => KeyState,
+            ErrorKind::KmsNotFound => KeyNotFound,
             _ => Archival,
         };
         Failure { id, cause }

@@ -18,7 +18,7 @@ use thalweg_types::limits::{RETENTION_HOURS_MAX, RETENTION_HOURS_MIN};
 use super::input::{Direction, plain_base64, required, seconds, within};
 use super::target::{actions, arn, deleted, stream_name};
 use super::{Answer, Exception, Input, Target, VideoOperation, present, respond};
-use crate::actions::{delete_stream, started};
+use crate::actions::{delete_stream, encryption, started};
 use crate::authorization::permit::{is_listed, permit};
 use crate::call::Call;
 use crate::conversions::page_tokens;
@@ -93,13 +93,13 @@ pub(super) async fn create(gateway: &Gateway, call: &Call, input: &Input) -> Ans
     Ok(respond(json!({"StreamARN": arn(call, &stream)})))
 }
 
-fn info(call: &Call, stream: &Stream, video: &VideoSettings) -> Value {
+fn info(gateway: &Gateway, call: &Call, stream: &Stream, video: &VideoSettings) -> Value {
     present(json!({
         "StreamName": stream.name.local(),
         "StreamARN": arn(call, stream),
         "DeviceName": Some(&video.device_name).filter(|text| !text.is_empty()),
         "MediaType": Some(&video.media_type).filter(|text| !text.is_empty()),
-        "KmsKeyId": stream.settings.encryption_key,
+        "KmsKeyId": encryption::key_id(gateway, stream),
         "DataRetentionInHours": stream.asked_retention_hours(),
         "Version": video.version.to_string(),
         "Status": stream.status.as_str(),
@@ -107,8 +107,8 @@ fn info(call: &Call, stream: &Stream, video: &VideoSettings) -> Value {
     }))
 }
 
-pub(super) fn describe(Target { call, stream, video, .. }: &Target) -> Response<Body> {
-    respond(json!({"StreamInfo": info(call, stream, video)}))
+pub(super) fn describe(Target { gateway, call, stream, video, .. }: &Target) -> Response<Body> {
+    respond(json!({"StreamInfo": info(gateway, call, stream, video)}))
 }
 
 pub(super) fn list(gateway: &Gateway, call: &Call, input: &Input) -> Answer {
@@ -132,7 +132,7 @@ pub(super) fn list(gateway: &Gateway, call: &Call, input: &Input) -> Answer {
     let page: Vec<_> = wanted.by_ref().take(limit as usize).collect();
     let last = wanted.next().and(page.last()).map(|(stream, _)| stream.name.to_string());
     let next = page_tokens::next(gateway, call, (Listing::Streams, None), last, Vec::new())?;
-    let infos: Value = page.iter().map(|(stream, video)| info(call, stream, video)).collect();
+    let infos: Value = page.iter().map(|(stream, video)| info(gateway, call, stream, video)).collect();
     Ok(respond(json!({"StreamInfoList": infos, "NextToken": next.map(plain_base64)})))
 }
 
