@@ -54,7 +54,11 @@ pub(crate) const TABLE: &[Row] = &[
         floor: 3,
         uses: &["types", "memory", "catalog", "proto", "client", "node-handles", "backup", "ownership"],
     },
-    Row { name: "shard", floor: 3, uses: &["types", "memory", "catalog", "quotas", "proto", "lease-tables", "raft"] },
+    Row {
+        name: "shard",
+        floor: 3,
+        uses: &["types", "memory", "catalog", "quotas", "proto", "lease-tables", "encryption", "raft"],
+    },
     Row {
         name: "tiering",
         floor: 3,

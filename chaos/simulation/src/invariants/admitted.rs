@@ -93,6 +93,8 @@ impl Shard {
             ShardCommand::Base { .. } => None,
             // Start offsets only rise, in whatever order they come.
             ShardCommand::DeleteRecords { .. } => None,
+            // So do key epochs.
+            ShardCommand::KeyFence { .. } => None,
             ShardCommand::Trim { last, .. } => {
                 // A shard forgets a producer when it has none of its records left. The producer may then start again.
                 self.producers.retain(|_, (_, index)| *index > last.index);

@@ -1,8 +1,8 @@
 //! Appending to a shard: admission, order, duplicates, and the wait for the commit.
 //!
 //! ```text
-//! submit ─► parse ─► admission ─► [order lock: decide ─► stamp ─► propose] ─► SubmittedAppend
-//!             rules, permits        InFlight + applied state                └─► outcome
+//! submit ─► parse ─► admission ─► [order lock: decide ─► stamp ─► encrypt ─► propose] ─► SubmittedAppend
+//!             rules, permits        InFlight + applied state                           └─► outcome
 //! ```
 //! Holds: batches of a shard are proposed in the order in which `submit` was called. A batch with a
 //! producer tag is proposed at most once at a time: a retry shares the outcome of the attempt that is in

@@ -1,7 +1,8 @@
 //! The commands in a shard's log, as the head of a Raft entry encodes them. Version 1.
 //!
 //! Little endian. The body of an append is its record batch, byte for byte as it came, that of `Base` its base
-//! batch, and that of `Tables` its writes. The other commands have none, so that a full disk takes them.
+//! batch, and that of `Tables` its writes. The other commands have none, so that a full disk takes them. In an encrypted
+//! stream, the batches are wrapped in envelopes.
 //!
 //! ```text
 //!  0  version u8 = 1      4  record count u32     16  append:  [producer u128 │ sequence u64]
@@ -17,6 +18,7 @@
 //!                                                     hide, recall: as a trim; index 0 recalls all hidden records
 //!                                                     delete records: start offsets, see `topic::starts`
 //!                                                     merged append: batches, see `merged`
+//!                                                     key fence: epoch u64
 //! ```
 //! `time` is the arrival of an append, or the moment of a seal. A trim and a cut carry the time and the
 //! record count of the last entry that they remove, because a replica that starts there needs them. For cursors, the
@@ -31,7 +33,7 @@ mod merged;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thalweg_catalog::FeatureLevel;
 use thalweg_raft::{Payload, ProposeError};
-use thalweg_types::{BatchFormat, ProducerId, UnixMillis, compression, is_extended};
+use thalweg_types::{BatchFormat, ProducerId, UnixMillis, compression, is_encrypted, is_extended};
 
 use crate::cursor::{Cursor, CursorChange, NAME_BYTES_MAX, Note, codec};
 use crate::queue::{self, QueueChange};
@@ -56,6 +58,7 @@ const KIND_RECALL: u8 = 12;
 const KIND_DELETE_RECORDS: u8 = 13;
 const KIND_APPEND_MERGED: u8 = 14;
 const KIND_BASE: u8 = 15;
+const KIND_KEY_FENCE: u8 = 16;
 const COMMON_BYTES: usize = 16;
 const NUMBERING_RISING: u16 = 1;
 const NUMBERING_RISING_RETRY: u16 = 3;
@@ -161,6 +164,13 @@ pub enum ShardCommand {
         /// The leader's time.
         at: UnixMillis,
     },
+    /// From here on, batches are written under this key epoch or a later one.
+    KeyFence {
+        /// The number of a change of the stream's encryption key.
+        epoch: u64,
+        /// The leader's time.
+        at: UnixMillis,
+    },
     /// Cursors of consumer groups have moved.
     Cursors {
         /// Of a number and size that [`codec::entries`] allows.
@@ -223,6 +233,7 @@ impl ShardCommand {
     pub fn needs(&self, body: &[u8]) -> (FeatureLevel, &'static str) {
         match self {
             ShardCommand::Append { arrived: _, record_count: _, tag } => match tag {
+                _ if is_encrypted(body) => (FeatureLevel::OWNERSHIP, "encrypted streams"),
                 _ if BatchFormat::of(body) == BatchFormat::LargeHeaders => {
                     (FeatureLevel::OWNERSHIP, BatchFormat::LargeHeaders.feature())
                 }
@@ -252,6 +263,7 @@ impl ShardCommand {
                 }
             },
             ShardCommand::Place { placement: _, at: _ } => (FeatureLevel::FIRST, "placements"),
+            ShardCommand::KeyFence { epoch: _, at: _ } => (FeatureLevel::OWNERSHIP, "encrypted streams"),
             ShardCommand::Cursors { changes, at: _ } => changes.iter().map(cursor_needs).max().unwrap_or(CURSORS),
             ShardCommand::Queues { change: QueueChange::Reopen(_), at: _ } => {
                 (FeatureLevel::MANAGED_JOBS, "queue restores")
@@ -293,6 +305,7 @@ impl ShardCommand {
                 last.map_or((KIND_RECALL, 0, UnixMillis(0)), |last| (KIND_RECALL, last.record_count, last.arrived))
             }
             ShardCommand::Place { at, .. } => (KIND_PLACE, 0, *at),
+            ShardCommand::KeyFence { at, .. } => (KIND_KEY_FENCE, 0, *at),
             ShardCommand::Cursors { changes, at } => (KIND_CURSORS, changes.len() as u32, *at),
             ShardCommand::Queues { at, .. } => (KIND_QUEUES, 0, *at),
         };
@@ -314,6 +327,7 @@ impl ShardCommand {
             ShardCommand::AppendMerged { batches, .. } => batches.encode(&mut to),
             ShardCommand::Seal { reshard, .. } => to.put_u64_le(*reshard),
             ShardCommand::Place { placement, .. } => to.put_u64_le(*placement),
+            ShardCommand::KeyFence { epoch, .. } => to.put_u64_le(*epoch),
             ShardCommand::DeleteRecords { starts, .. } => starts.encode(&mut to),
             ShardCommand::Trim { last, at } | ShardCommand::Tier { change: TierChange::Hide { last }, at } => {
                 to.put_u64_le(last.index);
@@ -364,6 +378,7 @@ impl ShardCommand {
             (KIND_TABLES, 0) => Ok(ShardCommand::Tables { at: time }),
             (KIND_SEAL, 8) => Ok(ShardCommand::Seal { reshard: head.get_u64_le(), at: time }),
             (KIND_PLACE, 8) => Ok(ShardCommand::Place { placement: head.get_u64_le(), at: time }),
+            (KIND_KEY_FENCE, 8) => Ok(ShardCommand::KeyFence { epoch: head.get_u64_le(), at: time }),
             (KIND_TRIM, 16) => {
                 let last = EntryFacts { index: head.get_u64_le(), arrived: time, record_count };
                 Ok(ShardCommand::Trim { last, at: UnixMillis(head.get_u64_le()) })
@@ -498,6 +513,7 @@ mod tests {
             time().prop_map(|at| ShardCommand::Tables { at }),
             (any::<u64>(), time()).prop_map(|(reshard, at)| ShardCommand::Seal { reshard, at }),
             (any::<u64>(), time()).prop_map(|(placement, at)| ShardCommand::Place { placement, at }),
+            (any::<u64>(), time()).prop_map(|(epoch, at)| ShardCommand::KeyFence { epoch, at }),
             (proptest::collection::vec(any_change(), 0..4), time())
                 .prop_map(|(changes, at)| ShardCommand::Cursors { changes, at }),
             (queue::queue_test::any_change(), time()).prop_map(|(change, at)| ShardCommand::Queues { change, at }),
@@ -535,6 +551,7 @@ mod tests {
             (append(None), 1),
             (append(tag(Numbering::Consecutive)), 1),
             (ShardCommand::Base { at }, 5),
+            (ShardCommand::KeyFence { epoch: 1, at }, 5),
             (ShardCommand::Tables { at }, 3),
             (ShardCommand::Seal { reshard: 1, at }, 1),
             (ShardCommand::Trim { last: EntryFacts { index: 2, arrived: at, record_count: 1 }, at }, 1),

@@ -8,7 +8,7 @@
 //! and [`ShardHost::loaded_cut`] lets the caller find that out.
 //!
 //! Holds: a batch is checked before it enters the log, as at an append, because applying must not fail. A
-//! repeated request writes nothing twice.
+//! repeated request writes nothing twice. Loading needs no key, so only the envelope of an encrypted batch is checked.
 
 mod activity;
 pub(crate) mod loading_log;
@@ -20,7 +20,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_catalog::{FeatureLevel, ReplicaSpec};
 use thalweg_raft::{CLOCK_TOLERANCE, LoadError as LogError, LogLoader, OpenError, Payload};
-use thalweg_types::{BaseCut, BatchError, GroupId, RecordBatch, ShardId, StreamId, TopicBatch, UnixMillis, is_base};
+use thalweg_types::{
+    BaseCut, BatchError, Envelope, GroupId, HashRange, RecordBatch, ShardId, StreamId, TopicBatch, UnixMillis, is_base,
+    is_encrypted,
+};
 use tokio::sync::{OwnedMappedMutexGuard, OwnedMutexGuard};
 use tokio::time::Instant;
 
@@ -45,7 +48,7 @@ pub struct LoadedBatch {
     pub index: u64,
     /// When it arrived.
     pub arrived: UnixMillis,
-    /// The batch as it was appended.
+    /// The batch as its source stored it.
     pub batch: Bytes,
 }
 
@@ -283,22 +286,34 @@ fn check(
             if spec.topic.is_none() {
                 return misplaced("it has compacted records, but the shard has no partitions".to_owned());
             }
-            TopicBatch::parse(batch.clone(), arrived).map_err(damaged)?;
+            if is_encrypted(&batch) {
+                Envelope::checked(&batch).map_err(damaged)?;
+            } else {
+                TopicBatch::parse(batch.clone(), arrived).map_err(damaged)?;
+            }
             checked.push((index, ShardCommand::Base { at: arrived }.to_payload(batch, level)?));
             continue;
         }
-        let batch = RecordBatch::parse(batch).map_err(damaged)?;
+        let (record_count, keys) = check_batch(&batch).map_err(damaged)?;
         if arrived < arrived_last {
             return misplaced("its arrival time is earlier than that of the preceding batch".to_owned());
         }
-        if !spec.range.covers(&batch.hash_range()) {
-            return misplaced(format!("hash keys {} lie outside the shard's range {}", batch.hash_range(), spec.range));
+        if !spec.range.covers(&keys) {
+            return misplaced(format!("hash keys {keys} lie outside the shard's range {}", spec.range));
         }
-        let command = ShardCommand::Append { arrived, record_count: batch.record_count() as u32, tag: None };
-        checked.push((index, command.to_payload(batch.bytes().clone(), level)?));
+        let command = ShardCommand::Append { arrived, record_count, tag: None };
+        checked.push((index, command.to_payload(batch, level)?));
         arrived_last = arrived;
     }
     Ok(checked)
+}
+
+/// The record count and the hash keys of an appended batch, if it is intact.
+fn check_batch(batch: &Bytes) -> Result<(u32, HashRange), BatchError> {
+    if is_encrypted(batch) {
+        return Envelope::checked(batch).map(|envelope| (envelope.record_count(), envelope.hash_range()));
+    }
+    RecordBatch::parse(batch.clone()).map(|batch| (batch.record_count() as u32, batch.hash_range()))
 }
 
 #[cfg(test)]

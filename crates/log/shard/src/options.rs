@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use thalweg_encryption::Keyring;
 use thalweg_memory::Budget;
 
 /// How this node runs its shard replicas.
@@ -9,6 +10,8 @@ use thalweg_memory::Budget;
 pub struct Options {
     /// The memory of the node. Default: that of a very large machine.
     pub memory: Budget,
+    /// The encryption keys of the node. Default: none.
+    pub keyring: Keyring,
     /// Bytes of batches on their way to commit in one shard. Default 16 MiB.
     pub shard_in_flight_bytes_max: usize,
     /// How long an append waits for a shard that the catalog is about to open. Default 2 s.
@@ -38,6 +41,7 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             memory: Budget::default(),
+            keyring: Keyring::default(),
             shard_in_flight_bytes_max: 16 * 1024 * 1024,
             opening_wait_max: Duration::from_secs(2),
             tail_heartbeat: Duration::from_secs(5),

@@ -8,7 +8,7 @@
 //! Holds: only committed and applied entries are served, each batch once, in order, whole and as it was sent. A position
 //! below the trim point silently moves up to it. The end of a shard is reported only when everything in it has been read
 //! and the catalog has named the children. A tail may have a name ([`subscriptions`]); only the leader serves such
-//! tails, and one for each name.
+//! tails, and one for each name. Encrypted batches are decrypted last, in `plain`.
 
 mod cold;
 mod data;
@@ -17,6 +17,7 @@ mod glance;
 mod memo;
 mod page;
 mod page_size;
+mod plain;
 mod position;
 mod repair;
 mod reserved;
@@ -35,6 +36,8 @@ pub(crate) use memo::{ColdMemo, Memo};
 pub(crate) use page::read_page;
 pub use page::{Page, ReadBatch, ReadPosition};
 pub(crate) use page_size::CompressedPart;
+pub(crate) use plain::Form;
+pub use plain::PlainEntry;
 pub use position::StartPosition;
 pub(crate) use position::resolve;
 pub(crate) use reserved::read_reserved;

@@ -22,6 +22,7 @@
 
 mod bases;
 mod codec;
+mod key_fences;
 mod outcome;
 mod producers;
 mod tiered;
@@ -40,6 +41,7 @@ use crate::topic::starts::StartOffsets;
 pub(crate) use bases::last_batch;
 pub use bases::{Base, Bases, ClosedBase};
 pub use codec::StateCodecError;
+pub(crate) use key_fences::KeyFences;
 pub use outcome::ApplyOutcome;
 pub use producers::{PRODUCERS_MAX, ProducerWindows, SequenceCheck, WINDOW_BATCHES};
 use tiered::Hiding;
@@ -85,6 +87,7 @@ pub struct ReplicatedState {
     first_extended: Option<u64>,
     has_large_headers: bool,
     bases: Bases,
+    key_fences: KeyFences,
 }
 
 impl ReplicatedState {
@@ -130,6 +133,10 @@ impl ReplicatedState {
                 self.tier(index, *change).map_or(ApplyOutcome::Superseded, |()| ApplyOutcome::Done)
             }
             ShardCommand::Place { placement, .. } => self.place(*placement),
+            ShardCommand::KeyFence { epoch, .. } => {
+                self.key_fences.add(*epoch, self.last_stored_index());
+                ApplyOutcome::Done
+            }
             ShardCommand::Cursors { changes, .. } => {
                 changes.iter().for_each(|change| self.cursors.apply(change));
                 ApplyOutcome::Done
@@ -346,6 +353,7 @@ impl ReplicatedState {
             start_offsets: self.start_offsets.clone(),
             first_extended: self.first_extended,
             has_large_headers: self.has_large_headers,
+            key_fences: self.key_fences.clone(),
         }
     }
 }

@@ -1,5 +1,7 @@
-//! The ordered queue into a shard. One by one and under one lock, batches are checked, stamped and
-//! proposed.
+//! The ordered queue into a shard. One by one and under one lock, batches are checked, stamped,
+//! encrypted and proposed.
+
+mod encryption;
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -33,9 +35,12 @@ use crate::replica::traffic::WriteCounters;
 use crate::size::gate::SizeGate;
 use crate::state::ApplyOutcome;
 use crate::topic::stamp::Tally;
+use encryption::WriteKey;
 
 /// How long any append may wait.
 pub(crate) const APPEND_TIMEOUT_MAX: Duration = Duration::from_secs(60);
+/// About how much encryption adds to a batch. Size limits count stored bytes, and this matters for small batches.
+const ENVELOPE_BYTES: usize = 128;
 
 /// What all shards of a node share: bounds, clock, counters, the feature level of the cluster.
 pub(crate) struct NodeLimits {
@@ -251,10 +256,11 @@ impl Appender {
         }
         let admitted = self.admit(batch, &Meter::default())?;
         let _order = self.order.lock().await;
+        let key = self.write_key().await?;
         let term = self.leading_term()?;
         self.check_merged(term, &merged)?;
-        let (submitted, stored) = self.propose(term, admitted, None, Some(merged)).await?;
-        let offsets = BatchOffsets::of(&stored).expect("the batch was parsed, and its offsets were encoded here");
+        let (submitted, stamped) = self.propose(term, admitted, key, None, Some(merged)).await?;
+        let offsets = BatchOffsets::of(&stamped).expect("the batch was parsed, and its offsets were encoded here");
         let runs = offsets.runs().filter(|run| run.records > 0).collect();
         Ok((submitted, runs))
     }
@@ -284,7 +290,8 @@ impl Appender {
         if self.status.borrow().leader == Some(self.node_id) {
             meter.check(Flow::Write, &spec.stream)?;
             let quota = self.node.catalog().and_then(|catalog| catalog.quota_of_stream(&spec.stream).cloned());
-            self.node.size_gate.admit(&spec, quota.as_deref(), batch.bytes().len())?;
+            let envelope_bytes = if spec.encryption_key.is_some() { ENVELOPE_BYTES } else { 0 };
+            self.node.size_gate.admit(&spec, quota.as_deref(), batch.bytes().len() + envelope_bytes)?;
         }
         if self.status.borrow().leading {
             let now = Instant::now().into_std();
@@ -306,6 +313,8 @@ impl Appender {
         }
         self.wait_until_open(opens_until).await?;
         self.wait_while_taking_over(opens_until).await;
+        // A missing key matters only for a new batch: a retry still receives the outcome of its first attempt.
+        let key = self.write_key().await;
         let term = self.leading_term()?;
         // The new leader may have applied the seal meanwhile.
         if let Some(answer) = self.answer_if_sealed(tag) {
@@ -330,10 +339,11 @@ impl Appender {
             BatchDecision::Propose => {}
         }
         let admitted = admitted?;
+        let key = key?;
         // Only now is the batch known to be new: a quota counts neither duplicates nor batches that are out of order.
         let stream = self.spec.borrow().stream.clone();
         meter.admit(Flow::Write, &stream, admitted.batch.counted_bytes())?;
-        self.propose(term, admitted, tag, None).await.map(|(submitted, _)| submitted)
+        self.propose(term, admitted, key, tag, None).await.map(|(submitted, _)| submitted)
     }
 
     /// The answer to a batch if the shard is sealed. This is cheap while the shard takes batches.
@@ -426,15 +436,17 @@ impl Appender {
         Ok(InFlightPermits { _of_shard: of_shard, of_node: Some(of_node) })
     }
 
-    /// Also returns the batch as the log stores it. At most one of `tag` and `merged` is set.
+    /// Also returns the unencrypted batch with its offsets. At most one of `tag` and `merged` is set.
     async fn propose(
         &self,
         term: u64,
         Admitted { batch, tally, permits }: Admitted,
+        key: WriteKey,
         tag: Option<ProducerTag>,
         merged: Option<MergedBatches>,
     ) -> Result<(SubmittedAppend, Bytes), AppendError> {
         let spec = self.spec.borrow().clone();
+        self.check_key_epoch(&key, &spec)?;
         let record_count = batch.record_count() as u32;
         let (sender, outcome) = watch::channel(None);
         let now = self.now();
@@ -480,11 +492,10 @@ impl Appender {
             Some(batches) => ShardCommand::AppendMerged { arrived, batches },
             None => ShardCommand::Append { arrived, record_count, tag },
         };
-        let stored = stamped.map_or_else(|| batch.bytes().clone(), |it| it.batch);
-        let payload = command.to_payload(stored.clone(), self.node.feature_level())?;
-        let proposal = self.group.propose(payload).await.map_err(to_append_error)?;
+        let plain = stamped.map_or_else(|| batch.bytes().clone(), |it| it.batch);
+        let proposal = self.propose_batch(term, command, plain.clone(), key).await?;
         tokio::spawn(entry.follow(proposal, spec, self.node.metrics.clone()));
-        Ok((SubmittedAppend { outcome, duplicate: false, leader_hint: Some(self.leader_hint.clone()) }, stored))
+        Ok((SubmittedAppend { outcome, duplicate: false, leader_hint: Some(self.leader_hint.clone()) }, plain))
     }
 
     fn to_append_result(

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use thalweg_encryption::KeyError;
 use thalweg_quotas::Throttle;
 use thalweg_types::{BatchError, HashRange, NodeId, Partition, SequenceNumber, StreamName, UnixMillis};
 
@@ -20,6 +21,8 @@ pub struct Appended {
     pub duplicate: bool,
     /// In a topic, the lowest partition of the batch and its first offset there. A duplicate may lack them.
     pub first_offset: Option<(Partition, u64)>,
+    /// Whether it is stored encrypted. For a duplicate, this is whether the stream is encrypted now.
+    pub is_encrypted: bool,
 }
 
 /// Why an append got no sequence number.
@@ -105,6 +108,9 @@ pub enum AppendError {
     /// The node has to measure the stream before it accepts more.
     #[error("the node is checking the stream against its size limit: try again shortly")]
     SizeUnknown,
+    /// The stream is encrypted, and the leader cannot obtain its key.
+    #[error(transparent)]
+    Key(#[from] KeyError),
     /// The disk has no room.
     #[error("the disk is full")]
     DiskFull,
@@ -146,6 +152,7 @@ impl AppendError {
             AppendError::OutOfOrder { .. } | AppendError::TooOld { .. } | AppendError::Closed => false,
             AppendError::Internal | AppendError::StreamFull { .. } | AppendError::QuotaFull { .. } => false,
             AppendError::NotLeader { .. } | AppendError::Throttled { .. } | AppendError::DiskFull => true,
+            AppendError::Key(_) => true,
             AppendError::NotUpgraded(_) | AppendError::SizeUnknown | AppendError::OverRate(_) => true,
             AppendError::Unavailable { .. } | AppendError::Timeout { .. } | AppendError::OutcomeUnknown { .. } => true,
         }

@@ -189,6 +189,7 @@ pub(super) fn to_append_result(
         arrived: facts.arrived,
         duplicate,
         first_offset: None,
+        is_encrypted: spec.encryption_key.is_some(),
     };
     let unavailable = |reason: &str| Err(AppendError::Unavailable { reason: reason.to_owned() });
     match (outcome, facts) {

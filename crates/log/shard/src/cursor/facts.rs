@@ -6,7 +6,7 @@ use thalweg_proto::v1::{CursorLag, ReaderFacts};
 use super::ReaderKey;
 use super::lag::CursorStart;
 use crate::queue::Place;
-use crate::read::ReadError;
+use crate::read::{Batches, ReadError, batches_from};
 use crate::replica::Replica;
 
 impl Replica {
@@ -27,16 +27,22 @@ impl Replica {
             return Ok(ReaderFacts { counts, ..facts });
         }
         let start = CursorStart { after: group.starts_after(shard), since: group.unread_since() };
-        let lag = self.group_lag(&reader, start, counted_bytes).await.map(|(lag, _)| lag);
-        let problem = lag.as_ref().err().map(ToString::to_string).unwrap_or_default();
-        let lag = self.or_least(lag)?;
+        let lag = match self.is_kafka_group(&reader.group) {
+            true => self.unread(&reader, start).await.map(|unread| (unread.lag, unread.index)),
+            false => self.group_lag(&reader, start, counted_bytes).await.map(|(lag, _)| (lag, None)),
+        };
+        let problem = match &lag {
+            Ok((_, index)) => self.key_problem(index.map(|index| Place::new(index, 0)), Batches::WithBase).await,
+            Err(error) => Some(error.to_string()),
+        };
+        let lag = self.or_least(lag.map(|(lag, _)| lag))?;
         let waiting = CursorLag::from(lag);
         Ok(ReaderFacts {
             waiting: Some(waiting),
             oldest_undone_ms: waiting.oldest_arrived_ms,
             records_uncounted: lag.uncounted,
             counts,
-            problem,
+            problem: problem.unwrap_or_default(),
             ..ReaderFacts::default()
         })
     }
@@ -57,12 +63,23 @@ impl Replica {
         Ok(Some(ReaderFacts {
             waiting: Some(CursorLag { records: tally.visible, has_more, oldest_arrived_ms, bytes: 0 }),
             oldest_undone_ms: if undone == visible { oldest_arrived_ms } else { self.arrived_ms(undone).await?.0 },
-            problem,
+            problem: self.key_problem(visible, Batches::Appended).await.unwrap_or(problem),
             in_flight: tally.in_flight,
             dead_letters: tally.visible_dead_letters + tally.in_flight_dead_letters,
             full_shards: tally.is_full.into(),
             ..ReaderFacts::default()
         }))
+    }
+
+    /// Why the first record from `place` on cannot be decrypted. The receivers of queues and Kafka's consumers do not report
+    /// their errors. Tiered records are not checked, because every measurement would fetch them again.
+    async fn key_problem(&self, place: Option<Place>, kinds: Batches) -> Option<String> {
+        let place = place.filter(|place| self.may_be_encrypted() && !self.is_cold_from(place.index()))?;
+        let mut entry = batches_from(self, place.index(), 1, kinds).await.ok()?.entries.pop()?;
+        if Place::after_batch(entry.facts) <= place {
+            entry = batches_from(self, entry.facts.index + 1, 1, kinds).await.ok()?.entries.pop()?;
+        }
+        self.decrypt(entry).await.err().map(|error| error.to_string())
     }
 
     /// If the record is tiered and cannot be read: a later time, and the cause.

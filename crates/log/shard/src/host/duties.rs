@@ -18,6 +18,8 @@ pub(super) enum LeaderDuty {
     Voters { placed: Placed, voters: BTreeSet<NodeId> },
     /// Seal the log for this reshard.
     Seal(u64),
+    /// Commit the fence of this key epoch.
+    FenceKey(u64),
     /// Hand leadership to the preferred node.
     HandOver(NodeId),
 }
@@ -27,6 +29,7 @@ pub(super) enum LeaderDuty {
 pub(super) enum DutyKind {
     Voters,
     Seal,
+    FenceKey,
     HandOver,
 }
 
@@ -35,6 +38,7 @@ impl LeaderDuty {
         match self {
             LeaderDuty::Voters { .. } => DutyKind::Voters,
             LeaderDuty::Seal(_) => DutyKind::Seal,
+            LeaderDuty::FenceKey(_) => DutyKind::FenceKey,
             LeaderDuty::HandOver(_) => DutyKind::HandOver,
         }
     }
@@ -45,6 +49,8 @@ impl LeaderDuty {
 pub(super) struct Completed {
     /// Whether the log is sealed.
     pub(super) sealed: bool,
+    /// The newest key epoch in the log.
+    pub(super) key_epoch: u64,
     /// The newest placement in the log.
     pub(super) placement: u64,
     /// The placement that it has carried out, as a leader.
@@ -59,6 +65,9 @@ pub(super) fn due(me: NodeId, status: &GroupStatus, spec: &ReplicaSpec, complete
     }
     if let Some(ReshardId(reshard)) = spec.seal.filter(|_| !completed.sealed) {
         duties.push(LeaderDuty::Seal(reshard));
+    }
+    if spec.key_epoch > completed.key_epoch && !completed.sealed {
+        duties.push(LeaderDuty::FenceKey(spec.key_epoch));
     }
     let placed = Placed { placement: spec.placement, term: status.term };
     let voters: BTreeSet<NodeId> = spec.replicas.iter().copied().collect();
@@ -79,6 +88,7 @@ pub(super) fn due(me: NodeId, status: &GroupStatus, spec: &ReplicaSpec, complete
 pub(super) async fn perform(replica: Arc<Replica>, duty: LeaderDuty, changes: Arc<Semaphore>) -> Result<(), String> {
     match duty {
         LeaderDuty::Seal(reshard) => replica.seal(reshard).await.map_err(|error| error.to_string()),
+        LeaderDuty::FenceKey(epoch) => replica.fence_key(epoch).await.map_err(|error| error.to_string()),
         LeaderDuty::Voters { placed, voters } => {
             let _slot = changes.acquire_owned().await;
             placement::apply_placement(&replica, placed, voters).await

@@ -31,6 +31,9 @@ impl Host {
         let behind = status.learners.contains(&replica.node_id());
         let (voters, learners) =
             if status.leading { (status.voters, status.learners) } else { (BTreeSet::new(), BTreeSet::new()) };
+        // After a recovery of the controller, the log may have a fence that the catalog does not know.
+        let key_epochs = Some(replica.state().with(|state| state.key_epochs()))
+            .filter(|epochs| spec.key_epoch > 0 || epochs.fenced > 0);
         let observation = ReplicaReport {
             ready: status.leading && !status.fenced,
             placed: replica.placed().filter(|placed| status.leading && placed.term == status.term).map(|p| p.placement),
@@ -43,7 +46,7 @@ impl Host {
             expired: sealed.is_some() && self.steady_clock.now().is_ok_and(|now| retention::is_expired(replica, now)),
             behind,
             write: replica.write_rate(),
-            key_epochs: Default::default(),
+            key_epochs: key_epochs.unwrap_or_default(),
         };
         let mut observed = self.observed.lock();
         if !replica.is_removed() && observed.get(&spec.group) != Some(&observation) {

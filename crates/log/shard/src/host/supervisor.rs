@@ -65,7 +65,7 @@ impl DutyRunner {
         let placed = replica.placed();
         let done = replica.state().with(|state| {
             let (sealed, placement) = (state.sealed().is_some(), state.placement());
-            Completed { sealed, placement, placed }
+            Completed { sealed, key_epoch: state.key_fences().newest(), placement, placed }
         });
         let status = replica.status();
         let due = duties::due(replica.node_id(), &status, &replica.spec(), done);

@@ -1,13 +1,14 @@
 //! The batches from which a queue hands out records. Receivers take few records at a time, so a batch is kept decoded
 //! from one call to the next, as far as the node has memory for it.
+//!
+//! Holds: decrypted records are served only while the node has their key.
 
-use bytes::Bytes;
 use thalweg_memory::{Purpose, Reservation};
 use thalweg_types::compression::uncompressed_len;
-use thalweg_types::{Attributes, Record, RecordBatch};
+use thalweg_types::{Attributes, Record, RecordBatch, is_encrypted};
 
 use crate::command::EntryFacts;
-use crate::read::{DataEntry, ReadError, data_from};
+use crate::read::{DataEntry, PlainEntry, ReadError, data_from};
 use crate::replica::Replica;
 
 /// A record with its attributes.
@@ -41,7 +42,10 @@ impl Window {
         if index < self.from || self.batches.last().is_none_or(|(last, _)| last.facts.index < index) {
             let page = data_from(replica, index, self.page_bytes).await?;
             let memory = |entry: &DataEntry| {
-                uncompressed_len(&entry.batch) + entry.facts.record_count as usize * size_of::<Decoded>()
+                let envelope_bytes = if is_encrypted(&entry.batch) { entry.batch.len() } else { 0 };
+                envelope_bytes
+                    + uncompressed_len(&entry.batch)
+                    + entry.facts.record_count as usize * size_of::<Decoded>()
             };
             (self.from, self.bytes, self.permit) = (index, page.entries.iter().map(memory).sum(), None);
             self.read_bytes = self.read_bytes.saturating_add(self.bytes);
@@ -49,11 +53,11 @@ impl Window {
         }
         let at = self.batches.partition_point(|(entry, _)| entry.facts.index < index);
         let Some((entry, records)) = self.batches.get_mut(at) else { return Ok(None) };
-        let records = match records {
-            Some(records) => records,
-            None => records.insert(decode(entry.facts.index, entry.batch.clone())?),
+        let decoded = match records.take() {
+            Some(decoded) => replica.check_read_key(entry).await.map(|()| decoded)?,
+            None => decode(replica.decrypt(entry.clone()).await?)?,
         };
-        Ok(Some((entry.facts, records)))
+        Ok(Some((entry.facts, records.insert(decoded))))
     }
 
     /// Drops the batches, unless the node has memory to keep them.
@@ -67,7 +71,7 @@ impl Window {
     }
 }
 
-fn decode(index: u64, batch: Bytes) -> Result<Vec<Decoded>, ReadError> {
-    let batch = RecordBatch::parse(batch).map_err(|error| ReadError::Corrupt { index, reason: error.to_string() })?;
+fn decode(PlainEntry { facts, batch }: PlainEntry) -> Result<Vec<Decoded>, ReadError> {
+    let batch = RecordBatch::parse(batch).map_err(|error| ReadError::damaged(facts.index, &error))?;
     Ok(batch.records().with_attributes().collect())
 }

@@ -12,12 +12,12 @@ use crate::read::repair::repair;
 use crate::replica::Replica;
 use crate::state::ReplicatedState;
 
-/// One batch and its place.
+/// One stored batch and its place. To parse its records, call [`Replica::decrypt`] first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataEntry {
     /// Its place and arrival.
     pub facts: EntryFacts,
-    /// The batch as it was appended.
+    /// The batch as the log stores it, which may be encrypted.
     pub batch: Bytes,
 }
 

@@ -1,7 +1,9 @@
 //! Why a read returned no page.
 
+use thalweg_encryption::KeyError;
 use thalweg_types::{BatchError, NodeId, SequenceNumber};
 
+use crate::command::EntryFacts;
 use crate::read::ColdError;
 use crate::read::subscriptions::SubscriptionError;
 
@@ -48,6 +50,14 @@ pub enum ReadError {
         index: u64,
         /// What was tried.
         reason: String,
+    },
+    /// The key of an encrypted batch is unavailable, or the batch has failed authentication.
+    #[error("cannot decrypt the batch at log index {}: {error}", .batch.index)]
+    Key {
+        /// The batch.
+        batch: EntryFacts,
+        /// The cause.
+        error: KeyError,
     },
     /// The records are tiered, and the storage does not return them.
     #[error(transparent)]

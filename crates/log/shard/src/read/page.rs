@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use thalweg_types::compression::{counted_bytes, uncompressed_len};
-use thalweg_types::{ShardId, UnixMillis};
+use thalweg_types::{ShardId, UnixMillis, is_encrypted};
 use tokio::time::Instant;
 
-use super::{Batches, ReadError, batches_from};
+use super::{Batches, Form, ReadError, batches_from};
 use crate::command::EntryFacts;
 use crate::replica::Replica;
 
@@ -32,8 +32,10 @@ pub struct ReadBatch {
     pub facts: EntryFacts,
     /// Records at the front that precede the requested position.
     pub skip_records: u32,
-    /// The batch as it was appended.
+    /// The batch as it was appended, or its envelope if the reader has requested stored batches.
     pub batch: Bytes,
+    /// Whether it is stored encrypted.
+    pub is_encrypted: bool,
 }
 
 /// What a read found.
@@ -61,12 +63,13 @@ impl Page {
     }
 }
 
-/// Reads one page; does not wait.
+/// Reads one page; does not wait. The page ends before a batch that cannot be decrypted, and the next read fails.
 pub(crate) async fn read_page(
     replica: &Replica,
     from: ReadPosition,
     max_bytes: usize,
     kinds: Batches,
+    form: Form,
 ) -> Result<Page, ReadError> {
     let (published, since) = (replica.applied(), Instant::now());
     let is_read = |facts: &EntryFacts| facts.index == from.index && facts.record_count <= from.skip_records;
@@ -78,12 +81,23 @@ pub(crate) async fn read_page(
         data = batches_from(replica, data.next_index, max_bytes, kinds).await?;
     }
     let skip_of = |facts: &EntryFacts| if facts.index == from.index { from.skip_records } else { 0 };
-    let batches = data.entries.into_iter().filter_map(|entry| {
-        let skip_records = skip_of(&entry.facts);
-        let unread = skip_records < entry.facts.record_count;
-        unread.then_some(ReadBatch { facts: entry.facts, skip_records, batch: entry.batch })
-    });
-    let batches: Vec<ReadBatch> = batches.collect();
+    let mut batches = Vec::with_capacity(data.entries.len());
+    for entry in data.entries.into_iter().filter(|entry| skip_of(&entry.facts) < entry.facts.record_count) {
+        let facts = entry.facts;
+        let is_encrypted = is_encrypted(&entry.batch);
+        let batch = match form {
+            Form::Plain => replica.decrypt(entry).await.map(|plain| plain.batch),
+            Form::Stored => Ok(entry.batch),
+        };
+        match batch {
+            Ok(batch) => batches.push(ReadBatch { facts, skip_records: skip_of(&facts), batch, is_encrypted }),
+            Err(error) if batches.is_empty() => return Err(error),
+            Err(_) => {
+                data.next_index = facts.index;
+                break;
+            }
+        }
+    }
     let next = if data.next_index > from.index { ReadPosition::at(data.next_index) } else { from };
     let metrics = &replica.node().metrics;
     metrics.read_pages.add(1);

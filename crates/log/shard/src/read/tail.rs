@@ -9,7 +9,7 @@ use std::time::Duration;
 use thalweg_memory::Unsent;
 use tokio::time::Instant;
 
-use super::{Batches, Page, ReadError, ReadPosition, Subscription, read_page, read_reserved};
+use super::{Batches, Form, Page, ReadError, ReadPosition, Subscription, read_page, read_reserved};
 use crate::replica::Replica;
 
 /// The page of a reader whose share of the memory is nearly used up.
@@ -27,12 +27,13 @@ struct Pages {
     max_bytes: usize,
     memory: Option<Unsent>,
     kinds: Batches,
+    form: Form,
 }
 
 impl Tail {
     pub(crate) fn new(replica: Arc<Replica>, from: ReadPosition, max_bytes: usize) -> Tail {
         Tail {
-            pages: Pages { replica, next: from, max_bytes, memory: None, kinds: Batches::Appended },
+            pages: Pages { replica, next: from, max_bytes, memory: None, kinds: Batches::Appended, form: Form::Plain },
             subscription: None,
         }
     }
@@ -46,6 +47,12 @@ impl Tail {
     /// The same tail for these kinds of batches.
     pub(crate) fn of(mut self, kinds: Batches) -> Tail {
         self.pages.kinds = kinds;
+        self
+    }
+
+    /// The same tail with encrypted batches in this form.
+    pub(crate) fn in_form(mut self, form: Form) -> Tail {
+        self.pages.form = form;
         self
     }
 
@@ -87,12 +94,13 @@ impl Tail {
 impl Pages {
     async fn read(&self) -> Result<Page, ReadError> {
         let Some(memory) = &self.memory else {
-            return read_page(&self.replica, self.next, self.max_bytes, self.kinds).await;
+            return read_page(&self.replica, self.next, self.max_bytes, self.kinds, self.form).await;
         };
-        let max_bytes = self.max_bytes.min((memory.share().free_bytes() / 2).max(PAGE_BYTES_MIN));
+        let copies = self.replica.page_copies(self.form);
+        let max_bytes = self.max_bytes.min((memory.share().free_bytes() / 2 / copies).max(PAGE_BYTES_MIN));
         // A reader that has caught up receives its heartbeats without memory.
-        let expected = if self.next.index > self.replica.applied() { 0 } else { max_bytes };
-        let read = || read_page(&self.replica, self.next, max_bytes, self.kinds);
+        let expected = if self.next.index > self.replica.applied() { 0 } else { max_bytes * copies };
+        let read = || read_page(&self.replica, self.next, max_bytes, self.kinds, self.form);
         read_reserved(memory, expected, read, |page| page.batches.iter().map(|read| read.batch.len()).sum()).await
     }
 

@@ -3,7 +3,8 @@
 //! The caller decides which records survive. [`Bases`] describes the effect of each batch on the replicated state.
 //!
 //! Holds: a base batch is checked before it enters the log, because applying must not fail. It counts against no limit of
-//! the stream, because a full stream needs a round in order to shrink.
+//! the stream, because a full stream needs a round in order to shrink. In an encrypted stream, only the closing batch is
+//! stored unencrypted, because it contains no records.
 
 use std::collections::BTreeMap;
 
@@ -63,7 +64,7 @@ impl Replica {
         self.with_topic(move |view| async move { view.bounds_at(cut).await }).await
     }
 
-    /// The base batch at a log index. Fails if a later base has replaced it.
+    /// The base batch at a log index, as it is stored. Fails if a later base has replaced it.
     pub async fn read_base(&self, index: u64) -> Result<DataEntry, ReadError> {
         let first = batches_from(self, index, 1, Batches::WithBase).await?.entries.into_iter().next();
         first.filter(|entry| entry.facts.index == index && is_base(&entry.batch)).ok_or_else(ReadError::base_replaced)
@@ -74,7 +75,7 @@ impl Replica {
         if BaseSummary::of(&batch).map_err(AppendError::Batch)?.closing.is_some() {
             return Err(AppendError::Batch(BatchError::Malformed("it has no records")).into());
         }
-        self.commit_base(batch).await
+        to_result(&self.wait_until_applied(self.appender.propose_base(batch)).await?)
     }
 
     /// Completes the base that has `number` batches, which trims the log to the cut. The partitions begin at `starts` from
@@ -98,17 +99,17 @@ impl Replica {
             unhandled.extend(self.unhandled_until(last, |group| !group.is_kafka).await);
         }
         let first_at = self.bases().current.map_or(at, |current| current.closing.first_at);
-        self.commit_base(BaseClosing { at, first_at, mark, bounds }.to_batch(cut, number)).await?;
+        let closing = BaseClosing { at, first_at, mark, bounds }.to_batch(cut, number);
+        to_result(&self.commit(ShardCommand::Base { at: self.node.clock.now() }, closing).await?)?;
         self.count_expired(unhandled).await;
         Ok(())
     }
+}
 
-    async fn commit_base(&self, batch: Bytes) -> Result<(), BaseError> {
-        let response = self.commit(ShardCommand::Base { at: self.node.clock.now() }, batch).await?;
-        match ApplyOutcome::decode(&response) {
-            ApplyOutcome::Done => Ok(()),
-            ApplyOutcome::Closed => Err(BaseError::Sealed),
-            _ => Err(BaseError::Superseded),
-        }
+fn to_result(response: &[u8]) -> Result<(), BaseError> {
+    match ApplyOutcome::decode(response) {
+        ApplyOutcome::Done => Ok(()),
+        ApplyOutcome::Closed => Err(BaseError::Sealed),
+        _ => Err(BaseError::Superseded),
     }
 }

@@ -227,13 +227,20 @@ impl StateMachine for ShardMachine {
         Ok(())
     }
 
-    /// A record is an object like those of `thalweg tail -o json`, as far as the log tells.
+    /// A record is an object like those of `thalweg tail -o json`, as far as the log tells. A batch that is encrypted or
+    /// cannot be parsed is one object with its stored bytes.
     fn describe(&self, index: u64, payload: &Payload) -> String {
-        let Some((arrived, _)) = ShardCommand::decode(&payload.head).ok().and_then(|command| command.appended()) else {
+        let Some((arrived, record_count)) =
+            ShardCommand::decode(&payload.head).ok().and_then(|command| command.appended())
+        else {
             return format!("{}\n", json!({ "index": index }));
         };
-        let batch = RecordBatch::parse(payload.body.clone());
-        let records = batch.iter().flat_map(RecordBatch::records).enumerate();
+        let Ok(batch) = RecordBatch::parse(payload.body.clone()) else {
+            let mut object = json!({ "index": index, "arrived_ms": arrived.0, "record_count": record_count });
+            object["batch_base64"] = Value::from(BASE64.encode_to_string(&payload.body));
+            return format!("{object}\n");
+        };
+        let records = batch.records().enumerate();
         records.map(|(place, record)| format!("{}\n", described(index, place, arrived, &record))).collect()
     }
 }
@@ -257,7 +264,8 @@ fn described(index: u64, place: usize, arrived: UnixMillis, record: &Record) -> 
 
 #[cfg(test)]
 mod tests {
-    use thalweg_types::BatchBuilder;
+    use thalweg_encryption::{Key, Keyring};
+    use thalweg_types::{BatchBuilder, HashRange};
 
     use super::*;
 
@@ -274,6 +282,20 @@ mod tests {
         };
         assert_eq!(restored_size(FeatureLevel::JOBS), (0, true, true));
         assert_eq!(restored_size(FeatureLevel::MANAGED_JOBS), (500, false, false));
+    }
+
+    #[test]
+    fn a_withdrawn_batch_stays_encrypted() {
+        let mut batch = BatchBuilder::with_capacity(64);
+        batch.push(&Record::new("orders", "four")).unwrap();
+        let key = Key::from_file(Default::default(), &[1; 32]);
+        let body = Keyring::default().encrypt(&key, batch.finish().unwrap().bytes(), HashRange::FULL).unwrap();
+        let append = ShardCommand::Append { arrived: UnixMillis(7), record_count: 1, tag: None };
+        assert!(append.to_payload(body.clone(), FeatureLevel::MANAGED_JOBS).is_err());
+        let payload = append.to_payload(body.clone(), FeatureLevel::OWNERSHIP).unwrap();
+        let line: Value = serde_json::from_str(&ShardMachine(SharedState::new()).describe(5, &payload)).unwrap();
+        let stored = BASE64.encode_to_string(&body);
+        assert_eq!(line, json!({ "index": 5, "arrived_ms": 7, "record_count": 1, "batch_base64": stored }));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use thalweg_proto::v1::{
     ReadUnconfirmedResponse, StoredBatch,
 };
 use thalweg_raft::LoadError as LogError;
-use thalweg_types::{ShardId, StreamId, UnixMillis};
+use thalweg_types::{ShardId, StreamId, UnixMillis, is_encrypted};
 use tonic::{Request, Response, Status};
 
 use super::cursor::{consumer_group_key, to_message};
@@ -133,12 +133,17 @@ impl LoadApi {
         let read = replica.read_unconfirmed(request.from_index, max_bytes).await;
         let spec = replica.spec();
         let page = read.map_err(|error| ErrorMapper { directory: &*self.directory, spec: &spec }.read(error))?;
+        if !request.accepts_encrypted && page.entries.iter().any(|entry| is_encrypted(&entry.batch)) {
+            let text = "the stream has encrypted records, which this version of the program cannot back up: upgrade the \
+                        program";
+            return Err(WireError::new(Reason::InvalidArgument, text));
+        }
         let stored = |entry: DataEntry| StoredBatch {
             index: entry.facts.index,
             arrived_ms: entry.facts.arrived.0,
             skip_records: 0,
+            encrypted: is_encrypted(&entry.batch),
             batch: entry.batch,
-            encrypted: false,
         };
         Ok(ReadUnconfirmedResponse {
             batches: page.entries.into_iter().map(stored).collect(),

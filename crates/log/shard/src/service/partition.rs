@@ -28,7 +28,7 @@ use crate::command::EntryFacts;
 use crate::cursor::Commit;
 use crate::cursor::commits::Commits;
 use crate::host::ShardHost;
-use crate::read::{ReadError, StartPosition, read_reserved};
+use crate::read::{Form, ReadError, StartPosition, read_reserved};
 use crate::replica::Replica;
 use crate::topic::commits::CommitError;
 use crate::topic::read::Progress;
@@ -76,9 +76,10 @@ async fn read_within(
     max_bytes: usize,
 ) -> Result<ReadPartitionsResponse, ReadError> {
     let Some(memory) = memory else { return read(replica, wanted, max_bytes).await };
-    let max_bytes = max_bytes.min((memory.share().free_bytes() / 2).max(1));
+    let copies = replica.page_copies(Form::Plain);
+    let max_bytes = max_bytes.min((memory.share().free_bytes() / 2 / copies).max(1));
     let bytes_of = |response: &ReadPartitionsResponse| response.batches.iter().map(|batch| batch.len()).sum();
-    read_reserved(&memory, max_bytes, || read(replica, wanted, max_bytes), bytes_of).await
+    read_reserved(&memory, max_bytes * copies, || read(replica, wanted, max_bytes), bytes_of).await
 }
 
 async fn read(

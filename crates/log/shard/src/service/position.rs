@@ -6,7 +6,7 @@ use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1;
 use thalweg_types::{BatchFormat, RecordBatch, UnixMillis, compression};
 
-use crate::read::{Page, ReadBatch, StartPosition};
+use crate::read::{Form, Page, ReadBatch, StartPosition};
 
 /// The position that a message names.
 pub(super) fn start_position(position: Option<&v1::Position>) -> Result<StartPosition, WireError> {
@@ -33,9 +33,14 @@ pub(super) struct Accepted {
     pub(super) format: BatchFormat,
 }
 
+/// The form of encrypted batches that a request asks for.
+pub(super) fn form(accepts_encrypted: bool) -> Form {
+    if accepts_encrypted { Form::Stored } else { Form::Plain }
+}
+
 /// Whether a request is the one with which a backup program of feature level 4 finds the end of a shard. The other readers
-/// of that release always set `max_bytes`. Such a program would save copies without the large headers, and no start
-/// offsets.
+/// of that release always set `max_bytes`. Such a program would save copies without the large headers, no start
+/// offsets, and encrypted records in plain text.
 pub(super) fn is_of_earlier_backup(request: &v1::ReadRequest, start: StartPosition) -> bool {
     let format = BatchFormat::accepted(request.accepts_extended, request.accepts_large_headers);
     format == BatchFormat::Extended && start == StartPosition::Latest && request.max_bytes == 0 && request.wait_ms == 0
@@ -58,7 +63,7 @@ pub(super) fn to_response(page: Page, spec: &ReplicaSpec, accepted: Accepted) ->
 }
 
 pub(super) fn to_stored_batch(batch: ReadBatch, accepted: Accepted) -> v1::StoredBatch {
-    // The reader reports a damaged batch.
+    // The reader reports a damaged batch. An envelope does not parse either, and is sent only to readers that accept it.
     let parsed = || RecordBatch::parse(batch.batch.clone()).ok();
     let bytes = if BatchFormat::of(&batch.batch) > accepted.format {
         parsed().and_then(|batch| batch.downgraded(accepted.format).ok()).map(|copy| copy.plain_bytes())
@@ -72,6 +77,6 @@ pub(super) fn to_stored_batch(batch: ReadBatch, accepted: Accepted) -> v1::Store
         arrived_ms: batch.facts.arrived.0,
         skip_records: batch.skip_records,
         batch: bytes.unwrap_or(batch.batch),
-        encrypted: false,
+        encrypted: batch.is_encrypted,
     }
 }

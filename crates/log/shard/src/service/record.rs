@@ -122,7 +122,7 @@ impl RecordApi {
             duplicate: appended.duplicate,
             first_offset: appended.first_offset.map(|(_, offset)| offset),
             removed_until: appended.first_offset.map_or(0, |(partition, _)| replica.removed_until(partition)),
-            encrypted: false,
+            encrypted: appended.is_encrypted,
         })
     }
 
@@ -165,7 +165,8 @@ impl RecordApi {
         let max_bytes = meter.page_bytes(&stream, page_bytes(request.max_bytes, READ_BYTES));
         let kinds = if request.with_base { Batches::WithBase } else { Batches::Appended };
         let page = async {
-            replica.tail(replica.resolve(start).await?, max_bytes).of(kinds).within(memory).next_page(wait).await
+            let tail = replica.tail(replica.resolve(start).await?, max_bytes).of(kinds);
+            tail.in_form(position::form(request.accepts_encrypted)).within(memory).next_page(wait).await
         };
         let page = page.await.map_err(|error| self.read_error(&replica, error))?;
         // Read after the page, so that a backup notices a round that has trimmed the batches it asked for.
@@ -182,8 +183,14 @@ impl RecordApi {
         // Read after the page, so that it covers every batch before the end that a backup receives.
         let has_large_headers = replica.state().with(|state| state.has_large_headers());
         let has_deleted_records = replica.state().with(|state| !state.start_offsets().is_empty());
-        if (has_large_headers || has_deleted_records) && position::is_of_earlier_backup(&request, start) {
-            let what = if has_large_headers { "records with large headers" } else { "deleted records" };
+        let unsupported = [
+            (replica.may_be_encrypted(), "encrypted records"),
+            (has_large_headers, "records with large headers"),
+            (has_deleted_records, "deleted records"),
+        ];
+        if let Some((_, what)) = unsupported.iter().find(|(has_them, _)| *has_them)
+            && position::is_of_earlier_backup(&request, start)
+        {
             let text = format!(
                 "the stream has {what}, which this version of the program cannot back up: upgrade the program (other \
                  readers: set `accepts_large_headers` or `max_bytes`)"
@@ -235,10 +242,11 @@ impl RecordApi {
         let replica = self.replica(&permit, record_use, request.shard.as_ref())?;
         let start = position::start_position(request.position.as_ref())?;
         let max_bytes = page_bytes(request.max_bytes, TAIL_BYTES);
+        let form = position::form(request.accepts_encrypted);
         let subscriber = subscriber(request.subscriber)?;
         let tail = async {
             // Resolve the position first: an invalid one must not cost another tail its place.
-            let tail = replica.tail(replica.resolve(start).await?, max_bytes).within(memory);
+            let tail = replica.tail(replica.resolve(start).await?, max_bytes).in_form(form).within(memory);
             match subscriber {
                 Some(name) => Ok(tail.named(replica.subscribe(name, request.subscription_id).await?)),
                 None => Ok(tail),

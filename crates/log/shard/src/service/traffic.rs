@@ -53,18 +53,23 @@ impl TrafficService for TrafficApi {
         let request = request.into_inner();
         let (stream, busiest) =
             (stream_name(&request.stream_name)?, request.shards_with_keys.min(SHARDS_WITH_KEYS_MAX));
-        let shards =
-            (0..).zip(self.led(|replica| replica.spec().stream == stream)).map(|(place, (replica, traffic))| {
-                let has_keys = place < busiest || request.shard_with_keys == Some(replica.spec().shard.0);
-                let limit = if has_keys { KEYS_MAX } else { 0 };
-                let (spec, keys) = (replica.spec(), replica.heaviest_keys(limit).into_iter().map(to_key).collect());
-                v1::ShardTraffic {
-                    stream_id: spec.stream_id.0,
-                    shard: spec.shard.0,
-                    traffic: wire::to_traffic(traffic),
-                    keys,
-                }
-            });
+        let led = self.led(|replica| replica.spec().stream == stream);
+        // Partition keys are part of the records, so they must become unreadable with the encryption key.
+        let keys_max = match led.first() {
+            Some((replica, _)) if replica.check_write_key().await.is_err() => 0,
+            _ => KEYS_MAX,
+        };
+        let shards = (0..).zip(led).map(|(place, (replica, traffic))| {
+            let has_keys = place < busiest || request.shard_with_keys == Some(replica.spec().shard.0);
+            let limit = if has_keys { keys_max } else { 0 };
+            let (spec, keys) = (replica.spec(), replica.heaviest_keys(limit).into_iter().map(to_key).collect());
+            v1::ShardTraffic {
+                stream_id: spec.stream_id.0,
+                shard: spec.shard.0,
+                traffic: wire::to_traffic(traffic),
+                keys,
+            }
+        });
         Ok(Response::new(v1::GetShardTrafficResponse { shards: shards.collect() }))
     }
 

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use thalweg_catalog::ReplicaSpec;
-use thalweg_proto::errors::{META_LEADER, META_LEADER_ADDRESS, META_TIERED, Reason, WireError, not_upgraded};
+use thalweg_encryption::KeyError;
+use thalweg_proto::errors::{
+    META_KEY_PROBLEM, META_LEADER, META_LEADER_ADDRESS, META_TIERED, Reason, WireError, not_upgraded,
+};
 use thalweg_types::{BatchError, NodeId, ShardId, StreamId};
 
 use super::{Directory, Located};
@@ -38,6 +41,7 @@ impl ErrorMapper<'_> {
             AppendError::NotUpgraded(refused) => not_upgraded(wire.reason, refused.what),
             AppendError::OutOfOrder { expected, .. } => wire.with(META_EXPECTED, expected.to_string()),
             AppendError::WrongShard { range, .. } => wire.with(META_RANGE, range.to_string()),
+            AppendError::Key(cause) => wire.with(META_KEY_PROBLEM, key_problem(&cause)),
             _ => wire,
         }
     }
@@ -47,6 +51,9 @@ impl ErrorMapper<'_> {
             ReadError::NotLeader { leader } => self.not_leader(leader),
             ReadError::Gone => self.not_leader(None),
             ReadError::Cold(_) => WireError::new(read_reason(&error), error.to_string()).with(META_TIERED, "yes"),
+            ReadError::Key { error: ref cause, .. } => {
+                WireError::new(read_reason(&error), error.to_string()).with(META_KEY_PROBLEM, key_problem(cause))
+            }
             error => WireError::new(read_reason(&error), error.to_string()),
         }
     }
@@ -109,6 +116,7 @@ fn append_reason(error: &AppendError) -> Reason {
         AppendError::Throttled { .. } | AppendError::SizeUnknown | AppendError::OverRate(_) => Reason::Throttled,
         AppendError::StreamFull { .. } | AppendError::QuotaFull { .. } => Reason::LimitExceeded,
         AppendError::DiskFull => Reason::DiskFull,
+        AppendError::Key(_) => Reason::KeyUnavailable,
         AppendError::Unavailable { .. } | AppendError::NotUpgraded(_) => Reason::Unavailable,
         AppendError::TooOld { .. } => Reason::TooOld,
         AppendError::Timeout { .. } => Reason::Timeout,
@@ -126,6 +134,16 @@ fn read_reason(error: &ReadError) -> Reason {
         ReadError::Unavailable { .. } | ReadError::Io { .. } => Reason::Unavailable,
         ReadError::Cold(ColdError::Unavailable(_)) => Reason::Unavailable,
         ReadError::Corrupt { .. } | ReadError::Cold(ColdError::Damaged { .. }) => Reason::CorruptData,
+        ReadError::Key { .. } => Reason::KeyUnavailable,
+    }
+}
+
+fn key_problem(error: &KeyError) -> &'static str {
+    match error {
+        KeyError::Missing { .. } => "missing",
+        KeyError::Refused { .. } => "refused",
+        KeyError::Unreachable { .. } => "unreachable",
+        KeyError::Authentication { .. } => "authentication",
     }
 }
 

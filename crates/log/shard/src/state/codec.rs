@@ -23,6 +23,8 @@
 //! 16 │ cut? │ [base │ closing index u64 │ closing]? │ growing base? │ producers until u64?
 //! base = cut │ count u32, indexes u64 … │ positions │ bytes u64 │ tombstones u64 │ oldest arrival u64?
 //! ```
+//! The [key fences](super::key_fences) of an encrypted stream precede even the bases:
+//! `17 │ count u8: [epoch u64 │ index of the last batch u64] …`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,13 +33,14 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thalweg_types::{BaseClosing, BaseCut, BasePosition, ProducerId, UnixMillis};
 
 use super::producers::{ProducerWindows, Window};
-use super::{Base, Bases, ClosedBase, Hiding, ReplicatedState, ShardSeal, Tiered};
+use super::{Base, Bases, ClosedBase, Hiding, KeyFences, ReplicatedState, ShardSeal, Tiered};
 use crate::command::EntryFacts;
 use crate::cursor::{CursorTable, codec};
 use crate::queue::{self, QueueTable};
 use crate::topic::ends::PartitionEnds;
 use crate::topic::starts::StartOffsets;
 
+const WITH_KEY_FENCES: u8 = 17;
 const WITH_BASES: u8 = 16;
 const WITH_START_OFFSETS: u8 = 9;
 /// Follows the index of the first extended batch, in a shard that has had large headers.
@@ -61,6 +64,10 @@ impl ReplicatedState {
     /// The state as bytes.
     pub fn encode(&self) -> Bytes {
         let mut to = BytesMut::with_capacity(64);
+        if self.key_fences.newest() > 0 {
+            to.put_u8(WITH_KEY_FENCES);
+            self.key_fences.encode(&mut to);
+        }
         if self.bases.is_used() {
             to.put_u8(WITH_BASES);
             put_bases(&mut to, &self.bases);
@@ -136,6 +143,11 @@ impl ReplicatedState {
 
     /// The state from the bytes that `encode` returned.
     pub fn decode(mut from: &[u8]) -> Result<ReplicatedState, StateCodecError> {
+        let mut key_fences = KeyFences::default();
+        if let Some(rest) = from.strip_prefix(&[WITH_KEY_FENCES]) {
+            from = rest;
+            key_fences = KeyFences::decode(&mut from).ok_or(StateCodecError("key fences"))?;
+        }
         let mut bases = Bases::default();
         let mut producers_until = None;
         if let Some(rest) = from.strip_prefix(&[WITH_BASES]) {
@@ -219,6 +231,7 @@ impl ReplicatedState {
             first_extended,
             has_large_headers,
             bases,
+            key_fences,
         })
     }
 }

@@ -145,6 +145,7 @@ impl Model {
             ShardCommand::Cursors { .. }
             | ShardCommand::Queues { .. }
             | ShardCommand::Tables { .. }
+            | ShardCommand::KeyFence { .. }
             | ShardCommand::DeleteRecords { .. } => ApplyOutcome::Done,
             ShardCommand::Tier { change: TierChange::Cut { from, last, .. }, .. }
                 if from > self.tiered && last.index > self.tiered.max(self.trim) =>

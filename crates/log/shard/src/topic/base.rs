@@ -18,7 +18,7 @@ use super::read::{Progress, SCAN_BYTES_MAX};
 use super::seek::TopicView;
 use super::times::{TIME_SCAN_BYTES_MAX, TimedOffset};
 use crate::command::EntryFacts;
-use crate::read::{DataEntry, Memo, ReadError};
+use crate::read::{Memo, PlainEntry, ReadError};
 use crate::state::ClosedBase;
 
 /// The summaries that the last searches have read, by log index.
@@ -104,7 +104,7 @@ impl BaseView<'_> {
         &self,
         progress: &mut [Progress],
         bytes_left: &mut usize,
-    ) -> Result<Vec<DataEntry>, ReadError> {
+    ) -> Result<Vec<PlainEntry>, ReadError> {
         let indexes = &self.closed.base.indexes;
         let all = self.view.shard.own.clone().zip(progress);
         let mut wanting: BTreeMap<Partition, &mut Progress> = all.filter(|(_, it)| it.wants_base()).collect();
@@ -124,7 +124,10 @@ impl BaseView<'_> {
                 wanting.values_mut().for_each(|progress| progress.base_index = None);
                 break;
             };
-            let batch = self.load(index, &mut scanned).await?;
+            let batch = match self.load(index, &mut scanned).await {
+                Err(ReadError::Key { .. }) if !copies.is_empty() => break,
+                batch => batch?,
+            };
             let copy = self.select(number, &batch, &mut wanting, bytes_left)?;
             wanting.retain(|_, progress| progress.wants_base());
             needs_search = copy.is_none();
@@ -141,7 +144,7 @@ impl BaseView<'_> {
         batch: &TopicBatch,
         wanting: &mut BTreeMap<Partition, &mut Progress>,
         bytes_left: &mut usize,
-    ) -> Result<Option<DataEntry>, ReadError> {
+    ) -> Result<Option<PlainEntry>, ReadError> {
         let base = &self.closed.base;
         let index = base.indexes[number];
         let mut copy = BaseBuilder::new(base.cut, number as u32, BasePositions::new());
@@ -170,7 +173,7 @@ impl BaseView<'_> {
             progress.base_index = known.max(base.indexes.get(next).copied());
             self.settle(*partition, progress);
         }
-        Ok(copy.take_plain().map(|batch| DataEntry { facts, batch }))
+        Ok(copy.take_plain().map(|batch| PlainEntry { facts, batch }))
     }
 
     /// For each partition that has one, the first survivor from the given offset on that is not older than `since`.
@@ -243,6 +246,7 @@ impl BaseView<'_> {
         let bytes = uncompressed_len(&entry.batch);
         *scanned += bytes;
         self.view.replica.node().metrics.partition_loaded_bytes.add(bytes as u64);
+        let entry = self.view.replica.decrypt(entry).await?;
         TopicBatch::parse(entry.batch, entry.facts.arrived).map_err(|error| ReadError::damaged(index, &error))
     }
 }

@@ -233,11 +233,19 @@ impl TopicView<'_> {
         Ok(Unread { lag, partitions, index: Some(oldest.index), has_lost })
     }
 
-    /// The oldest batch with a record at or after these offsets, and whether such records have expired.
+    /// The oldest batch with a record at or after these offsets, and whether such records have expired. Lag and trims
+    /// depend on this, so it also succeeds if the batch cannot be decrypted.
     pub(super) async fn oldest(&self, positions: &[u64]) -> Result<(Option<EntryFacts>, bool), ReadError> {
         let wanted = |offset: &u64| Progress { offset: *offset, bytes_left: 1, ..Progress::default() };
         let mut progress = Vec::from_iter(positions.iter().map(wanted));
-        let batches = self.read(&mut progress, &Vec::from_iter(0..positions.len()), 1).await?;
-        Ok((batches.first().map(|entry| entry.facts), progress.iter().any(|progress| progress.is_expired)))
+        let oldest = match self.read(&mut progress, &Vec::from_iter(0..positions.len()), 1).await {
+            Err(ReadError::Key { batch, .. }) => {
+                // The records of a base batch are older than the batch.
+                let base = self.base().map(|base| &base.closed.base).filter(|base| base.indexes.contains(&batch.index));
+                Some(EntryFacts { arrived: base.and_then(|base| base.oldest).unwrap_or(batch.arrived), ..batch })
+            }
+            batches => batches?.first().map(|entry| entry.facts),
+        };
+        Ok((oldest, progress.iter().any(|progress| progress.is_expired)))
     }
 }

@@ -6,12 +6,12 @@
 //! deleted. The offsets of an abandoned object are skipped like those of a compacted topic.
 
 use thalweg_types::compression::uncompressed_len;
-use thalweg_types::{BatchOffsets, Partition, Run, is_base};
+use thalweg_types::{BatchOffsets, Partition, Run, is_base, is_encrypted};
 
 use super::ends::End;
 use super::seek::{PROBE_PAGE_BYTES, TopicView, offsets_of};
 use super::select::PAGE_BYTES;
-use crate::read::{DataEntry, DataPage, ReadError, data_from};
+use crate::read::{DataEntry, DataPage, PlainEntry, ReadError, data_from};
 
 /// How many bytes a read passes over at most, unless it has searched and found nothing yet.
 pub(super) const SCAN_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -84,7 +84,7 @@ struct Read<'v> {
     view: &'v TopicView<'v>,
     /// For each partition of the shard. Those that were not asked for take no bytes.
     progress: &'v mut [Progress],
-    batches: Vec<DataEntry>,
+    batches: Vec<PlainEntry>,
     bytes_left: usize,
     scan_bytes_left: usize,
 }
@@ -94,12 +94,13 @@ impl TopicView<'_> {
     /// `order` has the places of those that are preferred first.
     ///
     /// A batch that also has other records is replaced by a copy without them, so an index may appear several times.
+    /// A batch is decrypted only if a partition takes records from it.
     pub(crate) async fn read(
         &self,
         progress: &mut [Progress],
         order: &[usize],
         max_bytes: usize,
-    ) -> Result<Vec<DataEntry>, ReadError> {
+    ) -> Result<Vec<PlainEntry>, ReadError> {
         for ((progress, end), start) in progress.iter_mut().zip(&self.ends).zip(&self.starts) {
             progress.is_expired = progress.bytes_left > 0 && progress.offset < *start;
             progress.index = match progress.offset == end.offset {
@@ -218,7 +219,15 @@ impl Read<'_> {
                     return Ok(entry.facts.index);
                 }
                 self.scan_bytes_left = self.scan_bytes_left.saturating_sub(entry.batch.len());
-                if let Some(taken) = self.offer(entry, offer)? {
+                let taken = match self.offer(entry, offer).await {
+                    // The reader receives the earlier records first, and the error with its next read.
+                    Err(ReadError::Key { batch, .. }) if !self.batches.is_empty() => {
+                        self.bytes_left = 0;
+                        return Ok(batch.index);
+                    }
+                    taken => taken?,
+                };
+                if let Some(taken) = taken {
                     self.bytes_left = self.bytes_left.saturating_sub(uncompressed_len(&taken.batch));
                     self.batches.push(taken);
                 }
@@ -261,24 +270,35 @@ impl Read<'_> {
         (wanted, bytes)
     }
 
-    /// The part of a batch that the partitions take, if they take any records.
-    fn offer(&mut self, entry: DataEntry, offer: Offer) -> Result<Option<DataEntry>, ReadError> {
+    /// The part of a batch that the partitions take, if they take any records. None advances if it cannot be decrypted.
+    async fn offer(&mut self, entry: DataEntry, offer: Offer) -> Result<Option<PlainEntry>, ReadError> {
         let index = entry.facts.index;
         let record_bytes = uncompressed_len(&entry.batch).div_ceil(entry.facts.record_count.max(1) as usize);
         let mut taken = Vec::new();
         let mut has_others = false;
+        let mut undo = is_encrypted(&entry.batch).then(Vec::new);
         for run in offsets_of(&entry)?.runs() {
-            let progress = &mut self.progress[self.view.place(run.partition.into())?];
+            let place = self.view.place(run.partition.into())?;
+            let progress = &mut self.progress[place];
+            if let Some(undo) = &mut undo {
+                undo.push((place, *progress));
+            }
             if progress.take(run, offer, index, record_bytes * run.records as usize) {
                 taken.push(run.partition);
             } else {
                 has_others |= run.records > 0;
             }
         }
-        if taken.is_empty() || !has_others {
-            return Ok((!taken.is_empty()).then_some(entry));
+        if taken.is_empty() {
+            return Ok(None);
+        }
+        let entry = self.view.replica.decrypt(entry).await.inspect_err(|_| {
+            undo.into_iter().flatten().for_each(|(place, before)| self.progress[place] = before);
+        })?;
+        if !has_others {
+            return Ok(Some(entry));
         }
         let batch = BatchOffsets::select(&entry.batch, &taken).map_err(|error| ReadError::damaged(index, &error))?;
-        Ok(Some(DataEntry { facts: entry.facts, batch }))
+        Ok(Some(PlainEntry { facts: entry.facts, batch }))
     }
 }

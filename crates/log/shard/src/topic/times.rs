@@ -7,13 +7,13 @@
 
 use std::cmp::Reverse;
 
-use thalweg_types::{Partition, Run, TopicBatch, is_base};
+use thalweg_types::{Partition, Run, TopicBatch};
 
 use super::base::Since;
 use super::ends::End;
 use super::read::Progress;
 use super::seek::{PROBE_PAGE_BYTES, TopicView, offsets_of};
-use crate::read::{DataEntry, ReadError, data_from};
+use crate::read::{PlainEntry, ReadError, data_from};
 
 /// How much a search by time reads after its probes. It then returns the next record, whatever its time.
 pub(super) const TIME_SCAN_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -40,6 +40,7 @@ impl TopicView<'_> {
         }
         let mut next = self.search(is_past).await?.unwrap_or(self.extent.horizon());
         let mut scanned = 0;
+        let may_match = |run: Run| u32::from(run.partition) == partition && run.records > 0 && run.latest_ms >= time_ms;
         while next < self.end_index() {
             if scanned > TIME_SCAN_BYTES_MAX {
                 return self.first_from_index(partition, next).await;
@@ -47,7 +48,11 @@ impl TopicView<'_> {
             let page = data_from(self.replica, next, PROBE_PAGE_BYTES).await?;
             for entry in &page.entries {
                 scanned += entry.batch.len();
-                let found = records_since(entry, partition, time_ms)?.into_iter().find(|(offset, _)| *offset >= start);
+                let records = match offsets_of(entry)?.runs().any(may_match) {
+                    true => records_since(&self.replica.decrypt(entry.clone()).await?, partition, time_ms)?,
+                    false => Vec::new(),
+                };
+                let found = records.into_iter().find(|(offset, _)| *offset >= start);
                 let is_last = |run: Run| u32::from(run.partition) == partition && run.end() >= self.ends[place].offset;
                 if found.is_some() || offsets_of(entry)?.runs().any(is_last) {
                     return Ok(found);
@@ -123,11 +128,7 @@ impl TopicView<'_> {
 }
 
 /// The records of a partition in a batch whose times are not below `time_ms`.
-fn records_since(entry: &DataEntry, partition: u32, time_ms: i64) -> Result<Vec<TimedOffset>, ReadError> {
-    let may_match = |run: Run| u32::from(run.partition) == partition && run.records > 0 && run.latest_ms >= time_ms;
-    if !is_base(&entry.batch) && !offsets_of(entry)?.runs().any(may_match) {
-        return Ok(Vec::new());
-    }
+fn records_since(entry: &PlainEntry, partition: u32, time_ms: i64) -> Result<Vec<TimedOffset>, ReadError> {
     let batch = TopicBatch::parse(entry.batch.clone(), entry.facts.arrived)
         .map_err(|error| ReadError::damaged(entry.facts.index, &error))?;
     let records = batch.records().filter(|record| u32::from(record.partition) == partition);

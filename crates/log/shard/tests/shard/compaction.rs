@@ -17,9 +17,11 @@ use thalweg_shard::append::AppendError;
 use thalweg_shard::{BaseError, LoadedBatch, LoadedPage, Replica, StartOffsets};
 use thalweg_types::{
     BaseBuilder, BaseCut, Clock, Incarnation, NodeId, Partition, ShardId, StreamId, TopicRecord, UnixMillis,
+    is_encrypted,
 };
 
 use crate::deleted_records::{Client, delete, earliest, record, stored};
+use crate::encryption::{set_keys, with_key};
 use crate::support::*;
 use crate::topics::{INHERITED, PARTITIONS, SHARD, client, read, records_of, topic};
 
@@ -440,4 +442,44 @@ async fn a_native_group_loses_what_is_compacted_and_a_kafka_group_only_what_expi
     assert_eq!(waiting_and_lost("kafka").await, (7, 1));
     assert_eq!(waiting_and_lost("native").await, (0, 14));
     assert_eq!(shard.unhandled(&stream.groups["kafka"], cluster.clock.now(), 1).await.unwrap().records, 7);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_round_encrypts_the_plain_survivors_and_waits_for_the_key() {
+    let (cluster, shard, mut client, mut model) = start(compacted(&[1], 0)).await;
+    model.write(&cluster, &shard, 0..24).await;
+    let round = model.plan(&cluster, &shard, |time| time % 2 == 0).await;
+    cluster.apply(&[with_key(1, compacted(&[1], 0))]);
+    cluster.observed(1, 1, |seen| seen.key_epochs.fenced == 1).await;
+    assert!(matches!(round.finish(&shard, &[]).await, Err(BaseError::Append(AppendError::Key(_)))));
+    assert_eq!(shard.bases().bytes(), 0);
+
+    set_keys(&cluster, &[1]);
+    round.finish(&shard, &[]).await.unwrap();
+    for index in shard.bases().current.unwrap().base.indexes.clone() {
+        assert!(is_encrypted(&shard.read_base(index).await.unwrap().batch));
+    }
+    cluster.observed(1, 1, |seen| seen.key_epochs.oldest == 1).await;
+    model.check(&mut client, INHERITED).await;
+    model.check(&mut client, INHERITED + 5).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_kafka_group_keeps_its_lag_and_has_a_problem_while_the_encryption_key_is_missing() {
+    let catalog = Arc::new(catalog_with_groups());
+    let stream = catalog.stream(&compacted(&[1], 0).stream).unwrap();
+    let spec = with_key(1, ReplicaSpec { stream_id: stream.id, ..compacted(&[1], 0) });
+    let (cluster, shard, _, mut model) = start(spec).await;
+    cluster.node(1).host.set_catalog(catalog.clone());
+    set_keys(&cluster, &[1]);
+    model.write(&cluster, &shard, 0..6).await;
+    for _ in ["in the log", "in a base"] {
+        set_keys(&cluster, &[]);
+        let without = shard.reader_facts(&stream.groups["kafka"], 1, 1 << 20).await.unwrap();
+        set_keys(&cluster, &[1]);
+        let with = shard.reader_facts(&stream.groups["kafka"], 1, 1 << 20).await.unwrap();
+        assert_eq!((without.waiting, with.waiting.unwrap().records), (with.waiting, 6));
+        assert!(without.problem.contains("is missing") && with.problem.is_empty(), "{without:?}");
+        model.compact(&cluster, &shard, |_| true).await;
+    }
 }

@@ -22,7 +22,7 @@ use crate::topics::{INHERITED, PARTITIONS, SHARD, client, read, topic};
 pub(crate) type Client = PartitionServiceClient<Channel>;
 
 /// Longer than a producer retries a batch.
-const RETRIES_OVER_MS: u64 = 6 * 60 * 1_000;
+pub(crate) const RETRIES_OVER_MS: u64 = 6 * 60 * 1_000;
 
 /// A batch with one record, whose data is its time.
 pub(crate) fn record(partition: Partition, time: i64) -> RecordBatch {

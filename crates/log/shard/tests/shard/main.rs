@@ -5,6 +5,7 @@ mod append;
 mod compaction;
 mod cursors;
 mod deleted_records;
+mod encryption;
 mod feature_levels;
 mod group_lag;
 mod load;

@@ -27,7 +27,7 @@ fn records(parts: &[Part]) -> Bytes {
     builder.finish().unwrap().bytes().clone()
 }
 
-fn request(parts: &[Part]) -> AppendMergedRequest {
+pub(crate) fn request(parts: &[Part]) -> AppendMergedRequest {
     let message = |batch: MergedBatch| v1::MergedBatch {
         producer_id: batch.producer.0.to_be_bytes().to_vec().into(),
         sequence: batch.sequence,

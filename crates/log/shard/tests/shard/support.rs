@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_catalog::{Durability, ReplicaReport, ReplicaSpec};
+use thalweg_encryption::Keyring;
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_raft::{RaftGroups, TcpConnector};
@@ -12,7 +13,8 @@ use thalweg_shard::append::{AppendError, Appended};
 use thalweg_shard::command::ProducerTag;
 use thalweg_shard::read::{Page, ReadPosition};
 use thalweg_shard::{
-    Directory, Located, Options, Replica, ShardHost, cursor_service, load_service, partition_service, record_service,
+    Directory, Located, Options, Replica, ShardHost, cursor_service, load_service, partition_service,
+    queue_shard_service, record_service,
 };
 use thalweg_storage::{Driver, MemoryStore, NodeLog};
 use thalweg_types::{
@@ -53,6 +55,7 @@ pub(crate) struct Node {
     pub(crate) groups: RaftGroups,
     pub(crate) log: NodeLog,
     pub(crate) store: Arc<MemoryStore>,
+    pub(crate) keyring: Keyring,
     dir: Arc<tempfile::TempDir>,
     server: JoinHandle<()>,
 }
@@ -116,6 +119,8 @@ impl Cluster {
         let log = NodeLog::open(storage, Arc::new(RealDisk), store.clone(), Driver::Threads).unwrap().0;
         let connector = Arc::new(TcpConnector);
         let groups = RaftGroups::start(NodeId(id), thalweg_raft::Options::default(), log.clone(), connector);
+        let keyring = Keyring::default();
+        let options = Options { keyring: keyring.clone(), ..options };
         let host = ShardHost::new(groups.clone(), Arc::new(self.clock.clone()), options);
         host.set_feature_level(thalweg_catalog::FeatureLevel::CURRENT);
         let (controller, told) = (self.controller.clone(), host.clone());
@@ -138,10 +143,11 @@ impl Cluster {
             .add_service(record_service(host.clone(), directory.clone()))
             .add_service(cursor_service(host.clone(), directory.clone()))
             .add_service(partition_service(host.clone(), directory.clone()))
+            .add_service(queue_shard_service(host.clone(), directory.clone()))
             .add_service(load_service(host.clone(), directory))
             .serve_with_incoming(TcpListenerStream::new(listener));
         let server = tokio::spawn(async move { serving.await.unwrap() });
-        Node { host, groups, log, store, dir, server }
+        Node { host, groups, log, store, keyring, dir, server }
     }
 
     fn introduce(&self) {
