@@ -62,12 +62,16 @@ impl ShardLog {
         }
     }
 
-    fn page_of(&self, entries: Vec<DataEntry>) -> Result<Page, CompactionError> {
+    async fn page_of(&self, entries: Vec<DataEntry>) -> Result<Page, CompactionError> {
         if self.log.extent().horizon() != self.horizon {
             return Err(CompactionError::Overtaken);
         }
-        let batches = entries.into_iter().map(|entry| TopicBatch::parse(entry.batch, entry.facts.arrived));
-        Ok(Page { batches: batches.collect::<Result<_, _>>()?, only: None })
+        let mut batches = Vec::with_capacity(entries.len());
+        for entry in entries {
+            let plain = in_time(self.replica.decrypt(entry)).await?;
+            batches.push(TopicBatch::parse(plain.batch, plain.facts.arrived)?);
+        }
+        Ok(Page { batches, only: None })
     }
 }
 
@@ -93,7 +97,7 @@ impl RoundLog for ShardLog {
             Cursor::Base { number, index } => {
                 let entry = in_time(self.replica.read_base(*index)).await?;
                 *cursor = self.at_base(*number + 1);
-                self.page_of(vec![entry]).map(Some)
+                self.page_of(vec![entry]).await.map(Some)
             }
             Cursor::Ancestor { number, reads } => {
                 let page = in_time(self.ancestors[*number].read(&self.calls, reads)).await?;
@@ -110,7 +114,7 @@ impl RoundLog for ShardLog {
                 }
                 *index = page.next_index;
                 page.entries.retain(|entry| entry.facts.index <= self.cut.index && entry.facts.record_count > 0);
-                self.page_of(page.entries).map(Some)
+                self.page_of(page.entries).await.map(Some)
             }
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use thalweg_catalog::{Catalog, ReplicaSpec, Stream};
 use thalweg_memory::{Purpose, Reservation};
-use thalweg_shard::{Bases, CursorStart, LedLog, Replica, StartOffsets};
+use thalweg_shard::{BaseError, Bases, CursorStart, LedLog, Replica, StartOffsets};
 use thalweg_types::{BaseBuilder, BaseCut, UnixMillis};
 use tokio::time::Instant;
 
@@ -23,7 +23,7 @@ use crate::{Compaction, ancestors};
 
 /// After about this time, a round pauses for the other shards of the node.
 const TIME_SLICE: Duration = Duration::from_secs(20);
-/// A page and a batch, each compressed and plain.
+/// A page and a batch, each encrypted, compressed and plain.
 const BUFFER_BYTES: usize = 4 << 20;
 /// Every batch lists the positions of all partitions, which must not outweigh its records.
 const BATCH_BYTES_PER_PARTITION: usize = 64;
@@ -148,6 +148,8 @@ impl LedShard {
         if self.cut(bases).await?.is_none() {
             return Ok(None);
         }
+        // Without the key, the round would read the whole log and then fail at its first batch.
+        self.replica.check_write_key().await.map_err(|error| BaseError::Append(error.into()))?;
         // The size of the new base is not known yet. The uncompacted bytes would overstate it when space matters most.
         let expected_bytes = bases.current.as_ref().map_or(0, |closed| closed.base.bytes);
         let written_bytes = bases.growing.as_ref().map_or(0, |base| base.bytes);
