@@ -201,6 +201,7 @@ const SERVER_BUILDS: &[&str] = &[
     "memory",
     "lease-tables",
     "sealing",
+    "encryption",
     "storage",
     "tls",
     "raft",

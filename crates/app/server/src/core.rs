@@ -18,6 +18,7 @@ use futures::future::{BoxFuture, join_all};
 use thalweg_access::Access;
 use thalweg_catalog::{Catalog, FeatureLevel, ReplicaReports};
 use thalweg_controller::{ClusterImage, Controller, ControllerHandle, Membership, Parts};
+use thalweg_encryption::Keyring;
 use thalweg_raft::{AgreedClock, Connector, RaftGroups, ReportedClock};
 use thalweg_shard::ShardHost;
 use thalweg_storage::{Driver, Health, NodeLog};
@@ -72,6 +73,7 @@ pub struct Core {
     log: NodeLog,
     groups: RaftGroups,
     host: ShardHost,
+    keyring: Keyring,
     controller: ControllerHandle,
     clock: AgreedClock,
     checks: Checks,
@@ -107,6 +109,7 @@ impl Core {
         // All parts of this node use the agreed clock, because the node's own clock may be far off.
         let agreed = AgreedClock::new(clock, groups.clone());
         let clock: Arc<dyn Clock> = Arc::new(agreed.clone());
+        let keyring = options.shard.keyring.clone();
         let host = ShardHost::new(groups.clone(), clock.clone(), options.shard);
         let (reports, observations) = watch::channel(Arc::new(ReplicaReports::default()));
         let reported = observations.clone();
@@ -115,6 +118,8 @@ impl Core {
         let parts =
             Parts { groups: groups_there, identity, clock: clock_there, steady_clock, seed, connector, observations };
         let controller = Controller::start(options.controller, parts)?;
+        let key_reports = controller.key_reports();
+        keyring.report_fingerprints(move |fingerprints| key_reports.set(fingerprints));
         let confirm = controller.confirmer();
         host.keep_retention(move || confirm().map(move |catalog| thalweg_catalog::desired_replicas(&catalog, id)));
         let (stop, end) = (watch::Sender::new(false), watch::Sender::new(false));
@@ -150,6 +155,7 @@ impl Core {
             log,
             groups,
             host,
+            keyring,
             controller,
             clock,
             checks,
@@ -235,6 +241,11 @@ impl Core {
     /// The shard replicas.
     pub fn host(&self) -> &ShardHost {
         &self.host
+    }
+
+    /// The keys that encrypt records.
+    pub fn keyring(&self) -> &Keyring {
+        &self.keyring
     }
 
     /// The log.

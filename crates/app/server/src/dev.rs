@@ -58,6 +58,8 @@ pub struct DevOptions {
     pub outgoing_hosts: Vec<String>,
     /// As the setting of this name.
     pub compaction_window: Duration,
+    /// As the setting of this name.
+    pub encryption_key_file: Option<PathBuf>,
 }
 
 impl Default for DevOptions {
@@ -75,6 +77,7 @@ impl Default for DevOptions {
             account: Config::default().account,
             outgoing_hosts: Vec::new(),
             compaction_window: Config::default().compaction_window,
+            encryption_key_file: None,
         }
     }
 }
@@ -164,6 +167,7 @@ impl DevCluster {
                 buckets_as_folders: true,
                 kafka_auto_create_topics: true,
                 compaction_window: options.compaction_window,
+                encryption_key_file: options.encryption_key_file.clone(),
                 // An application under test should meet compaction even though it writes little.
                 compaction_min_bytes: 0,
                 // The ports change at each start.

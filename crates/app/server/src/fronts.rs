@@ -23,6 +23,7 @@ mod functions;
 mod health_paths;
 mod history;
 mod kafka;
+mod keyring;
 mod kinesis;
 mod leadership;
 mod lease_tables;
@@ -70,6 +71,7 @@ const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     encryption::front,
     tiering::front,
     compaction::front,
+    keyring::front,
     standby::front,
     ownership::front,
     access_keys::front,

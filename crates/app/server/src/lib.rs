@@ -22,6 +22,7 @@
 //! | [`access`] | what clients have to show, the first keys, and what each gRPC method needs |
 //! | [`tls`] | TLS on the ports and on connections to other nodes |
 //! | [`data`] | the data directory: identity, log, and how its secrets are kept |
+//! | [`encryption`] | the keys that encrypt records, and the problems when one is missing |
 //! | [`health`] | when the node can serve clients, and what it warns about |
 //! | [`sizes`] | the sizes of streams, their limits, and what readers lose by a deletion |
 //! | [`metrics`] | metrics for Prometheus |
@@ -33,6 +34,7 @@ pub mod core;
 mod data;
 mod descriptors;
 pub mod dev;
+mod encryption;
 mod fronts;
 mod health;
 mod machine_clock;
@@ -42,6 +44,7 @@ mod node;
 mod node_calls;
 mod ports;
 mod quotas;
+mod reread;
 mod sizes;
 mod stores;
 mod tls;

@@ -10,6 +10,7 @@ pub(crate) mod compaction;
 pub(crate) mod consumer_groups;
 pub(crate) mod deliveries;
 mod encode;
+pub(crate) mod encryption;
 pub(crate) mod kcl;
 pub(crate) mod kinesis;
 pub(crate) mod lease_tables;

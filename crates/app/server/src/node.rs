@@ -32,6 +32,7 @@ use crate::core::{Core, CoreParts};
 use crate::data::sealing::{self, KeyWatch, check_sealing};
 use crate::data::{self, Rebuild, identity, private_files};
 use crate::dev::DevLink;
+use crate::encryption::load_keyring;
 use crate::fronts::{self, HttpParts};
 use crate::health::{crowding, outages, reachability};
 use crate::machine_clock::MachineClock;
@@ -64,6 +65,7 @@ impl Node {
         options::proxy(config)?;
         issuers::check(config)?;
         GivenKey::read(config)?;
+        load_keyring(config)?;
         check_sealing(config)?;
         data::check_sizes(config)?;
         identity::kept(&RealDisk, &config.data_dir).map_err(StartError::Identity)?;
@@ -110,6 +112,7 @@ impl Node {
         issuers::check(&config)?;
         let metrics_token = metrics_token(&config)?;
         let given_key = GivenKey::read(&config)?;
+        let keyring = load_keyring(&config)?;
         check_sealing(&config)?;
         let sealing_keys = sealing::keys_of(&config)?;
         let (public, peer, admin) = (listeners.public(), listeners.peer(), listeners.admin());
@@ -129,6 +132,7 @@ impl Node {
         let connectors = Connectors::new(tls.as_ref());
         let parts = CoreParts { id, data, clock, seed: drawn.core_seed, connector: connectors.peer };
         let mut options = core_options(&config, &listeners, budget);
+        options.shard.keyring = keyring;
         options.controller.fixed_nodes = dev.map(|dev| dev.nodes);
         let mut core = Core::start(options, parts).map_err(StartError::Identity)?;
         let (seed, advertised) = (drawn.front_seed, public_address(&config, &listeners));

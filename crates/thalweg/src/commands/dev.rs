@@ -107,6 +107,9 @@ pub(crate) struct DevArgs {
     #[arg(long, value_name = "DURATION", default_value = "15min", value_parser = compaction_window)]
     #[arg(env = usable("THALWEG_DEV_COMPACTION_WINDOW"))]
     compaction_window: Duration,
+    /// A file with encryption keys, one `NAME KEY` per line; `thalweg admin encryption enable` then starts to use them
+    #[arg(long, value_name = "FILE", env = usable("THALWEG_DEV_ENCRYPTION_KEY_FILE"))]
+    encryption_key_file: Option<PathBuf>,
     /// Write one JSON line with the endpoints to this file once the cluster is ready
     #[arg(long, value_name = "PATH", env = usable("THALWEG_DEV_READY_FILE"))]
     ready_file: Option<PathBuf>,
@@ -143,6 +146,7 @@ pub(crate) async fn run(args: DevArgs) -> anyhow::Result<()> {
         account: args.account,
         outgoing_hosts: args.outgoing_hosts,
         compaction_window: args.compaction_window,
+        encryption_key_file: args.encryption_key_file,
     };
     create_files_privately(options.data_dir.as_deref().unwrap_or(&std::env::temp_dir()));
     let cluster = tokio::select! {

@@ -30,6 +30,7 @@ pub(crate) fn warn_of_files(config: &Config) {
     }
     let files = [
         ("sealing_key_file", config.sealing_key_file.as_ref()),
+        ("encryption_key_file", config.encryption_key_file.as_ref()),
         ("access_key_file", config.access_key_file.as_ref()),
         ("metrics_token_file", config.metrics_token_file.as_ref()),
         ("tls.key", config.tls.as_ref().map(|tls| &tls.key)),

@@ -18,12 +18,10 @@ use thalweg_types::{Backoff, NodeId, UnixMillis};
 use tokio::sync::watch;
 
 use crate::core::Core;
-use crate::{Config, StartError};
+use crate::{Config, StartError, reread};
 
 /// The pauses between attempts to change the catalog.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
-/// How often the file is read.
-const READ_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The file, and the key that it contained at the start.
 #[derive(Debug)]
@@ -47,28 +45,22 @@ impl GivenKey {
         Ok(Some(GivenKey { path: path.clone(), key }))
     }
 
-    /// Publishes each new content of the file once two reads agree, so that a half-written secret is not used.
+    /// Publishes each new content of the file.
     async fn reread(self, current: watch::Sender<Option<KeyFile>>, problems: Problems) {
-        let mut previous = Ok(self.key);
-        loop {
-            tokio::time::sleep(READ_INTERVAL).await;
-            let path = self.path.clone();
-            let Ok(read) = tokio::task::spawn_blocking(move || read_file(&path)).await else { return };
-            if read == previous {
-                let problem = read.as_ref().err().map(|why| {
-                    format!(
-                        "cannot read `access_key_file` {}: {why}. The previous access key stays valid; restore the \
-                         file before the node restarts",
-                        self.path.display()
-                    )
-                });
-                problems.set("access key file", problem);
-                if let Ok(key) = &read {
-                    current.send_if_modified(|current| current.replace(key.clone()).as_ref() != Some(key));
-                }
+        reread::follow(&self.path, read_file, |read| {
+            let problem = read.as_ref().err().map(|why| {
+                format!(
+                    "cannot read `access_key_file` {}: {why}. The previous access key stays valid; restore the \
+                     file before the node restarts",
+                    self.path.display()
+                )
+            });
+            problems.set("access key file", problem);
+            if let Ok(key) = read {
+                current.send_if_modified(|current| current.replace(key.clone()).as_ref() != Some(key));
             }
-            previous = read;
-        }
+        })
+        .await;
     }
 }
 

@@ -257,6 +257,10 @@ settings! {
     /// with the last key, and can decrypt with any of them. Once its secrets are encrypted, the node does not start
     /// without the matching key.
     sealing_key_file: Option<PathBuf> as "FILE" = None;
+    /// A file with the keys that encrypt records, which must be the same on all nodes. Each line contains a name and a
+    /// key from `openssl rand -hex 32`; the last line of a name is its newest key. The node rereads the file every
+    /// second. Records cannot be read without the key that encrypted them, so keep a copy of the file.
+    encryption_key_file: Option<PathBuf> as "FILE" = None;
     /// Which shards get per-shard metrics, with the labels `stream` and `shard`. `all` includes every shard that is
     /// accessed through this node. `monitored` includes only streams for which you have called
     /// `EnableEnhancedMonitoring`, which limits the number of series in a cluster with many shards.

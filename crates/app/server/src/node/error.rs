@@ -3,6 +3,7 @@
 use std::io;
 
 use thalweg_egress::{HostRuleError, Refused};
+use thalweg_encryption::KeyFileError;
 use thalweg_tls::UnusableFiles;
 
 use crate::SealingError;
@@ -72,6 +73,14 @@ pub enum StartError {
         path: String,
         /// What is wrong.
         why: String,
+    },
+    /// The keys that encrypt records cannot be read.
+    #[error("`encryption_key_file` {path}: {why}")]
+    EncryptionKeys {
+        /// The file.
+        path: String,
+        /// What is wrong.
+        why: KeyFileError,
     },
     /// The secrets in the data directory cannot be sealed or opened.
     #[error(transparent)]
