@@ -25,6 +25,7 @@ mod history;
 mod kafka;
 mod keyring;
 mod kinesis;
+mod kms;
 mod leadership;
 mod lease_tables;
 mod native;
@@ -72,6 +73,7 @@ const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     tiering::front,
     compaction::front,
     keyring::front,
+    kms::front,
     standby::front,
     ownership::front,
     access_keys::front,

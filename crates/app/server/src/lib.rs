@@ -23,6 +23,7 @@
 //! | [`tls`] | TLS on the ports and on connections to other nodes |
 //! | [`data`] | the data directory: identity, log, and how its secrets are kept |
 //! | [`encryption`] | the keys that encrypt records, and the problems when one is missing |
+//! | [`kms`] | the data keys from AWS KMS: their cache, and when KMS is called |
 //! | [`health`] | when the node can serve clients, and what it warns about |
 //! | [`sizes`] | the sizes of streams, their limits, and what readers lose by a deletion |
 //! | [`metrics`] | metrics for Prometheus |
@@ -37,6 +38,7 @@ pub mod dev;
 mod encryption;
 mod fronts;
 mod health;
+mod kms;
 mod machine_clock;
 mod memory;
 mod metrics;

@@ -261,6 +261,10 @@ settings! {
     /// key from `openssl rand -hex 32`; the last line of a name is its newest key. The node rereads the file every
     /// second. Records cannot be read without the key that encrypted them, so keep a copy of the file.
     encryption_key_file: Option<PathBuf> as "FILE" = None;
+    /// How often the node verifies that AWS KMS still allows the keys that it has cached. A key that is disabled in KMS
+    /// stays usable for up to this long. The node verifies its keys at least once a day.
+    #[serde(with = "duration::setting")]
+    encryption_kms_recheck: Duration = Duration::from_secs(300), at_least = Duration::from_secs(1);
     /// Which shards get per-shard metrics, with the labels `stream` and `shard`. `all` includes every shard that is
     /// accessed through this node. `monitored` includes only streams for which you have called
     /// `EnableEnhancedMonitoring`, which limits the number of series in a cluster with many shards.

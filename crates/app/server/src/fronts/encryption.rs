@@ -6,6 +6,7 @@ use std::time::Duration;
 use thalweg_access::ADMINISTER;
 use thalweg_catalog::{CatalogOperation, EncryptionChange, FeatureLevel, NodeKeys, Refusal, Stream};
 use thalweg_controller::{ClusterImage, refusal_error};
+use thalweg_delivery::Outside;
 use thalweg_node_handles::NodeHandles;
 use thalweg_proto::encryption;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
@@ -21,18 +22,21 @@ use tokio::time::{Instant, timeout_at};
 use tonic::{Request, Response, Status};
 
 use super::{Front, FrontParts};
+use crate::kms;
 
 /// How long the nodes may take to read and report a key file that was changed just before a call.
 const KEY_FILE_DELAY: Duration = Duration::from_secs(3);
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
-    let api = EncryptionApi { node: parts.node.clone(), image: parts.core.image() };
+    let api =
+        EncryptionApi { node: parts.node.clone(), image: parts.core.image(), outside: parts.calling.outside.clone() };
     Front::default().service(EncryptionServiceServer::new(api))
 }
 
 struct EncryptionApi {
     node: NodeHandles,
     image: watch::Receiver<Arc<ClusterImage>>,
+    outside: Outside,
 }
 
 impl EncryptionApi {
@@ -84,6 +88,10 @@ impl EncryptionService for EncryptionApi {
         let name = encryption::key_name(&request.name)?;
         let key = encryption::kms_key(request.key.unwrap_or_default());
         self.checked(|keys| keys.catalog.check_kms_key(&name, &key)).await?;
+        let image = self.image.borrow().clone();
+        // The client would repeat a retriable error until its timeout, and the operator would wait for the cause.
+        let trial = kms::check(&self.outside, &image.catalog, &name, &key).await;
+        trial.map_err(|error| WireError::new(Reason::InvalidArgument, error.to_string()))?;
         self.change(EncryptionChange::PutKmsKey { name, key }).await?;
         Ok(Response::new(AddKmsKeyResponse {}))
     }
