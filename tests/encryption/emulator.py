@@ -28,6 +28,9 @@ class Moto:
         Thread(target=self.server.serve_forever, daemon=True).start()
 
     def serve(self, request, respond):
+        # moto looks for the action of an unsigned request only in its body. AWS also accepts it in the query.
+        if "Action=AssumeRoleWithWebIdentity" in request["QUERY_STRING"]:
+            return create_backend_app("sts")(request, respond)
         service, _, operation = request.get("HTTP_X_AMZ_TARGET", "").partition(".")
         if service == "TrentService":
             self.calls[operation] += 1
