@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures::{TryStreamExt, stream};
 use serde_json::json;
-use thalweg_catalog::{AccountPatch, Catalog, Function};
+use thalweg_catalog::{AccountPatch, Catalog, EncryptionMode, Function};
 use thalweg_client::tables::{Operation, RefusalKind, TableError, Tables};
 use thalweg_client::{CallError, Client, Reason};
 
@@ -75,6 +75,13 @@ async fn delete_tables(tables: Tables) -> Result<(), TableError> {
 
 /// Deletes what belongs to no stream.
 async fn delete_definitions(client: &Client, catalog: &Catalog, kept: &[Arc<Function>]) -> Result<(), CallError> {
+    // The mode may depend on a KMS key, and each KMS key depends on a connection.
+    if catalog.encryption_mode() != EncryptionMode::Off {
+        client.set_encryption_mode(EncryptionMode::Off).await?;
+    }
+    for (name, _) in Vec::from_iter(catalog.kms_keys()) {
+        client.remove_encryption_key(name.as_str()).await?;
+    }
     let functions = catalog.functions().filter(|function| !kept.contains(function));
     tokio::try_join!(
         for_all(functions, async |function| client.functions().delete(&function.name).await),
