@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_backup::tiered::EncodedDefinition;
-use thalweg_catalog::{Catalog, FeatureLevel, Stream, StreamDefinition};
-use thalweg_types::StreamId;
+use thalweg_catalog::{Catalog, FeatureLevel, KmsKey, Stream, StreamDefinition};
+use thalweg_types::{KeyName, StreamId};
 use tokio::time::sleep;
 
 use crate::report::Topic;
@@ -29,6 +29,8 @@ struct Saved {
     generation: u32,
     /// The stream when it was last compared. It is encoded again only after the catalog has replaced it.
     stream: Arc<Stream>,
+    /// They can change without a change of the stream.
+    kms_keys: BTreeMap<KeyName, KmsKey>,
     sha256: String,
 }
 
@@ -38,11 +40,12 @@ impl Definitions {
         let tiering = catalog.tiering().filter(|_| catalog.feature_level() >= FeatureLevel::OWNERSHIP)?;
         let mut all = self.0.lock();
         let saved = all.get_mut(&stream.id).filter(|saved| saved.generation == tiering.generation);
-        if saved.as_ref().is_some_and(|saved| Arc::ptr_eq(&saved.stream, stream)) {
+        let kms_keys = catalog.kms_keys_of(stream);
+        if saved.as_ref().is_some_and(|saved| Arc::ptr_eq(&saved.stream, stream) && saved.kms_keys == kms_keys) {
             return None;
         }
-        let encoded =
-            EncodedDefinition::new(StreamDefinition::of_tiered(stream)?, tiering.claim.epoch, catalog.revision());
+        let definition = StreamDefinition { kms_keys, ..StreamDefinition::of_tiered(stream)? };
+        let encoded = EncodedDefinition::new(definition, tiering.claim.epoch, catalog.revision());
         match saved.filter(|saved| saved.sha256 == encoded.file.sha256) {
             Some(saved) => saved.stream = stream.clone(),
             None => return Some(encoded),
@@ -56,7 +59,8 @@ impl Definitions {
         let Some(encoded) = self.unsaved(catalog, stream) else { return Ok(()) };
         storage.objects.save_definition(&encoded).await?;
         let generation = catalog.tiering().map_or(0, |tiering| tiering.generation);
-        self.0.lock().insert(id, Saved { generation, stream: stream.clone(), sha256: encoded.file.sha256 });
+        let kms_keys = catalog.kms_keys_of(stream);
+        self.0.lock().insert(id, Saved { generation, stream: stream.clone(), kms_keys, sha256: encoded.file.sha256 });
         Ok(())
     }
 

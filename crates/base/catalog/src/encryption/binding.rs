@@ -71,7 +71,8 @@ impl Catalog {
         let key = match (&encryption.key, mark) {
             // A restored stream may be bound to a name that this cluster does not know yet.
             (Some(key), Some(mark))
-                if stream.encryption_mark().as_deref() == Some(mark) || names_in(mark).any(|name| name == key.name) =>
+                if stream.encryption_mark().as_deref() == Some(mark)
+                    || self.key_named_by(mark).is_none() && names_in(mark).any(|name| name == key.name) =>
             {
                 return Ok(encryption);
             }

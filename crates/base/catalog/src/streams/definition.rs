@@ -6,17 +6,19 @@
 //!
 //! A restore checks a definition like any stream of the catalog, because it comes from a file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use thalweg_types::limits::RETENTION_HOURS_MAX;
-use thalweg_types::{GroupId, HashRange, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
+use thalweg_types::{GroupId, HashRange, KeyName, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 
 use super::stream::expired_until;
+use crate::encryption::stream_keys::RETIRED_KEYS_MAX;
 use crate::{
-    ConsumerGroup, Durability, FanOutConsumer, LostObject, NewStream, RetentionGrace, Rules, Shard, ShardOffsets,
-    ShardState, Shards, Stream, StreamEncryption, StreamSettings, StreamStatus, StreamTiering,
+    Catalog, ConsumerGroup, Durability, FanOutConsumer, KmsKey, LostObject, NewStream, RetentionGrace, RetiredKey,
+    Rules, Shard, ShardOffsets, ShardState, Shards, Stream, StreamEncryption, StreamSettings, StreamStatus,
+    StreamTiering,
 };
 
 /// A stream without the places where it runs.
@@ -60,6 +62,9 @@ pub struct StreamDefinition {
     /// The keys with which its records are encrypted.
     #[serde(default, skip_serializing_if = "StreamEncryption::is_default")]
     pub encryption: StreamEncryption,
+    /// Where those of its keys are that AWS KMS holds. A restore only reports them, because adding one is the operator's right.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub kms_keys: BTreeMap<KeyName, KmsKey>,
 }
 
 /// A shard without the nodes that hold it.
@@ -112,6 +117,7 @@ impl StreamDefinition {
             shards: with_children(stream.shards.iter().filter(|shard| shard.is_visible()).map(ShardDefinition::of)),
             lost_objects: stream.tiering.lost.clone(),
             retention_grace: stream.tiering.grace,
+            kms_keys: BTreeMap::new(),
             encryption: StreamEncryption { is_changing: false, ..stream.encryption.clone() },
         }
     }
@@ -130,6 +136,21 @@ impl StreamDefinition {
             None => return None,
         }
         Some(StreamDefinition { groups: Vec::new(), ..definition })
+    }
+
+    /// Lists the keys of an earlier definition too, for a copy that has records which the stream may have deleted since.
+    pub fn keep_keys_of(&mut self, earlier: &StreamDefinition) {
+        let own = &mut self.encryption;
+        own.epoch = own.epoch.max(earlier.encryption.epoch);
+        own.plain_until_epoch = own.plain_until_epoch.or(earlier.encryption.plain_until_epoch);
+        let dropped = earlier.encryption.needed_keys().filter(|key| own.needed_keys().all(|known| known != *key));
+        // A restore refuses a longer list.
+        let dropped = dropped.take(RETIRED_KEYS_MAX.saturating_sub(own.retired.len()));
+        let dropped = Vec::from_iter(dropped.map(|key| RetiredKey { key: key.clone(), until_epoch: own.epoch }));
+        own.retired.splice(..0, dropped);
+        for (name, key) in &earlier.kms_keys {
+            self.kms_keys.entry(name.clone()).or_insert_with(|| key.clone());
+        }
     }
 
     /// Records that arrived before this time are past retention at `now`.
@@ -180,6 +201,14 @@ impl StreamDefinition {
             settings: Box::new(self.settings.clone()),
             rules: Rules::Free,
         }
+    }
+}
+
+impl Catalog {
+    /// The value of [`StreamDefinition::kms_keys`] for a stream.
+    pub fn kms_keys_of(&self, stream: &Stream) -> BTreeMap<KeyName, KmsKey> {
+        let needed = stream.encryption.needed_keys().filter(|key| key.fingerprint.is_none());
+        needed.filter_map(|key| Some((key.name.clone(), self.kms_key(&key.name)?.clone()))).collect()
     }
 }
 
