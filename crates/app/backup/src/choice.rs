@@ -61,6 +61,7 @@ mod tests {
             missing_shards: Vec::new(),
             stale: None,
             abandoned_records: 0,
+            encryption_keys: Vec::new(),
         };
         Backup { id: id.to_owned(), cluster: cluster.to_owned(), streams: vec![stream], ..Backup::default() }
     }

@@ -38,7 +38,8 @@ use crate::scheduled::probes::Watched;
 use crate::source::StreamSource;
 use crate::used::Used;
 use crate::{
-    BackupError, Memory, Progress, Stale, TableInBackup, compacted, jobs, layout, owners, set_aside, set_back, tables,
+    BackupError, Memory, Progress, Stale, TableInBackup, compacted, jobs, keys, layout, owners, set_aside, set_back,
+    tables,
 };
 use carry::Earlier;
 use stream_copy::{Copied, StreamCopy};
@@ -164,14 +165,19 @@ async fn create_from(
         names.iter().filter_map(|name| saved.streams.get(name)).flat_map(|copied| copied.content.jobs.iter().flatten())
     };
     let has_all_jobs = resources.is_some() && contents().all(|content| content.jobs.is_some());
-    let resources = resources.unwrap_or_default();
+    let mut resources = resources.unwrap_or_default();
+    if !is_of_all {
+        let all = take(&mut resources);
+        resources = jobs::used_by(&all, jobs());
+        contents().for_each(|content| keys::add_connections(&mut resources, &all, &content.definition));
+    }
     let cluster = contents().map(|content| &content.cluster).chain(schedule.map(|schedule| &schedule.cluster)).next();
     let cluster = cluster.cloned().unwrap_or_default();
     let made = Made {
         without_majority,
         all_streams: is_of_all && (schedule.is_some() || why_partial.is_none()),
         jobs: jobs().map(|job| job.group.name.clone()).collect(),
-        resources: if is_of_all { resources } else { jobs::used_by(&resources, jobs()) },
+        resources,
         quotas: if is_of_all { quotas } else { Vec::new() },
         has_all_jobs,
         missing_streams: saved.missing_streams.keys().cloned().collect(),

@@ -258,6 +258,7 @@ fn only_backups_of_the_same_streams_take_the_place_of_older_ones() {
         missing_shards: Vec::new(),
         stale: None,
         abandoned_records: 0,
+        encryption_keys: Vec::new(),
     };
     let backup = |id: &str, all_streams: bool, names: &[&str]| Backup {
         format: 1,

@@ -1,6 +1,7 @@
 //! Backups of streams: their format, and how they are made, checked and restored.
 //!
-//! This crate is a client of the cluster and of an object store. It copies record batches as they are.
+//! This crate is a client of the cluster and of an object store. It copies record batches as they are, so
+//! encrypted batches stay encrypted.
 //! `docs/operating/backup.md` describes the format for people.
 //!
 //! ```text
@@ -19,7 +20,8 @@
 //! positions of jobs. `outage` continues without what cannot be read, and `choice` finds the backup to restore.
 //! `shard_batches` reads the records of a backup, and `shard_writer` loads them. For a second site, [`scheduled`] keeps
 //! frequent backups small, [`follow`] loads them into a standby, and [`remainder`] adds what no backup had.
-//! `compacted` has the rules that keep the copy of a compacted topic complete.
+//! `compacted` has the rules that keep the copy of a compacted topic complete, and [`keys`] lists the encryption keys
+//! that a backup needs.
 
 mod choice;
 mod compacted;
@@ -27,6 +29,7 @@ pub mod create;
 pub mod deletion;
 pub mod follow;
 pub mod jobs;
+pub mod keys;
 mod layout;
 pub mod location;
 pub mod manifest;

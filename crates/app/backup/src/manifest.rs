@@ -20,6 +20,7 @@ use thalweg_client::StreamDefinition;
 use thalweg_client::backup::{JobResource, SavedJob};
 use thalweg_types::{ShardId, StreamId, StreamName, UnixMillis, trim_invisible, visible};
 
+use crate::keys::NeededKey;
 use crate::layout::{self, RecordObject};
 use crate::location::Store;
 use crate::{BackupError, Stale, TableInBackup};
@@ -39,8 +40,11 @@ const PATCH_FORMAT: u32 = 4;
 /// That of streams whose deliveries have a mapping or a predecessor, and of topics with changed partitions or Kafka's
 /// settings, deleted records or large headers. Earlier versions would restore them without these.
 const FIFTH_FORMAT: u32 = 5;
+/// That of streams that are or were encrypted, and of backups that need a key. Earlier versions would report encrypted
+/// batches as damaged, and restore the stream without encryption.
+pub(crate) const ENCRYPTED_FORMAT: u32 = 6;
 /// The newest one that this program reads.
-const NEWEST_FORMAT: u32 = FIFTH_FORMAT;
+const NEWEST_FORMAT: u32 = ENCRYPTED_FORMAT;
 /// Backup objects that are read at the same time.
 const READS_MAX: usize = 16;
 
@@ -71,7 +75,7 @@ pub struct Backup {
     /// The groups of its deliveries, triggers and queues, such as `queue:crm`. The objects of the streams describe them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<String>,
-    /// All places, functions and schemas; in a backup of named streams, those that their jobs use.
+    /// All places, functions and schemas; in a backup of named streams, those that their jobs and KMS keys use.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub resources: Vec<JobResource>,
     /// All quotas, in a backup of all streams.
@@ -127,6 +131,9 @@ pub struct StreamInBackup {
     /// location had copied them.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub abandoned_records: u64,
+    /// The keys that a cluster needs to read and write the restored stream.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub encryption_keys: Vec<NeededKey>,
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -424,6 +431,7 @@ pub async fn write_backup(
         has_patches,
     } = made;
     let format = match schedule_secs {
+        _ if streams.iter().any(|stream| !stream.encryption_keys.is_empty()) => ENCRYPTED_FORMAT,
         _ if has_patches => PATCH_FORMAT,
         Some(_) => SECOND_FORMAT,
         None => FORMAT,
@@ -480,6 +488,8 @@ impl StreamContent {
         let mut objects = shards.iter().flat_map(|shard| &shard.objects).flat_map(|name| name.parse::<RecordObject>());
         let mut jobs = self.jobs.iter().flatten().filter_map(|saved| Some(saved.group.job.as_ref()?.settings()));
         self.format = match definition.settings.partitions {
+            // Even if the stream no longer needs a key, its first objects may begin with expired, encrypted batches.
+            _ if definition.encryption.epoch > 0 => ENCRYPTED_FORMAT,
             _ if jobs.any(|job| job["mapping"].is_object() || job["writer"].is_string()) => FIFTH_FORMAT,
             _ if definition.needs_level_5_reader() => FIFTH_FORMAT,
             _ if shards.iter().any(|shard| !shard.start_offsets.is_empty() || shard.has_large_headers) => FIFTH_FORMAT,

@@ -41,6 +41,7 @@ fn the_newest_backup_that_has_a_stream_is_found() {
         missing_shards: Vec::new(),
         stale: None,
         abandoned_records: 0,
+        encryption_keys: Vec::new(),
     };
     let with = |hour, streams: &[&str]| {
         let streams = streams.iter().map(|name| entry(name)).collect();

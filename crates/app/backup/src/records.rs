@@ -11,7 +11,7 @@ use std::ops::Range;
 use bytes::{BufMut, Bytes, BytesMut};
 use sha2::{Digest, Sha256};
 use thalweg_client::backup::StoredBatch;
-use thalweg_types::{BatchError, RecordBatch, TopicBatch, UnixMillis, crc32c, is_base};
+use thalweg_types::{BatchError, Envelope, RecordBatch, TopicBatch, UnixMillis, crc32c, is_base, is_encrypted};
 
 use crate::layout::{ObjectKind, RecordObject};
 
@@ -105,10 +105,13 @@ impl ObjectWriter {
 }
 
 /// Checks a batch, and counts its records. A base batch counts as none, because it repeats earlier records.
+/// The checksum of an encrypted batch covers its ciphertext, so the check needs no key.
 fn checked_records(stored: &StoredBatch) -> Result<usize, String> {
-    let counted: Result<usize, BatchError> = match is_base(&stored.batch) {
-        true => TopicBatch::parse(stored.batch.clone(), stored.arrived).map(|_| 0),
-        false => RecordBatch::parse(stored.batch.clone()).map(|batch| batch.record_count()),
+    let counted: Result<usize, BatchError> = match (is_encrypted(&stored.batch), is_base(&stored.batch)) {
+        (true, true) => Envelope::checked(&stored.batch).map(|_| 0),
+        (true, false) => Envelope::checked(&stored.batch).map(|envelope| envelope.record_count() as usize),
+        (false, true) => TopicBatch::parse(stored.batch.clone(), stored.arrived).map(|_| 0),
+        (false, false) => RecordBatch::parse(stored.batch.clone()).map(|batch| batch.record_count()),
     };
     counted.map_err(|error| format!("index {}: {error}", stored.index))
 }

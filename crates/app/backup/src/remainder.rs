@@ -5,6 +5,8 @@
 //! reads one shard, and `offsets` selects the records of a compacted topic.
 //!
 //! Holds: a record is put once, also if the call is interrupted or repeated. The records of a key are put in their order.
+//! The records get new shards and offsets, so the source decrypts them and the standby encrypts them again. The records of
+//! an encrypted stream are put only into an encrypted stream.
 
 mod appender;
 mod history;
@@ -12,6 +14,7 @@ mod offsets;
 mod walk;
 
 use futures::{StreamExt, TryStreamExt};
+use thalweg_catalog::{EncryptionMode, EncryptionState};
 use thalweg_client::standby::SourceStream;
 use thalweg_client::{
     CallError, Client, CreateStream, Durability, Reason, SequenceNumber, ShardId, StreamDefinition, StreamId,
@@ -121,16 +124,44 @@ impl<'a> Remainder<'a> {
     /// Appends the records to the standby's stream of the same name, which is created if it is missing.
     pub async fn put(&self, progress: &Progress) -> Result<Vec<ShardRemainder>, BackupError> {
         if let Some(conflict) = self.conflict() {
-            return Err(CallError::Refused(WireError::new(Reason::InUse, conflict)).into());
+            return Err(refused(conflict));
         }
         let definition = self.definition();
-        let id = match self.standby.streams().describe(&definition.name).await {
+        let target = match self.standby.streams().describe(&definition.name).await {
             Err(error) if error.reason() == Some(Reason::StreamNotFound) => {
-                self.standby.streams().create(&definition.name, like(definition)).await?.id
+                self.check_can_encrypt().await?;
+                self.standby.streams().create(&definition.name, like(definition)).await?
             }
-            described => described?.id,
+            described => described?,
         };
-        self.walk(Some(self.first_own_shard(id)), progress).await
+        if let Some(key) = &definition.encryption.key
+            && target.encryption.state != EncryptionState::Encrypted
+        {
+            if self.list(progress).await?.is_empty() {
+                return Ok(Vec::new());
+            }
+            let name = &definition.name;
+            return Err(refused(format!(
+                "`{name}` is encrypted in the source cluster, but not here; run `thalweg admin encryption enable` and \
+                 `thalweg stream change {name} --encryption-key {}` in this cluster first",
+                key.name
+            )));
+        }
+        self.walk(Some(self.first_own_shard(target.id)), progress).await
+    }
+
+    /// Fails if the source's stream is encrypted, and a new stream of the standby would not get a key of the same name.
+    async fn check_can_encrypt(&self) -> Result<(), BackupError> {
+        let Some(key) = &self.definition().encryption.key else { return Ok(()) };
+        let standby = self.standby.describe_encryption().await?;
+        let has_key = standby.keys.iter().any(|own| own.is_current && own.key.name == key.name);
+        let remedy = match (has_key, standby.mode) {
+            (false, _) => "add a key with that name to this cluster",
+            (true, EncryptionMode::Off) => "run `thalweg admin encryption enable` in this cluster",
+            (true, _) => return Ok(()),
+        };
+        let name = &self.definition().name;
+        Err(refused(format!("`{name}` is encrypted with the key `{}` in the source cluster; {remedy} first", key.name)))
     }
 
     /// Reads the remainder. With the standby's first shard that takes records, it also puts it.
@@ -158,8 +189,17 @@ impl<'a> Remainder<'a> {
     }
 }
 
+fn refused(why: String) -> BackupError {
+    CallError::Refused(WireError::new(Reason::InUse, why)).into()
+}
+
 /// A new stream with the settings of another.
 fn like(definition: &StreamDefinition) -> CreateStream {
+    let mut settings = definition.settings.clone();
+    // The source may encrypt all streams, while the standby encrypts only the marked ones.
+    if let Some(key) = &definition.encryption.key {
+        settings.encryption_key.get_or_insert_with(|| key.name.to_string());
+    }
     CreateStream {
         shard_count: Some(definition.leaves().count() as u32),
         replication: Some(definition.replication),
@@ -169,6 +209,6 @@ fn like(definition: &StreamDefinition) -> CreateStream {
             thalweg_catalog::Durability::Os => Durability::Os,
         }),
         record_bytes_max: Some(definition.record_bytes_max),
-        settings: definition.settings.clone(),
+        settings,
     }
 }

@@ -114,7 +114,8 @@ impl ShardWriter<'_> {
 fn pages(batches: Vec<StoredBatch>) -> Vec<Vec<StoredBatch>> {
     let (mut pages, mut bytes, mut next): (Vec<Vec<StoredBatch>>, usize, u64) = (Vec::new(), 0, 0);
     for batch in batches {
-        let batch_bytes = uncompressed_len(&batch.batch) + BATCH_FRAME_BYTES;
+        // An envelope can be longer than the batch in it.
+        let batch_bytes = uncompressed_len(&batch.batch).max(batch.batch.len()) + BATCH_FRAME_BYTES;
         bytes += batch_bytes;
         let follows = batch.index - next <= GAP_MAX;
         next = batch.index + 1;

@@ -112,11 +112,11 @@ impl<'a> StreamSource<'a> {
         &self.found.definition
     }
 
-    /// The consumer groups that the stream has now.
-    pub(crate) async fn groups(&self) -> Result<Vec<ConsumerGroup>, BackupError> {
+    /// The definition that the stream of this name has now.
+    pub(crate) async fn current_definition(&self) -> Result<StreamDefinition, BackupError> {
         match self.survivors {
-            Some(_) => Ok(self.found.definition.groups.clone()),
-            None => Ok(self.client.backups().source(self.name).await?.definition.groups),
+            Some(_) => Ok(self.found.definition.clone()),
+            None => Ok(self.client.backups().source(self.name).await?.definition),
         }
     }
 
@@ -402,6 +402,22 @@ impl PageSource for &ShardSource<'_> {
 
     async fn fetch(&self, fetch: Fetch) -> Result<Option<BatchPage>, BackupError> {
         self.read(fetch.position, fetch.max_bytes).await.map(Some)
+    }
+}
+
+/// Reads a shard with its batches decrypted by the nodes. Such pages must never be written to a backup.
+pub(crate) struct Decrypted<'a>(pub(crate) &'a ShardSource<'a>);
+
+impl PageSource for Decrypted<'_> {
+    type Page = BatchPage;
+    type Error = BackupError;
+
+    async fn fetch(&self, fetch: Fetch) -> Result<Option<BatchPage>, BackupError> {
+        let Fetch { shard, position, max_bytes, .. } = fetch;
+        let StreamSource { client, name, found, .. } = self.0.stream;
+        let options = ReadOptions { incarnation: Some(found.stream_id), max_bytes, ..ReadOptions::default() };
+        let read = || async move { Ok(client.backups().read_decrypted(name, shard, position, options).await?) };
+        Ok(Some(self.0.note_base(unless_outdated(read, || self.0.exists()).await?)))
     }
 }
 

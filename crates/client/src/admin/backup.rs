@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use crate::admin::describe::StreamDescription;
 use crate::client::Client;
-use crate::shard::read::{Position, ReadError, ReadOptions, fetch_page};
+use crate::shard::read::{PageForm, Position, ReadError, ReadOptions, fetch_page};
 use crate::transport::backoff::Backoff;
 use crate::transport::call::settle;
 use crate::transport::connect::MESSAGE_BYTES_MAX;
@@ -62,7 +62,7 @@ pub struct StoredBatch {
     pub index: u64,
     /// When the shard's leader accepted it.
     pub arrived: UnixMillis,
-    /// The encoded batch. It is not checked.
+    /// The encoded batch. It is not checked, and it is encrypted if the shard stores it encrypted.
     pub batch: Bytes,
 }
 
@@ -213,7 +213,8 @@ impl Backups {
         position: Position,
         options: ReadOptions,
     ) -> Result<BatchPage, ReadError> {
-        Ok(fetch_page(&self.client, &self.client.routing(stream), shard, position, options, false).await?.into())
+        let form = PageForm { with_base: false, accepts_encrypted: true };
+        Ok(fetch_page(&self.client, &self.client.routing(stream), shard, position, options, form).await?.into())
     }
 
     /// As [`read`](Self::read), with the base batches of a compacted topic and the position of its base.
@@ -225,7 +226,21 @@ impl Backups {
         position: Position,
         options: ReadOptions,
     ) -> Result<v1::ReadResponse, ReadError> {
-        fetch_page(&self.client, &self.client.routing(stream), shard, position, options, true).await
+        let form = PageForm { with_base: true, accepts_encrypted: true };
+        fetch_page(&self.client, &self.client.routing(stream), shard, position, options, form).await
+    }
+
+    /// As [`read_with_base`](Self::read_with_base), but the node decrypts the batches.
+    #[doc(hidden)]
+    pub async fn read_decrypted(
+        &self,
+        stream: &StreamName,
+        shard: ShardId,
+        position: Position,
+        options: ReadOptions,
+    ) -> Result<v1::ReadResponse, ReadError> {
+        let form = PageForm { with_base: true, accepts_encrypted: false };
+        fetch_page(&self.client, &self.client.routing(stream), shard, position, options, form).await
     }
 
     /// Returns up to where these consumer groups have handled a shard, without those that have not begun. Groups of

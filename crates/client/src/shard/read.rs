@@ -267,7 +267,7 @@ impl Client {
             limit,
             skips_leader: true,
             has_reserved: false,
-            with_base: false,
+            form: PageForm::default(),
         };
         let wire = wanted.fetch_whole().await?;
         let write_load = f64::from(wire.write_load_percent.min(100)) / 100.0;
@@ -311,7 +311,7 @@ pub(crate) async fn read_page<R: From<UserRecord>>(
     position: Position,
     options: ReadOptions,
 ) -> Result<ReadPage<R>, ReadError> {
-    let wire = fetch_page(client, routing, shard, position, options, false).await?;
+    let wire = fetch_page(client, routing, shard, position, options, PageForm::default()).await?;
     decode(shard, wire, 0).map_err(|what| ReadError::BadAnswer { shard, what })
 }
 
@@ -322,22 +322,12 @@ pub(crate) async fn fetch_page(
     shard: ShardId,
     position: Position,
     options: ReadOptions,
-    with_base: bool,
+    form: PageForm,
 ) -> Result<v1::ReadResponse, ReadError> {
     let limit = MESSAGE_BYTES_MAX;
-    PageRequest {
-        client,
-        routing,
-        shard,
-        position,
-        options,
-        limit,
-        skips_leader: false,
-        has_reserved: false,
-        with_base,
-    }
-    .fetch_whole()
-    .await
+    PageRequest { client, routing, shard, position, options, limit, skips_leader: false, has_reserved: false, form }
+        .fetch_whole()
+        .await
 }
 
 /// A page of the replica at this address.
@@ -349,6 +339,15 @@ pub(crate) async fn fetch_page_at(
 ) -> Result<v1::ReadResponse, WireError> {
     let read = async |mut stub: RecordServiceClient<_>| stub.read(request).await;
     ask_at(client, address, "page", deadline, read).await
+}
+
+/// What a page may contain besides plain record batches.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct PageForm {
+    /// The base batches of a compacted topic.
+    pub(crate) with_base: bool,
+    /// Encrypted batches as they are stored, for which the node needs no key.
+    pub(crate) accepts_encrypted: bool,
 }
 
 /// A page that any replica may answer.
@@ -364,8 +363,7 @@ struct PageRequest<'a> {
     skips_leader: bool,
     /// Whether the caller holds memory for the answer while it waits.
     has_reserved: bool,
-    /// Whether the page includes the base batches of a compacted topic.
-    with_base: bool,
+    form: PageForm,
 }
 
 impl PageRequest<'_> {
@@ -488,8 +486,12 @@ impl PageRequest<'_> {
         stream: StreamId,
         deadline: Instant,
     ) -> Result<Option<v1::ReadResponse>, WireError> {
-        let request =
-            v1::ReadRequest { with_base: self.with_base, ..request(stream, self.shard, self.position, self.options) };
+        let PageForm { with_base, accepts_encrypted } = self.form;
+        let request = v1::ReadRequest {
+            with_base,
+            accepts_encrypted,
+            ..request(stream, self.shard, self.position, self.options)
+        };
         let limit = self.limit;
         let mut too_large = false;
         let read = async |stub: RecordServiceClient<_>| {

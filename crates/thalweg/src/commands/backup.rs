@@ -1,6 +1,7 @@
 //! `thalweg backup`: backs up streams to a folder or to S3-compatible storage, and restores them.
 
 mod delete;
+pub(crate) mod keys;
 mod local_state;
 mod restore;
 mod restore_jobs;
@@ -175,6 +176,7 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
     ];
     facts.extend((!backup.tables.is_empty()).then(|| ("Lease tables", backup.tables.len().to_string())));
     facts.extend((!backup.jobs.is_empty()).then(|| ("Jobs", backup.jobs.len().to_string())));
+    facts.extend(keys::fact(backup));
     let mut object = described(backup);
     object["new_bytes"] = created.new_bytes.into();
     if let Some(Ok(deleted)) = &deleted {
@@ -260,7 +262,7 @@ fn told_stale(backup: &Backup, stale: &Stale) -> String {
     format!("the copy is complete only up to {until}, {} before the backup; cause: {}", duration::about(lag), stale.why)
 }
 
-/// Adds the stale parts and the gaps of a backup to a JSON object.
+/// Adds the stale parts, the gaps and the encryption keys of a backup to a JSON object.
 fn with_limits(backup: &Backup, mut object: serde_json::Value) -> serde_json::Value {
     let described = |stale: &Stale| json!({ "complete_until": human::instant(UnixMillis(stale.complete_until_ms)), "why": stale.why });
     let stale_stream = |(name, stale): (&StreamName, &Stale)| {
@@ -271,6 +273,7 @@ fn with_limits(backup: &Backup, mut object: serde_json::Value) -> serde_json::Va
     object["stale_streams"] = backup.stale_streams().map(stale_stream).collect();
     object["stale_tables"] = backup.tables_stale.as_ref().map(described).into();
     object["abandoned_records"] = backup.streams.iter().map(|stream| stream.abandoned_records).sum::<u64>().into();
+    object["encryption_keys"] = keys::described(backup);
     object
 }
 
@@ -339,12 +342,13 @@ async fn verify(args: VerifyArgs) -> anyhow::Result<()> {
     let verified = watched(None, "checking", &done, thalweg_backup::verify(&store, &backup, &done)).await?;
     let told = |damage: &Damage| json!({ "stream": damage.stream, "object": damage.object, "what": damage.what });
     let damage: Vec<_> = verified.damage.iter().map(told).collect();
-    let facts = [
+    let mut facts = vec![
         ("Backup", backup.id.clone()),
         ("Records", verified.records.to_string()),
         ("Size", human::bytes(verified.bytes)),
         ("Damaged", verified.damage.len().to_string()),
     ];
+    facts.extend(keys::fact(&backup));
     let object = json!({
         "id": backup.id, "records": verified.records, "bytes": verified.bytes, "damage": damage,
     });

@@ -17,6 +17,7 @@ use thalweg_input::duration;
 use thalweg_types::visible;
 
 use crate::cli::{ConnectArgs, Format, OutputArgs};
+use crate::commands::backup::keys;
 use crate::exit::{Exit, Failure};
 use crate::output::{print_facts, tell};
 use crate::{human, names};
@@ -96,7 +97,7 @@ pub(crate) struct StopArgs {
 pub(crate) async fn run(command: StandbyCommand) -> anyhow::Result<()> {
     match command {
         StandbyCommand::Follow(args) => follow(args).await,
-        StandbyCommand::Status(args) => Ok(print(&existing(&args.connect.open()?).await?, args.output.format())?),
+        StandbyCommand::Status(args) => status(args).await,
         StandbyCommand::Open(args) => open::run(args).await,
         StandbyCommand::Remainder(args) => remainder::run(args).await,
         StandbyCommand::Stop(args) => stop(args).await,
@@ -112,6 +113,13 @@ async fn existing(connection: &Connection) -> anyhow::Result<StandbyDescription>
         )
     };
     Ok(standby.ok_or_else(none)?)
+}
+
+async fn status(args: StatusArgs) -> anyhow::Result<()> {
+    let connection = args.connect.open()?;
+    print(&existing(&connection).await?, args.output.format())?;
+    keys::warn_of_missing(connection.watcher()).await;
+    Ok(())
 }
 
 async fn follow(args: FollowArgs) -> anyhow::Result<()> {

@@ -4,8 +4,8 @@ use proptest::prelude::*;
 use serde_json::json;
 use thalweg_catalog::ShardClosing;
 use thalweg_types::{
-    Attributes, BaseBuilder, BaseClosing, BaseCut, BasePositions, HashRange, Record, RecordRef, SequenceNumber,
-    StreamId, TopicBatch, TopicRecord, UnixMillis,
+    Attributes, BaseBuilder, BaseClosing, BaseCut, BasePositions, Envelope, HashRange, KeyFingerprint, KeyName,
+    KeyReference, Record, RecordRef, SequenceNumber, StreamId, TopicBatch, TopicRecord, UnixMillis,
 };
 
 use super::salvage::Salvage;
@@ -64,6 +64,22 @@ fn is_complete(batches: &[StoredBatch]) -> bool {
 }
 
 proptest! {
+    #[test]
+    fn an_encrypted_base_is_kept_unchanged_up_to_its_first_lost_batch(is_kept: [bool; 4]) {
+        let key = KeyReference::File { name: KeyName::default(), fingerprint: KeyFingerprint([1; 8]) };
+        let mut all = batches();
+        for stored in &mut all[..4] {
+            stored.batch = Envelope::wrap(&stored.batch, HashRange::FULL, &key, &[0; 16], |_, _| [0; 16]).unwrap();
+        }
+        let kept = all.iter().zip(is_kept.into_iter().chain([true])).filter(|(_, is_kept)| *is_kept);
+        let mut salvage = Salvage::new(BASE);
+        let repaired = Vec::from_iter(kept.filter_map(|(stored, _)| salvage.repair(stored.clone()).unwrap()));
+        let intact = is_kept.iter().take_while(|is_kept| **is_kept).count();
+        prop_assert!(is_complete(&repaired));
+        prop_assert_eq!(&repaired[..repaired.len() - 1], &all[..intact]);
+        prop_assert_eq!(salvage.lost_records(), 4 - intact as u64);
+    }
+
     #[test]
     fn any_lost_batch_is_noticed_and_costs_only_its_records_unless_it_closes_the_base(is_kept: [bool; 5]) {
         let kept = Vec::from_iter(batches().into_iter().zip(is_kept).filter_map(|(it, is_kept)| is_kept.then_some(it)));

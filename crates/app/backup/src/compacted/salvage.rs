@@ -1,18 +1,21 @@
 //! Rebuilds a base from its intact batches, for a restore that skips damage. Pure.
 //!
 //! A shard accepts only a base whose batches are numbered consecutively, so one damaged batch would otherwise cost all keys.
+//! The number of an encrypted batch is authenticated and cannot be changed, so such batches are kept only up to the damage.
 //!
 //! Holds: each batch keeps its log index, and each record its offset. The result depends only on the input, so an
 //! interrupted restore can continue.
 
 use thalweg_client::backup::StoredBatch;
-use thalweg_types::{BaseBuilder, BasePositions, BaseSummary, BatchError, TopicBatch, is_base};
+use thalweg_types::{BaseBuilder, BasePositions, BaseSummary, BatchError, TopicBatch, is_base, is_encrypted};
 
 use super::SavedBase;
 
 /// Renumbers the batches of one base.
 pub(crate) struct Salvage {
     base: SavedBase,
+    /// The positions after the last batch before the damage.
+    positions: BasePositions,
     builder: Option<BaseBuilder>,
     /// The original number of the last batch.
     last_number: Option<u32>,
@@ -22,7 +25,7 @@ pub(crate) struct Salvage {
 
 impl Salvage {
     pub(crate) fn new(base: SavedBase) -> Salvage {
-        Salvage { base, builder: None, last_number: None, batches: 0, records: 0 }
+        Salvage { base, positions: BasePositions::new(), builder: None, last_number: None, batches: 0, records: 0 }
     }
 
     /// The records of the base that it has not seen.
@@ -30,12 +33,13 @@ impl Salvage {
         self.base.records.saturating_sub(self.records)
     }
 
-    /// Takes the intact batches in the order of the log. Returns `None` for a base batch that is not needed.
+    /// Takes the intact batches in the order of the log. Returns `None` for a base batch that is not needed, or
+    /// that cannot be renumbered.
     pub(crate) fn repair(&mut self, stored: StoredBatch) -> Result<Option<StoredBatch>, BatchError> {
         if !is_base(&stored.batch) {
             return Ok(Some(stored));
         }
-        let BaseSummary { cut, number, closing, record_count, .. } = BaseSummary::of(&stored.batch)?;
+        let BaseSummary { cut, number, closing, record_count, positions, .. } = BaseSummary::of(&stored.batch)?;
         if cut.index != self.base.cut_index || Some(number) <= self.last_number {
             return Ok(None);
         }
@@ -43,12 +47,21 @@ impl Salvage {
         if let Some(closing) = closing {
             return Ok(Some(StoredBatch { batch: closing.to_batch(cut, self.batches), ..stored }));
         }
-        let builder = self.builder.get_or_insert_with(|| BaseBuilder::new(cut, 0, BasePositions::new()));
-        TopicBatch::parse(stored.batch.clone(), stored.arrived)?
-            .records()
-            .try_for_each(|record| builder.push(record))?;
+        let batch = if number == self.batches {
+            self.positions.extend(positions);
+            Some(stored.batch)
+        } else if is_encrypted(&stored.batch) {
+            return Ok(None);
+        } else {
+            let builder =
+                self.builder.get_or_insert_with(|| BaseBuilder::new(cut, self.batches, self.positions.clone()));
+            TopicBatch::parse(stored.batch.clone(), stored.arrived)?
+                .records()
+                .try_for_each(|record| builder.push(record))?;
+            builder.take()
+        };
         self.batches += 1;
         self.records += u64::from(record_count);
-        Ok(builder.take().map(|batch| StoredBatch { batch, ..stored }))
+        Ok(batch.map(|batch| StoredBatch { index: stored.index, arrived: stored.arrived, batch }))
     }
 }

@@ -96,7 +96,15 @@ impl StreamCopy<'_> {
         let source = self.source;
         let mut definition = source.definition().clone();
         self.add_end_offsets(copies, &mut definition).await?;
-        definition.groups = source.groups().await?;
+        let current = source.current_definition().await?;
+        definition.groups = current.groups;
+        // Encryption may have started, or the key may have changed, before the ends of the shards were found.
+        if current.id == definition.id {
+            definition.settings.encryption_key = current.settings.encryption_key;
+            definition.encryption = current.encryption;
+            definition.kms_keys = current.kms_keys;
+            definition.keep_keys_of(source.definition());
+        }
         let positions: Vec<_> = copies.iter().map(|copy| copy.source.positions(&definition.groups)).collect();
         let positions: Vec<_> = futures::stream::iter(positions).buffered(POSITIONS_MAX).try_collect().await?;
         shards.iter_mut().zip(positions).for_each(|(shard, positions)| shard.positions = positions);
@@ -156,6 +164,7 @@ impl StreamCopy<'_> {
         if !failed.is_empty() {
             // The notes of a delivery are only valid if all are from one moment.
             content.shards.iter_mut().flat_map(|shard| &mut shard.jobs).for_each(|job| job.note.clear());
+            self.earlier.inspect(|earlier| content.definition.keep_keys_of(&earlier.content.definition));
         }
         content.set_format();
         let is_missing = |(copy, shard): &(&ShardCopy<'_>, &ShardContent)| {

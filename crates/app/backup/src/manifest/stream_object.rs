@@ -9,6 +9,7 @@ use thalweg_types::{ShardId, StreamName};
 
 use super::patch::{Base, BaseObject, PATCHED_BYTES_MIN, PatchObject};
 use super::{Format, ManifestError, PATCH_FORMAT, ShardContent, StreamContent, StreamInBackup, decode, encode};
+use crate::keys::NeededKey;
 use crate::layout::{self, RecordObject};
 use crate::location::Store;
 use crate::{BackupError, set_aside};
@@ -60,6 +61,7 @@ pub(crate) fn entry(content: &StreamContent, sha256: String) -> StreamInBackup {
         missing_shards: Vec::new(),
         stale: None,
         abandoned_records: abandoned.map(|lost| lost.records).sum(),
+        encryption_keys: NeededKey::all_of(&content.definition),
     }
 }
 

@@ -13,7 +13,7 @@ use super::ShardRemainder;
 use super::appender::Appender;
 use super::offsets::{Ends, SharedReceived};
 use crate::compacted::{self, BasePart, SavedBase};
-use crate::source::ShardSource;
+use crate::source::{Decrypted, ShardSource};
 use crate::{BackupError, Progress};
 
 const PAGE_BYTES: u32 = 1024 * 1024;
@@ -169,8 +169,12 @@ impl<'a> ShardWalk<'a> {
         self.put.map(|first_shard| Appender::new(self.standby, &stream.definition().name, origin, first_shard))
     }
 
-    fn reader(self, indexes: Range<u64>) -> ShardReader<&'a ShardSource<'a>> {
-        ShardReader::new(self.shard, self.shard.shard, ReadPlan::indexes(indexes, self.shard.wait_for_replicas()))
+    fn reader(self, indexes: Range<u64>) -> ShardReader<Decrypted<'a>> {
+        ShardReader::new(
+            Decrypted(self.shard),
+            self.shard.shard,
+            ReadPlan::indexes(indexes, self.shard.wait_for_replicas()),
+        )
     }
 
     fn parse(self, stored: &StoredBatch) -> Result<TopicBatch, BackupError> {

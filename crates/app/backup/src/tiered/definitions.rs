@@ -51,7 +51,8 @@ impl EncodedDefinition {
     /// Encodes the definition that a stream has at this epoch and revision.
     pub fn new(definition: StreamDefinition, epoch: u64, revision: u64) -> EncodedDefinition {
         let stream = definition.id;
-        let (content, sha256) = manifest::encode(&Content { format: FORMAT, definition });
+        let format = if definition.encryption.is_used() { manifest::ENCRYPTED_FORMAT } else { FORMAT };
+        let (content, sha256) = manifest::encode(&Content { format, definition });
         EncodedDefinition { file: DefinitionFile { stream, epoch, revision, sha256 }, content }
     }
 }

@@ -105,7 +105,11 @@ impl ShardSurvivors {
         with_base: bool,
     ) -> Result<v1::ReadResponse, WireError> {
         let deadline = Instant::now() + self.client.request_timeout();
-        let request = v1::ReadRequest { with_base, ..request(self.stream, self.shard, position, options) };
+        let request = v1::ReadRequest {
+            with_base,
+            accepts_encrypted: true,
+            ..request(self.stream, self.shard, position, options)
+        };
         fetch_page_at(&self.client, address, request, deadline).await
     }
 
@@ -159,7 +163,7 @@ impl ShardSurvivors {
 
     async fn ask_most_complete(&self, from_index: u64, max_bytes: u32) -> Option<v1::ReadUnconfirmedResponse> {
         let shard = Some(to_shard_ref(self.stream, self.shard));
-        let request = v1::ReadUnconfirmedRequest { shard, from_index, max_bytes, accepts_encrypted: false };
+        let request = v1::ReadUnconfirmedRequest { shard, from_index, max_bytes, accepts_encrypted: true };
         let answers = self.addresses.iter().map(async |address| {
             let deadline = Instant::now() + self.client.request_timeout();
             let read = |line| async move { stub::loads(line).read_unconfirmed(request).await };

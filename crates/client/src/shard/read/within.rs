@@ -3,7 +3,7 @@
 use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{ShardId, StreamName};
 
-use super::{PageRequest, Position, ReadError, ReadOptions, decode_up_to};
+use super::{PageForm, PageRequest, Position, ReadError, ReadOptions, decode_up_to};
 use crate::client::Client;
 use crate::internal::{EncryptedBatches, PageAtRest};
 use crate::transport::connect::MESSAGE_BYTES_MAX;
@@ -27,7 +27,7 @@ pub(crate) async fn read(
         limit,
         skips_leader: false,
         has_reserved: true,
-        with_base: false,
+        form: PageForm::default(),
     };
     let Some(wire) = wanted.fetch().await? else { return Ok(None) };
     if wire.batches.first().is_some_and(|first| uncompressed_len(&first.batch) > options.max_bytes as usize) {

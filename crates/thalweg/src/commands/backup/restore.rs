@@ -5,11 +5,12 @@ use serde_json::json;
 use thalweg_backup::location::Store;
 use thalweg_backup::{
     Backup, BackupError, LeftOut, Location, ManifestError, Progress, Restore, RestoreOptions, Restored, StreamInBackup,
-    manifest,
+    keys, manifest,
 };
 use thalweg_client::{Client, Reason, StreamName, StreamStatus, UnixMillis};
 use thalweg_types::{Clock, SystemClock};
 
+use super::keys::check_before_restore;
 use super::restore_jobs::Jobs;
 use super::{
     PLACE_HELP, client, restore_quotas, restore_tables, s3_access, warn_of_limits, warn_of_local_state, watched,
@@ -34,7 +35,7 @@ pub(crate) struct RestoreArgs {
     stream: Option<StreamArg>,
     /// Restore only this lease table
     #[arg(long, value_name = "NAME", value_parser = crate::commands::table::name)]
-    #[arg(conflicts_with_all = ["stream", "name", "retention", "skip_damaged", "with_jobs", "offset_gap"])]
+    #[arg(conflicts_with_all = ["stream", "name", "retention", "skip_damaged", "with_jobs", "offset_gap", "force"])]
     table: Option<String>,
     /// Give the restored stream another name
     #[arg(long = "as", value_name = "NAME", requires = "stream", value_parser = new_name)]
@@ -49,6 +50,9 @@ pub(crate) struct RestoreArgs {
     /// paused and without secrets
     #[arg(long)]
     with_jobs: bool,
+    /// Restore encrypted streams even if this cluster lacks their keys; their records are unreadable until you add the keys
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     offsets: OffsetGapArgs,
     #[command(flatten)]
@@ -74,6 +78,8 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     };
     let wanted = wanted(&backup, &begun, args.stream.as_deref())?;
     warn_of_limits(&backup);
+    let needed = keys::uses(wanted.iter().map(|(_, stream)| (&stream.name, &stream.encryption_keys)));
+    check_before_restore(&client, &needed, &backup.resources, args.force).await?;
     let mut jobs = Jobs::read(&store, &backup, &wanted, args.name.as_ref().or(args.stream.as_deref())).await?;
     match args.with_jobs {
         true => jobs.restore_resources(&client).await?,

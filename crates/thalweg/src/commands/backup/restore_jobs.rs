@@ -172,10 +172,15 @@ pub(crate) async fn tell_what_jobs_need(client: &Client) -> anyhow::Result<()> {
 
 const MISSING: &str = "missing";
 
+/// A value as one word of a shell command.
+pub(super) fn quoted(value: &str) -> String {
+    format!("'{}'", value.replace('\'', r"'\''"))
+}
+
 /// The command that replaces a place or a function, and keeps its other settings.
-fn put_command(resource: &JobResource, with_secret: bool) -> Option<String> {
+pub(super) fn put_command(resource: &JobResource, with_secret: bool) -> Option<String> {
     let flag = |flag: &str, value: &Option<String>| {
-        value.as_ref().map(|value| format!(" --{flag} '{}'", value.replace('\'', r"'\''"))).unwrap_or_default()
+        value.as_ref().map(|value| format!(" --{flag} {}", quoted(value))).unwrap_or_default()
     };
     match resource {
         JobResource::Place { place, .. } => {

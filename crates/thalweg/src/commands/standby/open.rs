@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::{LOOK, existing, print};
 use crate::cli::{ConnectArgs, OutputArgs};
 use crate::commands::admin::take_over::take_over;
-use crate::commands::backup::{tell_what_jobs_need, warn_of_local_state};
+use crate::commands::backup::{keys, tell_what_jobs_need, warn_of_local_state};
 use crate::commands::offset_gap::OffsetGapArgs;
 use crate::exit::{Exit, Failure};
 use crate::human;
@@ -69,6 +69,7 @@ pub(super) async fn run(args: OpenArgs) -> anyhow::Result<()> {
         false => "both old and recent records".to_owned(),
     };
     tell(&format!("{lacking} may be missing; when the source returns, `thalweg standby remainder` finds them"));
+    keys::warn_of_missing(connection.watcher()).await;
     warn_of_local_state(connection.watcher(), None).await;
     // The standby is open, whatever becomes of this.
     if let Err(error) = tell_what_jobs_need(connection.watcher()).await {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
+use thalweg_backup::keys::{self, NeededKey};
 use thalweg_backup::tiered::{FoundStream, TieredRestore, find_streams, restore_stream};
 use thalweg_backup::{BackupError, LeftOut, Location, Progress, RestoreOptions, Restored};
 use thalweg_cli::s3::s3_access;
@@ -11,6 +12,7 @@ use thalweg_client::{Client, Reason, StreamName};
 use thalweg_types::{Clock, SystemClock};
 
 use crate::cli::{ConnectArgs, Format, OutputArgs};
+use crate::commands::backup::keys::check_before_restore;
 use crate::commands::backup::watched;
 use crate::commands::offset_gap::OffsetGapArgs;
 use crate::exit::{Exit, Failure};
@@ -52,6 +54,9 @@ pub(crate) struct RestoreArgs {
     /// Skip damaged or missing records, and list them
     #[arg(long, requires = "stream")]
     skip_damaged: bool,
+    /// Restore an encrypted stream even if this cluster lacks its keys; its records are unreadable until you add the keys
+    #[arg(long, requires = "stream")]
+    force: bool,
     #[command(flatten)]
     offsets: OffsetGapArgs,
     #[command(flatten)]
@@ -75,6 +80,8 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let client = args.connect.client()?.with_request_timeout(args.connect.timeout.unwrap_or(CALL_TIMEOUT));
     let stream = &choose(&client, found, original).await?;
     let name = args.name.as_deref().unwrap_or(original).clone();
+    let needed = stream.definition.as_ref().map(NeededKey::all_of).unwrap_or_default();
+    check_before_restore(&client, &keys::uses([(original, &needed)]), &[], args.force).await?;
     let wanted = TieredRestore {
         stream,
         name: name.clone(),
