@@ -14,6 +14,7 @@ mod clients;
 mod episodes;
 mod honesty;
 mod journal;
+mod key_file;
 mod ledger;
 mod operator;
 mod outside;

@@ -217,6 +217,16 @@ impl Checks {
         Ok(())
     }
 
+    /// Checks that the backups of a site show records of its plain streams, and none of its encrypted streams.
+    fn expect_encrypted_backups(&self, production: &Site) {
+        let readable = self.outside.records_below(&production.region.backups());
+        if readable.is_empty() {
+            self.journal.finding("the search for unencrypted records finds none of the plain streams either");
+        }
+        let exposed = self.ledger.lock().exposed(&readable);
+        exposed.into_iter().for_each(|violation| self.journal.finding(violation));
+    }
+
     /// Opens the standby without a takeover, and checks that these streams are complete up to the recovery point.
     pub(super) async fn open_and_read(
         &self,
@@ -236,6 +246,9 @@ impl Checks {
         self.await_compaction(production, since).await?;
         let (point, ()) = tokio::try_join!(self.await_backup(production), self.await_readers(production))?;
         self.read_streams(production, &Stream::ALL, self.journal.now()).await?;
+        if production.encrypts {
+            self.expect_encrypted_backups(production);
+        }
         let loaded = async || {
             let status = standby.status().await?;
             // Ids of backups begin with their time.

@@ -18,8 +18,9 @@ const FULL_DISK_FREE_KIB: u64 = 150 * 1024;
 const NOT_THE_OWNER: [&str; 3] = ["held", "holds", "taken over"];
 
 impl Drill {
-    /// Plays an episode, and checks everything after it.
+    /// Plays an episode during a rotation of the encryption key, and checks everything after it.
     pub(super) async fn play(&mut self, episode: Episode) -> anyhow::Result<()> {
+        self.sites.rotate_key()?;
         match episode {
             Episode::Restore => self.restore(1).await?,
             Episode::RestoreTwice => self.restore(2).await?,

@@ -40,6 +40,7 @@ impl Stream {
     pub(super) const ALL: [Stream; 5] =
         [Stream::Payments, Stream::Signups, Stream::Events, Stream::Clicks, Stream::Profiles];
     pub(super) const UNTIERED: [Stream; 4] = [Stream::Payments, Stream::Signups, Stream::Events, Stream::Profiles];
+    const ENCRYPTED: [Stream; 2] = [Stream::Payments, Stream::Profiles];
 
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -123,6 +124,8 @@ pub(super) enum Violation {
     ReusedOffset(Vec<RecordId>),
     /// The records are the last of their keys in the compacted topic, although a promised record has replaced them.
     Outdated(Vec<RecordId>),
+    /// The records belong to an encrypted stream, and a backup contains them unencrypted.
+    Exposed(Vec<RecordId>),
 }
 
 impl fmt::Display for Violation {
@@ -133,6 +136,7 @@ impl fmt::Display for Violation {
             Violation::Phantom(at, ids) => (ids, format!("records are in {at} although they were not written")),
             Violation::ReusedOffset(ids) => (ids, "records have the Kafka offset of an earlier record".to_owned()),
             Violation::Outdated(ids) => (ids, "overwritten or deleted values have returned".to_owned()),
+            Violation::Exposed(ids) => (ids, "records of encrypted streams are readable in backups".to_owned()),
         };
         write!(f, "{} {what}, beginning with {:?}", ids.len(), &ids[..ids.len().min(IDS_SHOWN)])
     }
@@ -276,6 +280,15 @@ impl Ledger {
     pub(super) fn outcomes(&self, stream: Stream, since: Duration) -> impl Iterator<Item = Outcome> {
         let sent = self.entries.iter().filter(move |entry| entry.stream == stream && entry.sent_at >= since);
         sent.map(|entry| entry.outcome)
+    }
+
+    /// Those of the records that are `readable` without a key although their stream is encrypted.
+    pub(super) fn exposed(&self, readable: &[RecordId]) -> Option<Violation> {
+        let is_encrypted = |id: &RecordId| {
+            self.entries.get(*id as usize).is_some_and(|entry| Stream::ENCRYPTED.contains(&entry.stream))
+        };
+        let ids: BTreeSet<RecordId> = readable.iter().copied().filter(is_encrypted).collect();
+        (!ids.is_empty()).then(|| Violation::Exposed(Vec::from_iter(ids)))
     }
 
     /// The records that were promised at the time `before` and are not at the destination.

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::clients::QUEUE;
 use super::journal::Journal;
+use super::key_file::KEY_NAME;
 use super::ledger::Stream;
 use super::outside::{self, HOOK, LAKE};
 use super::plan::Plan;
@@ -76,12 +77,18 @@ impl Operator {
     pub(super) async fn create_streams_and_jobs(&self, site: &Site) -> anyhow::Result<()> {
         let database = &self.database;
         let deliver = "--stream payments --every 3s --to";
+        let mut encrypted = String::new();
+        if site.encrypts {
+            // Later sites skip this step, because a restored stream must stay encrypted without it.
+            self.insist(site, "admin encryption enable", "").await?;
+            encrypted = format!("--encryption-key {KEY_NAME}");
+        }
         let lines = [
-            "stream create payments --shards 2".to_owned(),
+            format!("stream create payments --shards 2 {encrypted}"),
             "stream create signups".to_owned(),
             "stream create events --partitions 2".to_owned(),
             "stream create clicks --keep-local 4s".to_owned(),
-            format!("stream create profiles --partitions 2 {}", if site.compacts { COMPACTED } else { "" }),
+            format!("stream create profiles --partitions 2 {encrypted} {}", if site.compacts { COMPACTED } else { "" }),
             format!("queue create {QUEUE} --stream signups --visibility 10s --max-receives 0"),
             format!("deliver create archive {deliver} s3://{ARCHIVE}"),
             format!("deliver create rows {deliver} {}/{database}/payments --connection db", tables::postgres_url()),

@@ -18,6 +18,7 @@ use tokio::time::timeout;
 
 use super::honesty::Status;
 use super::journal::Journal;
+use super::key_file::KeyFile;
 use super::outside;
 use crate::cluster::{self, ClusterPlan, READY_TIMEOUT};
 use crate::disk::Disk;
@@ -65,6 +66,8 @@ pub(super) struct Sites {
     /// Number of nodes so far. Their ids count from 1.
     nodes: u64,
     compacts: bool,
+    /// `None` for an earlier release, which cannot encrypt.
+    key_file: Option<KeyFile>,
 }
 
 /// The data directories of all nodes of a site at one moment.
@@ -108,10 +111,31 @@ impl Sites {
         } else {
             journal.note("the program cannot compact, so `profiles` is an ordinary topic");
         }
+        let encrypts = String::from_utf8_lossy(&help).contains("--encryption-key-file");
+        let key_file = encrypts.then(|| KeyFile::create(dir)).transpose()?;
+        if let Some(file) = &key_file {
+            settings.insert("encryption_key_file".to_owned(), file.path().display().to_string());
+        } else {
+            journal.note("the program cannot encrypt, so all streams are plain");
+        }
         let environment = cluster::environment(&ClusterPlan { settings, ..ClusterPlan::default() });
         let launch = Launch { binary: binary.to_owned(), environment, seeds: Vec::new(), clock: false };
         let network = Network::start(seed).await?;
-        Ok(Sites { network, launch, dir: dir.to_owned(), results: results.to_owned(), journal, nodes: 0, compacts })
+        Ok(Sites {
+            network,
+            launch,
+            dir: dir.to_owned(),
+            results: results.to_owned(),
+            journal,
+            nodes: 0,
+            compacts,
+            key_file,
+        })
+    }
+
+    /// Gives all sites a new version of the encryption key. It does not wait until they use it.
+    pub(super) fn rotate_key(&mut self) -> anyhow::Result<()> {
+        self.key_file.as_mut().map_or(Ok(()), KeyFile::rotate)
     }
 
     /// Starts a new, empty cluster.
@@ -194,6 +218,7 @@ impl Sites {
             region,
             nodes,
             compacts: self.compacts,
+            encrypts: self.key_file.is_some(),
             is_copy,
             binary: self.launch.binary.clone(),
             journal: self.journal.clone(),
@@ -224,6 +249,8 @@ pub(super) struct Site {
     pub(super) nodes: Vec<Node>,
     /// False for an earlier release, which has no compacted topics.
     pub(super) compacts: bool,
+    /// False for an earlier release, which cannot encrypt.
+    pub(super) encrypts: bool,
     /// Commands for a copy run in its own network, where no stale address can lead them to the original.
     is_copy: bool,
     binary: PathBuf,

@@ -21,6 +21,12 @@ fn acknowledged(stream: Stream, seconds: &[u64]) -> Ledger {
 }
 
 #[test]
+fn only_the_records_of_plain_streams_may_be_readable_in_a_backup() {
+    assert_eq!(acknowledged(Stream::Signups, &[1, 2]).exposed(&[0, 1]), None);
+    assert_eq!(acknowledged(Stream::Payments, &[1, 2]).exposed(&[1, 1]), Some(Violation::Exposed(vec![1])));
+}
+
+#[test]
 fn an_acknowledged_record_is_missing_until_it_arrives_and_again_if_it_vanishes() {
     let mut ledger = acknowledged(Stream::Payments, &[1, 5]);
     assert_eq!(ledger.missing(Postgres, at(2)), Some(Missing(Postgres, vec![0])));
