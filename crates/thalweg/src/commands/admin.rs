@@ -4,6 +4,7 @@
 //! continues a cluster after the loss of most nodes, and [`rolled_back`] after a rollback of all disks.
 
 mod drain;
+pub(crate) mod encryption;
 mod events;
 mod recover;
 mod rolled_back;
@@ -50,6 +51,9 @@ pub(crate) enum AdminCommand {
     TransferLeader(TransferArgs),
     /// Show what happened to nodes, streams and shards, and why
     Events(events::EventsArgs),
+    /// Encrypt stored records, and show which keys they need
+    #[command(subcommand)]
+    Encryption(encryption::EncryptionCommand),
     /// The same as `thalweg access-key`
     #[command(subcommand)]
     AccessKey(access_key::AccessKeyCommand),
@@ -142,6 +146,7 @@ pub(crate) async fn run(command: AdminCommand) -> anyhow::Result<()> {
         AdminCommand::TakeOver(args) => take_over::run(args).await,
         AdminCommand::TransferLeader(args) => transfer(args).await,
         AdminCommand::Events(args) => events::run(args).await,
+        AdminCommand::Encryption(command) => encryption::run(command).await,
         AdminCommand::Place(command) => connection::run(command).await,
         AdminCommand::Schema(command) => schema::run(command).await,
         AdminCommand::AccessKey(command) => access_key::run(command).await,

@@ -16,6 +16,7 @@ use thalweg_definitions::ADMINISTER;
 use thalweg_types::{Clock, SystemClock, visible};
 
 use super::access_key::health::KeyHealth;
+use super::admin::encryption::overview::Overview;
 use super::admin::take_over;
 use super::backup::schedule;
 use super::video::sources::Sources;
@@ -28,6 +29,8 @@ use crate::output::{Listing, print_facts, print_text};
 const READERS_SHOWN: usize = 20;
 /// Most quotas whose usage is printed.
 const QUOTAS_SHOWN: usize = 10;
+/// Most notices that are printed as text.
+const NOTICES_SHOWN: usize = 10;
 /// How long to wait for the schedule, the standby and the ownership. No node answers while the controller has no leader.
 const SITES_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -72,6 +75,9 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     quotas.sort_by_key(|usage| usage.problems().is_empty());
     problems.extend(quotas.iter().flat_map(QuotaUsage::problems));
     warnings.extend(quotas.iter().flat_map(QuotaUsage::excesses));
+    let encryption = connection.wait("checking the encryption", Overview::read(&connection.advisory_client())).await;
+    let encryption =
+        encryption.inspect_err(|error| warnings.push(format!("cannot check the encryption: {error}"))).ok();
     let mut readers = report.readers;
     readers.sort_by_key(|reader| (is_well(reader), is_only_warned(reader), std::cmp::Reverse(reader.state)));
     // Only administrators may ask. The problems of all three are among those of the cluster.
@@ -92,8 +98,19 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     let standby = standby.filter(|standby| standby.state() != StandbyState::Open);
     let mut video = connection.wait("checking the cameras", Sources::survey(connection.watcher(), is_restricted)).await;
     problems.append(&mut video.problems);
-    let status =
-        Status { cluster, video, problems, warnings, readers, quotas, is_restricted, schedule, standby, ownership };
+    let status = Status {
+        cluster,
+        video,
+        problems,
+        warnings,
+        readers,
+        quotas,
+        is_restricted,
+        schedule,
+        standby,
+        ownership,
+        encryption,
+    };
     status.print(args.all, args.output.format())?;
     match status.problems.len() + status.troubled().len() {
         0 => Ok(()),
@@ -130,6 +147,7 @@ struct Status {
     schedule: Option<BackupScheduleDescription>,
     standby: Option<StandbyDescription>,
     ownership: Option<OwnershipDescription>,
+    encryption: Option<Overview>,
 }
 
 impl Status {
@@ -148,6 +166,7 @@ impl Status {
         let connected = self.nodes().filter(|node| node.connected).count();
         let active = self.readers.len() - self.troubled().len();
         let reader = |reader: &ReaderHealth| json!({"kind": reader.kind().name(), "is_kafka": reader.is_kafka, "name": reader.name, "stream": reader.stream_name, "health": health::object(reader)});
+        let notices = self.encryption.as_ref().map(|overview| overview.notices.as_slice()).unwrap_or_default();
         let mut object = json!({
             "ok": is_ok,
             "cluster": self.cluster.cluster_id,
@@ -155,6 +174,7 @@ impl Status {
             "nodes_connected": connected,
             "problems": self.problems,
             "warnings": self.warnings,
+            "notices": notices,
             "readers_active": active,
             "readers": listed.iter().map(reader).collect::<Value>(),
         });
@@ -172,6 +192,10 @@ impl Status {
         if let Some(summary) = self.video.summary() {
             facts.push(("video", summary));
             object["video"] = self.video.object();
+        }
+        if let Some(overview) = &self.encryption {
+            facts.extend(overview.is_used().then(|| ("encryption", overview.summary())));
+            object["encryption"] = overview.object();
         }
         if let Some(described) = &self.ownership {
             facts.push(("ownership", take_over::summary(described)));
@@ -197,6 +221,9 @@ impl Status {
         let others = self.readers.iter().filter(|reader| reader.state() != ReaderState::UnmappedFields);
         let unmapped = others.filter_map(|reader| Some(format!("{}: {}", reader.name, reader.unmapped_summary()?)));
         facts.extend(unmapped.take(READERS_SHOWN).map(|text| ("unmapped fields", text)));
+        facts.extend(notices.iter().take(NOTICES_SHOWN).map(|notice| ("notice", visible(notice).to_string())));
+        let more = notices.len().saturating_sub(NOTICES_SHOWN);
+        facts.extend((more > 0).then(|| ("notice", format!("and {more} more: see `thalweg admin encryption status`"))));
         facts.extend(self.warnings.iter().map(|warning| ("warning", visible(warning).to_string())));
         facts.extend(self.problems.iter().map(|problem| ("problem", visible(problem).to_string())));
         print_facts(format, &facts, &object)?;

@@ -8,6 +8,7 @@
 mod check;
 mod compaction;
 mod create;
+pub(crate) mod encryption;
 mod hot;
 pub(crate) mod retention;
 mod scale;

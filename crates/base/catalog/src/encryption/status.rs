@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_types::{KeyVersion, NodeId, StreamName};
+use thalweg_types::{KeyName, KeyVersion, NodeId, StreamName};
 
-use super::binding::too_many_keys;
-use crate::{EncryptionMode, EncryptionState, FeatureLevel, KeyRotation, KmsKey, NodeKeys, Stream, StreamStatus};
+use super::binding::{names_in, too_many_keys};
+use crate::{EncryptionMode, EncryptionState, FeatureLevel, KeyRotation, KmsKey, NodeKeys, Stream, StreamStatus, tags};
 
 /// The most notices of a status.
 const NOTICES_MAX: usize = 100;
@@ -21,6 +21,44 @@ pub struct EncryptionSummary {
     pub needed_keys: Vec<KeyVersion>,
     /// Whether the stream has a key, and may still retain plain records from before it got the key.
     pub has_plain_records: bool,
+}
+
+impl EncryptionSummary {
+    /// The state and the keys, for people. `None` if the stream neither names a key nor needs one.
+    pub fn description(&self) -> Option<String> {
+        let mut text = match &self.key {
+            None if self.state == EncryptionState::Plain && self.needed_keys.is_empty() => return None,
+            None => self.state.to_string(),
+            Some(key) => format!("{} with key {key}", self.state),
+        };
+        if self.has_plain_records {
+            text += "; earlier records are not encrypted";
+        }
+        let earlier = Vec::from_iter(self.needed_keys.iter().filter(|key| Some(*key) != self.key.as_ref()));
+        if !earlier.is_empty() {
+            text += &format!("; earlier records need {}", super::listed("key", &earlier));
+        }
+        Some(text)
+    }
+
+    /// A warning if the stream's setting `encryption_key`, which is `requested`, does not have the expected effect.
+    pub fn warning(&self, stream: &StreamName, requested: Option<&str>) -> Option<String> {
+        match (&self.key, requested) {
+            (None, None) => None,
+            (None, Some(_)) => {
+                Some(format!("stream `{stream}` is {}: see `thalweg admin encryption enable --help`", self.state))
+            }
+            (Some(key), None) => {
+                Some(format!("stream `{stream}` names no key, but the cluster encrypts it with `{}`", key.name))
+            }
+            (Some(key), Some(mark)) => {
+                let is_fallback = key.name == KeyName::default() && names_in(mark).all(|name| name != key.name);
+                is_fallback.then(|| {
+                    format!("no key is named `{}`, so stream `{stream}` uses the key `{}`", tags::shown(mark), key.name)
+                })
+            }
+        }
+    }
 }
 
 /// The encryption of a cluster.

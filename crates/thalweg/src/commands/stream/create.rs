@@ -10,7 +10,7 @@ use thalweg_client::{
 use thalweg_types::limits::{RETENTION_HOURS_MIN, RETENTION_HOURS_UNLIMITED};
 use tokio::time::{Duration, Instant, sleep};
 
-use super::{CreateArgs, describe_command, show, topic};
+use super::{CreateArgs, describe_command, encryption, show, topic};
 use crate::connection::Connection;
 use crate::exit;
 
@@ -62,6 +62,9 @@ pub(super) async fn run(args: CreateArgs) -> anyhow::Result<()> {
     let created = created.map_err(|error| exit::while_changing(error.into(), said(), &describe_command(&name)))?;
     show::stream(&created, Some(&StreamSize::default()), None, args.common.output.format())?;
     topic::warn_unless_topic(&created);
+    if created.settings.encryption_key.is_some() {
+        encryption::warn_unless_as_requested(&created);
+    }
     Ok(())
 }
 

@@ -9,7 +9,8 @@ use thalweg_client::{
 };
 use thalweg_types::limits::PARTITIONS_MAX;
 
-use super::{Common, describe_command, described, retention, scale, show_with_size, topic};
+use super::{Common, describe_command, described, encryption, retention, scale, show_with_size, topic};
+use crate::commands::admin::encryption::START_TIMEOUT;
 use crate::exit::Failure;
 use crate::human::{Size, parse_hours, parse_seconds, parse_size_u32};
 use crate::names::StreamArg;
@@ -34,6 +35,9 @@ pub(crate) struct SettingArgs {
     /// and stay readable. Use `all` to stop moving records
     #[arg(long, value_name = "DURATION", value_parser = parse_keep_local)]
     keep_local: Option<KeepLocal>,
+    /// Encrypt new records with the key of this name; see `thalweg admin encryption`
+    #[arg(long, value_name = "NAME", value_parser = encryption::parse_key)]
+    encryption_key: Option<String>,
     /// A tag to set; may be given several times
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_tag)]
     tag: Vec<(String, String)>,
@@ -122,6 +126,7 @@ impl SettingArgs {
             keep_local_secs: self.keep_local.and_then(|KeepLocal(secs)| secs),
             mode: self.mode.map(Into::into).unwrap_or_default(),
             limits: self.limits.unwrap_or_default(),
+            encryption_key: self.encryption_key,
             tags: self.tag.into_iter().collect(),
             ..StreamSettings::default()
         })
@@ -132,6 +137,7 @@ impl SettingArgs {
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true)
     .args(["mode", "limits", "tag", "untag", "max_record_size", "distribution", "warm_throughput", "replication"])
+    .args(["encryption_key", "no_encryption_key"])
     .args(["max_size", "when_full", "retention", "keep_local", "partitions", "kafka_setting", "remove_kafka_setting"]))]
 pub(crate) struct SetArgs {
     /// The stream
@@ -148,6 +154,10 @@ pub(crate) struct SetArgs {
     /// A Kafka setting to reset to its default; may be given several times
     #[arg(long, alias = "delete-config", value_name = "NAME", value_parser = topic::parse_setting_name)]
     remove_kafka_setting: Vec<String>,
+    /// Stop encrypting new records, or use the key `default` if the cluster encrypts all streams. Earlier records still
+    /// need their key
+    #[arg(long, conflicts_with = "encryption_key")]
+    no_encryption_key: bool,
     /// A tag to remove; may be given several times
     #[arg(long, value_name = "KEY")]
     untag: Vec<String>,
@@ -180,6 +190,11 @@ impl SetArgs {
             keep_local_secs: match self.settings.keep_local {
                 None => Edit::Keep,
                 Some(KeepLocal(secs)) => secs.map_or(Edit::Clear, Edit::Set),
+            },
+            encryption_key: match &self.settings.encryption_key {
+                Some(name) => Edit::Set(name.clone()),
+                None if self.no_encryption_key => Edit::Clear,
+                None => Edit::Keep,
             },
             distribution: self.distribution.map(Into::into),
             warm_mibps: match self.warm_throughput {
@@ -240,6 +255,10 @@ pub(super) async fn run(args: SetArgs) -> anyhow::Result<()> {
     }
     if let Some(hours) = retention_hours {
         cluster.change(&doing, &look, cluster.streams().set_retention(&args.stream, hours)).await?;
+    }
+    if patch.encryption_key != Edit::Keep {
+        let started = encryption::started(&cluster, &args.stream, args.common.connect.patience(None, START_TIMEOUT));
+        cluster.wait("waiting for the shards to change their key", started).await?;
     }
     show_with_size(&cluster, &described(&cluster, &args.stream).await?, args.common.output.format()).await
 }

@@ -10,8 +10,8 @@ use thalweg_client::{
 };
 use thalweg_types::limits::RETENTION_HOURS_UNLIMITED;
 
-use super::compaction;
 use super::set::said_limits;
+use super::{compaction, encryption};
 
 use crate::cli::Format;
 use crate::human;
@@ -88,6 +88,7 @@ pub(super) fn stream(
     let tiering = tiering_facts(stream.settings.keep_local_secs, size).into_iter().chain(gaps);
     facts.splice(after_size..after_size, tiering.chain(hidden.map(|hidden| ("hidden", hidden))));
     facts.extend(stream.settings.partitions.map(|partitions| ("partitions", partitions.0.to_string())));
+    facts.extend(stream.encryption.description().map(|text| ("encryption", text)));
     facts.extend(rare_facts(&stream.settings));
     facts.extend(compaction::facts(stream, size));
     Ok(print_facts(format, &facts, &stream_object(stream, size))?)
@@ -128,7 +129,7 @@ fn rare_facts(settings: &StreamSettings) -> Vec<(&'static str, String)> {
         ("distribution", (settings.distribution == Distribution::Auto).then(|| "auto".to_owned())),
         ("warm throughput", settings.warm_mibps.map(|mibps| format!("{mibps} MiB/s"))),
         ("shard metrics", (!metrics.is_empty()).then(|| metrics.join(", "))),
-        ("encryption key", settings.encryption_key.clone()),
+        ("requested key", settings.encryption_key.clone()),
         ("policy", settings.policy.clone()),
     ];
     facts.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
@@ -212,6 +213,7 @@ fn stream_object(stream: &StreamDescription, size: Option<&StreamSize>) -> Value
             "version": video.version,
             "asked_retention_hours": video.retention_hours,
         })),
+        "encryption": encryption::object(&stream.encryption),
     })
 }
 
