@@ -7,9 +7,11 @@ mod backup_schedule;
 mod connection;
 mod consumer;
 mod delivery;
+pub(crate) mod encryption;
 mod forms;
 mod function;
 mod group;
+mod kms_key;
 mod queue;
 pub(crate) mod quota;
 mod schedule;
@@ -39,6 +41,10 @@ pub enum Kind {
     Quota,
     /// Storage or a service, with its credentials.
     Connection,
+    /// An encryption key in AWS KMS.
+    KmsKey,
+    /// Which streams are encrypted. It precedes the streams, so that their first records are encrypted.
+    Encryption,
     /// The storage for tiered records.
     Tiering,
     /// The schedule on which the cluster backs itself up.
@@ -122,11 +128,13 @@ fn refuse(mistakes: &[(bool, &'static str, &'static str)]) -> Settled {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 15] = [
+    pub(crate) const ALL: [Kind; 17] = [
         Kind::AccessKey,
         Kind::Role,
         Kind::Quota,
         Kind::Connection,
+        Kind::KmsKey,
+        Kind::Encryption,
         Kind::Tiering,
         Kind::BackupSchedule,
         Kind::Schema,
@@ -155,7 +163,14 @@ impl Kind {
         self.is_key()
             || matches!(
                 self,
-                Kind::Quota | Kind::Connection | Kind::Tiering | Kind::BackupSchedule | Kind::Schema | Kind::Schedule
+                Kind::Quota
+                    | Kind::Connection
+                    | Kind::KmsKey
+                    | Kind::Encryption
+                    | Kind::Tiering
+                    | Kind::BackupSchedule
+                    | Kind::Schema
+                    | Kind::Schedule
             )
     }
 
@@ -165,6 +180,8 @@ impl Kind {
             Kind::Role => &access_key::ROLE_TABLE,
             Kind::Quota => &quota::TABLE,
             Kind::Connection => &connection::TABLE,
+            Kind::KmsKey => &kms_key::TABLE,
+            Kind::Encryption => &encryption::TABLE,
             Kind::Tiering => &tiering::TABLE,
             Kind::BackupSchedule => &backup_schedule::TABLE,
             Kind::Schema => &schema::TABLE,
@@ -184,6 +201,8 @@ impl Kind {
             Kind::AccessKey | Kind::Role => access_key::list(client, self).await,
             Kind::Quota => quota::list(client).await,
             Kind::Connection => connection::list(client).await,
+            Kind::KmsKey => kms_key::list(client).await,
+            Kind::Encryption => encryption::list(client).await,
             Kind::Tiering => tiering::list(client).await,
             Kind::BackupSchedule => backup_schedule::list(client).await,
             Kind::Schema => schema::list(client).await,
@@ -203,6 +222,8 @@ impl Kind {
             Kind::AccessKey | Kind::Role => access_key::apply(cluster, step).await,
             Kind::Quota => quota::apply(cluster, step).await,
             Kind::Connection => connection::apply(cluster, step).await,
+            Kind::KmsKey => kms_key::apply(cluster, step).await,
+            Kind::Encryption => encryption::apply(cluster, step).await,
             Kind::Tiering => tiering::apply(cluster, step).await,
             Kind::BackupSchedule => backup_schedule::apply(cluster, step).await,
             Kind::Schema => schema::apply(cluster, step).await,

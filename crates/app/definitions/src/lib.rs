@@ -54,7 +54,15 @@ impl Present {
     fn loads(&self, kind: Kind) -> bool {
         self.is_standby
             && !kind.is_key()
-            && !matches!(kind, Kind::Connection | Kind::Tiering | Kind::BackupSchedule | Kind::Function)
+            && !matches!(
+                kind,
+                Kind::Connection
+                    | Kind::KmsKey
+                    | Kind::Encryption
+                    | Kind::Tiering
+                    | Kind::BackupSchedule
+                    | Kind::Function
+            )
     }
 
     /// A team's key lists its functions, but only administrators change them. Only they list connections.

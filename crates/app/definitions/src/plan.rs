@@ -12,7 +12,7 @@ use serde_json::Value;
 use thalweg_types::secrets::MASK;
 
 use crate::file::{Entry, inline};
-use crate::kinds::{access_key, quota, stream};
+use crate::kinds::{access_key, encryption, quota, stream};
 use crate::setting::{Form, Rule};
 use crate::values::{Values, fill, normal};
 use crate::{Definitions, Kind, Mistake, Present};
@@ -282,12 +282,19 @@ fn step(kind: Kind, name: &str, entry: &Entry, before: &Values) -> Result<Step, 
     })
 }
 
-/// What a change deletes.
+/// What a change deletes, or which protection it ends.
 fn loss(before: &Values, after: &Values) -> Option<&'static str> {
     let falls = |setting: &str| after[setting].as_u64() < before[setting].as_u64();
     let begins_to_drop =
         after["when_full"] == "drop-oldest" && (falls("max_size") || before["when_full"] != "drop-oldest");
+    let leaves_key = before[stream::IS_ENCRYPTED] == true
+        && !before["encryption_key"].is_null()
+        && after["encryption_key"].is_null();
     [
+        (
+            leaves_key && (falls("retention") || begins_to_drop),
+            "the oldest records, and the encryption of new records with this key",
+        ),
         (falls("retention"), "records that are older than the new retention"),
         (
             !stream::kafka(before).is_compacted() && stream::kafka(after).is_compacted(),
@@ -301,6 +308,11 @@ fn loss(before: &Values, after: &Values) -> Option<&'static str> {
         (
             before["video"] == true && before["when_full"] == "drop-oldest" && after["when_full"] != "drop-oldest",
             "new video, as soon as the stream is full",
+        ),
+        (leaves_key, "the encryption of new records with this key"),
+        (
+            encryption::coverage(after) < encryption::coverage(before),
+            "the encryption of streams that are created later",
         ),
         (falls("hold"), "undelivered records that are retained only because of `hold`"),
         (falls("keep"), "scheduled backups that are older than the new `keep`"),

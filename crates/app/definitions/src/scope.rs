@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use thalweg_types::matches_pattern;
 
+use crate::kinds::encryption;
 use crate::values::{Typed, Values};
 use crate::{Definitions, Kind, Present};
 
@@ -56,7 +57,9 @@ impl Present {
             Kind::Schedule => self.has_name(&values["into"].text()),
             Kind::Function if !self.may_change(kind) => self.has_name(name) || self.is_called_by_own_job(name),
             // These belong to the whole cluster, and so to a key for all names.
-            Kind::Tiering | Kind::BackupSchedule | Kind::Quota => self.has_name(""),
+            Kind::Tiering | Kind::BackupSchedule | Kind::Quota | Kind::KmsKey => self.has_name(""),
+            // The export of a cluster without encryption must not disable it in another cluster.
+            Kind::Encryption => self.has_name("") && encryption::coverage(values) > 0,
             _ => self.has_name(name),
         }
     }
@@ -77,8 +80,9 @@ impl Present {
     /// Whether the cluster has this definition, and the file is responsible for it but lacks it.
     pub(crate) fn is_missing_from(&self, file: &Definitions, key @ (kind, name): &(Kind, String)) -> bool {
         let is_managed = match kind {
-            // A file that does not mention quotas must not lift them.
-            Kind::Quota => file.sections.contains(kind),
+            // A file that does not mention quotas or encryption must not remove them.
+            Kind::Quota | Kind::KmsKey => file.sections.contains(kind),
+            Kind::Encryption => false,
             _ => !kind.is_key() || (file.sections.contains(kind) && self.is_declared(name)),
         };
         let is_own = self.entries.get(key).is_some_and(|values| self.owns(*kind, name, values));

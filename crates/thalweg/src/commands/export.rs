@@ -23,7 +23,10 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let cluster = args.connect.open()?;
     let present = cluster.wait("reading the definitions", read_cluster(&cluster.client())).await?;
     for kind in &present.hidden {
-        tell(&format!("warning: {} are omitted, because this access key is not allowed to list them", kind.section()));
+        tell(&format!(
+            "warning: the section `{}` is omitted, because this access key is not allowed to list it",
+            kind.section()
+        ));
     }
     if present.is_standby {
         tell(

@@ -25,6 +25,8 @@ use crate::{Action, ApplyError, Cluster, Step};
 const HOUR_MS: u64 = 3_600_000;
 /// The Kafka setting that a topic stores only while its cleanup policy lacks `delete`.
 const DEFERRED_RETENTION: &str = "retention.ms";
+/// A value that only the cluster describes, and that no file contains: whether the stream encrypts its new records.
+pub(crate) const IS_ENCRYPTED: &str = "is_encrypted";
 /// How long a step waits for the shards of a stream, and how often it looks.
 const ACTIVE_TIMEOUT: Duration = Duration::from_secs(600);
 const ACTIVE_INTERVAL: Duration = Duration::from_millis(100);
@@ -92,6 +94,7 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
     if after["mode"] == "on-demand" && !before.is_null() {
         after["shards"] = before["shards"].clone();
     }
+    after[IS_ENCRYPTED] = before[IS_ENCRYPTED].clone();
     after["shard_metrics"] = json!(settings(after).monitoring);
     kafka(before).check_change_to(&kafka(after)).map_err(|refusal| ("kafka_settings", refusal.to_string()))?;
     settle_deferred_retention(before, after);
@@ -259,6 +262,7 @@ fn values(stream: &StreamDescription) -> Values {
         },
         "shard_metrics": settings.monitoring,
         "encryption_key": settings.encryption_key,
+        IS_ENCRYPTED: stream.encryption.key.is_some(),
         "policy": settings.policy,
         "tags": settings.tags,
     })
@@ -306,10 +310,17 @@ pub(super) async fn apply(cluster: &Cluster, step: &Step) -> Result<(), ApplyErr
     let streams = cluster.client.streams();
     let name = forms::stream(&step.name)?;
     match step.action {
-        Action::Delete => Ok(streams.delete_with_consumers(&name).await?),
-        Action::Create => create(&streams, &name, &step.after).await,
-        _ => change(&streams, &name, step).await,
+        Action::Delete => return Ok(streams.delete_with_consumers(&name).await?),
+        Action::Create => create(&streams, &name, &step.after).await?,
+        _ => change(&streams, &name, step).await?,
     }
+    if step.sends("encryption_key")
+        && let Ok(stream) = streams.describe(&name).await
+        && let Some(warning) = stream.encryption.warning(&stream.name, stream.settings.encryption_key.as_deref())
+    {
+        (cluster.warn)(&warning);
+    }
+    Ok(())
 }
 
 async fn create(streams: &Streams, name: &StreamName, values: &Values) -> Result<(), ApplyError> {
@@ -372,6 +383,10 @@ async fn change(streams: &Streams, name: &StreamName, step: &Step) -> Result<(),
     }
     if patch != StreamPatch::default() {
         streams.update(name, &patch).await?;
+    }
+    // The stream is updating until all its shards use the new key.
+    if step.sends("encryption_key") {
+        active(streams, name, |_| true).await?;
     }
     if let Some(hours) = retention.filter(|_| patch.kafka.changes_policy()) {
         streams.set_retention(name, hours).await?;

@@ -250,3 +250,15 @@ fn a_quota_releases_its_prefix_before_another_takes_it() {
     let steps = plan(&file(["p-", "q-", "r-"]), &file(["q-", "r-", "s-"]), false).unwrap().steps;
     assert_eq!(Vec::from_iter(steps.iter().map(|step| step.name.as_str())), ["c", "b", "a"]);
 }
+
+#[test]
+fn only_an_explicit_mode_reduces_encryption_and_that_is_a_loss() {
+    let file = |mode: &str| format!("encryption: {{default: {{mode: {mode}}}}}");
+    for (before, after, is_loss) in
+        [("off", "marked", false), ("marked", "all", false), ("all", "marked", true), ("marked", "false", true)]
+    {
+        assert_eq!(plan(&file(before), &file(after), false).unwrap().steps[0].loss.is_some(), is_loss, "{after}");
+    }
+    assert_eq!(actions(&file("all"), "encryption: {}", true), []);
+    assert!(refusal(&file("all"), "encryption: {default: {}}", false).contains("`mode` is missing"));
+}
