@@ -4,6 +4,7 @@
 
 mod charts;
 mod cluster;
+mod encryption;
 mod events;
 mod functions;
 mod kcl;

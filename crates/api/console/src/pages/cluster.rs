@@ -5,7 +5,7 @@ use thalweg_access::ADMINISTER;
 use thalweg_client::history::HistoryOf;
 use thalweg_client::{ClusterDescription, NodeDescription, NodeId, NodeState};
 
-use super::{charts, events, quotas};
+use super::{charts, encryption, events, quotas};
 use crate::answer::{Answer, PageError};
 use crate::changes::{self, Action};
 use crate::view::layout::Frame;
@@ -37,12 +37,14 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         (cluster?, ["Node", "State", "Address", "Zone", "#Leads", "#Replicas", "Controller", "Change"]);
     let (problems, rows) =
         (cluster.problems(), html! { @for node in nodes(&cluster) { (row(visit, &cluster, node)) } });
-    let disk = disk(visit, &cluster).await?;
+    let (disk, notices) = tokio::join!(disk(visit, &cluster), encryption::notices(visit, None));
+    let disk = disk?;
     let content = html! {
         @if problems.is_empty() { (health(&cluster)) }
         @for problem in &problems { (Tone::Bad.note(html! { (text::message(problem)) "." })) }
         (parts::table("Nodes", &headings, rows))
         p.caption { "Choose a node to see its disk. Cluster " code { (cluster.cluster_id) } }
+        (notices)
         (disk)
         (quotas)
         section { div.heading { h2 { "Latest events" } a href="events" { "All events" } } (latest) }

@@ -9,7 +9,7 @@ use thalweg_client::traffic::{KeysOf, StreamTraffic};
 use thalweg_client::{Distribution, Durability, ShardId, StreamDescription, StreamMode, UnixMillis};
 use thalweg_types::Partition;
 
-use super::{charts, readers, streams};
+use super::{charts, encryption, readers, streams};
 use crate::answer::{Answer, PageError};
 use crate::changes::{self, Action};
 use crate::query::Link;
@@ -32,7 +32,9 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let measuring = traffic::fetch(visit, &name, KeysOf::Busiest(SHARDS_SHOWN as u32));
     let sizing = async { visit.client.streams().size(&name).await.ok() };
     let drawing = charts::section(visit, "stream", HistoryOf::Stream(&name));
-    let (measured, size, charts, readers) = tokio::join!(measuring, sizing, drawing, readers::section(visit, &stream));
+    let checking = encryption::notices(visit, Some(&name));
+    let (measured, size, charts, notices, readers) =
+        tokio::join!(measuring, sizing, drawing, checking, readers::section(visit, &stream));
     let is_video = stream.settings.video.is_some();
     let commands: &[&'static str] = if is_video {
         &["stream describe", "video ls"]
@@ -57,6 +59,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
             Err(error) => { (parts::missing(error)) }
         }
         (readers)
+        (notices)
         div.columns {
             section {
                 h2 { "Settings" }
@@ -160,6 +163,7 @@ fn settings(stream: &StreamDescription, compaction: Option<CompactionState>) -> 
                 (fact("Size limit", units::bytes(limit.bytes)))
                 (fact("When full", if limit.when_full == WhenFull::Refuse { "refuses writes" } else { "drops its oldest records" }))
             }
+            (fact("Encryption", text::line(&stream.encryption.description().unwrap_or_else(|| "none".to_owned()).replace('`', ""))))
             (fact("Replicas", stream.replication))
             (fact("Acknowledged", if stream.durability == Durability::Os { "when in the page cache of a majority of replicas" } else { "when synced to disk on a majority of replicas" }))
             @if settings.video.is_none() { (fact("Mode", if settings.mode == StreamMode::OnDemand { "on demand" } else { "provisioned" })) }

@@ -8,7 +8,7 @@ use thalweg_client::sizes::{StreamSize, TIERING_BEHIND_SECS_MIN};
 use thalweg_client::traffic::{Traffic, TrafficSummary};
 use thalweg_client::{ShardId, StreamDescription, StreamStatus};
 
-use super::{cluster, readers};
+use super::{cluster, encryption, readers};
 use crate::answer::{Answer, PageError};
 use crate::changes::{self, Action};
 use crate::query::Link;
@@ -112,6 +112,8 @@ pub(super) fn tiered_text(stream: &StreamDescription, size: Option<&StreamSize>)
 pub(super) fn state(stream: &StreamDescription, size: Option<&StreamSize>) -> Option<Markup> {
     let status = match stream.status {
         StreamStatus::Creating => Some("creating"),
+        // A change of the encryption key also makes a stream update.
+        StreamStatus::Updating if !stream.encryption.needed_keys.is_empty() => Some("updating"),
         StreamStatus::Updating => Some("resharding"),
         StreamStatus::Deleting => Some("deleting"),
         StreamStatus::Active | StreamStatus::Unspecified => None,
@@ -138,7 +140,7 @@ fn row(
     let (unusual, hot) = (state(stream, size), hot_shard(stream, summary));
     html! {
         tr {
-            th scope="row" { a href=(link("stream")) { (stream.name) } @if is_video { " " (Tone::Plain.label("video")) } @if stream.settings.partitions.is_some() { " " (Tone::Plain.label("topic")) } }
+            th scope="row" { a href=(link("stream")) { (stream.name) } @if is_video { " " (Tone::Plain.label("video")) } @if stream.settings.partitions.is_some() { " " (Tone::Plain.label("topic")) } (encryption::label(stream)) }
             td.state {
                 @if unusual.is_none() && hot.is_none() && troubled_readers == 0 { span.faint { "active" } }
                 (unusual.unwrap_or_default())
