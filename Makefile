@@ -215,7 +215,7 @@ fix: ## format, and apply what clippy can fix by itself
 	$(CARGO) clippy --fix --allow-dirty --allow-staged $(WITHOUT_SQL) --all-targets
 	$(CARGO) fmt --all
 
-bench: ## measure a three-node cluster on this machine (ARGS="produce --help"; SDKs as load: --client rust, java)
+bench: ## measure a three-node cluster on this machine (ARGS="produce --help", ARGS=encryption; SDKs as load: --client rust, java)
 	$(CARGO) build $(LOCKED) --release -p thalweg
 	@.ci/bench $(CARGO_TARGET_DIR)/release/thalweg $(ARGS)
 

@@ -1,7 +1,7 @@
 //! `thalweg bench`: measures a cluster, and the limits of this host for comparison.
 //!
 //! ```text
-//!   session (stream) ─► load (data) ─► produce / consume / roundtrip / backup ─► report
+//!   session (stream) ─► load (data) ─► produce / consume / roundtrip / backup / encryption ─► report
 //!                       pace (timing)    meter (counts and latencies)
 //!   kinesis: the same through the Kinesis API, and the cost of the Kinesis front alone
 //!   usage: CPU, disk and memory of local servers over the whole run, settle time included
@@ -14,6 +14,7 @@ mod backup;
 mod consume;
 mod data_kind;
 mod device;
+mod encryption;
 mod kinesis;
 mod load;
 mod meter;
@@ -48,6 +49,8 @@ pub(crate) enum BenchCommand {
     Roundtrip(roundtrip::RoundtripArgs),
     /// Measure writes with and without a concurrent backup, then restore the backup and compare every record
     Backup(backup::BackupArgs),
+    /// Compare the writes and backlog reads of an encrypted stream with those of a plain one
+    Encryption(encryption::EncryptionArgs),
 }
 
 /// Options of every measurement.
@@ -119,6 +122,7 @@ pub(crate) async fn run(command: BenchCommand) -> anyhow::Result<()> {
         BenchCommand::Consume(args) => &args.common,
         BenchCommand::Roundtrip(args) => &args.common,
         BenchCommand::Backup(args) => &args.common,
+        BenchCommand::Encryption(args) => &args.common,
     }
     .clone();
     let session = session::Session::begin(&common).await?;
@@ -136,5 +140,6 @@ async fn measure(session: &session::Session, command: &BenchCommand) -> anyhow::
         BenchCommand::Consume(args) => consume::run(session, args).await,
         BenchCommand::Roundtrip(args) => roundtrip::run(session, args).await,
         BenchCommand::Backup(args) => backup::run(session, args).await,
+        BenchCommand::Encryption(args) => encryption::run(session, args).await,
     }
 }

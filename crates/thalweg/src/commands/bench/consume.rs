@@ -115,7 +115,8 @@ async fn catch_up(session: &Session, args: &ConsumeArgs) -> anyhow::Result<Repor
     Ok(report)
 }
 
-async fn by_consumers(session: &Session, readers: u32) -> anyhow::Result<(ReadCounts, Duration)> {
+/// Reads the whole stream with each of the readers.
+pub(super) async fn by_consumers(session: &Session, readers: u32) -> anyhow::Result<(ReadCounts, Duration)> {
     let begun = Instant::now();
     let mut all = JoinSet::new();
     for _ in 0..readers {

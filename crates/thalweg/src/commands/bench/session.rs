@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use thalweg_client::{Client, CreateStream, Durability, Image, Reason, ShardId, StreamDescription, StreamName};
+use thalweg_client::{
+    Client, CreateStream, Durability, Image, Reason, ShardId, StreamDescription, StreamName, StreamSettings,
+};
 
 use super::Common;
 use super::usage::Servers;
@@ -49,13 +51,25 @@ impl Session {
         let host = if common.no_host { None } else { Some(probe_host(common).await?) };
         let name = match &common.stream {
             Some(stream) => StreamName::clone(stream),
-            None => create(&client, common).await?,
+            None => create(&client, common, None).await?,
         };
         let is_kept = common.keep || common.stream.is_some();
         let created = Mutex::new(if is_kept { Vec::new() } else { vec![name.clone()] });
         let image = ready(&client, &name).await?;
         let stream = client.streams().describe(&name).await?;
         Ok(Session { client, stream, image, servers, host, created })
+    }
+
+    /// A session with a new stream that names an encryption key. Ending this session deletes that stream too.
+    pub(super) async fn with_encrypted_stream(&self, common: &Common, key: &str) -> anyhow::Result<Session> {
+        let client = self.client.clone();
+        let name = create(&client, common, Some(key.to_owned())).await?;
+        if !common.keep {
+            self.delete_later(name.clone());
+        }
+        let image = ready(&client, &name).await?;
+        let stream = client.streams().describe(&name).await?;
+        Ok(Session { client, stream, image, servers: self.servers.clone(), host: None, created: Mutex::default() })
     }
 
     /// The stream's name.
@@ -107,7 +121,7 @@ pub(super) fn new_name() -> StreamName {
     format!("bench-{:08x}", StdRng::from_os_rng().random::<u32>()).parse().expect("it has letters, digits and a dash")
 }
 
-async fn create(client: &Client, common: &Common) -> anyhow::Result<StreamName> {
+async fn create(client: &Client, common: &Common, encryption_key: Option<String>) -> anyhow::Result<StreamName> {
     let name = new_name();
     let spinner = progress::spinner(format!("creating `{name}` with {} shards", common.shards));
     let settings = CreateStream {
@@ -115,6 +129,7 @@ async fn create(client: &Client, common: &Common) -> anyhow::Result<StreamName> 
         replication: common.replication,
         durability: common.durability_os.then_some(Durability::Os),
         record_bytes_max: Some((common.record_size + 1024).max(1024 * 1024)),
+        settings: StreamSettings { encryption_key, ..StreamSettings::default() },
         ..CreateStream::default()
     };
     client.streams().create(&name, settings).await?;
