@@ -10,6 +10,7 @@ use rand::{Rng, SeedableRng};
 use crate::faults::{Event, FaultKind};
 use crate::plan::{Load, Plan};
 use crate::workload::delivery::DeliveryPlan;
+use crate::workload::encryption::EncryptionPlan;
 use crate::workload::failover::FailoverPlan;
 use crate::workload::kafka::compacted::CompactionPlan;
 use crate::workload::queue::QueuePlan;
@@ -51,6 +52,9 @@ pub const FAILOVER_SEED: u64 = 11_000_000;
 pub const TOPIC_CHANGE_SEEDS: std::ops::Range<u64> = 12_000_000..13_000_000;
 /// These seeds have the faults of [`KAFKA_SEEDS`], but their Kafka clients use a compacted topic, which is also restored.
 pub const COMPACTION_SEEDS: std::ops::Range<u64> = 13_000_000..14_000_000;
+/// These seeds encrypt their streams. They take turns at having the additions of [`TIERING_SEED`], [`FAILOVER_SEED`],
+/// [`TOPIC_CHANGE_SEEDS`] and [`COMPACTION_SEEDS`].
+pub const ENCRYPTION_SEEDS: std::ops::Range<u64> = 14_000_000..15_000_000;
 /// First event numbers of the additions, so that all other events keep their numbers.
 const FIRST_EVENT: u32 = 10_000;
 const LATER_EVENT: u32 = 20_000;
@@ -64,6 +68,7 @@ const KAFKA_EVENT: u32 = 80_000;
 const COMPACTION_EVENT: u32 = 90_000;
 /// These events wait for a step of a compaction round, and then hit the shard's leader.
 pub(crate) const AIMED_EVENTS: std::ops::Range<u32> = 100_000..100_008;
+const ENCRYPTION_EVENT: u32 = 110_000;
 
 /// Additional clients of a seed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -96,6 +101,8 @@ pub struct Extras {
     pub changes_topic: bool,
     /// A compacted topic, with Kafka clients of its own.
     pub compaction: Option<CompactionPlan>,
+    /// Encryption at rest, with rotations and missing keys.
+    pub encryption: Option<EncryptionPlan>,
 }
 
 impl Extras {
@@ -105,8 +112,15 @@ impl Extras {
     }
 }
 
+/// A seed that has the same additions as this one, apart from encryption.
+fn without_encryption(seed: u64) -> u64 {
+    let ranges = [TIERING_SEED, FAILOVER_SEED, TOPIC_CHANGE_SEEDS.start, COMPACTION_SEEDS.start];
+    if ENCRYPTION_SEEDS.contains(&seed) { ranges[seed as usize % ranges.len()] } else { seed }
+}
+
 /// The number that decides which additions a seed has, by comparison with the limits above.
 pub(crate) fn rank(seed: u64) -> u64 {
+    let seed = without_encryption(seed);
     if TOPIC_CHANGE_SEEDS.contains(&seed) || COMPACTION_SEEDS.contains(&seed) { KAFKA_SEEDS.start } else { seed }
 }
 
@@ -183,12 +197,15 @@ pub(crate) fn add(plan: &mut Plan, only: &[FaultKind]) {
     }
     if KAFKA_SEEDS.contains(&rank) {
         drawing.events.retain(|event| !event.kind.moves_time());
-        drawing.events.extend(if COMPACTION_SEEDS.contains(&plan.seed) {
+        drawing.events.extend(if COMPACTION_SEEDS.contains(&without_encryption(plan.seed)) {
             add_compaction(plan)
         } else {
             add_kafka(plan)
         });
-        plan.extras.changes_topic = TOPIC_CHANGE_SEEDS.contains(&plan.seed);
+        plan.extras.changes_topic = TOPIC_CHANGE_SEEDS.contains(&without_encryption(plan.seed));
+    }
+    if ENCRYPTION_SEEDS.contains(&plan.seed) {
+        drawing.events.extend(add_encryption(plan));
     }
     let wanted = |event: &Event| event.at_ms < plan.load_ms && (only.is_empty() || only.contains(&event.kind));
     plan.events.extend(drawing.events.into_iter().filter(wanted));
@@ -340,6 +357,22 @@ fn add_compaction(plan: &mut Plan) -> Vec<Event> {
         aimed.event(&mut random, kind, at_ms, for_ms);
     }
     [drawing.events, aimed.events].concat()
+}
+
+/// Adds encryption. Returns faults that change leaders while encryption starts, and while new keys become current.
+fn add_encryption(plan: &mut Plan) -> Vec<Event> {
+    use FaultKind::{Halves, IsolateController, IsolateLeader, Kill, PowerCut, Transfer};
+    let mut random = StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_656e);
+    let encryption = *plan.extras.encryption.insert(EncryptionPlan::draw(plan.seed, &mut random));
+    let mut drawing = Drawing { events: Vec::new(), nodes: plan.nodes, first: ENCRYPTION_EVENT };
+    let kinds = [IsolateLeader, IsolateLeader, IsolateController, Halves, Kill, PowerCut, Transfer];
+    for change_at_ms in encryption.starts_at_ms.into_iter().chain(encryption.rotations_at_ms) {
+        let kind = kinds[random.random_range(0..kinds.len())];
+        let at_ms = random.random_range(change_at_ms - 1_000..change_at_ms + 2_000);
+        let for_ms = random.random_range(1_000..6_000);
+        drawing.event(&mut random, kind, at_ms, for_ms);
+    }
+    drawing.events
 }
 
 struct Drawing {

@@ -5,6 +5,7 @@
 pub mod admitted;
 pub mod committed;
 pub mod durable;
+pub mod encrypted;
 pub mod fence;
 pub mod kept;
 pub mod leaders;
@@ -33,6 +34,7 @@ use crate::world::World;
 pub struct Invariants {
     leaders: leaders::Leaders,
     committed: committed::Committed,
+    encrypted: encrypted::Encrypted,
     votes: votes::Votes,
     tiling: tiling::Tiling,
     fences: fence::Fences,
@@ -67,7 +69,8 @@ impl Invariants {
         self.trims.check(world);
         self.voters.note(world);
         self.leaders.check(world, &seen);
-        self.committed.check(world, &seen);
+        self.encrypted.note(world, &seen);
+        self.committed.check(world, &seen, &mut self.encrypted);
         self.votes.check(world);
         self.tiling.check(world, &seen);
         positions::check(world, &seen);

@@ -26,6 +26,7 @@ pub mod elsewhere;
 pub mod extras;
 pub mod faults;
 pub mod invariants;
+pub mod key_files;
 pub mod links;
 pub mod logs;
 pub mod machine;

@@ -22,6 +22,7 @@ use thalweg_types::{Clock, Incarnation};
 use crate::bucket::BucketAccess;
 use crate::elsewhere::Elsewhere;
 use crate::invariants;
+use crate::key_files;
 use crate::machine::{Machine, View};
 use crate::network::{Accepted, Dialler, KAFKA_PORT, PEER_PORT, PUBLIC_PORT, listen};
 use crate::plan::Tuning;
@@ -185,7 +186,7 @@ fn storage_options(tuning: &Tuning) -> thalweg_storage::Options {
     }
 }
 
-fn core_options(world: &World, machine: &Machine) -> CoreOptions {
+fn core_options(world: &Arc<World>, machine: &Arc<Machine>) -> CoreOptions {
     let tuning = &world.plan.tuning;
     let advertised = Advertised {
         peer_address: format!("{}:{PEER_PORT}", machine.name),
@@ -197,13 +198,13 @@ fn core_options(world: &World, machine: &Machine) -> CoreOptions {
     let seeds = machine.seeds.clone().unwrap_or_else(first_nodes);
     let mut controller = thalweg_controller::Options::new(advertised, seeds);
     controller.node_dead_after = tuning.node_dead_after;
-    // A snapshot contains up to a thousand events besides the catalog.
-    controller.catalog_bytes_max = tuning.segment_bytes / 8;
+    controller.catalog_bytes_max = tuning.catalog_bytes_max();
     CoreOptions {
         raft: thalweg_raft::Options { scrub_interval: SCRUB_INTERVAL, ..thalweg_raft::Options::default() },
         shard: thalweg_shard::Options {
             retention_interval: tuning.retention_interval,
             memory: thalweg_server::Budget::new(thalweg_server::MEMORY_BYTES_MIN, 0),
+            keyring: key_files::keyring(world, machine),
             ..thalweg_shard::Options::default()
         },
         controller,

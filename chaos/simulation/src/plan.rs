@@ -94,6 +94,11 @@ pub struct Tuning {
 }
 
 impl Tuning {
+    /// The size limit of the catalog. A snapshot must fit into a segment, and also contains up to a thousand events.
+    pub(crate) fn catalog_bytes_max(&self) -> u64 {
+        self.segment_bytes / 8
+    }
+
     /// The smallest reserve that the log accepts.
     pub fn reserve_bytes_min(&self) -> u64 {
         4 * self.segment_bytes

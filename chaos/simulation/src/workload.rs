@@ -7,6 +7,7 @@
 
 pub mod backup;
 pub mod delivery;
+pub mod encryption;
 pub mod failover;
 pub mod finale;
 pub mod kafka;
@@ -120,6 +121,9 @@ pub async fn run(world: Arc<World>) -> turmoil::Result {
     if let Some(plan) = world.plan.extras.tiering {
         tokio::spawn(tiering::operate(world.clone(), plan));
     }
+    if let Some(plan) = world.plan.extras.encryption {
+        producing.push(tokio::task::spawn_local(encryption::operate(world.clone(), plan)));
+    }
     tokio::spawn(readers::observe(world.clone()));
     tokio::spawn(operations::operate(world.clone(), ops.clone()));
     // A seed has at most one of them.
@@ -146,6 +150,9 @@ async fn finish(world: &Arc<World>, ops: &Client, producing: Vec<JoinHandle<()>>
 }
 
 async fn prepare(world: &World, ops: &Client) {
+    if let Some(plan) = world.plan.extras.encryption {
+        Box::pin(encryption::prepare(world, ops, plan)).await;
+    }
     let settings = CreateStream {
         shard_count: Some(world.plan.shards),
         replication: Some(REPLICATION),

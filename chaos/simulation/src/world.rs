@@ -15,6 +15,7 @@ use crate::bucket::Bucket;
 use crate::clock::{SimClock, SimTime};
 use crate::elsewhere::Output;
 use crate::invariants::tiered::TierHistory;
+use crate::key_files::KeyFiles;
 use crate::machine::Machine;
 use crate::network::{Connections, PEER_PORT};
 use crate::plan::Plan;
@@ -86,6 +87,8 @@ pub struct World {
     pub failover: Failover,
     /// What the jobs of that cluster and of copies have done. A cluster is here once its jobs are released.
     pub elsewhere: Mutex<BTreeMap<String, Output>>,
+    /// The key files of the machines.
+    pub key_files: Mutex<KeyFiles>,
     /// Phase of the run.
     pub phase: watch::Sender<Phase>,
     /// Sends operations to the clients.
@@ -132,6 +135,7 @@ impl World {
             standby: Arc::new(standby),
             failover: Failover::default(),
             elsewhere: Mutex::default(),
+            key_files: Mutex::default(),
             phase: watch::Sender::new(Phase::Forming),
             operations,
             to_do: Mutex::new(Some(to_do)),

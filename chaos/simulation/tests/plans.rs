@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use thalweg_simulation::extras::{
-    COMPACTION_SEEDS, FIRST_SEED, IDENTITY_SEED, KAFKA_SEEDS, LATER_SEED, OPERATOR_SEED, RESERVE_SEED,
-    TOPIC_CHANGE_SEEDS,
+    COMPACTION_SEEDS, ENCRYPTION_SEEDS, FIRST_SEED, IDENTITY_SEED, KAFKA_SEEDS, LATER_SEED, OPERATOR_SEED,
+    RESERVE_SEED, TOPIC_CHANGE_SEEDS,
 };
 use thalweg_simulation::faults::FaultKind;
 use thalweg_simulation::{Plan, Request};
@@ -70,6 +70,25 @@ fn only_the_compaction_seeds_have_a_compacted_topic_and_a_node_misses_its_tombst
         let mut absences = plan.events.iter().filter(|event| matches!(event.kind, FaultKind::Kill | FaultKind::Halves));
         assert!(absences.any(|event| event.for_ms > 2 * retention_ms));
     }
+}
+
+#[test]
+fn only_the_encryption_seeds_encrypt_and_each_workload_does_so_from_the_start_and_midway() {
+    for seed in [ENCRYPTION_SEEDS.start - 1, ENCRYPTION_SEEDS.end] {
+        assert!(Plan::of(&request(seed)).extras.encryption.is_none());
+    }
+    let mut combinations = BTreeSet::new();
+    for seed in ENCRYPTION_SEEDS.take(100) {
+        let Plan { extras, events, .. } = Plan::of(&Request { seconds: Some(70), ..request(seed) });
+        let encryption = extras.encryption.unwrap();
+        for at_ms in encryption.rotations_at_ms {
+            assert!(events.iter().any(|event| event.at_ms.abs_diff(at_ms) < 2_000));
+        }
+        let workloads = [extras.backs_up, extras.failover.is_some(), extras.changes_topic, extras.compaction.is_some()];
+        assert_eq!(workloads, [0, 1, 2, 3].map(|turn| seed % 4 == turn));
+        combinations.insert((workloads, encryption.starts_at_ms.is_some()));
+    }
+    assert_eq!(combinations.len(), 8);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use thalweg_catalog::{Catalog, Shard};
 use thalweg_types::{GroupId, NodeId};
 
 use super::{Director, Power};
+use crate::workload::encryption;
 
 impl Director {
     /// The first condition that does not hold yet, if any.
@@ -20,6 +21,9 @@ impl Director {
         let Some(image) = self.world.newest_image() else { return Some("no node has an image".to_owned()) };
         if let Some(stream) = image.catalog.streams().find(|stream| stream.scaling.is_some()) {
             return Some(format!("{} is still being scaled: {:?}", stream.name, stream.scaling));
+        }
+        if let Some(why) = encryption::unsettled(&self.world, &image.catalog) {
+            return Some(why);
         }
         for (stream, shard) in image.catalog.shards() {
             if let Some(why) = self.unequal(shard) {

@@ -28,6 +28,11 @@ struct Shard {
     producers: BTreeMap<ProducerId, (u64, u64)>,
 }
 
+/// The command in an entry of a shard's log, if it has one.
+pub(super) fn command_of(entry: &LogEntry) -> Option<ShardCommand> {
+    ShardCommand::decode(entry.head.strip_prefix(&[KIND_COMMAND])?).ok()
+}
+
 impl Admitted {
     /// Checks an entry that no replica had applied before.
     pub(crate) fn applied(&mut self, world: &World, group: GroupId, entry: &LogEntry) {
@@ -37,8 +42,7 @@ impl Admitted {
             *shard = Shard { trimmed: true, ..Shard::default() };
         }
         shard.next = entry.index + 1;
-        let Some((&KIND_COMMAND, command)) = entry.head.split_first() else { return };
-        let Ok(command) = ShardCommand::decode(command) else { return };
+        let Some(command) = command_of(entry) else { return };
         if let ShardCommand::Trim { last, .. } = command {
             super::trims::trimmed(world, group, last);
         }

@@ -8,6 +8,7 @@ use thalweg_storage::{LogEntry, ReadError};
 use thalweg_types::GroupId;
 
 use super::admitted::Admitted;
+use super::encrypted::Encrypted;
 use super::{Replica, Seen};
 use crate::world::World;
 
@@ -26,12 +27,12 @@ pub struct Committed {
 }
 
 impl Committed {
-    pub(crate) fn check(&mut self, world: &World, seen: &[Seen<'_>]) {
+    pub(crate) fn check(&mut self, world: &World, seen: &[Seen<'_>], encrypted: &mut Encrypted) {
         for node in seen {
             for Replica { group, applied, .. } in node.groups.values() {
                 let at = (node.machine.id.0, node.boot, group.id());
                 let from = self.compared.get(&at).copied().unwrap_or(0);
-                let next = self.compare(world, &node.machine.name, group, from..applied + 1);
+                let next = self.compare(world, &node.machine.name, group, from..applied + 1, encrypted);
                 self.compared.insert(at, next);
                 world.note_committed(group.id(), *applied);
             }
@@ -43,7 +44,14 @@ impl Committed {
         self.compared.clear();
     }
 
-    fn compare(&mut self, world: &World, node: &str, group: &Group, applied: Range<u64>) -> u64 {
+    fn compare(
+        &mut self,
+        world: &World,
+        node: &str,
+        group: &Group,
+        applied: Range<u64>,
+        encrypted: &mut Encrypted,
+    ) -> u64 {
         let Range { start: mut next, end } = applied;
         let known = self.entries.entry(group.id()).or_default();
         while next < end {
@@ -66,6 +74,7 @@ impl Committed {
                 let first = *known.entry(entry.index).or_insert_with(|| {
                     if group.id() != CATALOG_GROUP {
                         self.admitted.applied(world, group.id(), &entry);
+                        encrypted.applied(world, group.id(), &entry);
                     }
                     found
                 });

@@ -202,7 +202,7 @@ async fn count_and_empty(world: &World, client: &Client) {
         sleep(world.plan.tuning.retention_interval + WAIT).await;
     }
     while let QueueCounts { in_flight: 1.., .. } | QueueCounts { in_flight_dead_letters: 1.., .. } =
-        counts(world, client).await
+        counts(world, client, NAME).await
     {
         sleep(WAIT).await;
     }
@@ -218,16 +218,16 @@ async fn count_and_empty(world: &World, client: &Client) {
 }
 
 async fn take_census(world: &World, client: &Client) {
-    let counts = counts(world, client).await;
+    let counts = counts(world, client, NAME).await;
     let (live, dead) =
         ((counts.visible, counts.in_flight), (counts.visible_dead_letters, counts.in_flight_dead_letters));
     world.queue.lock().censuses.push(Census { at: now_ns(), live, dead });
 }
 
-/// The counts, as soon as they are complete.
-async fn counts(world: &World, client: &Client) -> QueueCounts {
+/// The counts of a queue, as soon as they are complete.
+pub(super) async fn counts(world: &World, client: &Client, name: &str) -> QueueCounts {
     loop {
-        let described = client.queues().describe(NAME).await;
+        let described = client.queues().describe(name).await;
         world.trace(format_args!("queue: {described:?}"));
         let counts = described.ok().filter(|described| described.unknown_shards.is_empty()).and_then(|all| all.counts);
         match counts {
