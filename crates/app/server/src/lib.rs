@@ -70,4 +70,5 @@ pub use thalweg_compaction::Options as CompactionOptions;
 pub use thalweg_console::ConsoleMode;
 pub use thalweg_memory::{Budget, MEMORY_BYTES_MIN};
 pub use thalweg_sealing::OPERATOR_FILE;
+pub use thalweg_shard::{WithdrawnError, WithdrawnReader};
 pub use tls::{ClientTls, NodeTls, TlsSettings};

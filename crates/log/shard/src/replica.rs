@@ -16,6 +16,7 @@ pub(crate) mod placement;
 pub(crate) mod retention;
 pub(crate) mod spec;
 pub(crate) mod traffic;
+pub(crate) mod withdrawn;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

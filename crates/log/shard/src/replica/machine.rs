@@ -1,18 +1,18 @@
 //! Applies the committed entries of a shard's group to the state that the replica and its readers share.
 
-use base64_simd::STANDARD as BASE64;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use thalweg_catalog::FeatureLevel;
 use thalweg_lease_tables::Tables;
 use thalweg_lease_tables::limits::REQUEST_BYTES_MAX;
 use thalweg_raft::{Payload, RestoreError, StateMachine, UnknownCommand};
-use thalweg_types::{BaseSummary, BatchError, BatchFormat, BatchOffsets, Record, RecordBatch, UnixMillis, is_extended};
+use thalweg_types::{BaseSummary, BatchError, BatchFormat, BatchOffsets, UnixMillis, is_extended};
 use tokio::sync::watch;
 
+use super::withdrawn;
 use crate::command::{CommandError, EntryFacts, ShardCommand};
 use crate::size::ledger::Ledger;
 use crate::state::{ApplyOutcome, ReplicatedState};
@@ -227,45 +227,23 @@ impl StateMachine for ShardMachine {
         Ok(())
     }
 
-    /// A record is an object like those of `thalweg tail -o json`, as far as the log tells. A batch that is encrypted or
-    /// cannot be parsed is one object with its stored bytes.
     fn describe(&self, index: u64, payload: &Payload) -> String {
         let Some((arrived, record_count)) =
             ShardCommand::decode(&payload.head).ok().and_then(|command| command.appended())
         else {
             return format!("{}\n", json!({ "index": index }));
         };
-        let Ok(batch) = RecordBatch::parse(payload.body.clone()) else {
-            let mut object = json!({ "index": index, "arrived_ms": arrived.0, "record_count": record_count });
-            object["batch_base64"] = Value::from(BASE64.encode_to_string(&payload.body));
-            return format!("{object}\n");
-        };
-        let records = batch.records().enumerate();
-        records.map(|(place, record)| format!("{}\n", described(index, place, arrived, &record))).collect()
+        let objects = withdrawn::describe(EntryFacts { index, arrived, record_count }, &payload.body);
+        objects.iter().map(|object| format!("{object}\n")).collect()
     }
-}
-
-fn described(index: u64, place: usize, arrived: UnixMillis, record: &Record) -> Value {
-    let mut object = json!({
-        "index": index,
-        "place": place,
-        "arrived_ms": arrived.0,
-        "partition_key": record.partition_key,
-    });
-    if let Some(key) = record.explicit_hash_key {
-        object["hash_key"] = Value::from(key.to_string());
-    }
-    match std::str::from_utf8(&record.data) {
-        Ok(text) => object["data"] = Value::from(text),
-        Err(_) => object["data_base64"] = Value::from(BASE64.encode_to_string(&record.data)),
-    }
-    object
 }
 
 #[cfg(test)]
 mod tests {
+    use base64_simd::STANDARD as BASE64;
+    use serde_json::Value;
     use thalweg_encryption::{Key, Keyring};
-    use thalweg_types::{BatchBuilder, HashRange};
+    use thalweg_types::{BatchBuilder, HashRange, Record};
 
     use super::*;
 

@@ -4,6 +4,7 @@
 
 pub(crate) mod overview;
 mod report;
+mod withdrawn;
 
 use std::time::Duration;
 
@@ -46,6 +47,8 @@ Earlier records still need the key that encrypted them.")]
     /// Make the cluster forget a key that no stream needs; this changes neither the key file nor AWS KMS
     #[command(alias = "remove-kms-key")]
     RemoveKey(KeyArgs),
+    /// Print the encrypted records that a replica has withdrawn, as JSON lines; this needs no running node
+    DecryptWithdrawn(withdrawn::DecryptArgs),
 }
 
 /// Options of every subcommand.
@@ -119,6 +122,7 @@ pub(crate) async fn run(command: EncryptionCommand) -> anyhow::Result<()> {
         EncryptionCommand::AddKmsKey(args) => add_kms_key(args).await,
         EncryptionCommand::UseKey(args) => use_key(args).await,
         EncryptionCommand::RemoveKey(args) => remove_key(args).await,
+        EncryptionCommand::DecryptWithdrawn(args) => withdrawn::decrypt(args),
     }
 }
 
