@@ -223,7 +223,7 @@ test("a closed worker leaves no listener on its signal", async () => {
 
 test("a heartbeat is answered once", () => {
   const scene = new Scene("shard");
-  scene.receive({ $case: "heartbeat", value: {} });
-  assert.deepEqual(scene.session.takeRequests(), [{ what: { $case: "heartbeat", value: {} } }]);
+  scene.receive({ $case: "heartbeat", value: { problem: "" } });
+  assert.deepEqual(scene.session.takeRequests(), [{ what: { $case: "heartbeat", value: { problem: "" } } }]);
   assert.deepEqual(scene.session.takeRequests(), []);
 });

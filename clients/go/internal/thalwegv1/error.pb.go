@@ -75,6 +75,9 @@ const (
 	Error_CORRUPT_DATA Error_Reason = 25
 	// An unexpected failure. The log of the node has more.
 	Error_INTERNAL Error_Reason = 26
+	// The node cannot use an encryption key of the stream. The metadata `key_problem` is `missing`, `refused` (by AWS KMS),
+	// `unreachable` (AWS KMS) or `authentication` (a stored batch does not match its key).
+	Error_KEY_UNAVAILABLE Error_Reason = 27
 	// The node does not lead the shard. The metadata `leader_address` names the leader, if it is known.
 	Error_NOT_LEADER Error_Reason = 30
 	// The shard takes no more records. Its children do.
@@ -116,6 +119,7 @@ var (
 		24: "OUTCOME_UNKNOWN",
 		25: "CORRUPT_DATA",
 		26: "INTERNAL",
+		27: "KEY_UNAVAILABLE",
 		30: "NOT_LEADER",
 		31: "SHARD_CLOSED",
 		32: "WRONG_SHARD",
@@ -148,6 +152,7 @@ var (
 		"OUTCOME_UNKNOWN":      24,
 		"CORRUPT_DATA":         25,
 		"INTERNAL":             26,
+		"KEY_UNAVAILABLE":      27,
 		"NOT_LEADER":           30,
 		"SHARD_CLOSED":         31,
 		"WRONG_SHARD":          32,
@@ -225,8 +230,8 @@ var File_thalweg_v1_error_proto protoreflect.FileDescriptor
 const file_thalweg_v1_error_proto_rawDesc = "" +
 	"\n" +
 	"\x16thalweg/v1/error.proto\x12\n" +
-	"thalweg.v1\"\xc5\x04\n" +
-	"\x05Error\"\xbb\x04\n" +
+	"thalweg.v1\"\xda\x04\n" +
+	"\x05Error\"\xd0\x04\n" +
 	"\x06Reason\x12\x0f\n" +
 	"\vUNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10INVALID_ARGUMENT\x10\x01\x12\x14\n" +
@@ -254,7 +259,8 @@ const file_thalweg_v1_error_proto_rawDesc = "" +
 	"\aTIMEOUT\x10\x17\x12\x13\n" +
 	"\x0fOUTCOME_UNKNOWN\x10\x18\x12\x10\n" +
 	"\fCORRUPT_DATA\x10\x19\x12\f\n" +
-	"\bINTERNAL\x10\x1a\x12\x0e\n" +
+	"\bINTERNAL\x10\x1a\x12\x13\n" +
+	"\x0fKEY_UNAVAILABLE\x10\x1b\x12\x0e\n" +
 	"\n" +
 	"NOT_LEADER\x10\x1e\x12\x10\n" +
 	"\fSHARD_CLOSED\x10\x1f\x12\x0f\n" +

@@ -1422,7 +1422,9 @@ func (x *Join) GetAcceptsLargeHeaders() bool {
 
 // Keeps a proxy from ending the call as idle. It has no other effect.
 type Heartbeat struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Set by the node while it cannot read a shard of the member, for example because an encryption key is missing. For logs.
+	Problem       string `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1455,6 +1457,13 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
 	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Heartbeat) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
 }
 
 // This record of the lease and all before it are handled. An acknowledgement of a lease that has ended has no effect.
@@ -4361,8 +4370,9 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"heartbeats\x18\t \x01(\bR\n" +
 	"heartbeats\x122\n" +
 	"\x15accepts_large_headers\x18\n" +
-	" \x01(\bR\x13acceptsLargeHeaders\"\v\n" +
-	"\tHeartbeat\"`\n" +
+	" \x01(\bR\x13acceptsLargeHeaders\"%\n" +
+	"\tHeartbeat\x12\x18\n" +
+	"\aproblem\x18\x01 \x01(\tR\aproblem\"`\n" +
 	"\x03Ack\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x13\n" +
 	"\x05up_to\x18\x02 \x01(\tR\x04upTo\x12.\n" +

@@ -285,7 +285,9 @@ type AppendResponse struct {
 	// In a topic, the offset of the first record in the lowest partition of the batch. A duplicate may lack it.
 	FirstOffset *uint64 `protobuf:"varint,5,opt,name=first_offset,json=firstOffset,proto3,oneof" json:"first_offset,omitempty"`
 	// With `first_offset`: all records of that partition below this offset have expired or were deleted. It may be too low.
-	RemovedUntil  uint64 `protobuf:"varint,6,opt,name=removed_until,json=removedUntil,proto3" json:"removed_until,omitempty"`
+	RemovedUntil uint64 `protobuf:"varint,6,opt,name=removed_until,json=removedUntil,proto3" json:"removed_until,omitempty"`
+	// Whether the batch is encrypted at rest.
+	Encrypted     bool `protobuf:"varint,7,opt,name=encrypted,proto3" json:"encrypted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -360,6 +362,13 @@ func (x *AppendResponse) GetRemovedUntil() uint64 {
 		return x.RemovedUntil
 	}
 	return 0
+}
+
+func (x *AppendResponse) GetEncrypted() bool {
+	if x != nil {
+		return x.Encrypted
+	}
+	return false
 }
 
 type AppendStreamRequest struct {
@@ -760,9 +769,11 @@ type ReadRequest struct {
 	AcceptsLargeHeaders bool `protobuf:"varint,7,opt,name=accepts_large_headers,json=acceptsLargeHeaders,proto3" json:"accepts_large_headers,omitempty"`
 	// For backups of compacted topics: also return the base batches, which begin with "TWK1", as they are stored. Their
 	// `arrived_ms` is the time of writing, and may be out of order with that of other batches.
-	WithBase      bool `protobuf:"varint,8,opt,name=with_base,json=withBase,proto3" json:"with_base,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WithBase bool `protobuf:"varint,8,opt,name=with_base,json=withBase,proto3" json:"with_base,omitempty"`
+	// For backups: return encrypted batches as they are stored, which needs no key. Otherwise the node decrypts them.
+	AcceptsEncrypted bool `protobuf:"varint,9,opt,name=accepts_encrypted,json=acceptsEncrypted,proto3" json:"accepts_encrypted,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
@@ -851,6 +862,13 @@ func (x *ReadRequest) GetWithBase() bool {
 	return false
 }
 
+func (x *ReadRequest) GetAcceptsEncrypted() bool {
+	if x != nil {
+		return x.AcceptsEncrypted
+	}
+	return false
+}
+
 // One committed batch as stored in the log.
 type StoredBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -858,8 +876,10 @@ type StoredBatch struct {
 	Index     uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	ArrivedMs uint64 `protobuf:"varint,2,opt,name=arrived_ms,json=arrivedMs,proto3" json:"arrived_ms,omitempty"`
 	// Number of records at the start of the batch that are before the requested position. Skip them.
-	SkipRecords   uint32 `protobuf:"varint,3,opt,name=skip_records,json=skipRecords,proto3" json:"skip_records,omitempty"`
-	Batch         []byte `protobuf:"bytes,4,opt,name=batch,proto3" json:"batch,omitempty"`
+	SkipRecords uint32 `protobuf:"varint,3,opt,name=skip_records,json=skipRecords,proto3" json:"skip_records,omitempty"`
+	Batch       []byte `protobuf:"bytes,4,opt,name=batch,proto3" json:"batch,omitempty"`
+	// Whether the batch is encrypted at rest, even if the node has decrypted it for this response.
+	Encrypted     bool `protobuf:"varint,5,opt,name=encrypted,proto3" json:"encrypted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -920,6 +940,13 @@ func (x *StoredBatch) GetBatch() []byte {
 		return x.Batch
 	}
 	return nil
+}
+
+func (x *StoredBatch) GetEncrypted() bool {
+	if x != nil {
+		return x.Encrypted
+	}
+	return false
 }
 
 type ReadResponse struct {
@@ -1402,8 +1429,10 @@ type TailRequest struct {
 	AcceptsExtended bool `protobuf:"varint,7,opt,name=accepts_extended,json=acceptsExtended,proto3" json:"accepts_extended,omitempty"`
 	// Whether it can also read batches with large headers. Otherwise it gets a copy with fewer headers.
 	AcceptsLargeHeaders bool `protobuf:"varint,8,opt,name=accepts_large_headers,json=acceptsLargeHeaders,proto3" json:"accepts_large_headers,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// For backups: return encrypted batches as they are stored, which needs no key. Otherwise the node decrypts them.
+	AcceptsEncrypted bool `protobuf:"varint,9,opt,name=accepts_encrypted,json=acceptsEncrypted,proto3" json:"accepts_encrypted,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TailRequest) Reset() {
@@ -1492,6 +1521,13 @@ func (x *TailRequest) GetAcceptsLargeHeaders() bool {
 	return false
 }
 
+func (x *TailRequest) GetAcceptsEncrypted() bool {
+	if x != nil {
+		return x.AcceptsEncrypted
+	}
+	return false
+}
+
 type TailResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first page is sent at once, even if it is empty, because it shows where reading starts. An empty
@@ -1560,7 +1596,7 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ms\x18\x04 \x01(\rR\ttimeoutMs\x12\x1f\n" +
 	"\vrequest_ids\x18\x05 \x03(\tR\n" +
-	"requestIds\"\x82\x02\n" +
+	"requestIds\"\xa0\x02\n" +
 	"\x0eAppendResponse\x122\n" +
 	"\x15first_sequence_number\x18\x01 \x01(\tR\x13firstSequenceNumber\x12!\n" +
 	"\frecord_count\x18\x02 \x01(\rR\vrecordCount\x12\x1d\n" +
@@ -1568,7 +1604,8 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"arrived_ms\x18\x03 \x01(\x04R\tarrivedMs\x12\x1c\n" +
 	"\tduplicate\x18\x04 \x01(\bR\tduplicate\x12&\n" +
 	"\ffirst_offset\x18\x05 \x01(\x04H\x00R\vfirstOffset\x88\x01\x01\x12#\n" +
-	"\rremoved_until\x18\x06 \x01(\x04R\fremovedUntilB\x0f\n" +
+	"\rremoved_until\x18\x06 \x01(\x04R\fremovedUntil\x12\x1c\n" +
+	"\tencrypted\x18\a \x01(\bR\tencryptedB\x0f\n" +
 	"\r_first_offset\"g\n" +
 	"\x13AppendStreamRequest\x12\x1d\n" +
 	"\n" +
@@ -1596,7 +1633,7 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\x15after_sequence_number\x18\x04 \x01(\tH\x00R\x13afterSequenceNumber\x12(\n" +
 	"\x0fat_timestamp_ms\x18\x05 \x01(\x04H\x00R\ratTimestampMs\x12\x1b\n" +
 	"\bat_index\x18\x06 \x01(\x04H\x00R\aatIndexB\x04\n" +
-	"\x02at\"\xcc\x02\n" +
+	"\x02at\"\xf9\x02\n" +
 	"\vReadRequest\x12*\n" +
 	"\x05shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\x05shard\x120\n" +
 	"\bposition\x18\x02 \x01(\v2\x14.thalweg.v1.PositionR\bposition\x12\x1b\n" +
@@ -1605,13 +1642,15 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\x12accepts_compressed\x18\x05 \x01(\bR\x11acceptsCompressed\x12)\n" +
 	"\x10accepts_extended\x18\x06 \x01(\bR\x0facceptsExtended\x122\n" +
 	"\x15accepts_large_headers\x18\a \x01(\bR\x13acceptsLargeHeaders\x12\x1b\n" +
-	"\twith_base\x18\b \x01(\bR\bwithBase\"{\n" +
+	"\twith_base\x18\b \x01(\bR\bwithBase\x12+\n" +
+	"\x11accepts_encrypted\x18\t \x01(\bR\x10acceptsEncrypted\"\x99\x01\n" +
 	"\vStoredBatch\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
 	"arrived_ms\x18\x02 \x01(\x04R\tarrivedMs\x12!\n" +
 	"\fskip_records\x18\x03 \x01(\rR\vskipRecords\x12\x14\n" +
-	"\x05batch\x18\x04 \x01(\fR\x05batch\"\xce\x03\n" +
+	"\x05batch\x18\x04 \x01(\fR\x05batch\x12\x1c\n" +
+	"\tencrypted\x18\x05 \x01(\bR\tencrypted\"\xce\x03\n" +
 	"\fReadResponse\x121\n" +
 	"\abatches\x18\x01 \x03(\v2\x17.thalweg.v1.StoredBatchR\abatches\x12\x1d\n" +
 	"\n" +
@@ -1649,7 +1688,7 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\x0frefused_records\x18\x01 \x03(\rR\x0erefusedRecords\x12!\n" +
 	"\fread_refused\x18\x02 \x01(\bR\vreadRefused\"-\n" +
 	"\bShardEnd\x12!\n" +
-	"\fchild_shards\x18\x01 \x03(\rR\vchildShards\"\xdf\x02\n" +
+	"\fchild_shards\x18\x01 \x03(\rR\vchildShards\"\x8c\x03\n" +
 	"\vTailRequest\x12*\n" +
 	"\x05shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\x05shard\x120\n" +
 	"\bposition\x18\x02 \x01(\v2\x14.thalweg.v1.PositionR\bposition\x12\x1b\n" +
@@ -1660,7 +1699,8 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\x0fsubscription_id\x18\x05 \x01(\x04R\x0esubscriptionId\x12-\n" +
 	"\x12accepts_compressed\x18\x06 \x01(\bR\x11acceptsCompressed\x12)\n" +
 	"\x10accepts_extended\x18\a \x01(\bR\x0facceptsExtended\x122\n" +
-	"\x15accepts_large_headers\x18\b \x01(\bR\x13acceptsLargeHeaders\"<\n" +
+	"\x15accepts_large_headers\x18\b \x01(\bR\x13acceptsLargeHeaders\x12+\n" +
+	"\x11accepts_encrypted\x18\t \x01(\bR\x10acceptsEncrypted\"<\n" +
 	"\fTailResponse\x12,\n" +
 	"\x04page\x18\x01 \x01(\v2\x18.thalweg.v1.ReadResponseR\x04page2\xe0\x02\n" +
 	"\rRecordService\x12?\n" +

@@ -87,7 +87,7 @@ export class Session {
     const releases = this.#releases.map((lease) => ({ $case: "release" as const, value: { lease } }));
     this.#acks = new Map();
     this.#releases = [];
-    const heartbeats = this.#isHeartbeatDue ? [{ $case: "heartbeat" as const, value: {} }] : [];
+    const heartbeats = this.#isHeartbeatDue ? [{ $case: "heartbeat" as const, value: { problem: "" } }] : [];
     this.#isHeartbeatDue = false;
     return [...acks, ...releases, ...heartbeats].map((what) => ({ what }));
   }

@@ -14,7 +14,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16thalweg/v1/error.proto\x12\nthalweg.v1\"\xc5\x04\n\x05\x45rror\"\xbb\x04\n\x06Reason\x12\x0f\n\x0bUNSPECIFIED\x10\x00\x12\x14\n\x10INVALID_ARGUMENT\x10\x01\x12\x14\n\x10STREAM_NOT_FOUND\x10\x02\x12\x13\n\x0fSHARD_NOT_FOUND\x10\x03\x12\x12\n\x0eNODE_NOT_FOUND\x10\x04\x12\x16\n\x12\x43ONSUMER_NOT_FOUND\x10\x05\x12\x13\n\x0fGROUP_NOT_FOUND\x10\x06\x12\x18\n\x14\x41\x43\x43\x45SS_KEY_NOT_FOUND\x10\x07\x12\x12\n\x0e\x41LREADY_EXISTS\x10\x08\x12\n\n\x06IN_USE\x10\t\x12\x12\n\x0eLIMIT_EXCEEDED\x10\n\x12\x13\n\x0fUNAUTHENTICATED\x10\x0b\x12\x15\n\x11PERMISSION_DENIED\x10\x0c\x12\x0e\n\nTAKEN_OVER\x10\r\x12\x0b\n\x07TOO_OLD\x10\x0e\x12\x11\n\rJOB_NOT_FOUND\x10\x0f\x12\x13\n\x0fPLACE_NOT_FOUND\x10\x10\x12\x0f\n\x0bUNAVAILABLE\x10\x14\x12\r\n\tTHROTTLED\x10\x15\x12\r\n\tDISK_FULL\x10\x16\x12\x0b\n\x07TIMEOUT\x10\x17\x12\x13\n\x0fOUTCOME_UNKNOWN\x10\x18\x12\x10\n\x0c\x43ORRUPT_DATA\x10\x19\x12\x0c\n\x08INTERNAL\x10\x1a\x12\x0e\n\nNOT_LEADER\x10\x1e\x12\x10\n\x0cSHARD_CLOSED\x10\x1f\x12\x0f\n\x0bWRONG_SHARD\x10 \x12\x10\n\x0cOUT_OF_ORDER\x10!\x12\x16\n\x12\x41LREADY_SUBSCRIBED\x10\"\x12\x11\n\rCORRUPT_BATCH\x10#B:\n\x10thalweg.proto.v1P\x01Z$thalweg/internal/thalwegv1;thalwegv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16thalweg/v1/error.proto\x12\nthalweg.v1\"\xda\x04\n\x05\x45rror\"\xd0\x04\n\x06Reason\x12\x0f\n\x0bUNSPECIFIED\x10\x00\x12\x14\n\x10INVALID_ARGUMENT\x10\x01\x12\x14\n\x10STREAM_NOT_FOUND\x10\x02\x12\x13\n\x0fSHARD_NOT_FOUND\x10\x03\x12\x12\n\x0eNODE_NOT_FOUND\x10\x04\x12\x16\n\x12\x43ONSUMER_NOT_FOUND\x10\x05\x12\x13\n\x0fGROUP_NOT_FOUND\x10\x06\x12\x18\n\x14\x41\x43\x43\x45SS_KEY_NOT_FOUND\x10\x07\x12\x12\n\x0e\x41LREADY_EXISTS\x10\x08\x12\n\n\x06IN_USE\x10\t\x12\x12\n\x0eLIMIT_EXCEEDED\x10\n\x12\x13\n\x0fUNAUTHENTICATED\x10\x0b\x12\x15\n\x11PERMISSION_DENIED\x10\x0c\x12\x0e\n\nTAKEN_OVER\x10\r\x12\x0b\n\x07TOO_OLD\x10\x0e\x12\x11\n\rJOB_NOT_FOUND\x10\x0f\x12\x13\n\x0fPLACE_NOT_FOUND\x10\x10\x12\x0f\n\x0bUNAVAILABLE\x10\x14\x12\r\n\tTHROTTLED\x10\x15\x12\r\n\tDISK_FULL\x10\x16\x12\x0b\n\x07TIMEOUT\x10\x17\x12\x13\n\x0fOUTCOME_UNKNOWN\x10\x18\x12\x10\n\x0c\x43ORRUPT_DATA\x10\x19\x12\x0c\n\x08INTERNAL\x10\x1a\x12\x13\n\x0fKEY_UNAVAILABLE\x10\x1b\x12\x0e\n\nNOT_LEADER\x10\x1e\x12\x10\n\x0cSHARD_CLOSED\x10\x1f\x12\x0f\n\x0bWRONG_SHARD\x10 \x12\x10\n\x0cOUT_OF_ORDER\x10!\x12\x16\n\x12\x41LREADY_SUBSCRIBED\x10\"\x12\x11\n\rCORRUPT_BATCH\x10#B:\n\x10thalweg.proto.v1P\x01Z$thalweg/internal/thalwegv1;thalwegv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -23,7 +23,7 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\020thalweg.proto.v1P\001Z$thalweg/internal/thalwegv1;thalwegv1'
   _globals['_ERROR']._serialized_start=39
-  _globals['_ERROR']._serialized_end=620
+  _globals['_ERROR']._serialized_end=641
   _globals['_ERROR_REASON']._serialized_start=49
-  _globals['_ERROR_REASON']._serialized_end=620
+  _globals['_ERROR_REASON']._serialized_end=641
 # @@protoc_insertion_point(module_scope)

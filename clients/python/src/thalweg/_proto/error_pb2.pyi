@@ -33,6 +33,7 @@ class Error(_message.Message):
         OUTCOME_UNKNOWN: _ClassVar[Error.Reason]
         CORRUPT_DATA: _ClassVar[Error.Reason]
         INTERNAL: _ClassVar[Error.Reason]
+        KEY_UNAVAILABLE: _ClassVar[Error.Reason]
         NOT_LEADER: _ClassVar[Error.Reason]
         SHARD_CLOSED: _ClassVar[Error.Reason]
         WRONG_SHARD: _ClassVar[Error.Reason]
@@ -63,6 +64,7 @@ class Error(_message.Message):
     OUTCOME_UNKNOWN: Error.Reason
     CORRUPT_DATA: Error.Reason
     INTERNAL: Error.Reason
+    KEY_UNAVAILABLE: Error.Reason
     NOT_LEADER: Error.Reason
     SHARD_CLOSED: Error.Reason
     WRONG_SHARD: Error.Reason

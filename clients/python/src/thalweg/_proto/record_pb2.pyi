@@ -41,20 +41,22 @@ class AppendRequest(_message.Message):
     def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., batch: _Optional[bytes] = ..., producer: _Optional[_Union[ProducerTag, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., request_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AppendResponse(_message.Message):
-    __slots__ = ("first_sequence_number", "record_count", "arrived_ms", "duplicate", "first_offset", "removed_until")
+    __slots__ = ("first_sequence_number", "record_count", "arrived_ms", "duplicate", "first_offset", "removed_until", "encrypted")
     FIRST_SEQUENCE_NUMBER_FIELD_NUMBER: _ClassVar[int]
     RECORD_COUNT_FIELD_NUMBER: _ClassVar[int]
     ARRIVED_MS_FIELD_NUMBER: _ClassVar[int]
     DUPLICATE_FIELD_NUMBER: _ClassVar[int]
     FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
     REMOVED_UNTIL_FIELD_NUMBER: _ClassVar[int]
+    ENCRYPTED_FIELD_NUMBER: _ClassVar[int]
     first_sequence_number: str
     record_count: int
     arrived_ms: int
     duplicate: bool
     first_offset: int
     removed_until: int
-    def __init__(self, first_sequence_number: _Optional[str] = ..., record_count: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., duplicate: bool = ..., first_offset: _Optional[int] = ..., removed_until: _Optional[int] = ...) -> None: ...
+    encrypted: bool
+    def __init__(self, first_sequence_number: _Optional[str] = ..., record_count: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., duplicate: bool = ..., first_offset: _Optional[int] = ..., removed_until: _Optional[int] = ..., encrypted: bool = ...) -> None: ...
 
 class AppendStreamRequest(_message.Message):
     __slots__ = ("request_id", "append")
@@ -112,7 +114,7 @@ class Position(_message.Message):
     def __init__(self, trim_horizon: bool = ..., latest: bool = ..., at_sequence_number: _Optional[str] = ..., after_sequence_number: _Optional[str] = ..., at_timestamp_ms: _Optional[int] = ..., at_index: _Optional[int] = ...) -> None: ...
 
 class ReadRequest(_message.Message):
-    __slots__ = ("shard", "position", "max_bytes", "wait_ms", "accepts_compressed", "accepts_extended", "accepts_large_headers", "with_base")
+    __slots__ = ("shard", "position", "max_bytes", "wait_ms", "accepts_compressed", "accepts_extended", "accepts_large_headers", "with_base", "accepts_encrypted")
     SHARD_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -121,6 +123,7 @@ class ReadRequest(_message.Message):
     ACCEPTS_EXTENDED_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_LARGE_HEADERS_FIELD_NUMBER: _ClassVar[int]
     WITH_BASE_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_ENCRYPTED_FIELD_NUMBER: _ClassVar[int]
     shard: ShardRef
     position: Position
     max_bytes: int
@@ -129,19 +132,22 @@ class ReadRequest(_message.Message):
     accepts_extended: bool
     accepts_large_headers: bool
     with_base: bool
-    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., wait_ms: _Optional[int] = ..., accepts_compressed: bool = ..., accepts_extended: bool = ..., accepts_large_headers: bool = ..., with_base: bool = ...) -> None: ...
+    accepts_encrypted: bool
+    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., wait_ms: _Optional[int] = ..., accepts_compressed: bool = ..., accepts_extended: bool = ..., accepts_large_headers: bool = ..., with_base: bool = ..., accepts_encrypted: bool = ...) -> None: ...
 
 class StoredBatch(_message.Message):
-    __slots__ = ("index", "arrived_ms", "skip_records", "batch")
+    __slots__ = ("index", "arrived_ms", "skip_records", "batch", "encrypted")
     INDEX_FIELD_NUMBER: _ClassVar[int]
     ARRIVED_MS_FIELD_NUMBER: _ClassVar[int]
     SKIP_RECORDS_FIELD_NUMBER: _ClassVar[int]
     BATCH_FIELD_NUMBER: _ClassVar[int]
+    ENCRYPTED_FIELD_NUMBER: _ClassVar[int]
     index: int
     arrived_ms: int
     skip_records: int
     batch: bytes
-    def __init__(self, index: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., skip_records: _Optional[int] = ..., batch: _Optional[bytes] = ...) -> None: ...
+    encrypted: bool
+    def __init__(self, index: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., skip_records: _Optional[int] = ..., batch: _Optional[bytes] = ..., encrypted: bool = ...) -> None: ...
 
 class ReadResponse(_message.Message):
     __slots__ = ("batches", "next_index", "millis_behind_latest", "end", "shard_created_ms", "write_load_percent", "tiered", "first_extended_index", "has_large_headers", "base")
@@ -222,7 +228,7 @@ class ShardEnd(_message.Message):
     def __init__(self, child_shards: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class TailRequest(_message.Message):
-    __slots__ = ("shard", "position", "max_bytes", "subscriber", "subscription_id", "accepts_compressed", "accepts_extended", "accepts_large_headers")
+    __slots__ = ("shard", "position", "max_bytes", "subscriber", "subscription_id", "accepts_compressed", "accepts_extended", "accepts_large_headers", "accepts_encrypted")
     SHARD_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -231,6 +237,7 @@ class TailRequest(_message.Message):
     ACCEPTS_COMPRESSED_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_EXTENDED_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_LARGE_HEADERS_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_ENCRYPTED_FIELD_NUMBER: _ClassVar[int]
     shard: ShardRef
     position: Position
     max_bytes: int
@@ -239,7 +246,8 @@ class TailRequest(_message.Message):
     accepts_compressed: bool
     accepts_extended: bool
     accepts_large_headers: bool
-    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., subscriber: _Optional[str] = ..., subscription_id: _Optional[int] = ..., accepts_compressed: bool = ..., accepts_extended: bool = ..., accepts_large_headers: bool = ...) -> None: ...
+    accepts_encrypted: bool
+    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., subscriber: _Optional[str] = ..., subscription_id: _Optional[int] = ..., accepts_compressed: bool = ..., accepts_extended: bool = ..., accepts_large_headers: bool = ..., accepts_encrypted: bool = ...) -> None: ...
 
 class TailResponse(_message.Message):
     __slots__ = ("page",)

@@ -269,7 +269,7 @@ class FanOutConsumer(_message.Message):
     def __init__(self, name: _Optional[str] = ..., created_ms: _Optional[int] = ..., tags: _Optional[_Mapping[str, str]] = ..., policy: _Optional[str] = ...) -> None: ...
 
 class StreamSummary(_message.Message):
-    __slots__ = ("name", "stream_id", "status", "open_shard_count", "retention_hours", "replication", "durability", "record_bytes_max", "created_ms", "settings", "consumer_count", "replicas")
+    __slots__ = ("name", "stream_id", "status", "open_shard_count", "retention_hours", "replication", "durability", "record_bytes_max", "created_ms", "settings", "consumer_count", "replicas", "encryption")
     NAME_FIELD_NUMBER: _ClassVar[int]
     STREAM_ID_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
@@ -282,6 +282,7 @@ class StreamSummary(_message.Message):
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_COUNT_FIELD_NUMBER: _ClassVar[int]
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    ENCRYPTION_FIELD_NUMBER: _ClassVar[int]
     name: str
     stream_id: int
     status: StreamStatus
@@ -294,7 +295,28 @@ class StreamSummary(_message.Message):
     settings: StreamSettings
     consumer_count: int
     replicas: ReplicaCounts
-    def __init__(self, name: _Optional[str] = ..., stream_id: _Optional[int] = ..., status: _Optional[_Union[StreamStatus, str]] = ..., open_shard_count: _Optional[int] = ..., retention_hours: _Optional[int] = ..., replication: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., record_bytes_max: _Optional[int] = ..., created_ms: _Optional[int] = ..., settings: _Optional[_Union[StreamSettings, _Mapping]] = ..., consumer_count: _Optional[int] = ..., replicas: _Optional[_Union[ReplicaCounts, _Mapping]] = ...) -> None: ...
+    encryption: StreamEncryption
+    def __init__(self, name: _Optional[str] = ..., stream_id: _Optional[int] = ..., status: _Optional[_Union[StreamStatus, str]] = ..., open_shard_count: _Optional[int] = ..., retention_hours: _Optional[int] = ..., replication: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., record_bytes_max: _Optional[int] = ..., created_ms: _Optional[int] = ..., settings: _Optional[_Union[StreamSettings, _Mapping]] = ..., consumer_count: _Optional[int] = ..., replicas: _Optional[_Union[ReplicaCounts, _Mapping]] = ..., encryption: _Optional[_Union[StreamEncryption, _Mapping]] = ...) -> None: ...
+
+class StreamEncryption(_message.Message):
+    __slots__ = ("key", "is_starting", "needed_keys", "has_plain_records")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    IS_STARTING_FIELD_NUMBER: _ClassVar[int]
+    NEEDED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    HAS_PLAIN_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    key: EncryptionKeyVersion
+    is_starting: bool
+    needed_keys: _containers.RepeatedCompositeFieldContainer[EncryptionKeyVersion]
+    has_plain_records: bool
+    def __init__(self, key: _Optional[_Union[EncryptionKeyVersion, _Mapping]] = ..., is_starting: bool = ..., needed_keys: _Optional[_Iterable[_Union[EncryptionKeyVersion, _Mapping]]] = ..., has_plain_records: bool = ...) -> None: ...
+
+class EncryptionKeyVersion(_message.Message):
+    __slots__ = ("name", "fingerprint")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    fingerprint: str
+    def __init__(self, name: _Optional[str] = ..., fingerprint: _Optional[str] = ...) -> None: ...
 
 class ReplicaCounts(_message.Message):
     __slots__ = ("placed", "present", "under_replicated_shards")

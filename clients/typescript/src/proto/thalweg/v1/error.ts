@@ -39,6 +39,7 @@ export enum Error_Reason {
   OUTCOME_UNKNOWN = 24,
   CORRUPT_DATA = 25,
   INTERNAL = 26,
+  KEY_UNAVAILABLE = 27,
   NOT_LEADER = 30,
   SHARD_CLOSED = 31,
   WRONG_SHARD = 32,

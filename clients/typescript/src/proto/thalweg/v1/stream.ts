@@ -142,6 +142,19 @@ export interface StreamSummary {
   settings: StreamSettings | undefined;
   consumerCount: number;
   replicas: ReplicaCounts | undefined;
+  encryption: StreamEncryption | undefined;
+}
+
+export interface StreamEncryption {
+  key: EncryptionKeyVersion | undefined;
+  isStarting: boolean;
+  neededKeys: EncryptionKeyVersion[];
+  hasPlainRecords: boolean;
+}
+
+export interface EncryptionKeyVersion {
+  name: string;
+  fingerprint: string;
 }
 
 export interface ReplicaCounts {
@@ -1050,6 +1063,7 @@ function createBaseStreamSummary(): StreamSummary {
     settings: undefined,
     consumerCount: 0,
     replicas: undefined,
+    encryption: undefined,
   };
 }
 
@@ -1096,6 +1110,9 @@ export const StreamSummary: MessageFns<StreamSummary> = {
     }
     if (message.replicas !== undefined) {
       ReplicaCounts.encode(message.replicas, writer.uint32(98).fork()).join();
+    }
+    if (message.encryption !== undefined) {
+      StreamEncryption.encode(message.encryption, writer.uint32(106).fork()).join();
     }
     return writer;
   },
@@ -1209,6 +1226,14 @@ export const StreamSummary: MessageFns<StreamSummary> = {
             message.replicas = ReplicaCounts.decode(reader, reader.uint32());
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.encryption = StreamEncryption.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1242,6 +1267,169 @@ export const StreamSummary: MessageFns<StreamSummary> = {
     message.replicas = (object.replicas !== undefined && object.replicas !== null)
       ? ReplicaCounts.fromPartial(object.replicas)
       : undefined;
+    message.encryption = (object.encryption !== undefined && object.encryption !== null)
+      ? StreamEncryption.fromPartial(object.encryption)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseStreamEncryption(): StreamEncryption {
+  return { key: undefined, isStarting: false, neededKeys: [], hasPlainRecords: false };
+}
+
+export const StreamEncryption: MessageFns<StreamEncryption> = {
+  encode(message: StreamEncryption, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== undefined) {
+      EncryptionKeyVersion.encode(message.key, writer.uint32(10).fork()).join();
+    }
+    if (message.isStarting !== false) {
+      writer.uint32(16).bool(message.isStarting);
+    }
+    for (const v of message.neededKeys) {
+      EncryptionKeyVersion.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.hasPlainRecords !== false) {
+      writer.uint32(32).bool(message.hasPlainRecords);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StreamEncryption {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStreamEncryption();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = EncryptionKeyVersion.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.isStarting = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.neededKeys.push(EncryptionKeyVersion.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.hasPlainRecords = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StreamEncryption>): StreamEncryption {
+    return StreamEncryption.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StreamEncryption>): StreamEncryption {
+    const message = createBaseStreamEncryption();
+    message.key = (object.key !== undefined && object.key !== null)
+      ? EncryptionKeyVersion.fromPartial(object.key)
+      : undefined;
+    message.isStarting = object.isStarting ?? false;
+    message.neededKeys = object.neededKeys?.map((e) => EncryptionKeyVersion.fromPartial(e)) || [];
+    message.hasPlainRecords = object.hasPlainRecords ?? false;
+    return message;
+  },
+};
+
+function createBaseEncryptionKeyVersion(): EncryptionKeyVersion {
+  return { name: "", fingerprint: "" };
+}
+
+export const EncryptionKeyVersion: MessageFns<EncryptionKeyVersion> = {
+  encode(message: EncryptionKeyVersion, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.fingerprint !== "") {
+      writer.uint32(18).string(message.fingerprint);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): EncryptionKeyVersion {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseEncryptionKeyVersion();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.fingerprint = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<EncryptionKeyVersion>): EncryptionKeyVersion {
+    return EncryptionKeyVersion.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<EncryptionKeyVersion>): EncryptionKeyVersion {
+    const message = createBaseEncryptionKeyVersion();
+    message.name = object.name ?? "";
+    message.fingerprint = object.fingerprint ?? "";
     return message;
   },
 };
