@@ -5,6 +5,7 @@ mod access_keys;
 mod ancestors;
 mod changes;
 mod consumer_groups;
+mod encryption;
 mod expiry;
 mod histories;
 mod history_ids;
