@@ -57,6 +57,15 @@ sealing:
   # If false, the secrets on the volumes are not encrypted. You cannot disable sealing once a cluster uses it.
   enabled: true
 
+# Encryption of records. See docs/operating/encryption.md.
+encryption:
+  # A Secret whose `keys` entry is the key file, with lines of `NAME KEY`. If you change that entry, the nodes load it
+  # without a restart. The chart never generates these keys, because records are lost if their key is lost.
+  # To start encrypting, also run `thalweg admin encryption enable`, or add `encryption` to `apply.definitions`.
+  secretName: ""
+  # Allow an upgrade that removes the key file from the nodes. Streams that still need a key become unavailable.
+  allowRemoval: false
+
 metricsToken:
   # A Secret with a bearer token in its `token` entry. Prometheus must send this token to read the metrics. The
   # ServiceMonitor sends it automatically.

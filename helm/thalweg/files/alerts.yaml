@@ -407,6 +407,37 @@ groups:
           summary: "{{ $labels.instance }} has lost its sealing key and will not be able to restart"
           description: Restore the sealing key to sealing_key_file, or replace the node while the other nodes are running.
           runbook_url: docs/operations.md#thalwegsealingkeylost
+      # Records continue to expire while they cannot be read, so this alert does not wait.
+      - alert: ThalwegEncryptionKeyUnavailable
+        expr: thalweg_encryption_problems{reason=~"key_missing|kms_refused"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} lacks an encryption key that a stream needs"
+          description: Reads and writes that need the key fail. `thalweg status` names the key.
+          runbook_url: docs/operations.md#thalwegencryptionkeyunavailable
+      - alert: ThalwegDecryptionFails
+        expr: thalweg_encryption_problems{reason="authentication_failed"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has read an encrypted batch that fails authentication"
+          description: Stored data has been altered, and readers stop at it. `thalweg status` names its key.
+          runbook_url: docs/operations.md#thalwegdecryptionfails
+      - alert: ThalwegKmsUnreachable
+        expr: thalweg_encryption_problems{reason="kms_unreachable"} > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach AWS KMS"
+          description: The node can use only the data keys that it has cached. Do not restart it.
+          runbook_url: docs/operations.md#thalwegkmsunreachable
+      - alert: ThalwegEncryptionKeyFileInvalid
+        expr: thalweg_encryption_problems{reason="key_file"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load its encryption key file and will not be able to restart"
+          description: The node still uses the keys that it loaded earlier. `thalweg status` shows the cause.
+          runbook_url: docs/operations.md#thalwegencryptionkeyfileinvalid
       # Throttling a short burst is what a quota is for.
       - alert: ThalwegQuotaThrottles
         expr: max by (quota, direction) (rate(thalweg_quota_throttled_seconds_total[5m])) > 0.25

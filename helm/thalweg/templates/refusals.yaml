@@ -34,6 +34,13 @@ Refuses upgrades that would report success and leave the cluster without majorit
 {{- if and (.Values.oidc).clientSecretName (not .Values.config.console_sso_issuer) }}
 {{- fail "oidc.clientSecretName is for single sign-on: also set config.console_sso_issuer and config.console_sso_client_id." }}
 {{- end }}
+{{- if and $existing (not (.Values.encryption).secretName) (not (.Values.encryption).allowRemoval) }}
+{{- range (index $existing.spec.template.spec.containers 0).env }}
+{{- if eq .name "THALWEG_ENCRYPTION_KEY_FILE" }}
+{{- fail "This upgrade would remove the encryption keys from the nodes, so encrypted streams could not be read or written. Set encryption.secretName as before. If `thalweg admin encryption status` shows that no stream needs a key from the file, set encryption.allowRemoval=true." }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- /* A single node has no other that could refuse it. */}}
 {{- if and $existing (gt (int $existing.spec.replicas) 1) }}
 {{- $pod := $existing.spec.template.spec }}

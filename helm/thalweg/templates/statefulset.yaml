@@ -4,6 +4,10 @@
 - name: sealing-key
   secret: {secretName: {{ . }}}
 {{- end }}
+{{- with (.Values.encryption).secretName }}
+- name: encryption-keys
+  secret: {secretName: {{ . }}}
+{{- end }}
 {{- with include "thalweg.metricsSecret" . }}
 - name: metrics-token
   secret: {secretName: {{ . }}}
@@ -58,6 +62,9 @@ env:
   {{- end }}
   {{- if include "thalweg.sealingSecret" . }}
   - {name: THALWEG_SEALING_KEY_FILE, value: /etc/thalweg-sealing-key/keys}
+  {{- end }}
+  {{- if (.Values.encryption).secretName }}
+  - {name: THALWEG_ENCRYPTION_KEY_FILE, value: /etc/thalweg-encryption-keys/keys}
   {{- end }}
   {{- if include "thalweg.metricsSecret" . }}
   - {name: THALWEG_METRICS_TOKEN_FILE, value: /etc/thalweg-metrics-token/token}

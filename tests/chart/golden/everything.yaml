@@ -9,6 +9,8 @@ Kafka clients in this Kubernetes cluster must use another port: bootstrap.server
 Kafka clients outside Kubernetes use bootstrap.servers=streams-thalweg-0.streams.example:4567 (you can add the other pods in the same format).
 The secret streams-key contains an admin access key. Create a separate access key for each application:
 `kubectl -n default exec streams-thalweg-0 -- thalweg admin access-key create --allow read,write --streams orders`
+Keep a copy of the secret streams-encryption: encrypted records and their backups cannot be read without it.
+`kubectl -n default exec streams-thalweg-0 -- thalweg admin encryption status` shows which streams are encrypted.
 Warning: apply.allowLoss lets this and later upgrades delete data. To confirm a single plan, use apply.confirmPlan instead.
 To see what the definitions changed, run `kubectl -n default logs job/streams-thalweg-apply`.
 After a rollback, the log of job/streams-thalweg-apply-rollback lists the drift: changes that were skipped because they delete data.
@@ -602,6 +604,49 @@ spec:
             summary: '{{ $labels.pod }} has lost its sealing key and will not be able to restart'
           expr: thalweg_sealing_key_lost{namespace="default",job="streams-thalweg-nodes"}
             == 1
+          for: 1m
+          labels:
+            severity: critical
+        - alert: ThalwegEncryptionKeyUnavailable
+          annotations:
+            description: Reads and writes that need the key fail. `thalweg status` names the
+              key.
+            runbook_url: https://handbook.example/thalweg#thalwegencryptionkeyunavailable
+            summary: '{{ $labels.pod }} lacks an encryption key that a stream needs'
+          expr: thalweg_encryption_problems{namespace="default",job="streams-thalweg-nodes",reason=~"key_missing|kms_refused"}
+            > 0
+          labels:
+            severity: critical
+        - alert: ThalwegDecryptionFails
+          annotations:
+            description: Stored data has been altered, and readers stop at it. `thalweg status`
+              names its key.
+            runbook_url: https://handbook.example/thalweg#thalwegdecryptionfails
+            summary: '{{ $labels.pod }} has read an encrypted batch that fails authentication'
+          expr: thalweg_encryption_problems{namespace="default",job="streams-thalweg-nodes",reason="authentication_failed"}
+            > 0
+          labels:
+            severity: critical
+        - alert: ThalwegKmsUnreachable
+          annotations:
+            description: The node can use only the data keys that it has cached. Do not restart
+              it.
+            runbook_url: https://handbook.example/thalweg#thalwegkmsunreachable
+            summary: '{{ $labels.pod }} cannot reach AWS KMS'
+          expr: thalweg_encryption_problems{namespace="default",job="streams-thalweg-nodes",reason="kms_unreachable"}
+            > 0
+          for: 2m
+          labels:
+            severity: critical
+        - alert: ThalwegEncryptionKeyFileInvalid
+          annotations:
+            description: The node still uses the keys that it loaded earlier. `thalweg status`
+              shows the cause.
+            runbook_url: https://handbook.example/thalweg#thalwegencryptionkeyfileinvalid
+            summary: '{{ $labels.pod }} cannot load its encryption key file and will not be
+              able to restart'
+          expr: thalweg_encryption_problems{namespace="default",job="streams-thalweg-nodes",reason="key_file"}
+            > 0
           for: 1m
           labels:
             severity: critical
@@ -2753,6 +2798,66 @@ data:
             }
           ],
           "description": "Records that a newer record of the same key has replaced, and expired tombstones."
+        },
+        {
+          "id": 37,
+          "type": "timeseries",
+          "title": "Encryption: problems",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 0,
+            "y": 144,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "short",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "sum by (pod, reason) (thalweg_encryption_problems{namespace=\"$namespace\",job=\"$job\"}) > 0",
+              "legendFormat": "{{pod}} {{reason}}"
+            }
+          ],
+          "description": "`thalweg admin encryption status` shows the keys and the streams."
+        },
+        {
+          "id": 38,
+          "type": "timeseries",
+          "title": "Encryption: throughput",
+          "datasource": {
+            "type": "prometheus",
+            "uid": "${source}"
+          },
+          "gridPos": {
+            "x": 12,
+            "y": 144,
+            "w": 12,
+            "h": 8
+          },
+          "fieldConfig": {
+            "defaults": {
+              "unit": "Bps",
+              "min": 0
+            },
+            "overrides": []
+          },
+          "targets": [
+            {
+              "refId": "A",
+              "expr": "sum by (operation) (rate(thalweg_encryption_bytes_total{namespace=\"$namespace\",job=\"$job\"}[$__rate_interval]))",
+              "legendFormat": "{{operation}}"
+            }
+          ],
+          "description": "A batch is encrypted once, and decrypted for each reader."
         }
       ]
     }
@@ -3249,6 +3354,8 @@ spec:
           value: /etc/thalweg-access-key/credentials
         - name: THALWEG_SEALING_KEY_FILE
           value: /etc/thalweg-sealing-key/keys
+        - name: THALWEG_ENCRYPTION_KEY_FILE
+          value: /etc/thalweg-encryption-keys/keys
         - name: THALWEG_METRICS_TOKEN_FILE
           value: /etc/thalweg-metrics-token/token
         - name: THALWEG_TLS_CERTIFICATE
@@ -3338,6 +3445,9 @@ spec:
         - mountPath: /etc/thalweg-sealing-key
           name: sealing-key
           readOnly: true
+        - mountPath: /etc/thalweg-encryption-keys
+          name: encryption-keys
+          readOnly: true
         - mountPath: /etc/thalweg-metrics-token
           name: metrics-token
           readOnly: true
@@ -3387,6 +3497,9 @@ spec:
       - name: sealing-key
         secret:
           secretName: streams-sealing
+      - name: encryption-keys
+        secret:
+          secretName: streams-encryption
       - name: metrics-token
         secret:
           secretName: streams-metrics

@@ -182,6 +182,26 @@ def test_an_upgrade_from_a_chart_without_the_metrics_token_leaves_the_metrics_op
     assert "own" in str(of_kind("StatefulSet", chosen)["spec"]["template"]["spec"]["volumes"])
 
 
+def test_changes_of_the_encryption_keys_reach_running_pods() -> None:
+    """Kubernetes updates the files of a Secret only if the whole volume is mounted, without `subPath`."""
+    assert "encryption" not in str(of_kind("StatefulSet", manifests({"encryption": None}))).lower()
+    pod = of_kind("StatefulSet", manifests({"encryption": {"secretName": "own"}}))["spec"]["template"]["spec"]
+    (node,) = pod["containers"]
+    folder = "/etc/thalweg-encryption-keys"
+    assert {"name": "encryption-keys", "secret": {"secretName": "own"}} in pod["volumes"]
+    assert {"name": "encryption-keys", "mountPath": folder, "readOnly": True} in node["volumeMounts"]
+    assert {"name": "THALWEG_ENCRYPTION_KEY_FILE", "value": f"{folder}/keys"} in node["env"]
+
+
+def test_an_upgrade_does_not_remove_the_encryption_keys_by_accident() -> None:
+    """An upgrade without `--reuse-values` forgets the value."""
+    installed = manifests({"encryption": {"secretName": "own"}})
+    with pytest.raises(HelmRenderError, match="would remove the encryption keys"):
+        manifests({}, installed)
+    assert "encryption-keys" in str(manifests({"encryption": {"secretName": "renamed"}}, installed))
+    assert "encryption-keys" not in str(manifests({"encryption": {"allowRemoval": True}}, installed))
+
+
 def test_sealed_volumes_cannot_be_left_without_their_key() -> None:
     """The nodes would not start."""
     with pytest.raises(HelmRenderError, match="sealed with the secret streams-thalweg-sealing-key"):

@@ -78,6 +78,7 @@ HEALTHY = {
     "thalweg_access_key_expiry_seconds": "700000x90",
     "thalweg_oidc_issuer_up": "1x90",
     "thalweg_video_stopped": "0x90",
+    'thalweg_encryption_problems reason="key_missing"': "0x90",
 }
 # Labels of series that differ in more than their node.
 LABELS = {
@@ -106,6 +107,10 @@ TROUBLE = {
     "ThalwegLogTakesNoWrites": ("thalweg_disk_takes_writes", "0x90", 1),
     "ThalwegStoreTakesNoWrites": ("thalweg_store_takes_writes", "0x90", 5),
     "ThalwegSealingKeyLost": ("thalweg_sealing_key_lost", "1x90", 1),
+    "ThalwegEncryptionKeyUnavailable": ('thalweg_encryption_problems reason="key_missing"', "1x90", 0),
+    "ThalwegDecryptionFails": ('thalweg_encryption_problems reason="authentication_failed"', "1x90", 0),
+    "ThalwegKmsUnreachable": ('thalweg_encryption_problems reason="kms_unreachable"', "1x90", 2),
+    "ThalwegEncryptionKeyFileInvalid": ('thalweg_encryption_problems reason="key_file"', "1x90", 1),
     "ThalwegStoreDamaged": ("thalweg_store_damaged", "1x90", 0),
     "ThalwegDiskReturnsWrongBytes": ("thalweg_corrupt_entries_total", "0 1x90", 1),
     "ThalwegDamageNotRepaired": ("thalweg_groups_damaged", "1x90", 10),
@@ -346,7 +351,8 @@ def test_alerts_and_dashboard_use_only_metrics_of_the_page() -> None:
 
 
 @pytest.mark.parametrize(
-    "part", ["tiering", "compaction", "backup", "standby", "kafka", "quota", "access_key", "oidc", "video"]
+    "part",
+    ["tiering", "compaction", "backup", "standby", "kafka", "quota", "access_key", "oidc", "video", "encryption"],
 )
 def test_the_dashboard_shows_each_part(part: str) -> None:
     """An operator who follows one of its alerts finds a panel."""

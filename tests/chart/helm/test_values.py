@@ -33,6 +33,7 @@ REFUSED = [
     ("config: {node_dead_afer: 5min}", "'node_dead_afer' not allowed"),
     ("config: {node_id: 7}", "'node_id' not allowed"),
     ("config: {seeds: elsewhere:4568}", "'seeds' not allowed"),
+    ("encryption: {secret: keys}", "'secret' not allowed"),
     ("config: {auth: on}", "/config/auth"),
     ("config: {auth: requierd}", "/config/auth"),
     ("config: {node_dead_after: 300}", "/config/node_dead_after"),
@@ -45,7 +46,7 @@ NOT_IN_CONFIG = {
     "node_id", "data_dir", "inner_domain", "public_address", "peer_address", "admin_address", "advertise_public",
     "advertise_peer", "seeds", "zone", "tls.certificate", "tls.key",
     "tls.authority", "tls.nodes", "tls.clients", "tls.node_name", "metrics_token_file", "web_origins",
-    "access_key_file", "sealing_key_file", "memory_bytes", "kafka_inner_address",
+    "access_key_file", "sealing_key_file", "memory_bytes", "kafka_inner_address", "encryption_key_file",
 }  # fmt: skip
 
 

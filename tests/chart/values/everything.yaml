@@ -40,6 +40,7 @@ service:
 ingress: {host: kinesis.example, className: nginx, annotations: {example.org/size: 10m}, tlsSecretName: kinesis-tls}
 accessKey: {secretName: streams-key}
 sealing: {secretName: streams-sealing}
+encryption: {secretName: streams-encryption}
 metricsToken: {secretName: streams-metrics}
 external: {domain: streams.example, type: LoadBalancer, annotations: {example.org/note: outside}, loadBalancerSourceRanges: [192.0.2.0/24]}
 tls: {secretName: streams-tls, hosts: [10.0.0.7], nodes: optional, clients: certificate}
