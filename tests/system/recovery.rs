@@ -103,6 +103,7 @@ async fn two_of_five_nodes_continue_together() {
     let mut cluster = cluster(5).await;
     cluster.create_stream(&orders(), SHARDS).await.unwrap();
     write(&cluster.client(), 200).await;
+    let old_id = cluster.client().cluster().describe().await.unwrap().cluster_id;
     for lost in [1, 2, 3].map(NodeId) {
         cluster.node(lost).kill().unwrap();
     }
@@ -111,7 +112,8 @@ async fn two_of_five_nodes_continue_together() {
     assert_eq!(plan.survivors, [4, 5].map(NodeId));
     client.cluster().recover(&plan).await.unwrap();
     let joined = async || {
-        let nodes = client.cluster().describe().await.ok()?.nodes;
+        // Node 5 describes the old cluster until it restarts.
+        let nodes = client.cluster().describe().await.ok().filter(|it| it.cluster_id != old_id)?.nodes;
         let connected: Vec<NodeId> = nodes.iter().filter(|node| node.connected).map(|node| node.id).collect();
         (connected == [4, 5].map(NodeId)).then_some(())
     };
