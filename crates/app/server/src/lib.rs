@@ -68,6 +68,7 @@ pub use thalweg_access::{Auth, is_key_in_use};
 pub use thalweg_aws_api::{AccountLimits, Regions};
 pub use thalweg_compaction::Options as CompactionOptions;
 pub use thalweg_console::ConsoleMode;
+pub use thalweg_encryption::read_key_file;
 pub use thalweg_memory::{Budget, MEMORY_BYTES_MIN};
 pub use thalweg_sealing::OPERATOR_FILE;
 pub use thalweg_shard::{WithdrawnError, WithdrawnReader};

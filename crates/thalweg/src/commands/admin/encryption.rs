@@ -2,6 +2,7 @@
 //!
 //! [`report`] prints the keys and the streams, and [`overview`] is the short form for `thalweg status`.
 
+mod fingerprints;
 pub(crate) mod overview;
 mod report;
 mod withdrawn;
@@ -47,6 +48,8 @@ Earlier records still need the key that encrypted them.")]
     /// Make the cluster forget a key that no stream needs; this changes neither the key file nor AWS KMS
     #[command(alias = "remove-kms-key")]
     RemoveKey(KeyArgs),
+    /// Check a key file, and list its fingerprints in the order of its lines; this needs no running node
+    Fingerprints(fingerprints::FingerprintsArgs),
     /// Print the encrypted records that a replica has withdrawn, as JSON lines; this needs no running node
     DecryptWithdrawn(withdrawn::DecryptArgs),
 }
@@ -122,6 +125,7 @@ pub(crate) async fn run(command: EncryptionCommand) -> anyhow::Result<()> {
         EncryptionCommand::AddKmsKey(args) => add_kms_key(args).await,
         EncryptionCommand::UseKey(args) => use_key(args).await,
         EncryptionCommand::RemoveKey(args) => remove_key(args).await,
+        EncryptionCommand::Fingerprints(args) => fingerprints::run(args),
         EncryptionCommand::DecryptWithdrawn(args) => withdrawn::decrypt(args),
     }
 }
