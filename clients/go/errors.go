@@ -42,6 +42,8 @@ const (
 	ErrThrottled Reason = "THROTTLED"
 	// The disks of the cluster have no space for writes.
 	ErrDiskFull Reason = "DISK_FULL"
+	// The cluster cannot use the stream's encryption key until an operator restores it.
+	ErrKeyUnavailable Reason = "KEY_UNAVAILABLE"
 	// The outcome did not become known in time.
 	ErrTimeout Reason = "TIMEOUT"
 	// The connection broke, or the leader of the shard changed, before the outcome was known.

@@ -117,6 +117,7 @@ func (m *membership) makeCall(ctx context.Context, address string) (wasAccepted 
 	// A node that accepts the call names it at once. Records may come much later.
 	header, _ := call.Header()
 	go m.noteIdleness(ctx, session)
+	isBlocked := false
 	for {
 		var message workMessage
 		if failed := call.RecvMsg(&message); failed != nil {
@@ -124,6 +125,12 @@ func (m *membership) makeCall(ctx context.Context, address string) (wasAccepted 
 		}
 		if damage := session.receive(&message); damage != nil {
 			return true, newError(ErrUnavailable, false, "the node at "+address+" sent a corrupt batch: "+damage.Error())
+		}
+		if heartbeat := message.response.GetHeartbeat(); heartbeat != nil {
+			if !isBlocked && heartbeat.GetProblem() != "" {
+				m.nodes.log.WarnContext(ctx, "thalweg: the worker is waiting", "cause", heartbeat.GetProblem())
+			}
+			isBlocked = heartbeat.GetProblem() != ""
 		}
 	}
 }

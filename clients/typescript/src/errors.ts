@@ -91,6 +91,7 @@ const CLASSES: Readonly<Partial<Record<Reason, typeof ThalwegError>>> = {
   UNAVAILABLE: UnavailableError,
   THROTTLED: UnavailableError,
   DISK_FULL: UnavailableError,
+  KEY_UNAVAILABLE: UnavailableError,
   TIMEOUT: UnavailableError,
   OUTCOME_UNKNOWN: UnavailableError,
   CORRUPT_DATA: UnavailableError,

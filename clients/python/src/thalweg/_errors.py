@@ -103,6 +103,7 @@ _CLASSES: dict[str, type[ThalwegError]] = {
     "OUTCOME_UNKNOWN": UnavailableError,
     "THROTTLED": UnavailableError,
     "DISK_FULL": UnavailableError,
+    "KEY_UNAVAILABLE": UnavailableError,
     "CORRUPT_DATA": UnavailableError,
 }
 

@@ -8,6 +8,7 @@ ended are not handed out.
 
 from __future__ import annotations
 
+import logging
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -16,6 +17,8 @@ from thalweg._errors import InvalidRequestError
 from thalweg._http2 import Sending
 from thalweg._proto.groups_pb2 import Ack, Batch, Heartbeat, Join, Release, WorkRecord, WorkRequest, WorkResponse
 from thalweg._record import ReadRecord
+
+_log = logging.getLogger("thalweg")
 
 
 class Record(ReadRecord):
@@ -149,6 +152,7 @@ class Session:
         self._acks: dict[int, Record] = {}
         self._releases: list[int] = []
         self._is_heartbeat_due = False
+        self._is_blocked = False
         self._is_stopping = False
         self._is_leaving = False
         self._has_ended = False
@@ -192,6 +196,9 @@ class Session:
             elif kind == "finished":
                 self._end(response.finished.lease)
             elif kind == "heartbeat":
+                if response.heartbeat.problem and not self._is_blocked:
+                    _log.warning("the worker is waiting: %s", response.heartbeat.problem)
+                self._is_blocked = bool(response.heartbeat.problem)
                 # Only as an answer, because an older node refuses it.
                 self._is_heartbeat_due = True
                 self._wake()

@@ -94,12 +94,18 @@ export class Membership {
     const session = new Session(lanes, () => this.#scheduleFlush());
     const client = cluster.connect(address);
     let wasAccepted = false;
+    let isBlocked = false;
     this.#session = session;
     if (this.#isStopping) session.stop();
     this.#call = new DuplexCall(cluster, client, address, GroupServiceService.work, {
       // A node that accepts the call names it at once. Records may come much later.
       onAccepted: () => (wasAccepted = true),
       onResponse: (response) => {
+        if (response.what?.$case === "heartbeat") {
+          const { problem } = response.what.value;
+          if (!isBlocked && problem !== "") cluster.log(`the worker is waiting: ${problem}`);
+          isBlocked = problem !== "";
+        }
         session.receive(response);
         onArrival();
       },

@@ -48,6 +48,7 @@ final class Errors {
                     "UNAUTHENTICATED",
                     "PERMISSION_DENIED",
                     "TAKEN_OVER",
+                    "KEY_UNAVAILABLE",
                     "TOO_OLD");
 
     /** A node learns of a new stream, consumer group, queue or access key a moment after the node that made it. */
@@ -81,6 +82,7 @@ final class Errors {
             case "TAKEN_OVER" -> new TakenOverException(details);
             case "UNAVAILABLE", "THROTTLED", "DISK_FULL", "TIMEOUT", "OUTCOME_UNKNOWN", "CORRUPT_DATA" ->
                     new UnavailableException(details);
+            case "KEY_UNAVAILABLE" -> new UnavailableException(details);
             default -> new ThalwegException(details);
         };
     }

@@ -1,5 +1,7 @@
 package thalweg;
 
+import java.lang.System.Logger;
+import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
@@ -22,6 +24,8 @@ import thalweg.proto.v1.WorkResponse;
  * <p>Holds: an acknowledgement is sent only when all earlier records of its lease are handled.
  */
 final class Session {
+    private static final Logger LOG = System.getLogger("thalweg");
+
     private final ReentrantLock lock;
     private final Lanes lanes;
     private final Runnable onArrival;
@@ -36,6 +40,7 @@ final class Session {
 
     private final List<Long> releases = new ArrayList<>();
     private boolean isHeartbeatDue;
+    private boolean isBlocked;
     private boolean isStopping;
     private boolean isLeaving;
     private boolean hasEnded;
@@ -91,6 +96,11 @@ final class Session {
                 case LOST -> end(response.getLost().getLease());
                 case FINISHED -> end(response.getFinished().getLease());
                 case HEARTBEAT -> {
+                    String problem = response.getHeartbeat().getProblem();
+                    if (!isBlocked && !problem.isEmpty()) {
+                        LOG.log(Level.WARNING, "the worker is waiting: {0}", problem);
+                    }
+                    isBlocked = !problem.isEmpty();
                     // Only as an answer, because an older node refuses it.
                     isHeartbeatDue = true;
                     outgoing.signalAll();
