@@ -205,6 +205,15 @@ pub(crate) fn written_batches(mut records: &[u8]) -> impl Iterator<Item = Writte
     })
 }
 
+/// Appends a batch without records, after which a client continues at `offset + 1`. Kafka's compaction leaves such batches.
+pub(crate) fn with_empty_batch(records: &[u8], offset: u64) -> Bytes {
+    let start = records.len();
+    let open =
+        OpenBatch { start, first_offset: offset, last_delta: 0, count: 0, first_time_ms: -1, highest_time_ms: -1 };
+    let bytes = [records, [0; HEADER_BYTES].as_slice()].concat();
+    BatchWriter { bytes, open: Some(open), has_append_time: false }.finish()
+}
+
 fn take_number(from: &mut &[u8]) -> Option<i64> {
     let mut bits = 0;
     for shift in (0..64).step_by(7) {

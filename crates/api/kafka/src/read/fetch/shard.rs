@@ -17,7 +17,7 @@ use super::call::{Question, Served};
 use crate::Kafka;
 use crate::failure::{Code, Failure, Result};
 use crate::read::{SHARD_TIMEOUT, Topic, records};
-use crate::wire::batch::written_batches;
+use crate::wire::batch::{with_empty_batch, written_batches};
 
 /// Returns an outcome for each cursor of the question.
 pub(super) async fn ask(front: Arc<Kafka>, question: Arc<Question>) -> Result<Vec<Result<Served>>> {
@@ -78,7 +78,13 @@ fn served(topic: &Topic, cursors: &[Cursor], answer: ReadPartitionsResponse) -> 
     let served = cursors.iter().zip(steps).map(|(cursor, next)| {
         let records = records.remove(&cursor.key.1).unwrap_or_default();
         let records_end = written_batches(&records).last().map(|batch| batch.next_offset);
-        Ok(Served { records, records_end, next: next? })
+        let next = next?;
+        if topic.is_compacted() && next.is_at_end && records_end.unwrap_or(cursor.offset) < next.offset {
+            // A restore has skipped the last records, and only a batch can move the client to the end offset.
+            let records = with_empty_batch(&records, next.offset - 1);
+            return Ok(Served { records, records_end: Some(next.offset), next });
+        }
+        Ok(Served { records, records_end, next })
     });
     Ok(served.collect())
 }
