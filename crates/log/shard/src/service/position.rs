@@ -6,7 +6,10 @@ use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1;
 use thalweg_types::{BatchFormat, RecordBatch, UnixMillis, compression};
 
-use crate::read::{Form, Page, ReadBatch, StartPosition};
+use crate::read::{Form, Page, ReadBatch, ReadPosition, StartPosition};
+
+/// The page size of the backup program of feature level 2.
+const EARLIEST_BACKUP_PAGE_BYTES: u32 = 8 * 1024 * 1024;
 
 /// The position that a message names.
 pub(super) fn start_position(position: Option<&v1::Position>) -> Result<StartPosition, WireError> {
@@ -44,6 +47,32 @@ pub(super) fn form(accepts_encrypted: bool) -> Form {
 pub(super) fn is_of_earlier_backup(request: &v1::ReadRequest, start: StartPosition) -> bool {
     let format = BatchFormat::accepted(request.accepts_extended, request.accepts_large_headers);
     format == BatchFormat::Extended && start == StartPosition::Latest && request.max_bytes == 0 && request.wait_ms == 0
+}
+
+/// The same for feature levels 2 and 3, whose programs are refused only because of encryption.
+pub(super) fn is_of_earliest_backup(request: &v1::ReadRequest, start: StartPosition) -> bool {
+    has_earliest_options(request) && start == StartPosition::Latest && request.max_bytes == 0
+}
+
+fn has_earliest_options(request: &v1::ReadRequest) -> bool {
+    let is_later = request.accepts_extended || request.accepts_large_headers || request.accepts_encrypted;
+    request.accepts_compressed && !is_later && request.wait_ms == 0
+}
+
+/// The backup program of feature level 2 saves its whole last page, even beyond the end that it has found. Its page therefore
+/// ends before the first encrypted batch. A consumer with the same options receives that batch with its next read.
+pub(super) fn cut_for_earliest_backup(page: &mut Page, request: &v1::ReadRequest, start: StartPosition) {
+    if has_earliest_options(request)
+        && request.max_bytes == EARLIEST_BACKUP_PAGE_BYTES
+        && let StartPosition::AtIndex(from) = start
+        && let Some(at) = page.batches.iter().position(|batch| batch.is_encrypted)
+        && page.batches[at].facts.index > from
+    {
+        page.next = ReadPosition::at(page.batches[at].facts.index);
+        page.batches.truncate(at);
+        page.millis_behind_latest = page.millis_behind_latest.max(1);
+        page.end = None;
+    }
 }
 
 /// The message for a page.

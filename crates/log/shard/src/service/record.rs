@@ -168,7 +168,8 @@ impl RecordApi {
             let tail = replica.tail(replica.resolve(start).await?, max_bytes).of(kinds);
             tail.in_form(position::form(request.accepts_encrypted)).within(memory).next_page(wait).await
         };
-        let page = page.await.map_err(|error| self.read_error(&replica, error))?;
+        let mut page = page.await.map_err(|error| self.read_error(&replica, error))?;
+        position::cut_for_earliest_backup(&mut page, &request, start);
         // Read after the page, so that a backup notices a round that has trimmed the batches it asked for.
         let (awaits_base, base) = replica.state().with(|state| (state.awaits_base(), state.bases().current.clone()));
         if awaits_base && request.with_base {
@@ -183,14 +184,14 @@ impl RecordApi {
         // Read after the page, so that it covers every batch before the end that a backup receives.
         let has_large_headers = replica.state().with(|state| state.has_large_headers());
         let has_deleted_records = replica.state().with(|state| !state.start_offsets().is_empty());
+        let is_earlier = position::is_of_earlier_backup(&request, start);
+        let would_decrypt = is_earlier || position::is_of_earliest_backup(&request, start);
         let unsupported = [
-            (replica.may_be_encrypted(), "encrypted records"),
-            (has_large_headers, "records with large headers"),
-            (has_deleted_records, "deleted records"),
+            (would_decrypt && replica.may_be_encrypted(), "encrypted records"),
+            (is_earlier && has_large_headers, "records with large headers"),
+            (is_earlier && has_deleted_records, "deleted records"),
         ];
-        if let Some((_, what)) = unsupported.iter().find(|(has_them, _)| *has_them)
-            && position::is_of_earlier_backup(&request, start)
-        {
+        if let Some((_, what)) = unsupported.iter().find(|(applies, _)| *applies) {
             let text = format!(
                 "the stream has {what}, which this version of the program cannot back up: upgrade the program (other \
                  readers: set `accepts_large_headers` or `max_bytes`)"
