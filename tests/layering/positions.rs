@@ -22,6 +22,7 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
     ("api/kafka/src/produce.rs", &[INDEX], "remembers where a batch was appended"),
     ("api/record-api/src/chunk.rs", &[INDEX], "the positions of the API contain an index"),
     ("app/backup/src/create/shard_copy.rs", &[POSITION], "implements a page source, and probes tiered records"),
+    ("app/backup/src/create/shard_copy/decrypted.rs", &[POSITION], "probes one batch without a confirmed end"),
     ("app/backup/src/create/shard_copy/named.rs", &[POSITION], "probes a gap in the tiered records"),
     ("app/backup/src/restore.rs", &[INDEX], "compares cursors with stored batches"),
     ("app/backup/src/source.rs", &[POSITION], "implements a page source"),

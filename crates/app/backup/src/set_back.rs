@@ -58,8 +58,7 @@ pub(crate) async fn is_foreign(
     if shard.end().await?.index < object.next {
         return Ok(true);
     }
-    let tail = store.get_range(path, object.bytes.saturating_sub(TAIL_BYTES)..object.bytes).await?.unwrap_or_default();
-    if let Some((last, _)) = records::salvage(object.first..object.next, &tail).pop()
+    if let Some(last) = last_in_tail(store, path, object).await?
         && ends_alike(object, Some(&last), shard).await?
     {
         return Ok(false);
@@ -69,6 +68,16 @@ pub(crate) async fn is_foreign(
     let whole = store.get(path).await?.and_then(|content| records::read(object, &content).ok());
     let Some(batches) = whole else { return Ok(false) };
     Ok(!ends_alike(object, batches.last().map(|(last, _)| last), shard).await?)
+}
+
+/// The last batch of an object, if it begins near the end.
+pub(crate) async fn last_in_tail(
+    store: &Store,
+    path: &Path,
+    object: &RecordObject,
+) -> Result<Option<StoredBatch>, BackupError> {
+    let tail = store.get_range(path, object.bytes.saturating_sub(TAIL_BYTES)..object.bytes).await?.unwrap_or_default();
+    Ok(records::salvage(object.first..object.next, &tail).pop().map(|(last, _)| last))
 }
 
 /// Whether `last` is also the shard's last batch within the indexes of the object.

@@ -5,7 +5,7 @@
 //! ```text
 //! 00000000000010-00000000000020-…-<sha256>.records            10 to 19
 //! 00000000000010-00000000000020-…-<sha256>.records.damaged    the object is to be written again
-//! 00000000000010-00000000000020-…-<sha256>.records.foreign    by a backup: it is of [another log](crate::set_back)
+//! 00000000000010-00000000000020-…-<sha256>.records.foreign    by a backup: it is of [another log](crate::set_back), or decrypted
 //! ```
 //! Holds: the log is copied again in the same parts. So if no record has expired meanwhile, the new object has the name of
 //! the damaged one and takes its place, which mends all backups that share it.

@@ -3,6 +3,7 @@
 //! Holds: if a read fails, the shard's entry has the records up to that point, without a hole. If compaction removes
 //! batches before they are read, the copy starts again with a new end, so that it contains the base that replaces them.
 
+mod decrypted;
 mod named;
 
 use std::sync::OnceLock;
@@ -197,6 +198,7 @@ impl<'a> ShardCopy<'a> {
             None => self.store.list(&folder).await?,
         };
         found.retain(|found| !written::lacks_headers(&found.name, first_extended));
+        self.exclude_decrypted(&mut found, horizon).await?;
         let known = self.how.schedule.map(|schedule| &schedule.known);
         let doubted = written::furthest_first(&found).into_iter();
         for object in doubted.take_while(|object| self.source.is_confirmed() && object.next > horizon) {
