@@ -13,6 +13,15 @@ from brokers import KEY, Brokers
 from cluster import PATIENCE_SECONDS
 
 
+def crc32c(content):
+    crc = 0xFFFFFFFF
+    for byte in content:
+        crc ^= byte
+        for _ in range(8):
+            crc = (crc >> 1) ^ (0x82F63B78 * (crc & 1))
+    return (crc ^ 0xFFFFFFFF).to_bytes(4, "little")
+
+
 def key_line(name="default"):
     """A line of a key file, with a new random key."""
     return f"{name} {base64.b64encode(os.urandom(32)).decode()}"

@@ -1,5 +1,6 @@
 """Backups, restores and standbys carry encrypted batches without a key, and report the keys that the records need."""
 
+import hashlib
 import json
 import os
 import random
@@ -9,12 +10,14 @@ import subprocess
 from functools import partial
 from pathlib import Path
 
+import grpc
 import pytest
+from thalweg._proto.record_pb2 import ReadRequest, ReadResponse
 
 import compacted
 from brokers import KEY, NAMES, Topic
 from cluster import BINARY, PATIENCE_SECONDS, eventually
-from keyed import key_line
+from keyed import crc32c, key_line
 from search import Snapshot
 
 SECRET = "card-4929-7731-0058"
@@ -224,11 +227,11 @@ def test_a_compacted_topic_is_restored_whole_or_up_to_the_damage(source, tmp_pat
     damage(tmp_path, lambda stored: stored.rindex(ENVELOPE) + 120)
     copy, report = restore_copy(source, tmp_path, topic.name, "--skip-damaged")
     restored = Topic(source, 2, copy)
-    # A consumer reaches the end of a partition only if its last record exists.
-    ends = restored.send({"key": "end", "value": "end", "partition": partition} for partition in range(2))
-    saved = set(compacted.survivors(restored)) - set(ends)
+    saved = set(compacted.survivors(restored))
     assert set() < saved < set(records)
     assert report["damaged_records"] == len(records) - len(saved)
+    later = restored.send({"key": "later", "value": "later", "partition": partition} for partition in range(2))
+    assert set(compacted.survivors(restored)) == saved | set(later)
 
 
 def test_a_kms_key_is_recovered_with_the_commands_that_a_restore_prints(source, target, moto, tmp_path):
@@ -298,8 +301,71 @@ def back_up_while_encryption_starts(program, cluster, moto, monkeypatch):
 def test_a_running_backup_of_an_earlier_release_fails_when_encryption_starts(source, release, moto, monkeypatch):
     ended, is_exposed = back_up_while_encryption_starts(release, source, moto, monkeypatch)
     assert ended.returncode != 0 and "encrypted records" in ended.stderr, ended.stderr
-    # This release saves its whole last page, even beyond the end that it has found. See docs/known-issues.md.
-    assert is_exposed == (release.parent.name == "4960dafa")
+    assert not is_exposed
+
+
+def test_a_shard_tells_the_oldest_backup_programs_from_their_consumers(source, tmp_path):
+    stream = create(source)
+    back_up(source, tmp_path, stream)
+    [folder] = tmp_path.glob("records/*/*")
+    with grpc.insecure_channel(source.servers.removeprefix("http://")) as channel:
+        call = channel.unary_unary("/thalweg.v1.RecordService/Read")
+
+        def read(max_bytes, **position):
+            shard = {"stream_id": int(folder.name)}
+            request = ReadRequest(shard=shard, position=position, max_bytes=max_bytes, accepts_compressed=True)
+            return ReadResponse.FromString(call(request.SerializeToString(), timeout=PATIENCE_SECONDS))
+
+        [first] = read(1, trim_horizon=True).batches
+        assert read(0, latest=True).next_index > first.index
+        encrypt(source, stream)
+        source.put(stream, [("second", SECRET)])
+        with pytest.raises(grpc.RpcError, match="encrypted records"):
+            read(0, latest=True)
+        assert read(1, latest=True).next_index > first.index
+        page = read(8 << 20, at_index=first.index)
+        assert list(page.batches) == [first] and page.millis_behind_latest
+        [second] = read(8 << 20, at_index=page.next_index).batches
+        assert list(read(1 << 20, at_index=first.index).batches) == [first, second]
+
+
+def add_plain_copy(file, batch):
+    """Writes what an earlier program would have saved instead of an object with one encrypted batch."""
+    stored = file.read_bytes()
+    frame = stored[8:24] + len(batch).to_bytes(4, "little")
+    plain = stored[:8] + frame + crc32c(frame) + batch
+    name = f"{file.name.rsplit('-', 2)[0]}-{len(plain)}-{hashlib.sha256(plain).hexdigest()}.records"
+    file.with_name(name).write_bytes(plain)
+
+
+@pytest.mark.parametrize("options", [[], ["--without-majority"]])
+@pytest.mark.parametrize("is_overtaken", [False, True])
+def test_a_plain_copy_of_an_encrypted_batch_is_not_reused_and_gets_pruned(source, tmp_path, options, is_overtaken):
+    def new_object(stream, folder):
+        before = set(folder.rglob("*.records"))
+        source.put(stream, [("next", SECRET)])
+        back_up(source, folder, stream)
+        [file] = set(folder.rglob("*.records")) - before
+        return file
+
+    plain, stream, folder = next(NAMES), create(source), tmp_path / "backups"
+    source.run("stream", "create", plain)
+    batch = new_object(plain, tmp_path / "plain").read_bytes()[32:]
+    back_up(source, folder, stream)
+    encrypt(source, stream)
+    file = new_object(stream, folder)
+    if is_overtaken:
+        new_object(stream, folder)
+    add_plain_copy(file, batch)
+    if not is_overtaken:
+        file.unlink()
+    assert Snapshot(folder).find(SECRET)
+    back_up(source, folder, stream, *options)
+    assert len(list(folder.rglob("*.foreign"))) == 1
+    back_up(source, folder, stream, "--keep-last", "1")
+    source.run("backup", "delete", str(folder), "--free-now", "--yes")
+    assert not Snapshot(folder).find(SECRET) and not (folder / "set-backs").exists()
+    assert content(source, restore_copy(source, folder, stream)[0]) == content(source, stream)
 
 
 def test_a_running_backup_lists_a_key_that_the_stream_gets_meanwhile(source, moto, monkeypatch):

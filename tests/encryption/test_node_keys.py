@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from cluster import BINARY, PATIENCE_SECONDS, eventually
-from keyed import key_line
+from keyed import crc32c, key_line
 
 READ_ALL = ("--from", "trim-horizon", "--no-follow")
 
@@ -84,15 +84,6 @@ def test_the_file_is_followed_through_the_symbolic_links_of_kubernetes(cluster, 
     publish(lines, "utf-16")
     eventually(lambda: cluster.metric("thalweg_encryption_keys") == len(lines))
     assert data(cluster, "orders") == ["first"]
-
-
-def crc32c(content):
-    crc = 0xFFFFFFFF
-    for byte in content:
-        crc ^= byte
-        for _ in range(8):
-            crc = (crc >> 1) ^ (0x82F63B78 * (crc & 1))
-    return (crc ^ 0xFFFFFFFF).to_bytes(4, "little")
 
 
 def replace_digest(backup, file, before, after):
