@@ -258,8 +258,9 @@ settings! {
     /// without the matching key.
     sealing_key_file: Option<PathBuf> as "FILE" = None;
     /// A file with the keys that encrypt records, which must be the same on all nodes. Each line contains a name and a
-    /// key from `openssl rand -hex 32`; the last line of a name is its newest key. The node rereads the file every
-    /// second. Records cannot be read without the key that encrypted them, so keep a copy of the file.
+    /// key from `openssl rand -hex 32`. If several lines have the same name, the last one encrypts new records. The
+    /// node rereads the file every second. Records cannot be read without the key that encrypted them, so keep a copy
+    /// of the file.
     encryption_key_file: Option<PathBuf> as "FILE" = None;
     /// How often the node verifies that AWS KMS still allows the keys that it has cached. A key that is disabled in KMS
     /// stays usable for up to this long. The node verifies its keys at least once a day.
@@ -304,16 +305,17 @@ settings! {
     /// How often shard leaders check for expired records.
     #[serde(with = "duration::setting")]
     retention_interval: Duration = Duration::from_secs(60), at_least = Duration::from_secs(1);
-    /// How long the records of a compacted topic stay uncompacted. In production, keep it longer than producers retry a
-    /// write: closed shards are deleted after two windows, and a later retry can be stored twice.
+    /// How long the records of a compacted topic stay uncompacted. In production, set it longer than the time for which
+    /// producers retry a write. A closed shard is deleted after twice this time, so a later retry of a write to that
+    /// shard can be stored as a duplicate.
     #[serde(with = "duration::setting")]
     compaction_window: Duration = thalweg_compaction::Options::default().window, at_least = Duration::from_secs(1);
-    /// How many uncompacted bytes a shard of a compacted topic must have before its size starts a compaction. Fewer
-    /// bytes are compacted after a day, or sooner if the topic's settings require it.
+    /// The uncompacted size at which a shard of a compacted topic is compacted. A shard that stays below this size is
+    /// compacted after a day, or sooner if the topic's settings require it.
     #[serde(with = "size::setting")]
     compaction_min_bytes: u64 = thalweg_compaction::Options::default().min_bytes;
-    /// The maximum memory for the keys that the node is compacting, at about 34 bytes per key. A small `memory_bytes`
-    /// lowers this limit. If the keys do not fit, the node reads the log several times.
+    /// The maximum memory for the record keys that the node is compacting, at about 34 bytes per key. A small
+    /// `memory_bytes` lowers this limit. If the keys do not fit, the node reads the log several times.
     #[serde(with = "size::setting")]
     compaction_memory_bytes: u64 = thalweg_compaction::Options::default().memory_bytes as u64, at_least = 1024;
     /// What the node does at startup if its record store (the on-disk database of records) is damaged. If `true`, it
