@@ -10,12 +10,13 @@ use thalweg_client::partitions::PartitionCalls;
 use thalweg_proto::v1::PartitionRead;
 use thalweg_shard::read::DataEntry;
 use thalweg_shard::{ClosedBase, LedLog, Replica};
-use thalweg_types::{BaseCut, TopicBatch};
+use thalweg_types::{BaseCut, BaseSummary, BatchError, BatchOffsets, TopicBatch, is_base, is_encrypted};
 
 use crate::Compaction;
 use crate::ancestors::Ancestor;
 use crate::error::{CompactionError, in_time};
 use crate::round::{Page, RoundLog};
+use crate::survival::Offsets;
 
 const PAGE_BYTES: usize = 256 * 1024;
 /// A round stops while the disk still has space for this many batches, so that it does not cause writes to be refused.
@@ -33,6 +34,8 @@ pub(crate) struct ShardLog {
     /// The first index of the log.
     pub(crate) horizon: u64,
     pub(crate) cut: BaseCut,
+    /// The records below these offsets were deleted before the round began.
+    pub(crate) starts: Offsets,
 }
 
 /// The next page.
@@ -68,10 +71,24 @@ impl ShardLog {
         }
         let mut batches = Vec::with_capacity(entries.len());
         for entry in entries {
+            // Deleting the records of a lost key must allow compaction to continue.
+            if is_encrypted(&entry.batch) && self.is_deleted(&entry.batch)? {
+                continue;
+            }
             let plain = in_time(self.replica.decrypt(entry)).await?;
             batches.push(TopicBatch::parse(plain.batch, plain.facts.arrived)?);
         }
         Ok(Page { batches, only: None })
+    }
+
+    /// Whether the unencrypted part of a batch proves that all its records are deleted.
+    fn is_deleted(&self, batch: &[u8]) -> Result<bool, BatchError> {
+        if is_base(batch) {
+            let positions = BaseSummary::of(batch)?.positions;
+            return Ok(positions.iter().all(|(partition, position)| position.end <= self.starts.get(*partition)));
+        }
+        let mut runs = BatchOffsets::of(batch)?.runs().filter(|run| run.records > 0).peekable();
+        Ok(runs.peek().is_some() && runs.all(|run| run.end() <= self.starts.get(run.partition)))
     }
 }
 

@@ -221,7 +221,8 @@ impl LedShard {
             None => ancestors::find(&calls, &stream, log.spec().shard, &mut survival.starts).await?,
         };
         let memory = compaction.host.memory().share(Purpose::Compaction).empty();
-        let log = ShardLog { compaction, log, replica, calls, base: bases.current.clone(), ancestors, horizon, cut };
+        let (base, starts) = (bases.current.clone(), survival.starts.clone());
+        let log = ShardLog { compaction, log, replica, calls, base, ancestors, horizon, cut, starts };
         let positions = bases.growing.iter().flat_map(|base| &base.positions);
         let positions = Offsets(positions.map(|(partition, position)| (*partition, position.end)).collect());
         let batches = bases.growing.as_ref().map_or(0, |base| base.indexes.len());
