@@ -39,7 +39,7 @@ fn read_regular_file(path: &Path) -> Result<Vec<Key>, KeyFileError> {
         Ok(metadata) if metadata.is_file() => return read_key_file(path),
         Ok(_) => "it is not a regular file; specify a file with lines of the form `NAME KEY`".to_owned(),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            "the file does not exist; copy it from another node, or create an empty file to run without keys".to_owned()
+            "the file does not exist; copy it from another node or from your saved copy".to_owned()
         }
         Err(error) => error.to_string(),
     };
@@ -74,8 +74,9 @@ impl KeyMonitor {
             }
             let problem = read.as_ref().err().map(|why| {
                 format!(
-                    "cannot read `encryption_key_file` {}: {why}. The node keeps its previous keys, but cannot restart \
-                     until you repair the file",
+                    "cannot read `encryption_key_file` {}: {why}. The node keeps its previous keys, but only in memory: \
+                     a restart, or a file without them, discards them. If you have no copy of the keys, first read \
+                     the encrypted records and save them elsewhere",
                     path.display()
                 )
             });
