@@ -122,6 +122,12 @@ impl Cache {
         errors.min_by_key(|error| error.kind() != FailureKind::Refused)
     }
 
+    /// Since when the node has been waiting for a data key for new batches, unless it has one or the call has failed.
+    pub(super) fn waiting_since(&self) -> Option<Instant> {
+        let plan = &self.plans[&Call::Generate];
+        (self.writing.is_none() && plan.error.is_none()).then_some(plan.due)
+    }
+
     /// Stops writing with the current data key. [`Self::repeat_calls`] must follow.
     pub(super) fn retire_write_key(&mut self) {
         self.writing = None;

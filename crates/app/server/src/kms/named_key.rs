@@ -18,6 +18,8 @@ use super::endpoint::{Endpoint, Settings, no_response};
 
 /// Callers wait for a data key until this long after its first request, so a KMS that hangs delays only the first ones.
 const WAIT_MAX: Duration = Duration::from_secs(3);
+/// A node that has waited this long for a data key reports a problem, although its call has not timed out yet.
+const REPORT_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) struct NamedKey {
     name: KeyName,
@@ -53,7 +55,13 @@ impl NamedKey {
     }
 
     pub(super) fn failure(&self) -> Option<KeyError> {
-        self.state.lock().cache.failure().cloned()
+        let state = self.state.lock();
+        let is_overdue = state.cache.waiting_since().is_some_and(|since| since.elapsed() >= REPORT_AFTER);
+        let overdue = || KeyError::Unreachable {
+            name: self.name.clone(),
+            reason: format!("this node has no data key yet: {}", no_response(REPORT_AFTER)),
+        };
+        state.cache.failure().cloned().or_else(|| is_overdue.then(overdue))
     }
 
     /// Repeats `look_up` until the cache has a key or an error.
