@@ -38,7 +38,7 @@ impl Client {
         self.call(Idempotency::IdempotentAndSlow, call).await.map(drop)
     }
 
-    /// Forgets a key name, if it exists. Fails while a stream needs it.
+    /// Forgets a key name. Fails if the name is unknown, or while a stream needs it.
     pub async fn remove_encryption_key(&self, name: &str) -> Result<(), CallError> {
         let request = &v1::RemoveEncryptionKeyRequest { name: name.to_owned() };
         let call = |line: CallChannel| async move {

@@ -18,7 +18,7 @@ use thalweg_proto::v1::{
     UseEncryptionKeyRequest, UseEncryptionKeyResponse,
 };
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Request, Response, Status};
 
 use super::{Front, FrontParts};
@@ -26,6 +26,8 @@ use crate::kms;
 
 /// How long the nodes may take to read and report a key file that was changed just before a call.
 const KEY_FILE_DELAY: Duration = Duration::from_secs(3);
+/// The maximum number of streams that get their own [`fallback_notice`].
+const FALLBACKS_SHOWN: usize = 5;
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let api =
@@ -62,6 +64,12 @@ impl EncryptionApi {
                 return Err(refusal_error(&refusal));
             }
         }
+    }
+
+    /// Waits until a condition holds, but at most for [`KEY_FILE_DELAY`].
+    async fn settle(&self, is_settled: impl Fn(NodeKeys<'_>) -> bool) {
+        let mut images = self.image.clone();
+        let _ = timeout(KEY_FILE_DELAY, images.wait_for(|image| is_settled(image.node_keys()))).await;
     }
 
     async fn change(&self, change: EncryptionChange) -> Result<(), WireError> {
@@ -111,7 +119,19 @@ impl EncryptionService for EncryptionApi {
     ) -> Answer<RemoveEncryptionKeyResponse> {
         let name = encryption::key_name(&request.get_ref().name)?;
         self.check_level().await?;
-        self.change(EncryptionChange::RemoveKey(name)).await?;
+        let is_in_a_file = |keys: NodeKeys<'_>| keys.files.values().any(|file| file.contains_key(&name));
+        let is_registered = self.node.confirmed_catalog().await?.encryption_key(&name).is_some();
+        if !is_registered && !is_in_a_file(self.image.borrow().node_keys()) {
+            let text = format!(
+                "the cluster has no encryption key named `{name}`: it was already removed, or the name is misspelt; \
+                 `thalweg admin encryption status` lists the keys that still exist"
+            );
+            return Err(WireError::new(Reason::InvalidArgument, text).into());
+        }
+        // The controller registers the name again if the nodes still report its lines.
+        self.settle(|keys| !is_in_a_file(keys)).await;
+        self.change(EncryptionChange::RemoveKey(name.clone())).await?;
+        self.settle(|keys| keys.next_change().is_none()).await;
         Ok(Response::new(RemoveEncryptionKeyResponse {}))
     }
 
@@ -129,6 +149,22 @@ impl EncryptionService for EncryptionApi {
             let may = |action| permit.covers(Shown::Action(action, Some(stream.id)));
             is_administrator || may("DescribeStream") || may("DescribeStreamSummary")
         };
-        Ok(Response::new(encryption::to_status(image.node_keys().status(is_administrator, is_visible))))
+        let mut status = image.node_keys().status(is_administrator, is_visible);
+        let visible = image.catalog.streams().filter(|stream| stream.serves() && is_visible(stream));
+        let mut fallbacks = visible.filter_map(|stream| fallback_notice(stream));
+        status.notices.extend(fallbacks.by_ref().take(FALLBACKS_SHOWN));
+        if let more @ 1.. = fallbacks.count() {
+            status.notices.push(format!("other streams that use `default` instead of the key that they name: {more}"));
+        }
+        Ok(Response::new(encryption::to_status(status)))
     }
+}
+
+/// A notice if the stream uses the default key because its own does not exist. The keys that AWS manages, such as
+/// `alias/aws/kinesis`, are not expected to exist.
+fn fallback_notice(stream: &Stream) -> Option<String> {
+    stream.encryption.key.as_ref()?;
+    let requested = stream.settings.encryption_key.as_deref().filter(|key| !key.contains("alias/aws/"))?;
+    let warning = stream.encryption_summary().warning(&stream.name, Some(requested))?;
+    Some(format!("{warning}: add the key, or choose another with `thalweg stream change --encryption-key`"))
 }
