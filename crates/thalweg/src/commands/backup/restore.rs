@@ -83,7 +83,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let mut jobs = Jobs::read(&store, &backup, &wanted, args.name.as_ref().or(args.stream.as_deref())).await?;
     match args.with_jobs {
         true => jobs.restore_resources(&client).await?,
-        false => jobs.tell_left_out(),
+        false => jobs.tell_left_out(&client).await,
     }
     let mut restored_now = Vec::new();
     let mut listing = Listing::new(&["STREAM", "RESULT", "RECORDS", "EXPIRED", "DAMAGED"]);

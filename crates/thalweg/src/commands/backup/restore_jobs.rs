@@ -69,8 +69,14 @@ impl Jobs {
         self.of_streams.is_empty() && self.resources.is_empty()
     }
 
-    /// Names what a restore without `--with-jobs` leaves out.
-    pub(super) fn tell_left_out(&self) {
+    /// Names what a restore without `--with-jobs` leaves out, except for the resources that the cluster already has.
+    pub(super) async fn tell_left_out(&mut self, client: &Client) {
+        // If the cluster cannot list its resources, all are named.
+        if !self.resources.is_empty()
+            && let Ok(Some(existing)) = client.backups().job_resources(false).await
+        {
+            self.resources.retain(|saved| !existing.iter().any(|known| is_namesake(known, saved)));
+        }
         for (stream, jobs) in &self.of_streams {
             jobs.iter()
                 .for_each(|job| tell(&format!("not restored: {} `{}` of stream {stream}", noun(job), name(job))));
@@ -122,7 +128,7 @@ impl Jobs {
     }
 
     fn resource_row(&self, saved: &JobResource) -> Row {
-        let existing = self.existing.iter().find(|known| (known.noun(), known.name()) == (saved.noun(), saved.name()));
+        let existing = self.existing.iter().find(|known| is_namesake(known, saved));
         // An earlier attempt of this restore may have made it.
         let lacks_secret =
             (saved.had_secret() || saved.lacks_secret()) && existing.is_none_or(|known| !known.had_secret());
@@ -204,6 +210,10 @@ pub(super) fn put_command(resource: &JobResource, with_secret: bool) -> Option<S
         }
         JobResource::Schema(_) => None,
     }
+}
+
+fn is_namesake(one: &JobResource, other: &JobResource) -> bool {
+    (one.noun(), one.name()) == (other.noun(), other.name())
 }
 
 fn name(saved: &SavedJob) -> &str {
