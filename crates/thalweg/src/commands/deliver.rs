@@ -332,7 +332,7 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
         DeliverCommand::Change(args) => change(*args).await,
         DeliverCommand::Flush(args) => {
             let cluster = args.connect.open()?;
-            flush(&cluster, &args.name, args.connect.timeout).await?;
+            flush(&cluster, &args.name, args.connect.timeout, "").await?;
             tell(&show::flushed(&args.name, cluster.health_of(ReaderKind::Delivery, &args.name).await.as_ref()));
             Ok(())
         }
@@ -354,7 +354,7 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
                         delivery without them";
                     return Err(Failure::new(Exit::Conflict, text).into());
                 }
-                flush(cluster, name, connect.timeout).await
+                flush(cluster, name, connect.timeout, "; --now deletes it without the remaining records").await
             };
             job::delete::<Delivery>(&confirmed, deliver_rest).await
         }
@@ -518,7 +518,7 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
 }
 
 /// Delivers what has arrived, and waits for it.
-async fn flush(cluster: &Connection, name: &str, timeout: Option<Duration>) -> anyhow::Result<()> {
+async fn flush(cluster: &Connection, name: &str, timeout: Option<Duration>, hint: &str) -> anyhow::Result<()> {
     let deliveries = cluster.client().deliveries();
     let until = cluster.change(format!("flushing `{name}`"), LOOK, deliveries.flush(name)).await?;
     let began = tokio::time::Instant::now();
@@ -547,7 +547,7 @@ async fn flush(cluster: &Connection, name: &str, timeout: Option<Duration>) -> a
         }
         last_problem.clone_from(&problem);
         if let Some(problem) = problem.filter(|_| !has_warned && began.elapsed() >= FLUSH_SILENCE) {
-            table::tell_problems(&[format!("`{name}` is still retrying: {problem}")]);
+            table::tell_problems(&[format!("`{name}` is still retrying: {problem}{hint}")]);
             has_warned = true;
         }
         tokio::time::sleep(FLUSH_INTERVAL).await;
