@@ -3,7 +3,7 @@
 import json
 import logging
 from collections import Counter
-from threading import Thread
+from threading import Event, Thread
 
 from moto.server import DomainDispatcherApplication, create_backend_app
 from werkzeug import Response
@@ -22,6 +22,9 @@ class Moto:
         self.calls = Counter()
         # An HTTP status and an error name, with which KMS answers every request. moto cannot produce most errors.
         self.failure = None
+        # Requests to KMS hang while this is cleared.
+        self.responding = Event()
+        self.responding.set()
         self.services = DomainDispatcherApplication(create_backend_app)
         self.server = make_server("127.0.0.1", 0, self.serve, threaded=True)
         self.url = f"http://127.0.0.1:{self.server.port}"
@@ -34,6 +37,7 @@ class Moto:
         service, _, operation = request.get("HTTP_X_AMZ_TARGET", "").partition(".")
         if service == "TrentService":
             self.calls[operation] += 1
+            self.responding.wait()
             if failure := self.failure:
                 status, name = failure
                 return Response(json.dumps({"__type": name}), status)(request, respond)

@@ -177,6 +177,28 @@ def test_a_key_and_its_connection_can_be_removed_once_no_stream_needs_them(clust
     await_health(cluster)
 
 
+def test_a_first_call_that_hangs_is_a_problem_before_it_times_out(cluster, moto):
+    create_orders(cluster, moto.create_key())
+    moto.responding.clear()
+    try:
+        cluster.restart(0)
+        eventually(lambda: "`orders`" in cluster.attempt("status").stdout and cluster.metric(UNREACHABLE))
+        # On a busy machine, `status` may already show the timeout.
+        assert cluster.has_logged("has no data key yet")
+    finally:
+        moto.responding.set()
+    await_health(cluster)
+
+
+def test_a_restore_names_only_the_connections_that_are_missing(cluster, start_cluster, moto, tmp_path):
+    moto.connect(cluster, "spare")
+    cluster.run("backup", "create", str(tmp_path))
+    other = start_cluster()
+    moto.connect(other)
+    told = other.attempt("backup", "restore", str(tmp_path)).stderr
+    assert re.findall("not restored: place `(.*)`", told) == ["spare"]
+
+
 def test_records_of_a_replaced_kms_key_open_in_another_cluster(cluster, start_cluster, moto, tmp_path):
     earlier, later = moto.create_key(), moto.create_key()
     create_orders(cluster, earlier)

@@ -52,6 +52,9 @@ def test_a_broken_or_deleted_file_is_a_problem_and_keeps_the_keys(cluster):
     await_problem(cluster, "key_file", "the key on line 2")
     cluster.key_files[0].unlink()
     await_problem(cluster, "key_file", "does not exist")
+    advice = cluster.attempt("status").stdout
+    assert "only in memory" in advice
+    assert "empty file" not in advice
     assert data(cluster, "orders") == ["first"]
     cluster.write_keys(cluster.keys)
     await_health(cluster)
