@@ -52,6 +52,7 @@ pub async fn read(world: &Arc<World>, client: &Client) {
             world.recorder.lineage(&shards, now_ns());
             wait_followed(world, &shards).await;
             world.trace(format_args!("app: everything is read"));
+            tiering::reclaim(world, client).await;
             tokio::join!(trigger::finish(world), queue::finish(world));
             workers::wait_handled(world).await;
             world.trace(format_args!("app: everything is handled"));

@@ -131,24 +131,37 @@ impl Operator<'_> {
     }
 }
 
+/// A copy whose move was confirmed has stopped the deletions, or even taken the objects. In that case the original holds
+/// its jobs until the operator takes the objects back.
+pub async fn reclaim(world: &World, client: &Client) {
+    if world.plan.extras.tiering.is_none() || !world.plan.extras.backs_up {
+        return;
+    }
+    let (tiering, deadline) = (client.tiering(), Instant::now() + STEP_TIMEOUT);
+    while Instant::now() < deadline {
+        match tiering.claim().await {
+            Ok(true) => return world.cover("tiering: operator has claimed the objects"),
+            Ok(false) => return,
+            Err(_) => sleep(RETRY).await,
+        }
+    }
+}
+
 /// Waits until the objects are deleted that have expired by now.
 pub async fn finish(world: &World) {
     if world.plan.extras.tiering.is_none() {
         return;
     }
-    let (tiering, deadline) = (client(world, 781).tiering(), Instant::now() + DELETED_WITHIN);
+    let (client, deadline) = (client(world, 781), Instant::now() + DELETED_WITHIN);
     let expired_by = world.time.now_ms();
     loop {
-        // A copy whose move was confirmed has stopped the deletions, or even taken the objects.
-        if world.plan.extras.backs_up && tiering.claim().await.is_ok_and(|has_changed| has_changed) {
-            world.cover("tiering: operator has claimed the objects");
-        }
+        reclaim(world, &client).await;
         let report = world.tiered.check(|events| check_expired_objects(events, expired_by));
         if report.is_clean() {
             return;
         }
         if Instant::now() >= deadline {
-            world.trace(format_args!("app: expired objects are left: {:?}", tiering.describe().await));
+            world.trace(format_args!("app: expired objects are left: {:?}", client.tiering().describe().await));
             return world.report("expired objects", report);
         }
         sleep(Duration::from_secs(2)).await;
