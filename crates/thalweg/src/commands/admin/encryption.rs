@@ -230,7 +230,7 @@ async fn show(cluster: &Connection, common: &Common) -> anyhow::Result<Report> {
 }
 
 /// Such as `a, b, c, d, e and 7 more`.
-fn some_of(names: &[impl ToString]) -> String {
+pub(crate) fn some_of(names: &[impl ToString]) -> String {
     let shown = Vec::from_iter(names.iter().take(NAMES_SHOWN).map(ToString::to_string)).join(", ");
     match names.len().saturating_sub(NAMES_SHOWN) {
         0 => shown,

@@ -10,11 +10,9 @@ use thalweg_client::{Client, StreamName};
 use thalweg_types::visible;
 
 use super::restore_jobs::{put_command, quoted};
+use crate::commands::admin::encryption::some_of;
 use crate::exit::{Exit, Failure};
 use crate::output::tell;
-
-/// The most streams that a message names for one key.
-const STREAMS_SHOWN: usize = 5;
 
 fn of_backup(backup: &Backup) -> Vec<KeyUse> {
     keys::uses(backup.streams.iter().map(|stream| (&stream.name, &stream.encryption_keys)))
@@ -96,12 +94,7 @@ pub(crate) async fn warn_of_missing(client: &Client) {
 }
 
 fn listed(streams: &[StreamName]) -> String {
-    let names = Vec::from_iter(streams.iter().take(STREAMS_SHOWN).map(StreamName::as_str)).join(", ");
-    match streams.len() {
-        1 => format!("stream {names}"),
-        count if count <= STREAMS_SHOWN => format!("streams {names}"),
-        count => format!("streams {names} and {} more", count - STREAMS_SHOWN),
-    }
+    format!("{} {}", if streams.len() == 1 { "stream" } else { "streams" }, some_of(streams))
 }
 
 fn explained(key: &NeededKey, presence: &Presence) -> String {
