@@ -26,7 +26,7 @@ const REFERENCES: [&str; 9] = [
 const LISTS: [&str; 6] =
     ["ListReaders", "ListStreams", "ListDeliveries", "ListTriggers", "ListQueues", "ListFunctions"];
 /// Methods that any team may call, and that take no name.
-const NAMELESS: [&str; 8] = [
+const NAMELESS: [&str; 9] = [
     "AssumeRole",
     "ListEncryptionNotices",
     "ListStreams",
@@ -35,6 +35,7 @@ const NAMELESS: [&str; 8] = [
     "ListFunctions",
     "DescribeCluster",
     "DescribeCaller",
+    "DescribeEncryption",
 ];
 
 /// A field with a text or with the id of a stream, and the numbers of the fields that lead to it.
