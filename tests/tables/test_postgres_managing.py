@@ -8,7 +8,7 @@ from contextlib import closing
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from urllib.parse import quote
 
-from cluster import Cluster
+from cluster import Cluster, eventually
 from database import PASSWORD, Shop, free_port, succeed
 
 
@@ -39,6 +39,9 @@ def test_a_missing_column_index_or_right_holds_the_position(shop):
     said = shop.create("--key", "id", "--newer", "v")
     shop.problem()
     shop.deliver("pause")
+    # An attempt that is still in flight would find the table half repaired, and rightly refuse the rows.
+    sessions = f"SELECT 1 FROM pg_stat_activity WHERE usename = '{shop.name}' AND pid <> pg_backend_pid()"
+    eventually(lambda: not shop.describe()["nodes"] and not shop.admin(sessions))
     shop.mend(said)
     shop.mend(shop.deliver("change", "--every", "2s"))
     shop.deliver("resume")
