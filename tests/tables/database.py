@@ -120,6 +120,11 @@ class Delivery:
     def describe(self):
         return self.cluster.run("deliver", "describe", self.name)[0]
 
+    def pause(self):
+        """Waits until the nodes have stopped, because a pause does not interrupt the attempt in flight."""
+        self.deliver("pause")
+        eventually(lambda: not any(node["shards"] for node in self.describe()["nodes"]))
+
     def flush(self):
         """Waits until nothing waits, also through failures."""
         try:

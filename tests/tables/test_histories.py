@@ -159,8 +159,7 @@ def resume(table):
 
 def hold_back(table, ids):
     """Writes records that wait for `resume`."""
-    table.deliver("pause")
-    eventually(lambda: not any(node["shards"] for node in table.describe()["nodes"]))
+    table.pause()
     table.put_ids(ids)
 
 

@@ -136,13 +136,8 @@ def roll_back_the_second_commit(lake):
     lake.commit(1)
     first = lake.table().current_snapshot().snapshot_id
     lake.commit(2)
-    pause(lake)
+    lake.pause()
     lake.java("roll-back", first)
-
-
-def pause(lake):
-    lake.deliver("pause")
-    eventually(lambda: not any(node["shards"] for node in lake.describe()["nodes"]))
 
 
 def expire_the_history(lake):
@@ -157,7 +152,7 @@ def test_a_rollback_is_repaired_after_its_snapshots_have_expired(lake, evidence)
     if evidence == "seen by the delivery":
         lake.deliver("resume")
         assert lake.problem("--only-missing")
-        pause(lake)
+        lake.pause()
     expire_the_history(lake)
     if evidence == "previous metadata files":
         lake.java("save-metadata")
@@ -184,7 +179,7 @@ def test_deleted_rows_and_expiry_are_not_taken_for_a_rollback(lake):
     lake.create()
     lake.commit(1)
     lake.commit(2)
-    pause(lake)
+    lake.pause()
     lake.table().delete("id = 2")
     expire_the_history(lake)
     lake.java("save-metadata")

@@ -137,7 +137,7 @@ def test_bad_settings_are_refused_at_once(lake):
 def test_a_skip_is_undone_without_writing_the_rows_before_it_again(lake):
     lake.create()
     lake.commit(1)
-    lake.deliver("pause")
+    lake.pause()
     lake.put_ids([2])
     lake.deliver("seek", "--to", "latest", "--yes")
     lake.deliver("seek", "--to", "oldest", "--only-missing", "--yes")

@@ -38,10 +38,10 @@ def test_a_missing_column_index_or_right_holds_the_position(shop):
     shop.put([{"id": 7, "v": 2, "note": "a"}, {"id": 8, "v": 1, "own": 5}])
     said = shop.create("--key", "id", "--newer", "v")
     shop.problem()
-    shop.deliver("pause")
+    shop.pause()
     # An attempt that is still in flight would find the table half repaired, and rightly refuse the rows.
     sessions = f"SELECT 1 FROM pg_stat_activity WHERE usename = '{shop.name}' AND pid <> pg_backend_pid()"
-    eventually(lambda: not shop.describe()["nodes"] and not shop.admin(sessions))
+    eventually(lambda: not shop.admin(sessions))
     shop.mend(said)
     shop.mend(shop.deliver("change", "--every", "2s"))
     shop.deliver("resume")
@@ -135,7 +135,7 @@ def test_a_restored_cluster_skips_what_the_table_has_and_delivers_new_records(se
     with closing(Cluster(tmp_path_factory.mktemp("first"), 1)) as first:
         shop = Shop(first, server)
         delivering(shop, [1])
-        shop.deliver("pause")
+        shop.pause()
         shop.put_ids([2])
         succeed(first, "backup", "create", backups, shop.name)
         shop.deliver("resume")
@@ -228,7 +228,7 @@ def test_a_preview_counts_each_record_once_and_lets_no_version_be_a_text(shop):
 
 def test_a_skip_is_undone_without_writing_the_rows_before_it_again(shop):
     delivering(shop, [1])
-    shop.deliver("pause")
+    shop.pause()
     shop.put_ids([2])
     shop.deliver("seek", "--to", "latest", "--yes")
     shop.deliver("seek", "--to", "oldest", "--only-missing", "--yes")
