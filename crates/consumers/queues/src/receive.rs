@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use crate::image::QueueImage;
 use crate::service::{QueueApi, in_range};
+use crate::supply::Portion;
 use crate::watch::Watch;
 
 const LIMIT_DEFAULT: u32 = 10;
@@ -160,13 +161,13 @@ impl Taking {
         }
         let v1::TakeResponse { mut records, supply } = match taken {
             Err(CallError::Refused(error)) if KeyProblem::of(&error).is_some() => {
-                watch.with(|all| all.answered(shard, limit, None));
+                watch.with(|all| all.answered(shard, limit, Portion::UpToLimit, None));
                 let _ = answer.send(Err(error));
                 return;
             }
             taken => taken.unwrap_or_default(),
         };
-        watch.with(|all| all.answered(shard, limit, supply));
+        watch.with(|all| all.answered(shard, limit, Portion::of(&records), supply));
         let mut unwanted = match image.stream.visible_shard(shard) {
             Some(shard) if !whole_records => unpack_all(&mut records, &shard.range),
             _ => Vec::new(),
