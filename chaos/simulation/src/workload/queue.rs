@@ -19,8 +19,6 @@ pub(super) const NAME: &str = "crm";
 const WAIT: Duration = Duration::from_secs(1);
 /// Maximum time in which the queue must be quiet, counted and emptied after the readers have read everything.
 const EMPTY_WITHIN: Duration = Duration::from_secs(80);
-/// A large backlog may take up to twice as long, if records are received in each such interval.
-const PROGRESS_WITHIN: Duration = Duration::from_secs(5);
 /// How many records of each kind are in flight while the queue is counted.
 const HELD_MAX: usize = 3;
 const EMPTYING_AT_ONCE: usize = 16;
@@ -190,27 +188,11 @@ pub async fn finish(world: &World) {
         return;
     }
     let client = client(world, 741);
-    if !ends_in_time(world, count_and_empty(world, &client)).await {
+    if timeout(EMPTY_WITHIN, count_and_empty(world, &client)).await.is_err() {
         let described = client.queues().describe(NAME).await;
         return world.violated("queue liveness", format!("not emptied within {EMPTY_WITHIN:?}: {described:?}"));
     }
     world.report("queue", world.recorder.check(|history| check_queue(history, &world.queue.lock())));
-}
-
-async fn ends_in_time(world: &World, emptying: impl Future<Output = ()>) -> bool {
-    let mut emptying = std::pin::pin!(emptying);
-    let received = || world.queue.lock().receipts.len();
-    let mut waited = Duration::ZERO;
-    loop {
-        let before = received();
-        if timeout(PROGRESS_WITHIN, &mut emptying).await.is_ok() {
-            return true;
-        }
-        waited += PROGRESS_WITHIN;
-        if waited >= if received() > before { 2 * EMPTY_WITHIN } else { EMPTY_WITHIN } {
-            return false;
-        }
-    }
 }
 
 async fn count_and_empty(world: &World, client: &Client) {
