@@ -15,19 +15,15 @@ use tokio::time::sleep;
 
 use super::load::{Batches, Payloads};
 use super::meter::Meter;
-use super::produce::packed;
+use super::produce::{BATCH_SIZE_DEFAULT, CONCURRENCY_DEFAULT, packed};
 use super::report::{Report, rounded};
 use super::session::Session;
 use super::usage::Usage;
 use super::{Common, consume};
 use crate::exit::{Exit, Failure};
 use crate::host::megabytes_per_second;
-use crate::human::Size;
+use crate::human::{Size, parse_size_u32};
 use crate::progress;
-
-/// The defaults of `thalweg bench produce`.
-const BATCH_BYTES: u32 = 64 * 1024;
-const IN_FLIGHT_PER_SHARD: usize = 4;
 
 /// Arguments of `thalweg bench encryption`.
 #[derive(Args, Debug)]
@@ -137,7 +133,8 @@ async fn write(sessions: [&Session; 2], args: &EncryptionArgs) -> anyhow::Result
     let common = &args.common;
     let mut random = StdRng::from_os_rng();
     let payloads = Payloads::new(common.data, common.record_size as usize, &mut random);
-    let records = BATCH_BYTES.div_ceil(common.record_size) as usize;
+    let batch_bytes = parse_size_u32(BATCH_SIZE_DEFAULT).map_err(Failure::usage)?;
+    let records = batch_bytes.div_ceil(common.record_size) as usize;
     let batches = sessions.map(|session| Batches::pack(&session.image, &payloads, records, &mut random));
     let spinner = progress::spinner("writing to both streams");
     let mut sides = <[Side; 2]>::default();
@@ -145,7 +142,7 @@ async fn write(sessions: [&Session; 2], args: &EncryptionArgs) -> anyhow::Result
         let session = sessions[index];
         let before = session.servers.usage();
         let meter = Arc::new(Meter::new(common.warm_up / args.turns, common.duration / args.turns));
-        packed::run(session, IN_FLIGHT_PER_SHARD, None, batches[index].clone(), meter.clone()).await;
+        packed::run(session, CONCURRENCY_DEFAULT as usize, None, batches[index].clone(), meter.clone()).await;
         sleep(common.settle).await;
         let counts = meter.snapshot();
         if let Some(error) = counts.first_error {

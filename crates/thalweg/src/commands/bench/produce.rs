@@ -27,12 +27,14 @@ use crate::progress;
 
 /// Bytes of a record besides its data: key and framing.
 const RECORD_FRAME_BYTES: usize = 64;
+pub(super) const BATCH_SIZE_DEFAULT: &str = "64KiB";
+pub(super) const CONCURRENCY_DEFAULT: u32 = 4;
 
 /// Arguments of `thalweg bench produce`.
 #[derive(Args, Debug)]
 pub(crate) struct ProduceArgs {
     /// Minimum bytes of data per batch; rounded up to whole records
-    #[arg(long, value_name = "SIZE", default_value = "64KiB", value_parser = parse_size_u32)]
+    #[arg(long, value_name = "SIZE", default_value = BATCH_SIZE_DEFAULT, value_parser = parse_size_u32)]
     batch_size: u32,
     /// Send one record in each call
     #[arg(long, conflicts_with_all = ["batch_size", "producer"])]
@@ -42,7 +44,8 @@ pub(crate) struct ProduceArgs {
     #[arg(long, value_name = "RATE", default_value = "max")]
     pub(super) rate: Rate,
     /// Batches in flight for each shard; with --api kinesis, callers with one request in flight each
-    #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1024))]
+    #[arg(long, value_name = "N", default_value_t = CONCURRENCY_DEFAULT)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub(super) concurrency: u32,
     /// Send records through the batching, idempotent producer of the client
     #[arg(long)]
