@@ -266,6 +266,8 @@ SUITES = (
             "crates/base/catalog",
             "crates/base/memory",
             "crates/base/quotas",
+            "crates/client",
+            "crates/consumers/consumer-groups",
             "crates/log/shard",
             "tests/sql/cluster.py",
             "tests/teams",

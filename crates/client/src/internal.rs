@@ -32,3 +32,5 @@ pub use partition_reader::{PartitionPage, PartitionReader};
 pub use reader::{OnLag, ReadPlan, ShardReader, Step};
 pub use rows::rows_json;
 pub use uncompacted::UncompactedTail;
+
+pub use crate::shard::tail::paging::{limit_paging, while_delivering};

@@ -16,7 +16,7 @@ use super::ends::{self, EndPosition, LOOKUPS_MAX, ShardFacts};
 use super::error::ConsumeError;
 use super::lineage::Lineage;
 use super::newest;
-use super::reader::ReaderContext;
+use super::reader::{ReaderContext, TURNS_MIN};
 use super::skips::{BatchStart, Skips};
 use super::user_records::UserRecordConsumer;
 use crate::client::Client;
@@ -197,6 +197,7 @@ impl ConsumerBuilder {
             room: Arc::new(Semaphore::new(room_bytes)),
             room_bytes: room_bytes as u32,
             page_bytes: self.page_bytes,
+            turns: Semaphore::new((room_bytes / self.page_bytes as usize).max(TURNS_MIN)),
             sender,
         };
         let task = tokio::spawn(Coordinator::new(context, lineage, ends.clone()).run()).abort_handle();

@@ -1,19 +1,27 @@
 //! Reads one shard for a consumer, to its end or up to an index. The pages go into the common queue.
 //!
-//! Holds: a page waits for buffer space before the next one is requested.
+//! Holds: a page waits for buffer space before the next one is requested. Shards take turns to request pages, so the
+//! pages that wait for space do not grow with the number of shards.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use thalweg_types::{HashRange, ShardId};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
 use super::batches::{Queued, ShardBatch};
 use super::checkpoint::ShardProgress;
 use super::error::ConsumeError;
-use crate::internal::{ClusterSource, Step, Until};
+use crate::internal::{ClusterSource, Step, Until, while_delivering};
 use crate::shard::read::{Position, ReadPage};
 use crate::shard::tail::{Tail, TailError, TailOptions};
 use crate::user_record::UserRecord;
+
+/// Even with a small buffer, so many shards are read at a time.
+pub(super) const TURNS_MIN: usize = 4;
+/// A request that takes longer continues without its turn, so that unavailable shards do not block the others.
+const TURN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What all readers of a consumer share.
 pub(super) struct ReaderContext {
@@ -21,6 +29,8 @@ pub(super) struct ReaderContext {
     pub(super) room: Arc<Semaphore>,
     pub(super) room_bytes: u32,
     pub(super) page_bytes: u32,
+    /// A turn lasts from the request for a page until the page has its buffer space.
+    pub(super) turns: Semaphore,
     pub(super) sender: mpsc::UnboundedSender<Result<Queued, ConsumeError>>,
 }
 
@@ -43,17 +53,20 @@ pub(super) async fn follow(
 ) -> Result<ReaderEnd, ConsumeError> {
     let ClusterSource { client, routing, stream, .. } = context.source.clone();
     let options = TailOptions { incarnation: Some(stream), max_bytes: context.page_bytes, ..TailOptions::default() };
-    let mut tail = Tail::begin(client, routing, shard, position, options);
+    let mut tail = Tail::begin(client, routing, shard, position, options).beginning_at_home();
     tail.waits_for_key = !has_end;
-    while let Some(page) = tail.next_sized().await {
+    loop {
+        let (page, _turn) = match tail.is_paging() {
+            true => context.in_turn(tail.next_sized()).await,
+            false => (tail.next_sized().await, None),
+        };
         match page {
-            Ok((page, bytes)) => context.deliver(page, range, bytes).await,
-            // Retention has removed the shard and its records.
-            Err(TailError::ShardNotFound { .. }) => break,
-            Err(error) => return Err(error.into()),
+            Some(Ok((page, bytes))) => while_delivering(&mut tail, context.deliver(page, range, bytes)).await,
+            // The shard has ended, or retention has removed it with its records.
+            None | Some(Err(TailError::ShardNotFound { .. })) => return Ok(ReaderEnd::Finished),
+            Some(Err(error)) => return Err(error.into()),
         }
     }
-    Ok(ReaderEnd::Finished)
 }
 
 /// Reads `shard` from `position` up to an index. All records before it exist.
@@ -66,7 +79,8 @@ pub(super) async fn read_up_to(
 ) -> Result<ReaderEnd, ConsumeError> {
     let mut reader = context.source.reader(shard, position, Until::Index(end));
     loop {
-        let mut page = match reader.next(context.page_bytes).await? {
+        let (step, _turn) = context.in_turn(reader.next(context.page_bytes)).await;
+        let mut page = match step? {
             Step::Page(page) => page,
             Step::Expired => return Ok(ReaderEnd::Finished),
             _ => return Ok(ReaderEnd::Reached),
@@ -81,6 +95,16 @@ pub(super) async fn read_up_to(
 }
 
 impl ReaderContext {
+    async fn in_turn<T>(&self, request: impl Future<Output = T>) -> (T, Option<SemaphorePermit<'_>>) {
+        let turn = self.turns.acquire().await.expect("the semaphore is never closed");
+        let mut request = pin!(request);
+        if let Ok(answer) = tokio::time::timeout(TURN_TIMEOUT, &mut request).await {
+            return (answer, Some(turn));
+        }
+        drop(turn);
+        (request.await, None)
+    }
+
     /// Queues a page when there is buffer space.
     async fn deliver(&self, page: ReadPage<UserRecord>, range: HashRange, bytes: usize) {
         let ended = page.end.is_some();

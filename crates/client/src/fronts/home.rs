@@ -29,7 +29,7 @@ use crate::transport::stub;
 use crate::user_record::UserRecord;
 
 /// A replica that takes longer is waiting for its leader, or for a repair.
-const READ_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The node in whose process a client runs.
 pub(crate) struct Home {

@@ -5,7 +5,7 @@
 //!      ▲  (pause, image, choice of node)  │
 //!      └───────── broken ─────────────────┘   definite error or the shard's end ──► Ended
 //! ```
-//! The client of a node reads a long [`backlog`] from the node's own replica, and then opens the tail again.
+//! The client of a node reads a long [`backlog`] by [`paging`], and then opens the tail again.
 //!
 //! Holds: after a failure, reading continues at the index that the last page named, so no record is missed or
 //! repeated. A connection counts as broken if it is silent for longer than a server ever is, or if its node has
@@ -18,6 +18,7 @@
 mod backlog;
 pub(crate) mod connections;
 mod open;
+pub(crate) mod paging;
 mod route;
 
 use std::sync::Arc;
@@ -144,8 +145,9 @@ pub struct Tail {
     stream: Option<StreamId>,
     route: Route,
     backlog: Backlog,
-    /// Most bytes of a page from the replica in this process.
+    /// Most bytes of a page while the tail is paging, and the caller's limit on that.
     home_page_bytes: u32,
+    paging_bytes_max: u32,
     backoff: Backoff,
     damaged: u32,
     missing_since: Option<Instant>,
@@ -164,7 +166,7 @@ type Decode<'a, R, T> = dyn Fn(ShardId, v1::ReadResponse, u64) -> Result<(ReadPa
 enum TailStage {
     Opening(BoxFuture<'static, Result<OpenTail, TailFailure>>),
     OpenTail(Box<OpenTail>),
-    AtHome(BoxFuture<'static, Option<v1::ReadResponse>>),
+    Paging(BoxFuture<'static, Option<v1::ReadResponse>>),
     Ended,
 }
 
@@ -192,6 +194,7 @@ impl Tail {
             route: Route::default(),
             backlog: Backlog::default(),
             home_page_bytes: options.max_bytes,
+            paging_bytes_max: u32::MAX,
             stream: options.incarnation,
             damaged: 0,
             missing_since: None,
@@ -231,23 +234,6 @@ impl Tail {
         }
     }
 
-    /// For a new tail in a node that may well begin in a backlog: it asks the node's own replica first.
-    #[must_use]
-    pub fn beginning_at_home(mut self) -> Tail {
-        // A follower that is behind would place a time or the latest record too early.
-        if matches!(self.position, Position::TrimHorizon | Position::After(_))
-            && let Some(reading) = self.reading_at_home()
-        {
-            self.stage = reading;
-        }
-        self
-    }
-
-    /// Lets later pages from the node's own replica have so many bytes, if that is more than the options say.
-    pub(crate) fn set_home_page_bytes(&mut self, bytes: u32) {
-        self.home_page_bytes = bytes.max(self.options.max_bytes);
-    }
-
     /// The next page, also if it is empty, and the size of its batches in bytes.
     pub(crate) async fn next_sized<R: From<UserRecord>>(&mut self) -> Option<Result<(ReadPage<R>, usize), TailError>> {
         self.next_decoded(&|shard, page: v1::ReadResponse, from_index| {
@@ -280,9 +266,9 @@ impl Tail {
                     },
                     Err(broken) => broken,
                 },
-                TailStage::AtHome(reading) => {
+                TailStage::Paging(reading) => {
                     let page = reading.await;
-                    match self.take_from_home(page, decode) {
+                    match self.take_requested(page, decode) {
                         Some(taken) => return Some(Ok(taken)),
                         None => continue,
                     }
@@ -314,15 +300,6 @@ impl Tail {
         TailStage::Opening(Box::pin(attempt.run()))
     }
 
-    /// The read of the next page, if this process has a replica of the shard. Only a leader serves subscribers.
-    fn reading_at_home(&self) -> Option<TailStage> {
-        let (client, stream, shard, position) = (self.client.clone(), self.stream?, self.shard, self.position);
-        let has_replica = self.routing.image()?.has_replica_at(shard, client.home_address()?);
-        let max_bytes = self.home_page_bytes;
-        let reading = async move { client.page_at_home(stream, shard, position, max_bytes).await };
-        (has_replica && self.options.subscriber.is_none()).then(|| TailStage::AtHome(Box::pin(reading)))
-    }
-
     fn take_from_node<R, T>(
         &mut self,
         page: v1::ReadResponse,
@@ -330,32 +307,10 @@ impl Tail {
     ) -> Result<(ReadPage<R>, T), TailFailure> {
         let is_behind = is_part_of_backlog(&page) && page.end.is_none();
         let taken = self.take(page, decode).map_err(|what| self.damaged(what))?;
-        if self.backlog.on_page(is_behind)
-            && let Some(reading) = self.reading_at_home()
-        {
-            self.stage = reading;
+        if self.backlog.on_page(is_behind) {
+            self.request_page();
         }
         Ok(taken)
-    }
-
-    /// Without an intact page, the tail returns to the leader.
-    fn take_from_home<R, T>(
-        &mut self,
-        page: Option<v1::ReadResponse>,
-        decode: &Decode<'_, R, T>,
-    ) -> Option<(ReadPage<R>, T)> {
-        let taken = page.and_then(|page| self.take(page, decode).ok());
-        if matches!(self.stage, TailStage::Ended) {
-            return taken;
-        }
-        if let Some(reading) = taken.as_ref().and_then(|_| self.reading_at_home()) {
-            self.backlog.on_page_at_home();
-            self.stage = reading;
-        } else {
-            self.backlog.on_return();
-            self.stage = self.opening(Duration::ZERO);
-        }
-        taken
     }
 
     fn take<R, T>(&mut self, page: v1::ReadResponse, decode: &Decode<'_, R, T>) -> Result<(ReadPage<R>, T), String> {

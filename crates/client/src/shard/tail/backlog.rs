@@ -1,4 +1,4 @@
-//! Decides when a tail in a node leaves its leader, and reads on [at home](crate::fronts::home). Pure.
+//! Decides when a tail in a node leaves its leader, and reads on by [paging](super::paging), usually at home. Pure.
 //!
 //! Each change costs a call and the pages that were on their way. So the tail changes only in a long backlog, and ever
 //! more rarely while that does not pay.

@@ -44,9 +44,14 @@ impl Credit {
         self.shards.store(u32::try_from(shards).unwrap_or(u32::MAX), Relaxed);
     }
 
+    /// The number of shards, but at least 1.
+    pub(super) fn shards(&self) -> u32 {
+        self.shards.load(Relaxed).max(1)
+    }
+
     /// What one shard has for itself.
     pub(super) fn share_bytes(&self) -> usize {
-        (half(self.bytes) / self.shards.load(Relaxed).max(1)) as usize
+        (half(self.bytes) / self.shards()) as usize
     }
 
     /// Takes bytes of the common part, if they are free. A record that is larger takes all of it.

@@ -5,7 +5,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use thalweg_client::{HashRange, Position, TailError, TailOptions, UnopenedBatch, UserRecord};
+use thalweg_client::internal::{limit_paging, while_delivering};
+use thalweg_client::{HashRange, Position, ReadPage, TailError, TailOptions, UnopenedBatch, UserRecord};
 use thalweg_proto::attributes;
 use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{Batch, WorkRecord};
@@ -20,6 +21,8 @@ use super::progress::{Delivery, Form};
 
 /// Bytes of the records in one message. Most gRPC clients accept 4 MiB. A larger record comes alone.
 const BATCH_BYTES: u32 = 1024 * 1024;
+/// The leases of a member divide this among them. Each holds one page of a backlog until the client has room for it.
+const READ_AHEAD_BYTES: u32 = 8 * 1024 * 1024;
 /// Until damaged records are asked for again.
 const DAMAGE_PAUSE: Duration = Duration::from_secs(5);
 
@@ -53,8 +56,12 @@ impl Lease {
         let mut position = self.image.position_after(done);
         let stream = &self.image.stream;
         let options = TailOptions { incarnation: Some(stream.id), ..TailOptions::default() };
-        let client = &self.reader;
-        let tail_from = |position| client.tail(&stream.name, self.shard, position, options.clone()).beginning_at_home();
+        let page_bytes = || READ_AHEAD_BYTES / self.outbox.room.shards();
+        let tail_from = |position| {
+            let mut tail = self.reader.tail(&stream.name, self.shard, position, options.clone());
+            limit_paging(&mut tail, page_bytes());
+            tail.beginning_at_home()
+        };
         let mut tail = tail_from(position);
         let passes_on = self.opens_batches && filter.is_none();
         let may_stay = |summary: &BatchSummary| {
@@ -79,22 +86,39 @@ impl Lease {
                 Err(error) => return error.to_string(),
             };
             position = Position::Index(page.next_index);
-            let bytes = counted_bytes(&page.records, &unopened);
-            self.meter.pay(Flow::Read, &stream.name, bytes).await;
-            self.deliver(page.records, filter.as_ref(), page.millis_behind_latest).await;
-            if let Err(error) = self.deliver_unopened(unopened.into(), page.millis_behind_latest).await {
+            limit_paging(&mut tail, page_bytes());
+            if let Err(error) = while_delivering(&mut tail, self.deliver_page(page, unopened, filter.as_ref())).await {
                 return error.to_string();
             }
             if self.progress.lock().stopped().is_some() {
                 break;
             }
-            if page.end.is_some() {
-                self.progress.lock().end_of_shard();
-                self.changed.notify_one();
-            }
-            self.outbox.drained().await;
         }
         std::future::pending().await
+    }
+
+    /// Returns when the next page may be read.
+    async fn deliver_page(
+        &self,
+        page: ReadPage<UserRecord>,
+        unopened: Vec<UnopenedBatch>,
+        filter: Option<&Filter>,
+    ) -> Result<(), BatchError> {
+        if page.records.is_empty() && unopened.is_empty() && page.end.is_none() {
+            return Ok(());
+        }
+        self.meter.pay(Flow::Read, &self.image.stream.name, counted_bytes(&page.records, &unopened)).await;
+        self.deliver(page.records, filter, page.millis_behind_latest).await;
+        self.deliver_unopened(unopened.into(), page.millis_behind_latest).await?;
+        if self.progress.lock().stopped().is_some() {
+            return Ok(());
+        }
+        if page.end.is_some() {
+            self.progress.lock().end_of_shard();
+            self.changed.notify_one();
+        }
+        self.outbox.drained().await;
+        Ok(())
     }
 
     /// Sends records as soon as the client has room for them.
