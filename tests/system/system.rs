@@ -51,6 +51,7 @@ mod small_memory;
 mod standby;
 mod table_faults;
 mod table_load;
+mod tail_command;
 mod tiering;
 mod topics;
 mod trigger_memory;

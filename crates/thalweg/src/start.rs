@@ -40,8 +40,8 @@ pub(crate) fn for_all_shards(given: &str) -> Result<Start, String> {
 
 /// A position to which a consumer group can be moved in one shard.
 pub(crate) fn for_one_shard(given: &str) -> Result<Start, String> {
-    match given.parse()? {
-        Start::Time(moment) if moment.seen_from(SystemClock.now()) > SystemClock.now() => {
+    match given.parse::<Start>()? {
+        start if start.in_future(SystemClock.now()).is_some() => {
             Err("this time is in the future: use `latest` to start with the next record".to_owned())
         }
         start => Ok(start),
@@ -95,6 +95,14 @@ impl Start {
             Start::Time(moment) => Position::AtTime(moment.seen_from(now)),
             Start::Sequence(number) if number.shard() == shard => Position::At(number),
             Start::Sequence(number) => Position::AtTime(arrival_second(number)),
+        }
+    }
+
+    /// The start time, if it is after `now`. The cluster begins such a read at the next record.
+    pub(crate) fn in_future(self, now: UnixMillis) -> Option<UnixMillis> {
+        match self {
+            Start::Time(moment) => Some(moment.seen_from(now)).filter(|time| *time > now),
+            _ => None,
         }
     }
 

@@ -11,6 +11,7 @@ mod compacted;
 mod deleted;
 mod ends;
 mod filtered;
+mod outages;
 mod page_through;
 mod partition;
 mod print;
@@ -44,12 +45,32 @@ pub(crate) async fn run(args: TailArgs) -> anyhow::Result<()> {
     let now = SystemClock.now();
     args.from.tell_if_utc();
     let end = end(&args, now)?;
-    let mut sieve = RecordFilter::new(&args);
+    if args.from.in_future(now).is_some() {
+        tell("--from is in the future: records that arrive before that time are not printed");
+    }
+    let sieve = RecordFilter::new(&args, now);
     let printer = Printer::new(args.output, args.format.clone());
     if sieve.is_done() {
         return Ok(());
     }
     let connection = args.connect.open_for(&args.stream).await?;
+    // A read with an end reports unavailable shards by itself.
+    let follows = end.is_none();
+    tokio::select! {
+        printed = print_records(&connection, &args, end, sieve, printer, now) => printed,
+        never = outages::report(connection.watcher(), &args), if follows => match never {},
+    }
+}
+
+/// Chooses the way to read that the options and the stream require.
+async fn print_records(
+    connection: &Connection,
+    args: &TailArgs,
+    end: Option<EndPosition>,
+    mut sieve: RecordFilter,
+    printer: Printer,
+    now: UnixMillis,
+) -> anyhow::Result<()> {
     let routing = connection.watcher().routing(&args.stream);
     if args.output.is_none() && args.format.is_none() {
         let remedy = "read it with `thalweg video clip`, or use `-o json` to print its binary records";
@@ -67,11 +88,11 @@ pub(crate) async fn run(args: TailArgs) -> anyhow::Result<()> {
     if let Some(filter) = &args.filter {
         condition::note_data_prefix(filter.text());
     }
-    if compacted::applies(&connection, &args, &routing).await? {
-        return compacted::run(&connection, (&args, &routing), end, sieve, printer, now).await;
+    if compacted::applies(connection, args, &routing).await? {
+        return compacted::run(connection, (args, &routing), end, sieve, printer, now).await;
     }
     if let Some(partition) = args.partition {
-        return partition::run(&connection, (&args, partition), end, sieve, printer, now).await;
+        return partition::run(connection, (args, partition), end, sieve, printer, now).await;
     }
     // Records that are written from now on have not been deleted.
     if args.from != Start::Latest || args.last.is_some() {
@@ -81,18 +102,18 @@ pub(crate) async fn run(args: TailArgs) -> anyhow::Result<()> {
     let of_key =
         args.key.as_ref().map(|key| format!("_key = '{}'", key.replace('\'', "''")).parse::<Filter>()).transpose()?;
     if let Some(filter) = args.filter.as_ref().or(of_key.as_ref()) {
-        return filtered::run(&connection, (&args, filter), end, sieve, printer, now).await;
+        return filtered::run(connection, (args, filter), end, sieve, printer, now).await;
     }
     if args.last.is_some() || args.until.is_some() {
-        return read(&connection, &args, end, sieve, printer, now).await;
+        return read(connection, args, end, sieve, printer, now).await;
     }
     if args.no_follow {
-        let reading = page_through::run(connection.watcher(), &args, sieve, printer, now);
+        let reading = page_through::run(connection.watcher(), args, sieve, printer, now);
         return connection.attend(format!("reading `{}`", args.stream), reading).await;
     }
     match args.shard {
-        Some(shard) => follow_shard(&connection, &args, shard, sieve, printer, now).await,
-        None => read(&connection, &args, None, sieve, printer, now).await,
+        Some(shard) => follow_shard(connection, args, shard, sieve, printer, now).await,
+        None => read(connection, args, None, sieve, printer, now).await,
     }
 }
 

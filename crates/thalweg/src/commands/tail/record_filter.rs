@@ -12,6 +12,7 @@ use crate::start::Start;
 /// Selects the records to print, and counts how many more may be printed.
 pub(super) struct RecordFilter {
     start: Start,
+    future_start: Option<UnixMillis>,
     key: Option<String>,
     left: u64,
     /// Whether aggregated records are unpacked.
@@ -41,11 +42,12 @@ impl Selection {
 }
 
 impl RecordFilter {
-    pub(super) fn new(args: &TailArgs) -> RecordFilter {
+    pub(super) fn new(args: &TailArgs, now: UnixMillis) -> RecordFilter {
         let left = args.limit.unwrap_or(u64::MAX);
 
         RecordFilter {
             start: args.from,
+            future_start: args.from.in_future(now),
             key: args.key.clone(),
             left,
             unpacks: !args.aggregated,
@@ -100,7 +102,9 @@ impl RecordFilter {
         let has_key = |record: &UserRecord| self.key.as_deref().is_none_or(|key| key == &*record.partition_key);
         let selection = self.selection.as_ref();
         let is_selected = |record: &UserRecord| {
-            self.start.includes(record) && selection.is_none_or(|selection| selection.includes(record))
+            self.start.includes(record)
+                && self.future_start.is_none_or(|start| record.arrived >= start)
+                && selection.is_none_or(|selection| selection.includes(record))
         };
         let is_over = selection.zip(records.last()).is_some_and(|(selection, last)| selection.is_past(last));
         let wanted: Vec<_> = records.into_iter().filter(has_key).filter(is_selected).take(left).collect();
