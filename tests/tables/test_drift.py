@@ -33,6 +33,7 @@ def test_a_renamed_field_needs_attention_until_it_is_mapped(table):
     table.deliver("change", "--map", "total=amount", "--unmapped", "refuse")
     # A paused delivery has no batch in flight with the previous settings.
     table.pause()
+    eventually(lambda: not table.describe()["nodes"])
     table.put([{"id": 101, "amount": 3}])
     table.deliver("resume")
     assert delivered(table, "id", "total")[-1] == (101, 3)

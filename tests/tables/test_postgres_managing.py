@@ -41,7 +41,7 @@ def test_a_missing_column_index_or_right_holds_the_position(shop):
     shop.pause()
     # An attempt that is still in flight would find the table half repaired, and rightly refuse the rows.
     sessions = f"SELECT 1 FROM pg_stat_activity WHERE usename = '{shop.name}' AND pid <> pg_backend_pid()"
-    eventually(lambda: not shop.admin(sessions))
+    eventually(lambda: not shop.describe()["nodes"] and not shop.admin(sessions))
     shop.mend(said)
     shop.mend(shop.deliver("change", "--every", "2s"))
     shop.deliver("resume")
