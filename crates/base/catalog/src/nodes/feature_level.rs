@@ -4,8 +4,8 @@
 //! each node reports its level, the catalog holds a level that every node has, and a command is proposed
 //! only if the catalog's level reaches [the command's](crate::Command::feature_level).
 //!
-//! Levels 1 to 4 are released and closed: a node that reports 4 understands exactly what that release did. A new
-//! command, field or format needs [`FeatureLevel::OWNERSHIP`], which is level 5.
+//! Levels 1 to 5 are released and closed: a node that reports 5 understands exactly what that release did. A new
+//! command, field or format needs level 6, with a constant that is named after its feature.
 //! `tests/released` fails if a replicated command gains a variant or a field without that.
 //!
 //! Holds: the level of a catalog never falls, and a node below it cannot join.
@@ -40,11 +40,11 @@ impl FeatureLevel {
     pub const MANAGED_JOBS: FeatureLevel = FeatureLevel(4);
 
     /// The catalog records who owns the backup and tiering locations, and shards that follow a restore get their ids from
-    /// the clock. This level is not released yet.
+    /// the clock. This level is released.
     pub const OWNERSHIP: FeatureLevel = FeatureLevel(5);
 
-    /// The level of this version: the highest of those above.
-    pub const CURRENT: FeatureLevel = FeatureLevel::OWNERSHIP;
+    /// The level of this version. It is not released yet.
+    pub const CURRENT: FeatureLevel = FeatureLevel(6);
 
     /// The level that a node reported, where 0 stands for a version that reports none.
     pub fn reported(level: u32) -> FeatureLevel {
