@@ -39,8 +39,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
 spec:
   matchConstraints:
@@ -68,8 +68,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
 spec:
   policyName: streams-thalweg.default
@@ -83,8 +83,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
     release: prometheus
 spec:
@@ -716,8 +716,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
 spec:
   schedule: "0 3 * * *"
@@ -798,8 +798,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -893,8 +893,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
 data:
   thalweg.toml: |
@@ -922,8 +922,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
 # The bytes as they are, because `--set-file` may bring any encoding.
 binaryData:
@@ -937,8 +937,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
   annotations:
     helm.sh/hook: post-install,post-upgrade
@@ -1107,8 +1107,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
   annotations:
     helm.sh/hook: post-install,post-upgrade
@@ -1268,8 +1268,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
   annotations:
     helm.sh/hook: post-rollback
@@ -1438,8 +1438,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
   annotations:
     helm.sh/hook: post-rollback
@@ -1599,8 +1599,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
     grafana: "yes"
     grafana_dashboard: "1"
@@ -2871,8 +2871,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
 spec:
   maxUnavailable: 1
@@ -2891,8 +2891,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
   annotations:
     example.org/size: 10m
@@ -2920,8 +2920,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
 spec:
   podSelector:
@@ -2959,8 +2959,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
   annotations:
     example.org/role: backups
@@ -2975,8 +2975,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
     release: prometheus
 spec:
@@ -3010,8 +3010,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
   annotations:
     example.org/internal: "true"
@@ -3036,8 +3036,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
 spec:
   clusterIP: None
@@ -3061,8 +3061,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
   annotations:
     external-dns.alpha.kubernetes.io/hostname: streams-thalweg-0.streams.example
@@ -3089,8 +3089,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
   annotations:
     external-dns.alpha.kubernetes.io/hostname: streams-thalweg-1.streams.example
@@ -3117,8 +3117,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
   annotations:
     external-dns.alpha.kubernetes.io/hostname: streams-thalweg-2.streams.example
@@ -3145,8 +3145,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
   annotations:
     external-dns.alpha.kubernetes.io/hostname: streams-thalweg-3.streams.example
@@ -3173,8 +3173,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
   annotations:
     external-dns.alpha.kubernetes.io/hostname: streams-thalweg-4.streams.example
@@ -3200,8 +3200,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
 spec:
   replicas: 2
@@ -3280,8 +3280,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
     owner: data
   name: streams-thalweg
 spec:

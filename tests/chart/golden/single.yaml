@@ -26,8 +26,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
 data:
   thalweg.toml: |
     auth = "off"
@@ -41,8 +41,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
 spec:
   type: ClusterIP
   ipFamilyPolicy: PreferDualStack
@@ -61,8 +61,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
 spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
@@ -83,8 +83,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: thalweg-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: thalweg-0.3.0
 spec:
   serviceName: streams-thalweg-nodes
   replicas: 1
@@ -133,7 +133,7 @@ spec:
               app.kubernetes.io/instance: streams
       containers:
         - name: thalweg
-          image: thalweg:0.2.0
+          image: thalweg:0.3.0
           imagePullPolicy: IfNotPresent
           command: [thalweg]
           args: [server, --config, /etc/thalweg/thalweg.toml]
