@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::Catalog;
-use thalweg_controller::Problems;
+use thalweg_controller::{Problems, Topic};
 use thalweg_encryption::{FailureKind, Key, KeyFileError, Keyring, read_key_file};
 use thalweg_types::KeyVersion;
 use tokio::sync::watch;
@@ -81,7 +81,7 @@ impl KeyMonitor {
                 )
             });
             self.counts.send_modify(|counts| counts.is_file_invalid = problem.is_some());
-            self.problems.set("encryption key file", problem);
+            self.problems.set(Topic::EncryptionKeyFile, problem);
         })
         .await;
     }
@@ -122,7 +122,7 @@ impl KeyMonitor {
             let failures = self.keyring.failures(now, |stream, _| catalog.stream_by_id(stream).is_some());
             let found = KeyProblems::find(&needs, is_present, failures);
             self.counts.send_modify(|counts| counts.of_keys = found.counts());
-            self.problems.set("encryption keys", found.texts());
+            self.problems.set(Topic::EncryptionKeys, found.texts());
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }

@@ -36,6 +36,8 @@ pub const META_RETRY_AFTER_MS: &str = "retry_after_ms";
 pub const META_FOR_WRITERS: &str = "for_writers";
 /// Metadata key: why an encryption key cannot be used: `missing`, `refused`, `unreachable` or `authentication`.
 pub const META_KEY_PROBLEM: &str = "key_problem";
+/// Metadata key: the exception with which AWS KMS refused a key, such as `DisabledException`; empty if there is none.
+pub const META_KMS_EXCEPTION: &str = "kms_exception";
 const META_APPLIED: &str = "applied";
 /// Metadata key: the id of the request, which finds it in the logs of the nodes.
 const META_REQUEST_ID: &str = "request_id";

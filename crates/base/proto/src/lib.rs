@@ -17,6 +17,7 @@ pub mod failure_log;
 pub mod grant;
 pub mod origin;
 pub mod permit;
+mod problems;
 pub mod quotas;
 pub mod readers;
 pub mod receipt;

@@ -16,11 +16,11 @@ use thalweg_types::{GroupId, NodeId};
 use tokio::sync::watch;
 use tracing::{error, info};
 
-use crate::Problems;
 use crate::expected_answers::ExpectedAnswers;
 use crate::identity::{Identity, Member};
 use crate::machine::CatalogMachine;
 use crate::node::Node;
+use crate::{Problems, Topic};
 
 /// Pause before the next attempt to open the replica.
 const RETRY: Duration = Duration::from_secs(1);
@@ -135,5 +135,5 @@ fn note_address(given: &str, problems: &Problems, home: Option<&str>) {
     let problem = home.filter(|home| *home != given).map(|home| {
         format!("other nodes cannot reach this node at {given}, and are still using {home}: correct `advertise_peer`")
     });
-    problems.set("address", problem);
+    problems.set(Topic::Address, problem);
 }

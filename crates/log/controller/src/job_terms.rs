@@ -23,7 +23,7 @@ use crate::identity::{Keeper, SaveError};
 use crate::membership::moves::Moves;
 use crate::node::Node;
 use crate::services::forward::Forwarder;
-use crate::{Options, Problems, incidents};
+use crate::{Options, Problems, Topic, incidents};
 
 /// Time between two looks at whether this node has to record an event.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
@@ -84,7 +84,7 @@ impl Terms {
             before != (terms.is_held, terms.moves, terms.is_move_unconfirmed)
         });
         // The leader reports a dispute once, with its own remedy.
-        self.problems.set("move", moves.holds_jobs().then(|| JOBS_HELD.to_owned()));
+        self.problems.set(Topic::Move, moves.holds_jobs().then(|| JOBS_HELD.to_owned()));
     }
 
     /// Takes the hold that a dispute has put on the jobs. The node must not use the catalog before this call.
@@ -121,7 +121,7 @@ impl Terms {
         self.of_leader.send_replace(moves);
         let reported: BTreeMap<NodeId, OutgoingSettings> =
             update.outgoing.iter().map(|settings| (NodeId(settings.node), outgoing_from_wire(settings))).collect();
-        self.problems.set("outgoing", self.outgoing.lack(reported.values()));
+        self.problems.set(Topic::Outgoing, self.outgoing.lack(reported.values()));
         self.current.send_if_modified(|terms| {
             let before = terms.outgoing.clone();
             // The settings of absent nodes stay, so that no job moves while the nodes attach to a new leader.

@@ -60,7 +60,7 @@ pub use membership::Membership;
 pub use membership::moves::Moves;
 pub use membership::past::OwnRun;
 pub use options::{Advertised, Options};
-pub use problems::{Problem, Problems};
+pub use problems::{Problem, Problems, Severity, Topic};
 pub use replicas::{Presence, ReplicaCounts};
 pub use services::backup::{BackupApi, EarlierBackupCheck};
 pub use services::cluster::ClusterApi;

@@ -1,42 +1,57 @@
 //! What is wrong with this node although it runs, such as a setting that does not fit its cluster.
 //!
-//! The parts of the node that notice a problem keep it up to date here. Each change is logged once, and the node
-//! reports its problems to the controller, so that every node can show those of all.
+//! The parts of the node that notice a problem keep it up to date here. Each change is logged once, is counted in
+//! `thalweg_problems`, and is reported to the controller, so that `status` and the console show it through every node.
+//!
+//! Holds: each topic is set from one place, because a call replaces all problems of its topic.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use thalweg_proto::peer::TenantProblem;
+use thalweg_proto::peer::{self, TenantProblem};
 use thalweg_proto::permit::{CallerPermit, Shown};
+use thalweg_proto::v1::NodeProblem;
+pub use thalweg_proto::v1::ProblemTopic as Topic;
+use thalweg_types::NodeId;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
+/// How urgent a problem is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Severity {
+    /// Nothing fails because of it. `status` shows it, and still exits with 0.
+    Warning,
+    /// An operator has to act.
+    Error,
+}
+
 /// One thing that a node reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
-    tenant: Option<String>,
-    text: String,
-    pub(crate) is_warning: bool,
-}
-
-impl From<String> for Problem {
-    fn from(text: String) -> Problem {
-        Problem { tenant: None, text, is_warning: false }
-    }
-}
-
-impl From<TenantProblem> for Problem {
-    fn from(TenantProblem { tenant, text, is_warning }: TenantProblem) -> Problem {
-        Problem { tenant: Some(tenant), text, is_warning }
-    }
-}
+pub struct Problem(peer::Problem);
 
 impl Problem {
+    fn new(topic: Topic, severity: Severity, text: String) -> Problem {
+        Problem(peer::Problem { topic: topic.into(), is_warning: severity == Severity::Warning, text, tenant: None })
+    }
+
+    fn of_tenant(topic: Topic, TenantProblem { tenant, text, is_warning }: TenantProblem) -> Problem {
+        Problem(peer::Problem { topic: topic.into(), is_warning, text, tenant: Some(tenant) })
+    }
+
+    fn severity(&self) -> Severity {
+        if self.0.is_warning { Severity::Warning } else { Severity::Error }
+    }
+
+    /// The problem as the public API shows it to a caller.
+    pub(crate) fn present(&self, node: NodeId, permit: &CallerPermit) -> NodeProblem {
+        NodeProblem { node_id: node.0, topic: self.0.topic, is_warning: self.0.is_warning, text: self.shown_to(permit) }
+    }
+
     /// The text for a caller, which names the tenant only if the caller may know it.
-    pub(crate) fn shown_to(&self, permit: &CallerPermit) -> String {
-        let text = &self.text;
-        let Some(tenant) = &self.tenant else { return text.clone() };
+    fn shown_to(&self, permit: &CallerPermit) -> String {
+        let text = &self.0.text;
+        let Some(tenant) = &self.0.tenant else { return text.clone() };
         // A remark may follow the name, such as "(not logged in)".
         match tenant.split(' ').next().unwrap_or_default() {
             name if !permit.covers(Shown::Client(name)) => format!("another client {text}"),
@@ -46,26 +61,33 @@ impl Problem {
     }
 }
 
-/// Nodes of earlier versions show every plain text to every caller, so the problems of tenants are sent separately.
-pub(crate) fn to_wire(problems: &[Problem]) -> (Vec<String>, Vec<TenantProblem>) {
-    let mut plain = Vec::new();
-    let mut of_tenants = Vec::new();
-    for Problem { tenant, text, is_warning } in problems.iter().cloned() {
+/// Sends each problem also in the form that earlier versions read. They show every plain text to every caller and as an
+/// error, so the problems of tenants are sent separately, and other warnings are left out.
+pub(crate) fn to_wire(node: NodeId, problems: &[Problem]) -> peer::NodeProblems {
+    let mut wire = peer::NodeProblems { node: node.0, ..Default::default() };
+    for Problem(problem) in problems {
+        wire.typed_problems.push(problem.clone());
+        let peer::Problem { tenant, text, is_warning, .. } = problem.clone();
         match tenant {
-            Some(tenant) => of_tenants.push(TenantProblem { tenant, text, is_warning }),
-            None => plain.push(text),
+            Some(tenant) => wire.tenant_problems.push(TenantProblem { tenant, text, is_warning }),
+            None if is_warning => {}
+            None => wire.problems.push(text),
         }
     }
-    (plain, of_tenants)
+    wire
 }
 
-pub(crate) fn from_wire(plain: &[String], of_tenants: &[TenantProblem]) -> Vec<Problem> {
-    plain.iter().cloned().map(Problem::from).chain(of_tenants.iter().cloned().map(Problem::from)).collect()
+pub(crate) fn from_wire(typed: &[peer::Problem], plain: &[String], of_tenants: &[TenantProblem]) -> Vec<Problem> {
+    if !typed.is_empty() {
+        return typed.iter().cloned().map(Problem).collect();
+    }
+    let plain = plain.iter().map(|text| Problem::new(Topic::Unspecified, Severity::Error, text.clone()));
+    plain.chain(of_tenants.iter().map(|problem| Problem::of_tenant(Topic::Unspecified, problem.clone()))).collect()
 }
 
 /// The problems of this node by their topics. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Problems(Arc<watch::Sender<BTreeMap<&'static str, Vec<Problem>>>>);
+pub struct Problems(Arc<watch::Sender<BTreeMap<Topic, Vec<Problem>>>>);
 
 impl Default for Problems {
     fn default() -> Problems {
@@ -74,29 +96,34 @@ impl Default for Problems {
 }
 
 impl Problems {
-    /// Sets all problems of a topic, in texts for operators that name the remedy.
-    pub fn set(&self, topic: &'static str, problems: impl IntoIterator<Item = String>) {
-        self.replace(topic, problems.into_iter().map(Problem::from).collect());
+    /// Sets all problems of a topic as errors, in texts for operators that name the remedy.
+    pub fn set(&self, topic: Topic, problems: impl IntoIterator<Item = String>) {
+        self.set_with_severity(topic, problems.into_iter().map(|text| (Severity::Error, text)));
+    }
+
+    /// Sets all problems of a topic, each as an error or as a warning.
+    pub fn set_with_severity(&self, topic: Topic, problems: impl IntoIterator<Item = (Severity, String)>) {
+        self.replace(topic, problems.into_iter().map(|(severity, text)| Problem::new(topic, severity, text)).collect());
     }
 
     /// Sets all problems of a topic that is about tenants.
-    pub fn set_of_tenants(&self, topic: &'static str, problems: Vec<TenantProblem>) {
-        self.replace(topic, problems.into_iter().map(Problem::from).collect());
+    pub fn set_of_tenants(&self, topic: Topic, problems: Vec<TenantProblem>) {
+        self.replace(topic, problems.into_iter().map(|problem| Problem::of_tenant(topic, problem)).collect());
     }
 
-    fn replace(&self, topic: &'static str, problems: Vec<Problem>) {
+    fn replace(&self, topic: Topic, problems: Vec<Problem>) {
         self.0.send_if_modified(|known| {
             let before = known.remove(topic).unwrap_or_default();
             let is_news = before != problems;
             for problem in problems.iter().filter(|problem| !before.contains(problem)) {
                 let text = problem.shown_to(&CallerPermit::everything());
-                match problem.is_warning {
-                    true => warn!(topic, "{text}"),
-                    false => error!(topic, "{text}"),
+                match problem.severity() {
+                    Severity::Warning => warn!(topic = topic.label(), "{text}"),
+                    Severity::Error => error!(topic = topic.label(), "{text}"),
                 }
             }
             if problems.is_empty() && is_news {
-                info!(topic, "solved");
+                info!(topic = topic.label(), "solved");
             }
             if !problems.is_empty() {
                 known.insert(topic, problems);
@@ -107,15 +134,20 @@ impl Problems {
 
     /// All problems except warnings, as an operator sees them.
     pub fn list(&self) -> Vec<String> {
-        let failing = self.all().into_iter().filter(|problem| !problem.is_warning);
+        let failing = self.all().into_iter().filter(|problem| problem.severity() == Severity::Error);
         failing.map(|problem| problem.shown_to(&CallerPermit::everything())).collect()
+    }
+
+    /// The number of problems with this topic and severity.
+    pub fn count(&self, topic: Topic, severity: Severity) -> usize {
+        self.0.borrow().get(&topic).into_iter().flatten().filter(|problem| problem.severity() == severity).count()
     }
 
     pub(crate) fn all(&self) -> Vec<Problem> {
         self.0.borrow().values().flatten().cloned().collect()
     }
 
-    pub(crate) fn watch(&self) -> watch::Receiver<BTreeMap<&'static str, Vec<Problem>>> {
+    pub(crate) fn watch(&self) -> watch::Receiver<BTreeMap<Topic, Vec<Problem>>> {
         self.0.subscribe()
     }
 }
@@ -128,16 +160,35 @@ mod tests {
     fn a_problem_stays_until_its_topic_has_none() {
         let problems = Problems::default();
         let mut changes = problems.watch();
-        problems.set("auth", None);
+        problems.set(Topic::Auth, None);
         assert!(!changes.has_changed().unwrap());
-        problems.set("seeds", Some("wrong seeds".to_owned()));
-        problems.set("auth", ["no keys".to_owned(), "old keys".to_owned()]);
+        problems.set(Topic::Seeds, Some("wrong seeds".to_owned()));
+        problems.set(Topic::Auth, ["no keys".to_owned(), "old keys".to_owned()]);
         assert!(changes.has_changed().unwrap());
-        assert_eq!(problems.list(), ["no keys", "old keys", "wrong seeds"]);
+        assert_eq!(problems.list(), ["wrong seeds", "no keys", "old keys"]);
         changes.mark_unchanged();
-        problems.set("seeds", Some("wrong seeds".to_owned()));
+        problems.set(Topic::Seeds, Some("wrong seeds".to_owned()));
         assert!(!changes.has_changed().unwrap(), "the same again");
-        problems.set("auth", None);
+        problems.set(Topic::Auth, None);
         assert_eq!(problems.list(), ["wrong seeds"]);
+    }
+
+    #[test]
+    fn an_earlier_version_receives_no_warning_as_an_error_and_no_tenant_in_a_plain_text() {
+        let problems = Problems::default();
+        problems.set_with_severity(Topic::Disk, [(Severity::Warning, "slow".into()), (Severity::Error, "full".into())]);
+        let of_tenant = TenantProblem { tenant: "team".into(), text: "fills a pool".into(), is_warning: false };
+        problems.set_of_tenants(Topic::SharedPools, vec![of_tenant.clone()]);
+        assert_eq!(problems.count(Topic::Disk, Severity::Warning), 1);
+
+        let wire = to_wire(NodeId(1), &problems.all());
+        assert_eq!(from_wire(&wire.typed_problems, &wire.problems, &wire.tenant_problems), problems.all());
+        assert_eq!(
+            from_wire(&[], &wire.problems, &wire.tenant_problems),
+            [
+                Problem::new(Topic::Unspecified, Severity::Error, "full".into()),
+                Problem::of_tenant(Topic::Unspecified, of_tenant)
+            ]
+        );
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use thalweg_access::Auth;
 use thalweg_catalog::{Catalog, ClientDemands, Demand, Demands, Stance};
-use thalweg_controller::Problems;
+use thalweg_controller::{Problems, Topic};
 use tokio::sync::watch;
 
 use crate::tls::Tls;
@@ -49,8 +49,8 @@ pub(crate) async fn follow(
         if let Some(tls) = &tls {
             tls.follow_cluster(&demands);
         }
-        problems.set("auth", differing_auth(config.auth, &demands));
-        problems.set("tls.clients", differing_tls(&config, &demands));
+        problems.set(Topic::Auth, differing_auth(config.auth, &demands));
+        problems.set(Topic::TlsClients, differing_tls(&config, &demands));
         if catalog.changed().await.is_err() {
             return;
         }

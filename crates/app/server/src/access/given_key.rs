@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::{Catalog, CatalogOperation, FeatureLevel, KeyChange, KeyFile, Secret};
-use thalweg_controller::Problems;
+use thalweg_controller::{Problems, Topic};
 use thalweg_input::access_key;
 use thalweg_node_handles::ChangeCatalog;
 use thalweg_proto::errors::Reason;
@@ -55,7 +55,7 @@ impl GivenKey {
                     self.path.display()
                 )
             });
-            problems.set("access key file", problem);
+            problems.set(Topic::AccessKeyFile, problem);
             if let Ok(key) = read {
                 current.send_if_modified(|current| current.replace(key.clone()).as_ref() != Some(key));
             }
@@ -103,14 +103,14 @@ impl Reporter {
             {
                 let text = format!("cannot apply the access key from `access_key_file`: {}", error.message);
                 match error.reason {
-                    Reason::InvalidArgument | Reason::LimitExceeded => self.problems.set("given key", Some(text)),
+                    Reason::InvalidArgument | Reason::LimitExceeded => self.problems.set(Topic::AccessKey, Some(text)),
                     _ => tracing::warn!("{text}; trying again"),
                 }
                 tokio::time::sleep(PAUSES.pause(failures)).await;
                 failures += 1;
                 continue;
             }
-            self.problems.set("given key", file.as_ref().and_then(|file| postponed_rotation(&catalog, file)));
+            self.problems.set(Topic::AccessKey, file.as_ref().and_then(|file| postponed_rotation(&catalog, file)));
             self.created.send_if_modified(|created| !std::mem::replace(created, true));
             reported = file;
             failures = 0;

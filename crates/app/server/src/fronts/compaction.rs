@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use thalweg_compaction::{Compaction, Report};
+use thalweg_controller::Topic;
 
 use super::{Front, FrontParts};
 use crate::metrics::compaction::CompactionMetrics;
@@ -20,7 +21,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
             // 0 means that the file system does not report its space. The log itself refuses writes to a full disk.
             if stats.free_bytes == 0 { u64::MAX } else { stats.free_bytes.saturating_sub(stats.reserve_bytes) }
         }),
-        set_problems: Box::new(move |texts: Vec<String>| problems.set("compaction", texts)),
+        set_problems: Box::new(move |texts: Vec<String>| problems.set(Topic::Compaction, texts)),
         report: report.clone(),
     };
     Front::default().metrics(Some("compaction"), CompactionMetrics(report)).task(compaction.run())

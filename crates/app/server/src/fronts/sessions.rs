@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use thalweg_access::{Access, AssumeRole, Peer};
+use thalweg_controller::Topic;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::session_service_server::{SessionService, SessionServiceServer};
 use thalweg_proto::v1::{AssumeRoleRequest, AssumeRoleResponse};
@@ -30,7 +31,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         front = front.task(issuer.clone().follow(move |problem| {
             let mut by_issuer = by_issuer.lock();
             by_issuer[nth] = problem;
-            problems.set("issuers", by_issuer.iter().flatten().cloned());
+            problems.set(Topic::Issuers, by_issuer.iter().flatten().cloned());
         }));
     }
     front

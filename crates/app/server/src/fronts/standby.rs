@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use thalweg_controller::Topic;
 use thalweg_memory::Purpose;
 use thalweg_proto::v1::standby_service_server::StandbyServiceServer;
 use thalweg_standby::Site;
@@ -24,5 +25,5 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         .task(site.clone().make_backups())
         .task(site.clone().follow_backups())
         .task(site.clone().watch_source())
-        .task(site.report(move |texts| problems.set("second site", texts)))
+        .task(site.report(move |texts| problems.set(Topic::SecondSite, texts)))
 }

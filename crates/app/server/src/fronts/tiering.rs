@@ -1,5 +1,6 @@
 //! Tiering: its service, its tasks, and the reads of tiered records.
 
+use thalweg_controller::Topic;
 use thalweg_proto::v1::tiering_service_server::TieringServiceServer;
 use thalweg_tiering::{Parts, Tiering};
 
@@ -19,5 +20,5 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         .service(TieringServiceServer::from_arc(tiering.clone()))
         .metrics(Some("tiering"), TieringMetrics { report: report.clone(), node: parts.node.clone() })
         .task(tiering.run())
-        .task(async move { report.follow_problems(|texts| problems.set("tiering", texts)).await })
+        .task(async move { report.follow_problems(|texts| problems.set(Topic::Tiering, texts)).await })
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::capacity;
-use thalweg_controller::{ClusterImage, Problems};
+use thalweg_controller::{ClusterImage, Problems, Topic};
 use thalweg_memory::{Budget, Purpose, TenantUse};
 use thalweg_proto::peer::TenantProblem;
 use thalweg_shard::ShardHost;
@@ -32,8 +32,8 @@ pub(crate) async fn watch(host: ShardHost, image: watch::Receiver<Arc<ClusterIma
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
         let replicas = image.borrow().catalog.replicas_on(host.node_id()).into();
-        problems.set("replicas", replica_problem(host.memory().limit_bytes(), replicas, host.deferred_replicas()));
-        problems.set_of_tenants("shared pools", crowding.sample(host.memory(), Instant::now()));
+        problems.set(Topic::Replicas, replica_problem(host.memory().limit_bytes(), replicas, host.deferred_replicas()));
+        problems.set_of_tenants(Topic::SharedPools, crowding.sample(host.memory(), Instant::now()));
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use thalweg_controller::Problems;
+use thalweg_controller::{Problems, Topic};
 use thalweg_input::size;
 use thalweg_shard::ShardHost;
 use thalweg_storage::{Health, NodeLog};
@@ -60,7 +60,7 @@ pub(crate) async fn watch(log: NodeLog, host: ShardHost, checks: Checks, problem
             shards_without_leader: if checks.leads_controller() { checks.shards_without_leader() } else { 0 },
             idle_restores: host.idle_restores(PATIENCE),
         };
-        problems.set("writes", outages.problems(&sample, began));
+        problems.set(Topic::Writes, outages.problems(&sample, began));
         sleep(CHECK_INTERVAL.max(rest_after(began.elapsed()))).await;
     }
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use thalweg_client::in_domain;
-use thalweg_controller::{ClusterImage, Problems};
+use thalweg_controller::{ClusterImage, Problems, Topic};
 use thalweg_raft::RaftGroups;
 use thalweg_types::NodeId;
 use tokio::net::TcpStream;
@@ -84,12 +84,12 @@ pub(crate) async fn watch(
         failing = check(&newest, &inner_domain, failing).await;
         unreachable_count = if is_unreachable_for_all(&groups) { unreachable_count + 1 } else { 0 };
         let own_peer_address = newest.catalog.node(me).map(|node| node.peer_address.clone());
-        problems.set("advertise_public", unreachable(me, &failing));
+        problems.set(Topic::AdvertisePublic, unreachable(me, &failing));
         problems.set(
-            "advertise_peer",
+            Topic::AdvertisePeer,
             own_peer_address.filter(|_| unreachable_count >= FAILURES_MIN).map(|own| not_reached(&own)),
         );
-        problems.set("withdrawn", groups.withdrawn().await.iter().map(|file| withdrawn(file)));
+        problems.set(Topic::Withdrawn, groups.withdrawn().await.iter().map(|file| withdrawn(file)));
         let is_sure = failing.is_empty() && unreachable_count == 0;
         sleep(if is_sure { CHECK_INTERVAL } else { DOUBT_INTERVAL }).await;
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::{ByteSpan, Catalog, CatalogOperation, Quota, SizeLimit, Stream, StreamNote, WhenFull};
-use thalweg_controller::Problems;
+use thalweg_controller::{Problems, Topic};
 use thalweg_proto::v1::MeasureShardsRequest;
 use thalweg_shard::SizeGrant;
 use thalweg_types::{NodeId, StreamId, UnixMillis};
@@ -97,7 +97,7 @@ impl Sizes {
             let limited = if leads { results.borrow().clone() } else { Vec::new() };
             let full = limited.iter().filter(|it| it.limit.refuses_at(it.bytes));
             let full: BTreeMap<StreamId, &Limited> = full.map(|it| (it.stream.id, it)).collect();
-            problems.set("full streams", problem(full.len()));
+            problems.set(Topic::FullStreams, problem(full.len()));
             noted.retain(|id| full.contains_key(id));
             for Limited { stream, limit, bytes } in &limited {
                 if limit.drops_at(*bytes) {

@@ -201,7 +201,7 @@ impl Reporter {
         self.sent = now;
         let takes_changes = self.trust.borrow_and_update().takes_changes();
         let (node_id, incarnation) = (self.node_id, self.incarnation);
-        let (problems, tenant_problems) = crate::problems::to_wire(&self.problems.all());
+        let reported = crate::problems::to_wire(NodeId(node_id), &self.problems.all());
         let keys = self.keys.borrow_and_update().clone();
         let key_file = (keys != self.sent_keys).then(|| key_reports::to_wire(NodeId(node_id), &keys));
         self.sent_keys = keys;
@@ -212,8 +212,9 @@ impl Reporter {
             takes_changes,
             feature_level: FeatureLevel::CURRENT.0,
             client_demands: Some(report::demands_to_wire(&self.client_demands)),
-            problems,
-            tenant_problems,
+            problems: reported.problems,
+            tenant_problems: reported.tenant_problems,
+            typed_problems: reported.typed_problems,
             moves: Some((*self.moves.borrow_and_update()).into()),
             outgoing: Some(self.outgoing.clone()),
             memory_bytes: self.memory_bytes,

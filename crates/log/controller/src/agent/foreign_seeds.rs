@@ -10,17 +10,15 @@ use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::Problems;
 use crate::membership::Membership;
 use crate::membership::bootstrap::ask;
 use crate::node::Node;
+use crate::{Problems, Topic};
 
 /// The pause between two checks, until every seed has answered as a node of this cluster.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// A seed that does not answer within this time is asked again at the next check.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// The topic of the problem.
-const TOPIC: &str = "seeds";
 
 /// What a seed has answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +39,7 @@ pub(crate) async fn run(node: Arc<Node>, mut membership: watch::Receiver<Members
         let seeds = node.options.seeds.iter().filter(|seed| *seed != own);
         let clusters = join_all(seeds.map(async |seed| (seed.as_str(), cluster_of(&node, seed).await))).await;
         let mine = node.keeper.cluster_id();
-        problems.set(TOPIC, problem(&mine, &clusters));
+        problems.set(Topic::Seeds, problem(&mine, &clusters));
         if clusters.iter().all(|(_, cluster)| *cluster == SeedCluster::Ours) {
             return;
         }

@@ -56,7 +56,9 @@ pub(super) fn read(update: &CatalogUpdate, last_sent: &Arc<Catalog>) -> (Decoded
     let problems = update
         .problems
         .iter()
-        .map(|line| (NodeId(line.node), problems::from_wire(&line.problems, &line.tenant_problems)))
+        .map(|line| {
+            (NodeId(line.node), problems::from_wire(&line.typed_problems, &line.problems, &line.tenant_problems))
+        })
         .collect();
     (DecodedUpdate { catalog, leaders, followers, connected, problems }, outcome)
 }

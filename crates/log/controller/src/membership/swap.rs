@@ -14,9 +14,9 @@ use futures::future::join_all;
 use thalweg_types::NodeId;
 use tokio::time::sleep;
 
-use crate::Problems;
 use crate::agent::find;
 use crate::node::Node;
+use crate::{Problems, Topic};
 
 /// Time between two rounds of questions.
 const ASK_INTERVAL: Duration = Duration::from_millis(500);
@@ -56,7 +56,7 @@ pub(crate) async fn watch(node: Arc<Node>, problems: Problems) {
         let problem = saved.or_else(|| seen.0.values().find_map(|id| seen.problem(*id, &node.stored_address(*id)?)));
         let seen = if problem.is_some() { seen } else { Sightings::default() };
         node.sightings.send_if_modified(|before| std::mem::replace(before, seen) != *before);
-        problems.set("swap", problem);
+        problems.set(Topic::SwappedNodes, problem);
     }
 }
 

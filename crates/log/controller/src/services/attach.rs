@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_catalog::{Catalog, FeatureLevel, changed};
 use thalweg_proto::errors::{META_LEADER_ADDRESS, Reason, WireError};
-use thalweg_proto::peer::{CatalogUpdate, FollowersUpdate, LeaderUpdate, NodeProblems, Report};
+use thalweg_proto::peer::{CatalogUpdate, FollowersUpdate, LeaderUpdate, Report};
 use thalweg_types::{GroupId, Incarnation, NodeId};
 use tokio::sync::{mpsc, watch};
 use tonic::{Status, Streaming};
@@ -107,7 +107,7 @@ fn note(proposer: &Proposer, session: Session, report: &Report) -> bool {
     node.terms.merge(report.moves.unwrap_or_default().into());
     let outgoing = report.outgoing.as_ref().map(job_terms::outgoing_from_wire);
     let client_demands = report.client_demands.as_ref().map(report::demands_from_wire);
-    let problems = crate::problems::from_wire(&report.problems, &report.tenant_problems);
+    let problems = crate::problems::from_wire(&report.typed_problems, &report.problems, &report.tenant_problems);
     hub.note_node(session, AboutNode { client_demands, problems, outgoing });
     hub.note_memory(session.node, report.memory_bytes);
     if let Some(file) = &report.key_file {
@@ -208,10 +208,6 @@ fn difference(
         group: group.0,
         nodes: nodes.into_iter().flat_map(|nodes| nodes.iter().map(|node| node.0)).collect(),
     };
-    let problems = |(node, problems): (&NodeId, &Vec<crate::Problem>)| {
-        let (problems, tenant_problems) = crate::problems::to_wire(problems);
-        NodeProblems { node: node.0, problems, tenant_problems }
-    };
     CatalogUpdate {
         revision: catalog.revision(),
         catalog: whole,
@@ -220,7 +216,7 @@ fn difference(
         changes,
         followers: changed(&before.followers, &now.followers).map(followers).collect(),
         tells_followers: true,
-        problems: now.problems.iter().map(problems).collect(),
+        problems: now.problems.iter().map(|(node, problems)| crate::problems::to_wire(*node, problems)).collect(),
         moves: None,
         key_files: key_reports::changes(&before.key_files, &now.key_files),
         outgoing: now.outgoing.iter().map(|(node, settings)| job_terms::outgoing_to_wire(*node, settings)).collect(),

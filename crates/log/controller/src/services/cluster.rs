@@ -101,17 +101,18 @@ impl ClusterService for ClusterApi {
         let presence = Presence::new(&image, &reached);
         let present_replicas = presence.by_node();
         let permit = CallerPermit::of(&request);
-        let mut warnings = Vec::new();
-        for (node, reported) in &image.problems {
-            let of_node = reported.iter().filter(|problem| problem.is_warning);
-            warnings.extend(of_node.map(|warning| format!("node {node}: {}", warning.shown_to(&permit))));
+        let mut reported = Vec::new();
+        for (node, of_node) in &image.problems {
+            reported.extend(of_node.iter().map(|problem| problem.present(*node, &permit)));
         }
+        let warnings = reported.iter().filter(|problem| problem.is_warning);
+        let warnings = warnings.map(|warning| format!("node {}: {}", warning.node_id, warning.text)).collect();
         let node = |known: &thalweg_catalog::Node| {
             let (replica_count, leader_count) = present::load(&image, known.id);
             let present_replica_count = Some(present_replicas.get(&known.id).copied().unwrap_or(0));
             let shown = present::node(&image, known);
-            let failing = image.problems.get(&known.id).into_iter().flatten().filter(|problem| !problem.is_warning);
-            let problems = failing.map(|problem| problem.shown_to(&permit)).collect();
+            let failing = reported.iter().filter(|problem| problem.node_id == known.id.0 && !problem.is_warning);
+            let problems = failing.map(|problem| problem.text.clone()).collect();
             // Without a leader the image keeps its last connections, until this node has asked the others itself.
             let connected = if leaderless.is_some() { shown.connected } else { presence.is_alive(known.id) };
             thalweg_proto::v1::Node { connected, replica_count, leader_count, present_replica_count, problems, ..shown }
@@ -128,6 +129,8 @@ impl ClusterService for ClusterApi {
             no_leader: leaderless.map(|leaderless| leaderless.diagnosis.texts.clone()).unwrap_or_default(),
             node_feature_level: FeatureLevel::CURRENT.0,
             warnings,
+            problems: reported,
+            node_id: self.mutator.node.id().0,
         }))
     }
 
