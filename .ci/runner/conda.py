@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 PACKAGES = {
+    "osv-scanner": ("osv-scanner=2.2.2",),
     "seaweedfs": ("seaweedfs=4.18",),
     "terraform": ("opentofu=1.11.5", "terraform-provider-aws=6.46.0"),
     "kubernetes": ("kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "kubernetes-helm=4.2.0", "etcd=3.4.16"),

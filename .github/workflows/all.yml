@@ -1,4 +1,4 @@
-# Every suite, and new seeds of the simulation: each night, and before a release.
+# Every suite, new seeds, and security advisories: each night, and before a release.
 name: test-all
 on:
   schedule: [{cron: "17 2 * * *"}]
@@ -11,3 +11,7 @@ jobs:
   all:
     uses: ./.github/workflows/test.yml
     with: {command: make verify test-all}
+
+  advisories:
+    uses: ./.github/workflows/test.yml
+    with: {command: make advisories}
