@@ -15,6 +15,9 @@ KEEP_GOING := $(if $(CI),--no-fail-fast)
 PROFILE ?= dev
 BIN := $(CARGO_TARGET_DIR)/$(if $(filter dev,$(PROFILE)),debug,$(PROFILE))
 ARGS ?=
+# Only the command line sets this, because other build tools read a number of cores from $JOBS.
+JOBS :=
+unexport JOBS
 OUT ?= dist
 # DataFusion doubles the time of a build, so it is only in the second program, and that is built apart from the node: in
 # one command with it, the node would get other features of its dependencies.
@@ -29,7 +32,8 @@ BUILD_TESTED := $(if $(THALWEG_BIN),@true,$(BUILD) -p thalweg)
 .PHONY: help dev test test-all test-sql check-sql unsteady soak simulate simulate-known simulate-new simulate-seed chaos \
 	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
 	compare install test-postgres test-iceberg test-debezium test-video test-teams test-kafka test-kafka-applications test-roles drill \
-	measure-compaction test-encryption
+	measure-compaction test-encryption test-log simulate-short releases test-old-backups test-old-positions advisories \
+	manual-sizes site progress
 
 help: ## say what there is
 	@echo "Thalweg: make TARGET [ARGS=...] [PROFILE=release]"
@@ -47,16 +51,19 @@ dev: ## build and start a three-node cluster in one process (ARGS="--nodes 1"; S
 	@echo 'In a second terminal: export PATH="$(BIN):$$PATH"'
 	@exec $(BIN)/thalweg dev $(ARGS)
 
-test: ## test the log and every API of the node (SUITES="go sql" runs those suites instead; ARGS go to `cargo test`)
+test-log: ## test the crates of the log and the Rust client, without building the node (JOBS="raft shard:lib")
+	@$(TESTS) test --suites log $(if $(JOBS),--jobs $(JOBS))
+
+test: ## test the log, then every API of the node (SUITES="go sql" or JOBS=system:log select; ARGS go to `cargo test`)
 ifeq ($(ARGS),)
-	@$(TESTS) $(if $(SUITES),suites $(SUITES))
-else ifneq ($(SUITES),)
-	$(error SUITES and ARGS do not go together; for one test, use `.ci/cargo test -p PACKAGE NAME`)
+	@$(TESTS) test $(if $(SUITES),--suites $(SUITES)) $(if $(JOBS),--jobs $(JOBS))
+else ifneq ($(SUITES)$(JOBS),)
+	$(error ARGS cannot be combined with SUITES or JOBS; for one test, use `.ci/cargo test -p PACKAGE NAME`)
 else
 	$(CARGO) test $(LOCKED) $(KEEP_GOING) $(if $(filter -p --package,$(ARGS)),,$(WITHOUT_SQL)) $(ARGS)
 endif
 
-test-all: ## run `make test` and every suite; a missing tool or a retry is a failure (RESUME=1 AT_ONCE=3 SUITES="kafka sql")
+test-all: ## run `make test` and every suite; a skip or a retry is a failure (RESUME=1 AT_ONCE=3 SUITES="kafka sql")
 	@$(TESTS) all $(if $(filter-out 0,$(RESUME)),--resume) $(if $(SUITES),--suites $(SUITES))
 
 test-sql: ## test the command `thalweg sql`, also beside DuckDB and with the clients of Postgres (ARGS="-k schedule")
@@ -66,11 +73,11 @@ test-sql: ## test the command `thalweg sql`, also beside DuckDB and with the cli
 
 test-postgres: ## test deliveries into a real PostgreSQL, also with faults (ARGS=test_postgres_keys.py)
 	$(BUILD_TESTED)
-	tests/tables/run $(TESTED) -k 'not iceberg and not test_debezium.py' $(ARGS)
+	tests/tables/run $(TESTED) -m 'not old_release' -k 'not iceberg and not test_debezium.py' $(ARGS)
 
 test-iceberg: ## test deliveries into Iceberg tables of a real catalog, also with faults
 	$(BUILD_TESTED)
-	tests/tables/run $(TESTED) -k iceberg $(ARGS)
+	tests/tables/run $(TESTED) -m 'not old_release' -k iceberg $(ARGS)
 
 test-debezium: ## mirror a PostgreSQL table through real Debezium while nodes are killed
 	$(BUILD_TESTED)
@@ -86,7 +93,21 @@ test-roles: ## test roles with boto3, the KCL and a Kafka client, and Kubernetes
 
 test-encryption: ## test encryption at rest, with key files and with moto as AWS KMS (ARGS=test_kms.py)
 	$(BUILD_TESTED)
-	tests/encryption/run $(TESTED) $(ARGS)
+	tests/encryption/run $(TESTED) -m 'not old_release' $(ARGS)
+
+# The suite `upgrades` runs these three.
+releases:
+	tests/system/upgrades --build
+
+test-old-backups: releases
+	$(BUILD_TESTED)
+	tests/encryption/run $(TESTED) -m old_release $(ARGS)
+
+# 542d423f is the last release whose positions in tables have no times.
+test-old-positions: releases
+	$(BUILD_TESTED)
+	THALWEG_OLD_BIN=$(abspath $(THALWEG_CACHE))/releases/542d423f/thalweg \
+		tests/tables/run $(TESTED) -k 'legacy or old_release' $(ARGS)
 
 test-teams: ## test that one team cannot take a small node from another (ARGS="-s -k kafka")
 	$(BUILD_TESTED)
@@ -144,6 +165,11 @@ drill: ## use every feature at once through restores, copies and failovers, judg
 	@THALWEG_BIN="$(TESTED)" \
 		$(CARGO_TARGET_DIR)/debug/thalweg-chaos drill $(if $(SEEDS),--seeds 1-$(SEEDS)) $(ARGS)
 
+progress: ## check that every API keeps working while one node is half broken (use PROFILE=release or THALWEG_BIN=...)
+	$(BUILD_TESTED)
+	$(CARGO) build $(LOCKED) -p thalweg-chaos
+	@THALWEG_BIN="$(TESTED)" $(CARGO_TARGET_DIR)/debug/thalweg-chaos progress $(ARGS)
+
 simulate: ## simulate whole clusters under faults, seed by seed (HOURS=10 or SEEDS=200, MINUTES=5)
 	$(BUILD_SIMULATE)
 	@$(SWEEP) $(if $(HOURS),--hours $(HOURS)) \
@@ -159,6 +185,13 @@ simulate-known:
 	$(SIMULATE) sweep --seeds 3 --twice 1 --from 12000000 -- --seconds 70
 	$(SIMULATE) sweep --seeds 3 --twice 1 --from 13000000 -- --seconds 70
 	$(SIMULATE) sweep --seeds 4 --twice 1 --from 14000000 -- --seconds 55
+
+# The gate never leaves these out. They use the debug build, whose crates `make test` needs anyway.
+SHORT_SEEDS := 1000 5000000 7000000 9000001 10000007 11000003 12000000 14000003
+simulate-short:
+	$(CARGO) build $(LOCKED) -p thalweg-simulation
+	printf -- '--seed %s --seconds 30\n' $(SHORT_SEEDS) \
+		| $(CARGO_TARGET_DIR)/debug/thalweg-simulate sweep --seeds 0 --regressions /dev/stdin
 
 # Each commit tries other seeds, and the same ones again. `thalweg-simulate sweep --help` says what the ranges have.
 NEW_SEED = $(shell echo $$((0x$$(git rev-parse --short=8 HEAD 2> /dev/null || echo 0) % 999900)))
@@ -183,7 +216,7 @@ simulate-seed: ## simulate one seed, or shrink it (ARGS="--seed 17 --trace trace
 	$(BUILD_SIMULATE)
 	@$(SIMULATE) $(ARGS)
 
-verify: fmt-check links scripts layering planted-places clippy docs ## check format, links, layering, places of planted defects, lints and docs; changes nothing
+verify: fmt-check links manual-sizes scripts layering planted-places clippy docs ## check format, links, layering, places of planted defects, lints and docs; changes nothing
 
 # --locked here always: a check writes nothing, Cargo.lock neither.
 fmt-check:
@@ -192,6 +225,9 @@ fmt-check:
 links:
 	@.ci/setup --with python
 	.ci/links
+
+manual-sizes:
+	@.ci/manual/sizes.py
 
 scripts:
 	.ci/check-scripts
@@ -211,6 +247,12 @@ clippy:
 docs:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked $(WITHOUT_SQL) --no-deps --document-private-items \
 		--lib --examples $$($(CARGO) metadata --locked --no-deps --format-version 1 | .ci/programs)
+
+advisories: ## check the dependencies of the programs and the five libraries for security advisories; queries osv.dev
+	.ci/advisories $(ARGS)
+
+site: ## build the manual as a searchable site in OUT/site; needs mdbook
+	.ci/manual/book.py $(OUT)/site
 
 fix: ## format, and apply what clippy can fix by itself
 	$(CARGO) clippy --fix --allow-dirty --allow-staged $(WITHOUT_SQL) --all-targets

@@ -6,6 +6,8 @@ from enum import Enum
 
 REASON_LINES_MAX = 15
 REASON_CHARS_MAX = 400
+# An ignored Rust test is not a skip if its reason ends like this: the suite `upgrades` runs it, or it is a benchmark.
+IGNORED_ON_PURPOSE = ("tests/system/upgrades runs it", "prints a figure")
 
 
 class Repeat(Enum):
@@ -109,6 +111,19 @@ def what_failed(outcome: Outcome) -> list[str]:
 def remarks(outcome: Outcome, kind: str) -> list[str]:
     """What tests have said on lines that begin with `kind`: "repeated" or "not tested"."""
     return [f"{outcome.job.title}: {text}" for text in re.findall(rf"^{kind}: (.*)", outcome.output, re.MULTILINE)]
+
+
+def skips(outcome: Outcome) -> list[str]:
+    """What a job has left out, according to its tests, Rust's harness, pytest or Node.js."""
+
+    def found(pattern: str) -> list[str]:
+        return re.findall(pattern, outcome.output, re.MULTILINE)
+
+    rust = [text for text in found(r"^test (.* \.\.\. ignored.*)") if not text.endswith(IGNORED_ON_PURPOSE)]
+    # Without `-rs`, pytest only counts its skips.
+    python = found(r"^SKIPPED (.*)") or found(r"^(?:=+ )?(?:\d+ \w+, )*(\d+ skipped)\b.* in [\d.]+s")
+    node = found(r"^\S (skipped [1-9]\d*)$")
+    return remarks(outcome, "not tested") + [f"{outcome.job.title}: {text}" for text in (*rust, *python, *node)]
 
 
 def flaky_tests(first: Outcome, last: Outcome) -> list[str]:

@@ -4,12 +4,13 @@ import argparse
 import contextlib
 import math
 import os
+import random
 import shutil
 import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -18,16 +19,15 @@ import conda
 import plan
 import pool
 import report
-from jobs import Job, Outcome, flaky_tests, passed_count, remarks, repetition, what_failed
+from jobs import Job, Outcome, flaky_tests, passed_count, remarks, repetition, skips, what_failed
 from memory import Memory, subject_hash
-from suites import SUITES, TIMED, TOOLS_OF_MAKE_TEST, Suite
+from suites import LOG, MAKE_TEST, NODE, SUITES, Suite
 
 # If more tests fail, something is broken, and repeating them would only take time.
 REPEATED_MAX = 8
-# The gate must end within 90 minutes. It stops the suites that still run after this many, and then the retries.
-GATE_SUITES_MINUTES = 78
-GATE_RETRIES_MINUTES = 86
-BY_NAME = {suite.name: suite for suite in SUITES}
+# The gate must end within 90 minutes. Each suite has its own limits, and retries stop at this minute.
+GATE_RETRIES_MINUTES = 88
+BY_NAME = {suite.name: suite for suite in (*MAKE_TEST, *SUITES)}
 
 
 @dataclass(frozen=True)
@@ -37,9 +37,11 @@ class Options:
     at_once: int = pool.AT_ONCE
     # The Unix time from which the limits of the gate count. Other runs have no limits.
     gate_began: float = math.inf
-    # In `make test-all`, a retry is a failure, and the run can be resumed.
+    # In `make test-all`, a retry or a skip is a failure, and the run can be resumed.
     is_test_all: bool = False
     resume: bool = False
+    # The names of the jobs or programs to run; all if there are none.
+    only: tuple[str, ...] = ()
 
 
 class Run:
@@ -50,37 +52,80 @@ class Run:
         self.memory = Memory(cache)
         self.logs = cache / "logs"
         # Before anything runs: a file that changes meanwhile has not been tested.
-        self.hashes = {suite.name: subject_hash(Path(), suite.subject) for suite in SUITES}
+        self.hashes = {suite.name: subject_hash(Path(), subject_of(suite)) for suite in BY_NAME.values()}
         self.commit = current_commit() if options.is_test_all else ""
         # The jobs that have not passed in this run so far.
         self.pending: list[Job] = []
-        self.left_due: set[str] = set()
+        self.out_of_time: set[str] = set()
+        self.finished: set[str] = set()
+        self.first: list[Outcome] = []
+        self.again: list[Outcome] = []
 
-    def test(self, with_make_test: bool, suites: Sequence[Suite]) -> bool:
+    def test(self, suites: Sequence[Suite]) -> bool:
         """Returns whether the run has passed."""
-        if with_make_test:
-            install(TOOLS_OF_MAKE_TEST)
         earlier = self.begin()
-        self.pending = plan.longest_first(all_jobs(), self.memory.seconds())
-        jobs = [job for job in self.pending if job.title not in earlier]
-        first = self.attempt(self.in_turn(jobs, with_make_test, suites))
-        again = self.repeat([outcome for outcome in first if outcome.failed])
-        last = {outcome.job.title: outcome for outcome in (*first, *again)}
-        failed = [last[one.job.title] for one in first if one.failed and not last[one.job.title].passed]
-        flaky = [test for one in first for test in flaky_tests(one, last[one.job.title])]
-        print(
-            *report.slowest(first),
-            *report.summary(first, again, failed),
-            *report.flakes(flaky, known_flaky()),
-            sep="\n",
-        )
+        stages = []
+        for stage in plan.stages(suites):
+            if in_time := [suite for suite in stage if self.may_start(suite)]:
+                stages.append(self.test_stage(in_time, earlier))
+                print(f"<== {stages[-1]}")
+            if self.failed() and math.isfinite(self.options.gate_began):
+                break
         if earlier:
             print(f"{len(earlier)} jobs were not run again. They passed at {', '.join(sorted(set(earlier.values())))}.")
-        print(f"The output of each program is in {self.logs}")
-        if flaky and self.options.is_test_all:
-            print("FAILED: `make test-all` accepts no retry.")
+        return self.conclude(stages)
+
+    def test_stage(self, suites: Sequence[Suite], earlier: Collection[str]) -> report.Stage:
+        names = [suite.name for suite in suites]
+        print("==>", *names)
+        began = time.monotonic()
+        self.pending = plan.in_order(build_jobs(suites, self.options.only), self.memory.seconds())
+        built = time.monotonic()
+        jobs = [job for job in self.pending if job.title not in earlier]
+        deadline = self.gate_minute(min(suite.stop_at_minutes for suite in suites))
+        first = self.attempt(self.in_turn(jobs, suites), deadline)
+        again = self.repeat([outcome for outcome in first if outcome.failed])
+        self.first += first
+        self.again += again
+        self.finished |= set(names) - {job.suite for job in self.pending if job.title not in earlier}
+        if any(outcome.job.suite in names for outcome in self.failed()):
+            verdict = "FAILED"
+        else:
+            verdict = "ok" if self.out_of_time.isdisjoint(names) else "NOT FINISHED"
+        return report.Stage(
+            name=names[0] if len(names) == 1 else f"{len(names)} suites",
+            verdict=verdict,
+            passed_count=sum(map(passed_count, (*first, *again))),
+            build_seconds=built - began,
+            run_seconds=time.monotonic() - built,
+        )
+
+    def last_attempt(self, first: Outcome) -> Outcome:
+        return next((one for one in self.again if one.job.title == first.job.title), first)
+
+    def failed(self) -> list[Outcome]:
+        return [self.last_attempt(one) for one in self.first if one.failed and not self.last_attempt(one).passed]
+
+    def conclude(self, stages: Sequence[report.Stage]) -> bool:
+        """Prints the summary, and returns whether the run has passed."""
+        flaky = [test for one in self.first for test in flaky_tests(one, self.last_attempt(one))]
+        print(
+            *report.slowest(self.first),
+            *report.section("Stages:", list(map(str, stages))),
+            *report.summary(self.first, self.again, self.failed()),
+            *report.flakes(flaky, known_flaky()),
+            f"The output of each program is in {self.logs}",
+            sep="\n",
+        )
+        print_suites("NOT FINISHED for lack of time:", named(sorted(self.out_of_time)))
+        ran = {name for one in self.first for name in (one.job.name, plan.program_of(one.job.name))}
+        if unknown := set(self.options.only) - ran:
+            print(f"FAILED: these suites have no job called {', '.join(sorted(unknown))}. Name its suite in SUITES.")
             return False
-        return not failed
+        if self.options.is_test_all and (flaky or any(map(skips, (*self.first, *self.again)))):
+            print("FAILED: `make test-all` accepts no retry and no skip.")
+            return False
+        return not self.failed()
 
     def begin(self) -> dict[str, str]:
         """Discards the previous run unless this one resumes it. Returns the progress to resume from."""
@@ -91,24 +136,24 @@ class Run:
         (self.logs / "repeated").mkdir(parents=True, exist_ok=True)
         return self.memory.progress() if self.options.resume else {}
 
-    def gate_minute(self, minutes: int) -> float:
+    def gate_minute(self, minutes: float) -> float:
         return self.options.gate_began + minutes * 60
 
-    def in_turn(self, jobs: Sequence[Job], with_make_test: bool, suites: Sequence[Suite]) -> Iterator[Job]:
+    def may_start(self, suite: Suite) -> bool:
+        if time.time() > self.gate_minute(suite.start_within_minutes):
+            self.out_of_time.add(suite.name)
+        return suite.name not in self.out_of_time
+
+    def in_turn(self, jobs: Sequence[Job], suites: Sequence[Suite]) -> Iterator[Job]:
         """The pool asks for a job when it can start one, so the time is checked when a suite would begin."""
-        if with_make_test:
-            yield from (job for job in jobs if not job.suite)
         for suite in suites:
-            if time.time() > self.gate_minute(suite.start_within_minutes):
-                self.left_due.add(suite.name)
-            else:
+            if any(job.suite == suite.name for job in jobs) and self.may_start(suite):
                 install(suite.tools)
                 yield from (job for job in jobs if job.suite == suite.name)
 
-    def attempt(self, jobs: Iterable[Job]) -> list[Outcome]:
+    def attempt(self, jobs: Iterable[Job], deadline: float) -> list[Outcome]:
         """Runs each job once, and stores each result immediately, so that an interruption loses none."""
         outcomes = []
-        deadline = self.gate_minute(GATE_SUITES_MINUTES)
         with contextlib.closing(pool.run(jobs, self.logs, self.options.at_once, deadline)) as ending:
             for outcome in ending:
                 print(report.ended(outcome))
@@ -119,7 +164,7 @@ class Run:
                 elif outcome.failed:
                     self.memory.note_failure(outcome.job.suite)
                 else:
-                    self.left_due.add(outcome.job.suite)
+                    self.out_of_time.add(outcome.job.suite)
         return outcomes
 
     def repeat(self, failures: Sequence[Outcome]) -> list[Outcome]:
@@ -141,20 +186,16 @@ class Run:
         """Notes that a job has passed in its last attempt. A suite has passed once all its jobs have, in this run."""
         job = first.job
         # With CI set, a missing tool fails. What tests leave out even then must not keep a suite due for ever.
-        if remarks(first, "not tested") and not os.environ.get("CI"):
+        has_skips = skips(first) or skips(last)
+        if has_skips and not os.environ.get("CI"):
             return
         if self.options.is_test_all:
-            if flaky_tests(first, last):
+            if has_skips or flaky_tests(first, last):
                 return
             self.memory.note_progress(job.title, self.commit)
         self.pending.remove(job)
-        if job.suite and all(other.suite != job.suite for other in self.pending):
+        if not self.options.only and all(other.suite != job.suite for other in self.pending):
             self.memory.note_pass(job.suite, plan.Pass(self.hashes[job.suite], time.time()))
-
-    def unfinished(self) -> set[str]:
-        """The suites with a job that `make test-all` has not passed yet."""
-        progress = self.memory.progress()
-        return {job.suite for job in self.pending if job.title not in progress}
 
     def due(self) -> dict[str, str]:
         return plan.due(SUITES, self.hashes, self.memory.passes())
@@ -162,6 +203,15 @@ class Run:
 
 def named(names: Iterable[str]) -> list[Suite]:
     return [BY_NAME[name] for name in dict.fromkeys(names)]
+
+
+def subject_of(suite: Suite) -> list[str]:
+    return [*suite.subject, *cargo.workspace().sources(suite.subject_packages)]
+
+
+def property_seed(is_test_all: bool) -> str:
+    """One seed for the whole run, so that a retry tries the same cases."""
+    return os.environ.get("PROPTEST_RNG_SEED") or (str(random.getrandbits(63)) if is_test_all else cargo.fixed_seed())
 
 
 def current_commit() -> str:
@@ -178,21 +228,33 @@ def install(tools: Sequence[str]) -> None:
         subprocess.run((".ci/setup", "--with", *tools), check=True)
 
 
-def all_jobs() -> list[Job]:
-    built = cargo.build()
-    divided = {*TIMED, *(program for suite in SUITES for program in suite.tests)}
-    listed = {program.name: cargo.tests_of(program) for program in built if program.name in divided}
-    if unknown := plan.names_without_a_test(listed, SUITES):
-        sys.exit(f".ci/runner/suites.py names tests that do not exist: {', '.join(unknown)}")
-    return plan.divide(built, listed, SUITES)
+def build_jobs(suites: Sequence[Suite], only: Sequence[str]) -> list[Job]:
+    """Builds the programs that these suites run, and returns their jobs."""
+    workspace = cargo.workspace()
+    programs = list(dict.fromkeys(program for suite in suites for program in plan.programs_of(suite, workspace)))
+    programs = [program for program in programs if not only or program.name in map(plan.program_of, only)]
+    jobs = [replace(command, suite=suite.name) for suite in suites for command in suite.commands]
+    for program, job in zip(programs, cargo.build(programs), strict=True):
+        jobs += divided(replace(job, suite=LOG.name if program.package in workspace.log_packages else NODE.name))
+    jobs = [job for job in jobs if BY_NAME[job.suite] in suites]
+    return [job for job in jobs if not only or job.name in only or plan.program_of(job.name) in only]
+
+
+def divided(program: Job) -> list[Job]:
+    if program.name not in plan.named_tests():
+        return [program]
+    tests = cargo.tests_of(program)
+    if unknown := plan.names_without_a_test(program.name, tests):
+        sys.exit(f".ci/runner/suites.py names tests that `{program.name}` does not have: {', '.join(unknown)}")
+    return plan.divide(program, tests)
 
 
 def repeat_under_load(name: str, filters: Sequence[str], minutes: float, logs: Path) -> bool:
     """Repeats a program until it fails, while twice as many other processes want the processor as there are cores."""
-    built = cargo.build()
-    program = next((job for job in built if job.name == name), None)
-    if program is None:
-        sys.exit(f"no test program is called `{name}`; there are: {', '.join(job.name for job in built)}")
+    programs = {program.name: program for program in cargo.workspace().programs}
+    if name not in programs:
+        sys.exit(f"no test program is called `{name}`; there are: {', '.join(sorted(programs))}")
+    [program] = cargo.build([programs[name]])
     logs.mkdir(exist_ok=True)
     busy = ("timeout", f"{minutes}m", "sh", "-c", "while :; do :; done")
     load = [subprocess.Popen(busy) for _ in range(2 * (os.cpu_count() or 1))]
@@ -220,18 +282,18 @@ def arguments() -> argparse.Namespace:
     parser.add_argument(
         "--at-once", type=int, default=pool.AT_ONCE, metavar="JOBS", help="how many jobs run side by side"
     )
-    parser.set_defaults(gate_began=math.inf, resume=False)
+    parser.set_defaults(began=math.inf, resume=False, suites=(), jobs=())
     commands = parser.add_subparsers(dest="command")
-    commands.add_parser("test", help="the log and every API of the node (the default)")
-    everything = commands.add_parser("all", help="that and every suite; a missing tool or a retry is a failure")
+    test = commands.add_parser("test", help="the log and every API of the node (the default)")
+    test.add_argument("--suites", nargs="+", choices=BY_NAME, default=(), help="these suites instead")
+    test.add_argument("--jobs", nargs="+", default=(), help="only these jobs or programs, such as raft or system:log")
+    everything = commands.add_parser("all", help="that and every suite; a skip or a retry is a failure")
     everything.add_argument("--resume", action="store_true", help="skip the jobs that passed in the previous run")
-    everything.add_argument("--suites", nargs="+", choices=BY_NAME, default=BY_NAME, help="only these, in this order")
+    everything.add_argument("--suites", nargs="+", choices=BY_NAME, default=BY_NAME, help="`make test` and these")
     commands.add_parser("list", help="list the suites, and say which are due")
-    commands.add_parser("suites", help="the named suites").add_argument("names", nargs="+", choices=BY_NAME)
-    due = commands.add_parser("due", help="the suites that are due")
-    due.add_argument(
-        "--gate-began", type=float, default=math.inf, metavar="UNIX_SECONDS", help="apply the gate's time limits"
-    )
+    commands.add_parser("due", help="the suites that are due")
+    gate = commands.add_parser("gate", help="`make test` and the suites that are due, within the gate's time limits")
+    gate.add_argument("--began", type=float, default=time.time(), metavar="UNIX_SECONDS")
     unsteady = commands.add_parser("unsteady", help="repeat a test program under load until it fails")
     unsteady.add_argument("--minutes", type=float, default=30)
     unsteady.add_argument("program")
@@ -241,12 +303,14 @@ def arguments() -> argparse.Namespace:
 
 def main(asked: argparse.Namespace) -> bool:
     cache = Path(os.environ["THALWEG_CACHE"]).absolute()
-    options = Options(asked.at_once, asked.gate_began, is_test_all=asked.command == "all", resume=asked.resume)
+    is_test_all = asked.command == "all"
+    options = Options(asked.at_once, asked.began, is_test_all=is_test_all, resume=asked.resume, only=tuple(asked.jobs))
+    os.environ["PROPTEST_RNG_SEED"] = property_seed(is_test_all)
     run = Run(cache / "tests", options)
     match asked.command:
         case "list":
             due = run.due()
-            for suite in SUITES:
+            for suite in BY_NAME.values():
                 print(f"{suite.name:<12} {suite.about}" + (f" (due: {due[suite.name]})" if suite.name in due else ""))
             return True
         case "unsteady":
@@ -256,25 +320,22 @@ def main(asked: argparse.Namespace) -> bool:
             os.environ.update(conda.seaweedfs(cache / "conda", os.environ))
             os.environ.update(conda.terraform(cache / "conda", os.environ))
             conda.install(cache / "conda", "kubernetes", os.environ["PATH"])
-            passed = run.test(with_make_test=True, suites=named(asked.suites))
-            print_suites("Left for `make test-all RESUME=1`:", (one for one in SUITES if one.name in run.unfinished()))
+            print(f"Property tests use PROPTEST_RNG_SEED={os.environ['PROPTEST_RNG_SEED']}")
+            passed = run.test([*MAKE_TEST, *named(asked.suites)])
+            print_suites("Left for `make test-all RESUME=1`:", named(one for one in BY_NAME if one not in run.finished))
             return passed
-        case "suites":
-            return run.test(with_make_test=False, suites=named(asked.names))
-        case "due":
+        case "due" | "gate":
             due = run.due()
             print(*(f"{name} is due: {reason}" for name, reason in due.items()), sep="\n")
-            passed = run.test(with_make_test=False, suites=[BY_NAME[name] for name in due])
-            print_suites(
-                "Not finished for lack of time, and still due:", (one for one in SUITES if one.name in run.left_due)
-            )
-            return passed
+            suites = [*(MAKE_TEST if asked.command == "gate" else ()), *named(due)]
         case _:
-            if os.environ.get("CI"):
-                os.environ.update(conda.seaweedfs(cache / "conda", os.environ))
-            passed = run.test(with_make_test=True, suites=())
-            print_suites("Left out; `make test-all` runs these too, and `make test SUITES=name` one of them:", SUITES)
-            return passed
+            suites = named(asked.suites) or list(MAKE_TEST)
+    if NODE in suites and os.environ.get("CI"):
+        os.environ.update(conda.seaweedfs(cache / "conda", os.environ))
+    passed = run.test(suites)
+    if suites == list(MAKE_TEST) and not asked.jobs:
+        print_suites("Left out; `make test-all` runs these too, and `make test SUITES=name` one of them:", SUITES)
+    return passed
 
 
 if __name__ == "__main__":

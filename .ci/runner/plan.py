@@ -1,15 +1,24 @@
 """Which tests and suites run, and in which order. Pure."""
 
-from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 from jobs import Job
-from suites import IN_MAKE_TEST, TIMED, Suite
+from suites import EVERY_TEST, IN_MAKE_TEST, LOG, NODE, PARTS, SHORT_SEEDS, SIMULATION, SUITES, TIMED, Suite
+from workspace import Program, Workspace
 
 # The longest programs, for a machine that has not timed them yet.
-USUAL_SECONDS = {"system": 450, "crash": 90, "kinesis": 80, "raft": 70, "smoke": 50, "commands": 45, "models": 40}
+USUAL_SECONDS = {
+    "system:log": 350,
+    "system:backups": 340,
+    "system:consumers": 300,
+    "crash": 90,
+    "kinesis": 80,
+    "raft": 70,
+    "smoke": 50,
+    "commands": 45,
+    "models": 40,
+}
 
 
 @dataclass(frozen=True)
@@ -20,61 +29,88 @@ class Pass:
     at: float
 
 
-def with_distinct_names(programs: Sequence[Job]) -> list[Job]:
-    """Puts the folder before a name that two packages use, because logs and times are kept by name."""
-    uses = Counter(job.name for job in programs)
-    return [replace(job, name=f"{Path(job.folder).name}:{job.name}") if uses[job.name] > 1 else job for job in programs]
+def stages(suites: Sequence[Suite]) -> list[list[Suite]]:
+    """Groups the suites that are built together. A stage reports its result before the next one is built."""
+    leading = (LOG, SHORT_SEEDS, NODE, SIMULATION)
+    rest = [suite for suite in suites if suite not in leading]
+    return [[suite] for suite in leading if suite in suites] + ([rest] if rest else [])
 
 
-def suite_of(program: str, test: str, suites: Iterable[Suite]) -> str:
-    """The name of the suite that a test belongs to; empty for `make test`."""
+def programs_of(suite: Suite, workspace: Workspace) -> list[Program]:
+    """The programs that can have tests of a suite."""
+    of_log = [program for program in workspace.programs if program.package in workspace.log_packages]
+    if suite == LOG:
+        return of_log
+    if suite == NODE:
+        taken = {name for other in SUITES for name, tests in other.tests.items() if tests == EVERY_TEST}
+        return [one for one in workspace.programs if one not in of_log and one.name not in taken - set(IN_MAKE_TEST)]
+    return [program for program in workspace.programs if program.name in suite.tests]
+
+
+def program_of(job: str) -> str:
+    """The name of a job's program, such as `system` for `system:log`."""
+    program, _, part = job.rpartition(":")
+    return program if part == "timed" or part in PARTS.get(program, ()) else job
+
+
+def suite_of(program: str, test: str, default: str) -> str:
     if test in IN_MAKE_TEST.get(program, ()):
-        return ""
-    return next((suite.name for suite in suites if test.startswith(suite.tests.get(program, ()))), "")
+        return default
+    return next((suite.name for suite in SUITES if test.startswith(suite.tests.get(program, ()))), default)
 
 
-def divide(programs: Iterable[Job], listed: Mapping[str, Sequence[str]], suites: Sequence[Suite]) -> list[Job]:
-    """Puts each test into exactly one job. `listed` has the tests of the programs that suites.py names."""
+def part_of(program: str, test: str) -> str:
+    parts = {"timed": TIMED.get(program, ()), **PARTS.get(program, {})}
+    return next((part for part, beginnings in parts.items() if test.startswith(beginnings)), "")
+
+
+def divide(program: Job, tests: Sequence[str]) -> list[Job]:
+    """Puts each test into exactly one job. A test that no suite names stays in the suite of `program`."""
+    parts: dict[tuple[str, str], list[str]] = {}
+    for test in tests:
+        parts.setdefault((suite_of(program.name, test, program.suite), part_of(program.name, test)), []).append(test)
     jobs = []
-    for program in programs:
-        if program.name not in listed:
-            jobs.append(program)
-        parts: dict[tuple[str, bool], list[str]] = {}
-        for test in listed.get(program.name, ()):
-            is_timed = test.startswith(TIMED.get(program.name, ()))
-            parts.setdefault((suite_of(program.name, test, suites), is_timed), []).append(test)
-        for (suite, is_timed), tests in parts.items():
-            job = replace(program, suite=suite, tests=tuple(tests))
-            jobs.append(undisturbed(job) if is_timed else job)
-    return jobs + [replace(command, suite=suite.name) for suite in suites for command in suite.commands]
+    for (suite, part), its_tests in parts.items():
+        name = f"{program.name}:{part}" if part else program.name
+        job = replace(program, name=name, suite=suite, tests=tuple(its_tests))
+        jobs.append(undisturbed(job) if part == "timed" else job)
+    return jobs
 
 
 def undisturbed(job: Job) -> Job:
     """A job whose tests run one at a time, while no other job runs."""
-    return replace(job, name=f"{job.name}:timed", alone=True, environment={**job.environment, "RUST_TEST_THREADS": "1"})
+    return replace(job, alone=True, environment={**job.environment, "RUST_TEST_THREADS": "1"})
 
 
-def names_without_a_test(listed: Mapping[str, Sequence[str]], suites: Sequence[Suite]) -> list[str]:
-    """What the table of suites names in vain, as after a test was renamed."""
-    tables: list[Mapping[str, Sequence[str]]] = [IN_MAKE_TEST, TIMED, *(suite.tests for suite in suites)]
-    return [
-        f"{program}: {beginning}…"
-        for tests in tables
-        for program, beginnings in tests.items()
-        for beginning in beginnings
-        if not any(test.startswith(beginning) for test in listed.get(program, ()))
-    ]
+def named_tests() -> dict[str, list[str]]:
+    """The programs that suites.py divides, each with all beginnings of test names that it mentions."""
+    parts = ({program: beginnings} for program in PARTS for beginnings in PARTS[program].values())
+    tables: list[Mapping[str, Sequence[str]]] = [IN_MAKE_TEST, TIMED, *parts, *(suite.tests for suite in SUITES)]
+    named: dict[str, list[str]] = {}
+    for table in tables:
+        for program, beginnings in table.items():
+            named.setdefault(program, []).extend(beginnings)
+    return named
 
 
-def longest_first(jobs: Iterable[Job], seconds: Mapping[str, float]) -> list[Job]:
-    """So that the end does not wait for a long job. Jobs that run alone or in the background keep their order."""
+def names_without_a_test(program: str, tests: Sequence[str]) -> list[str]:
+    """What suites.py names in vain, as after a test was renamed."""
+    return [name for name in named_tests()[program] if not any(test.startswith(name) for test in tests)]
 
-    def expected(job: Job) -> float:
+
+def in_order(jobs: Iterable[Job], seconds: Mapping[str, float]) -> list[Job]:
+    """Jobs that run alone or in the background come first, and keep their order.
+
+    Unit tests follow, because they are many and quick. Otherwise the longest job comes first, so that no core is idle
+    at the end.
+    """
+
+    def rank(job: Job) -> tuple[int, float]:
         if job.alone or job.background:
-            return float("inf")
-        return seconds.get(job.title, USUAL_SECONDS.get(job.name, 0))
+            return (0, 0)
+        return (1 if job.name.endswith(":lib") else 2, -seconds.get(job.title, USUAL_SECONDS.get(job.name, 0)))
 
-    return sorted(jobs, key=expected, reverse=True)
+    return sorted(jobs, key=rank)
 
 
 def due(suites: Iterable[Suite], hashes: Mapping[str, str], passes: Mapping[str, Pass]) -> dict[str, str]:

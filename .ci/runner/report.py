@@ -1,17 +1,35 @@
 """The lines that a run prints. Pure."""
 
 from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 
-from jobs import Outcome, panics, passed_count, remarks, what_failed
+from jobs import Outcome, panics, passed_count, remarks, skips, what_failed
 
 SLOWEST_SHOWN = 10
 FLAKY_LIST = ".ci/flaky-tests.txt"
 
 
+@dataclass(frozen=True)
+class Stage:
+    """The result of suites that were built together."""
+
+    name: str
+    verdict: str
+    passed_count: int
+    build_seconds: float
+    run_seconds: float
+
+    def __str__(self) -> str:
+        times = f"built in {self.build_seconds:.0f} s, ran in {self.run_seconds:.0f} s"
+        return f"{self.name}: {self.verdict}, {times}" + (f", {self.passed_count} passed" if self.passed_count else "")
+
+
 def ended(outcome: Outcome) -> str:
     """One line for a job that has passed, and all its output if it has failed."""
     count = passed_count(outcome)
-    line = f"{outcome.job.title:<28} {outcome.seconds:5.0f} s" + (f" {count:5} passed" if count else "")
+    line = f"{outcome.job.title:<32} {outcome.seconds:5.0f} s" + (f" {count:5} passed" if count else "")
+    if skips(outcome):
+        line += ", with skips"
     if outcome.failed:
         return f"{outcome.output}\nFAILED {line}"
     return f"ok     {line}" if outcome.passed else f"halted {line}"
@@ -19,7 +37,7 @@ def ended(outcome: Outcome) -> str:
 
 def slowest(outcomes: Sequence[Outcome]) -> list[str]:
     longest = sorted(outcomes, key=lambda outcome: outcome.seconds, reverse=True)[:SLOWEST_SHOWN]
-    rows = [f"{one.job.title:<28} {one.seconds:5.0f} s, {one.cpu_seconds:5.0f} s of processor time" for one in longest]
+    rows = [f"{one.job.title:<32} {one.seconds:5.0f} s, {one.cpu_seconds:5.0f} s of processor time" for one in longest]
     return section("The slowest:", rows)
 
 
@@ -30,7 +48,7 @@ def summary(first: Sequence[Outcome], again: Sequence[Outcome], failed: Sequence
     repeated_jobs = {outcome.job.title for outcome in again}
     repeated = [text for one in first if one.job.title in repeated_jobs for text in what_failed(one)]
     repeated += [text for outcome in everything for text in remarks(outcome, "repeated")]
-    skipped = [text for outcome in everything for text in remarks(outcome, "not tested")]
+    skipped = [text for outcome in everything for text in skips(outcome)]
     return [
         *section("Why tests failed:", [line for one in everything if one.failed for line in panics(one.output)]),
         *section("Repeated:", repeated),

@@ -1,33 +1,35 @@
-"""The suites that `make test` leaves out, and what each one is about.
+"""The suites, and what each one is about.
 
-Holds: a test is in `make test` unless a suite names it here, so that a new test cannot be forgotten.
+Holds: a test is in `make test` unless another suite names it here, so that a new test cannot be forgotten.
 """
 
+import math
 import re
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from jobs import Job, Repeat
 
-# Packages that need DataFusion.
-SQL_PACKAGES = ("thalweg-sql", "thalweg-sql-cli")
-
 
 @dataclass(frozen=True)
 class Suite:
-    """Tests that run together, in the gate only if they are due."""
+    """Tests that run together."""
 
     name: str
     about: str
-    # Files and folders. A change in one of them makes the suite due. Without any, the gate never runs the suite.
+    # Files and folders. A change in one of them makes the suite due. Without any, it is never due.
     subject: tuple[str, ...]
+    # Packages that belong to the subject, with all members of the workspace that they depend on.
+    subject_packages: tuple[str, ...] = ()
     # What `.ci/setup` installs before the suite starts.
     tools: tuple[str, ...] = ()
     # Test programs, each with the beginnings of the names of the tests that belong to the suite.
     tests: dict[str, tuple[str, ...]] = field(default_factory=dict)
     commands: tuple[Job, ...] = ()
     # The gate starts the suite only in its first minutes: fewer for a suite that has a long build of its own.
-    start_within_minutes: int = 60
+    start_within_minutes: float = 60
+    # The gate must end within 90 minutes, so it stops the suite at this minute.
+    stop_at_minutes: float = 78
 
 
 EVERY_TEST = ("",)
@@ -65,8 +67,27 @@ TIMED = {
         "small_memory::jobs::",
     ),
 }
-# What `make test` needs beside Rust and Python: chaos/process makes networks, disks and clocks.
-TOOLS_OF_MAKE_TEST = ("chaos", "openssl")
+# Programs that are too long for one job. A test is in the first part that has the beginning of its name.
+PARTS = {
+    "system": {
+        "backups": ("backup", "standby::", "tiering::"),
+        "consumers": (
+            "console::",
+            "dead_letters::",
+            "delivery",
+            "functions::",
+            "groups",
+            "health::",
+            "lease_tables::",
+            "queues::",
+            "schedules::",
+            "table_",
+            "tail_command::",
+            "trigger",
+        ),
+        "log": EVERY_TEST,
+    },
+}
 
 NATIVE_API = (
     "proto",
@@ -102,6 +123,11 @@ def make(target: str) -> Job:
     return Job(target, ("make", "--no-print-directory", target), alone=True, repeat=Repeat.NEVER)
 
 
+def pytest(name: str, target: str = "") -> Job:
+    """A target that passes ARGS to pytest. By default it is `test-NAME`."""
+    return Job(name, ("make", "--no-print-directory", target or f"test-{name}"), repeat=Repeat.PYTEST)
+
+
 def new_seed_jobs() -> tuple[Job, ...]:
     """One job per range that the Makefile declares, so that each range passes, fails and is resumed separately."""
     makefile = (Path(__file__).parents[2] / "Makefile").read_text()
@@ -117,17 +143,54 @@ def new_seed_jobs() -> tuple[Job, ...]:
 def tables(name: str, about: str, tools: tuple[str, ...], *own_crates: str) -> Suite:
     shared = ("data/egress", "data/formats", "data/mapping", "data/sink", "data/sql-filter")
     crates = ("consumers/delivery", "consumers/jobs", *shared, *own_crates)
-    tests = ("tests/tables", "tests/sql/cluster.py", "tests/sql/postgresql.py")
+    tests = ("tests/tables", "tests/support")
     return Suite(
         name,
         about,
         subject=(*AWS_API, *(f"crates/{crate}" for crate in crates), *tests),
         tools=tools,
-        commands=(Job(name, ("make", "--no-print-directory", f"test-{name}"), repeat=Repeat.PYTEST),),
+        commands=(pytest(name),),
     )
 
 
+LOG = Suite(
+    "log",
+    "the crates of the log, and the Rust client",
+    subject=(),
+    start_within_minutes=math.inf,
+    stop_at_minutes=math.inf,
+)
+NODE = Suite(
+    "node",
+    "the other crates, clusters of real processes, and every API of the node",
+    subject=(),
+    # chaos/process makes networks, disks and clocks.
+    tools=("chaos", "openssl"),
+    start_within_minutes=math.inf,
+    stop_at_minutes=84,
+)
+SIMULATION = Suite(
+    "simulation",
+    "whole clusters under faults: each seed that once failed, and fixed seeds of every range",
+    subject=("Cargo.lock", "Cargo.toml", "proto"),
+    subject_packages=("thalweg-simulation",),
+    commands=(make("simulate-known"),),
+)
+# A new, slow machine has no time for the optimised build. This suite shares the build of `node`, so the gate can
+# require it on every machine.
+SHORT_SEEDS = replace(
+    SIMULATION,
+    name="short-seeds",
+    about="the simulation in the debug build, with one short seed for each kind of workload",
+    commands=(make("simulate-short"),),
+    start_within_minutes=math.inf,
+    stop_at_minutes=math.inf,
+)
+MAKE_TEST = (LOG, NODE)
+# The suites that `make test` leaves out.
 SUITES = (
+    SHORT_SEEDS,
+    SIMULATION,
     library("go", ("go",)),
     library("java", ("java",)),
     library("python", (), "groups"),
@@ -252,9 +315,9 @@ SUITES = (
     Suite(
         "video",
         "video streams with AWS's clients, ffmpeg and GStreamer, with faults",
-        subject=(*AWS_API, *VIDEO, "crates/app/cli", "crates/client", "tests/video", "tests/sql/cluster.py"),
+        subject=(*AWS_API, *VIDEO, "crates/app/cli", "crates/client", "tests/video", "tests/support"),
         tools=("ffmpeg", "gstreamer", "mkvmerge", "curl", "java"),
-        commands=(Job("video", ("make", "--no-print-directory", "test-video"), repeat=Repeat.PYTEST),),
+        commands=(pytest("video"),),
     ),
     # It runs alone, because it compares latencies.
     Suite(
@@ -269,12 +332,12 @@ SUITES = (
             "crates/client",
             "crates/consumers/consumer-groups",
             "crates/log/shard",
-            "tests/sql/cluster.py",
+            "tests/support",
             "tests/teams",
             "tests/video",
         ),
         tools=("ffmpeg",),
-        commands=(Job("teams", ("make", "--no-print-directory", "test-teams"), alone=True, repeat=Repeat.PYTEST),),
+        commands=(replace(pytest("teams"), alone=True),),
     ),
     Suite(
         "kafka",
@@ -291,10 +354,10 @@ SUITES = (
             *NATIVE_API,
             "tests/kafka",
             "tests/oidc",
-            "tests/sql/cluster.py",
+            "tests/support",
         ),
         tools=(*LANGUAGES, "kcat", "openssl"),
-        commands=(Job("kafka", ("make", "--no-print-directory", "test-kafka"), repeat=Repeat.PYTEST),),
+        commands=(pytest("kafka"),),
     ),
     Suite(
         "applications",
@@ -305,12 +368,10 @@ SUITES = (
             "crates/base/catalog",
             "crates/log/shard",
             "tests/kafka",
-            "tests/sql/cluster.py",
+            "tests/support",
         ),
         tools=(*LANGUAGES, "kcat", "openssl", "postgresql"),
-        commands=(
-            Job("applications", ("make", "--no-print-directory", "test-kafka-applications"), repeat=Repeat.PYTEST),
-        ),
+        commands=(pytest("applications", "test-kafka-applications"),),
     ),
     Suite(
         "roles",
@@ -322,18 +383,17 @@ SUITES = (
             "crates/app/server/src/access",
             "crates/client/src/transport",
             "tests/clients/kcl",
-            "tests/kafka/brokers.py",
             "tests/oidc",
-            "tests/sql/cluster.py",
+            "tests/support",
         ),
         tools=("java", "openssl"),
-        commands=(Job("roles", ("make", "--no-print-directory", "test-roles"), repeat=Repeat.PYTEST),),
+        commands=(pytest("roles"),),
     ),
     Suite(
         "encryption",
         "encryption at rest through every API, with key files and with moto as AWS KMS",
-        subject=("crates", "tests/encryption", "tests/kafka/brokers.py", "tests/sql/cluster.py"),
-        commands=(Job("encryption", ("make", "--no-print-directory", "test-encryption"), repeat=Repeat.PYTEST),),
+        subject=("crates", "tests/encryption", "tests/support"),
+        commands=(pytest("encryption"),),
     ),
     Suite(
         "browser",
@@ -368,24 +428,13 @@ SUITES = (
         subject=("tests/compare",),
         tests={"compare": EVERY_TEST},
     ),
+    # It checks bounds of real time, so it needs a release build, runs alone, and ends before the new seeds begin.
     Suite(
-        "simulation",
-        "whole clusters under faults: each seed that once failed, and ten fixed ones",
-        subject=(
-            "Cargo.lock",
-            "chaos/checker",
-            "chaos/simulation",
-            "crates/api/kafka",
-            "crates/api/node-handles",
-            "crates/api/record-api",
-            "crates/app/server",
-            "crates/base",
-            "crates/client",
-            "crates/consumers",
-            "crates/log",
-        ),
-        commands=(make("simulate-known"),),
-        start_within_minutes=50,
+        "progress",
+        "every API keeps working while one node is half broken",
+        subject=(),
+        tools=("chaos", "kcat"),
+        commands=(Job("progress", ("make", "--no-print-directory", "progress", "PROFILE=release"), alone=True),),
     ),
     # A new seed may find a fault that has nothing to do with a change, so these stay out of the gate. Simulated time
     # does not depend on the load, so the seeds use the CPU while the following suites wait for their clusters.
@@ -411,9 +460,15 @@ SUITES = (
     # A new machine builds every release for this.
     Suite(
         "upgrades",
-        "a rolling upgrade from each release, and back",
+        "a rolling upgrade from each release and back, and the other tests that run a released program",
         subject=(),
-        commands=(Job("upgrades", ("tests/system/upgrades",)),),
+        tools=("java", "openssl", "postgresql"),
+        commands=(
+            make("releases"),
+            Job("upgrades", ("tests/system/upgrades",)),
+            pytest("old-backups"),
+            pytest("old-positions"),
+        ),
     ),
     # Its build is the longest, so it comes last: a failure of the log or a node should not wait for it.
     Suite(
@@ -428,9 +483,10 @@ SUITES = (
             "crates/data",
             "docs/reference/sql-dialect.md",
             "tests/sql",
+            "tests/support",
         ),
         tools=("jdbc", "postgresql", "psql"),
-        commands=(make("check-sql"), Job("sql", ("make", "--no-print-directory", "test-sql"), repeat=Repeat.PYTEST)),
+        commands=(make("check-sql"), pytest("sql")),
         start_within_minutes=40,
     ),
 )

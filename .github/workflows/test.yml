@@ -25,5 +25,8 @@ jobs:
         with: {python-version: "3.11"}
       # For the test tools that apt lacks.
       - uses: mamba-org/setup-micromamba@v2
+      # One test is skipped with less than 16 GiB free, and a skip fails `make test-all`.
+      - if: contains(inputs.command, 'test-all')
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup
       # The tests with networks, disks and clocks of their own need root.
       - run: sudo env "PATH=$PATH" "HOME=$HOME" "JAVA_HOME=$JAVA_HOME" CI=true ${{ inputs.command || '.ci/run' }}

@@ -11,6 +11,7 @@ mod lambda;
 mod localstack;
 mod queues;
 
+use std::io::Write;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -140,6 +141,8 @@ async fn passes(mut check: Command) {
     let output = check.env("THALWEG_BIN", thalweg_binary()).output().await.unwrap();
     let said = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
     assert!(output.status.success(), "{said}");
+    // The test runner looks for skipped tests in this output, so it must bypass the capture of the harness.
+    std::io::stderr().write_all(format!("\n{said}\n").as_bytes()).unwrap();
 }
 
 #[tokio::test]
