@@ -9,8 +9,8 @@ from moto.server import DomainDispatcherApplication, create_backend_app
 from werkzeug import Response
 from werkzeug.serving import make_server
 
-from brokers import KEY
-from keyed import aws_client
+from aws_clients import aws_client
+from cluster import KEY
 
 
 class Moto:

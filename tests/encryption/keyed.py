@@ -6,10 +6,8 @@ import os
 from contextlib import closing
 from http.client import HTTPConnection
 
-import boto3
-from botocore.config import Config
-
-from brokers import KEY, Brokers
+from aws_clients import aws_client
+from brokers import Brokers
 from cluster import PATIENCE_SECONDS
 
 
@@ -25,13 +23,6 @@ def crc32c(content):
 def key_line(name="default"):
     """A line of a key file, with a new random key."""
     return f"{name} {base64.b64encode(os.urandom(32)).decode()}"
-
-
-def aws_client(service, url, key=KEY):
-    """A client of boto3 that does not retry, so that tests see the first error."""
-    login = {"aws_access_key_id": key[0], "aws_secret_access_key": key[1]}
-    config = Config(retries={"total_max_attempts": 1}, proxies={})
-    return boto3.client(service, "us-east-1", endpoint_url=url, config=config, **login)
 
 
 class KeyedCluster(Brokers):

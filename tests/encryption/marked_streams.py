@@ -7,8 +7,8 @@ from pathlib import Path
 import thalweg
 
 import matroska
-from brokers import KEY, Topic, take
-from cluster import eventually
+from brokers import Topic, take
+from cluster import KEY, eventually
 from compacted import EAGER, survivors
 from put_media import Upload, numbers_in
 

@@ -15,8 +15,8 @@ import pytest
 from thalweg._proto.record_pb2 import ReadRequest, ReadResponse
 
 import compacted
-from brokers import KEY, NAMES, Topic
-from cluster import BINARY, PATIENCE_SECONDS, eventually
+from brokers import NAMES, Topic
+from cluster import BINARY, KEY, PATIENCE_SECONDS, eventually
 from keyed import crc32c, key_line
 from search import Snapshot
 
@@ -260,6 +260,7 @@ def test_a_kms_key_is_recovered_with_the_commands_that_a_restore_prints(source, 
         target.put(copy, [("second", SECRET)])
 
 
+@pytest.mark.old_release
 def test_an_earlier_release_neither_saves_nor_restores_encrypted_records(source, release, tmp_path):
     earlier = partial(run_program, release, source, "backup")
     stream = create(source, "default")
@@ -298,6 +299,7 @@ def back_up_while_encryption_starts(program, cluster, moto, monkeypatch):
     return ended, SECRET.encode() in stored
 
 
+@pytest.mark.old_release
 def test_a_running_backup_of_an_earlier_release_fails_when_encryption_starts(source, release, moto, monkeypatch):
     ended, is_exposed = back_up_while_encryption_starts(release, source, moto, monkeypatch)
     assert ended.returncode != 0 and "encrypted records" in ended.stderr, ended.stderr

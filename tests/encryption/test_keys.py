@@ -5,8 +5,7 @@ import signal
 import pytest
 from botocore.exceptions import ClientError
 
-from brokers import KEY
-from cluster import eventually
+from cluster import KEY, eventually
 from keyed import key_line
 
 ADMIN = ("admin", "encryption")

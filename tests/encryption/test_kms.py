@@ -10,9 +10,9 @@ import pytest
 from botocore.exceptions import ClientError
 from moto.core import enable_iam_authentication
 
-from brokers import KEY, Topic, numbered, texts
-from cluster import eventually
-from keyed import aws_client
+from aws_clients import aws_client
+from brokers import Topic, numbered, texts
+from cluster import KEY, eventually
 
 ENCRYPTION = ("admin", "encryption")
 MANUAL = Path(__file__).parents[2] / "docs/operating/encryption-kms.md"

@@ -9,8 +9,8 @@ import thalweg
 
 import matroska
 from aws_calls import aws_error, create_firehose, get_records, subscribed_records
-from brokers import KEY, Topic, refusal, take
-from cluster import PATIENCE_SECONDS, eventually
+from brokers import Topic, refusal, take
+from cluster import KEY, PATIENCE_SECONDS, eventually
 from keyed import key_line
 from put_media import Upload, errors_in
 from webhook import Webhook

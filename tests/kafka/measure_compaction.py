@@ -15,8 +15,9 @@ from statistics import quantiles
 import pytest
 
 from brokers import Brokers
-from cluster import PATIENCE_SECONDS, eventually, free_address
+from cluster import PATIENCE_SECONDS, eventually
 from compacted import NODE_SETTINGS, create, survivors
+from ports import free_address
 from programs import kcat, lines
 from test_configs import DELETE, alter
 from test_lag import metrics

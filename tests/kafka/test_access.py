@@ -8,8 +8,8 @@ import pytest
 from confluent_kafka import KafkaError
 from confluent_kafka.admin import NewTopic
 
-from brokers import KEY, Brokers, Topic, grouped, numbered, record_of, refusal, take, texts
-from cluster import PATIENCE_SECONDS, eventually
+from brokers import Brokers, Topic, grouped, numbered, record_of, refusal, take, texts
+from cluster import KEY, PATIENCE_SECONDS, eventually
 from programs import java, lines, output
 from test_groups import join_as_worker
 

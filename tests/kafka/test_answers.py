@@ -12,7 +12,8 @@ from confluent_kafka import TIMESTAMP_LOG_APPEND_TIME, TopicPartition
 from confluent_kafka.admin import NewTopic
 
 from brokers import Brokers, Topic, numbered, refusal, take
-from cluster import PATIENCE_SECONDS, eventually, free_address
+from cluster import PATIENCE_SECONDS, eventually
+from ports import free_address
 from programs import BUILT, attempt, client, java, output
 from test_retries import connect, produce, text
 

@@ -7,12 +7,12 @@ from contextlib import closing
 from unittest.mock import patch
 from urllib.request import urlopen
 
-import boto3
 import pytest
 from botocore.exceptions import ClientError
 
-from brokers import KEY, Brokers, Topic, numbered, record_of, take
-from cluster import BINARY, PATIENCE_SECONDS, eventually
+from aws_clients import aws_client
+from brokers import Brokers, Topic, numbered, record_of, take
+from cluster import BINARY, KEY, PATIENCE_SECONDS, eventually
 
 EAGER = {"compaction_window": "1s", "compaction_min_bytes": "1KiB"}
 KEYS = 23
@@ -231,8 +231,7 @@ def test_the_aws_apis_refuse_with_the_remedy(cluster, table):
         kinesis.decrease_stream_retention_period(StreamName=table.name, RetentionPeriodHours=48)
     with pytest.raises(ClientError, match=r"InvalidArgument.*provisioned"):
         kinesis.update_stream_mode(StreamARN=arn, StreamModeDetails={"StreamMode": "ON_DEMAND"})
-    login = {"aws_access_key_id": KEY[0], "aws_secret_access_key": KEY[1]}
-    functions = boto3.client("lambda", "us-east-1", endpoint_url=kinesis.meta.endpoint_url, **login)
+    functions = aws_client("lambda", kinesis.meta.endpoint_url, retries=True)
     cluster.run("function", "create", "f")
     with pytest.raises(ClientError, match=r"InvalidParameterValue.*start at `latest`"):
         functions.create_event_source_mapping(EventSourceArn=arn, FunctionName="f", StartingPosition="TRIM_HORIZON")

@@ -7,8 +7,8 @@ from botocore.exceptions import ClientError
 from confluent_kafka import TIMESTAMP_LOG_APPEND_TIME
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 
-from brokers import KEY, Brokers, Topic, numbered, refusal
-from cluster import PATIENCE_SECONDS, eventually
+from brokers import Brokers, Topic, numbered, refusal
+from cluster import KEY, PATIENCE_SECONDS, eventually
 from programs import output, tool
 
 DAY_MS = 86_400_000

@@ -7,8 +7,8 @@ import pytest
 from confluent_kafka import KafkaError
 
 import wire
-from brokers import KEY, Brokers, numbered, refusal, take
-from cluster import eventually
+from brokers import Brokers, numbered, refusal, take
+from cluster import KEY, eventually
 from teams import Team, with_key
 from test_access import read_in_group
 from wire import Link, array, code, text

@@ -8,8 +8,8 @@ from urllib.request import urlopen
 import pytest
 from confluent_kafka import TopicPartition
 
-from brokers import KEY, Brokers, Topic, numbered, take
-from cluster import PATIENCE_SECONDS, eventually
+from brokers import Brokers, Topic, numbered, take
+from cluster import KEY, PATIENCE_SECONDS, eventually
 
 # Records that have just arrived count as lag even for a group that starts at the newest record.
 OLD_SECONDS = 2

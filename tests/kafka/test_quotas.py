@@ -10,8 +10,8 @@ import pytest
 from confluent_kafka import KafkaError
 from confluent_kafka.admin import NewTopic
 
-from brokers import KEY, Brokers, refusal
-from cluster import eventually
+from brokers import Brokers, refusal
+from cluster import KEY, eventually
 from teams import Team, batch
 
 RATE = 500_000

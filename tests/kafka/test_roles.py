@@ -5,12 +5,12 @@ import time
 from contextlib import closing
 from dataclasses import replace
 
-import boto3
 import pytest
 from confluent_kafka import KafkaError
 
-from brokers import KEY, Brokers, Topic, record_of, refusal, take
-from cluster import PATIENCE_SECONDS, eventually
+from aws_clients import aws_client
+from brokers import Brokers, Topic, record_of, refusal, take
+from cluster import KEY, PATIENCE_SECONDS, eventually
 from issuer import Issuer
 from programs import java, output
 from teams import batch, with_key
@@ -127,8 +127,7 @@ def test_an_expired_session_can_only_be_renewed_and_only_as_the_same_role(cluste
 
 @pytest.mark.parametrize("mechanism", ["SCRAM-SHA-256", "PLAIN"])
 def test_the_credentials_of_a_session_work_until_it_expires(cluster, topic, issuer, mechanism):
-    unused = {"aws_access_key_id": "unused", "aws_secret_access_key": "unused"}
-    sts = boto3.client("sts", "us-east-1", endpoint_url=f"http://{cluster.servers}", **unused)
+    sts = aws_client("sts", f"http://{cluster.servers}", ("unused", "unused"), retries=True)
     session = sts.assume_role_with_web_identity(
         RoleArn=f"arn:aws:iam::000000000000:role/{topic.name}", RoleSessionName="test", WebIdentityToken=issuer.token()
     )["Credentials"]

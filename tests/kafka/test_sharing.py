@@ -10,8 +10,8 @@ from contextlib import ExitStack, closing, suppress
 import pytest
 from confluent_kafka import KafkaError
 
-from brokers import KEY, Brokers, Topic, numbered
-from cluster import eventually
+from brokers import Brokers, Topic, numbered
+from cluster import KEY, eventually
 from teams import GZIP, Team, batch
 from test_access import read_in_group
 from wire import API_VERSIONS, DESCRIBE_GROUPS, METADATA, Link, array, code, text

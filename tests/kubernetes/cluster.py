@@ -9,12 +9,12 @@ import os
 import signal
 import ssl
 import subprocess
-import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+
+from waiting import wait_until as wait_until
 
 WORK = Path(os.environ["WORK"])
 MACHINES = Path(__file__).resolve().parent / "machines"
@@ -31,15 +31,6 @@ def enter_network(machine: str = "") -> None:
     with Path("/run/netns", name).open("rb") as space:
         if libc.setns(space.fileno(), CLONE_NEWNET) != 0:
             raise OSError(ctypes.get_errno(), "cannot enter the network of the cluster")
-
-
-def wait_until(what: str, holds: Callable[[], object], seconds: float = 180) -> None:
-    """Waits for a condition, and fails when it takes too long."""
-    deadline = time.monotonic() + seconds
-    while not holds():
-        if time.monotonic() > deadline:
-            raise AssertionError(f"not within {seconds:.0f} s: {what}")
-        time.sleep(0.2)
 
 
 def call(method: str, path: str, body: object = None) -> tuple[int, Any]:

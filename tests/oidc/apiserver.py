@@ -6,8 +6,9 @@ import subprocess
 from contextlib import closing, suppress
 from http.client import HTTPSConnection
 
-from cluster import PATIENCE_SECONDS, eventually, free_address
+from cluster import PATIENCE_SECONDS, eventually
 from issuer import openssl
+from ports import free_address
 
 # As on a managed cluster, the issuer's name is not the address of the API server.
 ISSUER = "https://oidc.cluster.test/id/1"

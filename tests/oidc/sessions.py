@@ -5,13 +5,11 @@ import subprocess
 import time
 from contextlib import contextmanager
 
-import boto3
 import pytest
-from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from brokers import KEY
-from cluster import eventually
+from aws_clients import aws_client
+from cluster import KEY, eventually
 
 
 def arn(role):
@@ -29,8 +27,7 @@ def aws(cluster, service, session=None, node=0):
         if session
         else KEY
     )
-    config = Config(retries={"total_max_attempts": 1})
-    return boto3.Session(*key).client(service, "us-east-1", endpoint_url=url(cluster, node), config=config)
+    return aws_client(service, url(cluster, node), key)
 
 
 def assume(cluster, token, role="app", node=0, **more):

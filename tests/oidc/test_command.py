@@ -6,8 +6,8 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from brokers import KEY, Brokers
-from cluster import BINARY, PATIENCE_SECONDS, eventually
+from brokers import Brokers
+from cluster import BINARY, KEY, PATIENCE_SECONDS, eventually
 from issuer import Issuer
 from sessions import create_role, environment, outlast_sessions, project, running
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from apiserver import ISSUER, ApiServer
-from brokers import KEY, Brokers, Topic, grouped
-from cluster import eventually
+from brokers import Brokers, Topic, grouped
+from cluster import KEY, eventually
 from issuer import Issuer
 from sessions import assume, create_role, environment, outlast_sessions, project, refused, running
 

@@ -10,8 +10,8 @@ from threading import Thread
 
 import pytest
 
-from brokers import KEY, Brokers
-from cluster import eventually
+from brokers import Brokers
+from cluster import KEY, eventually
 from issuer import Issuer, openssl
 from sessions import arn, assume, aws, create_role, refused
 

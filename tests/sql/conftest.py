@@ -7,9 +7,9 @@ import psycopg
 import pytest
 
 import shop
-from cluster import Cluster, eventually, free_address
+from cluster import KEY, Cluster, eventually
+from ports import free_address
 
-KEY = ("AKIAOPERATOR00000000", "a-secret-that-only-these-tests-know-0000")
 ORDERS = 2_000
 SHAPES = (
     "counts map<string,bigint>, grid array<array<bigint>>, deep struct<grid:array<array<bigint>>>, ids array<bigint>,"

@@ -14,8 +14,8 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from cluster import eventually, free_address
-from conftest import KEY
+from cluster import KEY, eventually
+from ports import free_address
 
 MEMORY = ["--memory", "32MiB"]
 

@@ -4,8 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from cluster import Cluster, eventually
-from conftest import KEY
+from cluster import KEY, Cluster, eventually
 
 
 @pytest.fixture

@@ -11,8 +11,8 @@ from decimal import Decimal
 import psycopg
 import pytest
 
-from cluster import eventually
-from conftest import KEY, connect
+from cluster import KEY, eventually
+from conftest import connect
 
 ENDLESS = "SELECT count(*) FROM range(1000000000000000) WHERE value % 7 = 9"
 

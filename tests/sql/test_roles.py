@@ -7,15 +7,14 @@ from contextlib import closing
 from pathlib import Path
 from unittest.mock import patch
 
-from cluster import Cluster, eventually
-from conftest import KEY
+from cluster import KEY, Cluster, eventually
 
 SESSION_SECONDS = 4
 
 
 def issuer(folder, command):
     return subprocess.check_output(
-        [sys.executable, Path(__file__).parent / "../oidc/issuer.py", folder, command], text=True
+        [sys.executable, Path(__file__).parent / "../support/issuer.py", folder, command], text=True
     )
 
 

@@ -12,7 +12,7 @@ import sqlalchemy
 from psycopg.conninfo import conninfo_to_dict
 
 import shop
-from conftest import KEY
+from cluster import KEY
 
 DRIVER = Path("/usr/share/java/postgresql.jar")
 

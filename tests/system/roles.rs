@@ -14,7 +14,7 @@ const SECRET: &str = "a-secret-that-only-these-tests-know-0000";
 
 /// Runs the issuer for tests, whose keys are in `folder`.
 fn issuer(folder: &Path, arguments: &[&str]) -> String {
-    let program = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("../oidc/issuer.py");
+    let program = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("../support/issuer.py");
     let output = Command::new("python3").arg(program).arg(folder).args(arguments).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap()

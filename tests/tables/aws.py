@@ -9,17 +9,15 @@ from contextlib import chdir, closing, contextmanager
 from pathlib import Path
 from unittest.mock import patch
 
-import boto3
 import pytest
 from botocore.exceptions import ClientError
 
-from cluster import Cluster, eventually
-from conftest import KEY
+from aws_clients import REGION, aws_client
+from cluster import KEY, Cluster, eventually
 from database import succeed
 
 HERE = Path(__file__).parent
 ACCOUNT = "000000000000"
-REGION = "us-east-1"
 DENIED = "AccessDeniedException"
 RESOURCE = "aws_kinesis_firehose_delivery_stream"
 
@@ -60,8 +58,7 @@ class Account(Cluster):
         return f"http://{self.environment['THALWEG_ENDPOINT']}"
 
     def client(self, service, key=KEY):
-        login = {"aws_access_key_id": key[0], "aws_secret_access_key": key[1]}
-        return boto3.client(service, REGION, endpoint_url=self.url, **login)
+        return aws_client(service, self.url, key, retries=True)
 
     def team(self, streams, *connections):
         """A key for the streams and delivery streams that begin so."""

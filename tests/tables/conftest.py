@@ -5,9 +5,7 @@ from contextlib import closing
 import pytest
 
 import database
-from cluster import Cluster
-
-KEY = ("AKIAOPERATOR00000000", "a-secret-that-only-these-tests-know-0000")
+from cluster import KEY, Cluster
 
 
 @pytest.fixture(scope="session")

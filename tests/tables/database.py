@@ -3,22 +3,20 @@
 import base64
 import itertools
 import json
-import random
 import re
 import shutil
 import socket
 import subprocess
 import tempfile
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 import psycopg
 
 from cluster import eventually
+from ports import free_port
 from postgresql import PROGRAMS, USER, Server
 
 PASSWORD = "only for tests: ä@/%"
-# Below the ports of outgoing connections, which could take that of a server while it restarts.
-PORTS = range(25_000, 26_000)
 LOGINS = """
 local all all trust
 host all in_clear 127.0.0.1/32 password
@@ -27,18 +25,6 @@ host all all 127.0.0.1/32 scram-sha-256
 NUMBERS = itertools.count()
 DELETING = ["--key", "id", "--delete-where", "op = 'delete'"]
 CASELESS = "CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false);"
-
-
-def listening():
-    for port in random.sample(PORTS, len(PORTS)):
-        with suppress(OSError):
-            return socket.create_server(("127.0.0.1", port))
-    raise AssertionError("no port is free")
-
-
-def free_port():
-    with listening() as probe:
-        return probe.getsockname()[1]
 
 
 def certify(server, host):

@@ -3,7 +3,8 @@
 import subprocess
 from pathlib import Path
 
-from database import PASSWORD, free_port
+from database import PASSWORD
+from ports import free_port
 
 JSON_CONVERTER = "org.apache.kafka.connect.json.JsonConverter"
 

@@ -5,7 +5,7 @@ import socket
 import threading
 from contextlib import suppress
 
-from database import listening
+from ports import free_port
 
 COMMIT = b"Q\0\0\0\x0bCOMMIT\0"
 
@@ -13,7 +13,7 @@ COMMIT = b"Q\0\0\0\x0bCOMMIT\0"
 class Proxy:
     def __init__(self, server):
         self.target = ("127.0.0.1", server.port)
-        self.listener = listening()
+        self.listener = socket.create_server(("127.0.0.1", free_port()))
         self.port = self.listener.getsockname()[1]
         self.sent = bytearray()
         self.traps = {}

@@ -319,6 +319,7 @@ def test_a_legacy_position_from_an_abandoned_history_stops_the_delivery_until_a_
     assert table.ids() == list(range(35))
 
 
+@pytest.mark.old_release
 @pytest.mark.skipif(not OLD_PROGRAM, reason="needs THALWEG_OLD_BIN")
 def test_a_shard_id_that_a_legacy_program_gives_out_twice_skips_no_new_record(site, table):
     """The old program restores the backup, because it always gives the new shard the same id."""

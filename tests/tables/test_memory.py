@@ -13,8 +13,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from aws import Account
-from cluster import eventually
-from conftest import KEY
+from cluster import KEY, eventually
 from database import Shop
 from destinations import create, delivered
 from registry import Registry

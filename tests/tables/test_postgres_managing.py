@@ -9,7 +9,8 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from urllib.parse import quote
 
 from cluster import Cluster, eventually
-from database import PASSWORD, Shop, free_port, succeed
+from database import PASSWORD, Shop, succeed
+from ports import free_port
 
 
 def delivering(shop, ids, *options):

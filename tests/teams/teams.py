@@ -5,7 +5,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from threading import Event, Thread
 
-from account import KEY, Account, Stream, client
+from account import Account, Stream, client
+from cluster import KEY
 from put_media import Upload
 
 MEMORY_MIB = 256

@@ -11,8 +11,8 @@ from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 
 import floods
-from account import KEY, Account, client, refusal
-from cluster import PATIENCE_SECONDS, eventually
+from account import Account, client, refusal
+from cluster import KEY, PATIENCE_SECONDS, eventually
 from floods import BACKLOG, BACKLOG_RECORDS, READERS, RECORD_BYTES, WRITERS, Client, record
 from teams import Team
 

@@ -6,8 +6,8 @@ import pytest
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 
-from account import KEY, Stream, client, refusal
-from cluster import eventually, is_ready
+from account import Stream, client, refusal
+from cluster import KEY, eventually, is_ready
 from teams import MEMORY_MIB, Node
 
 REMEDY = "256 MiB of memory allow 512.*memory_bytes"

@@ -15,7 +15,7 @@ from botocore.credentials import Credentials
 from h2.connection import H2Connection
 from h2.events import DataReceived, ResponseReceived, StreamEnded, TrailersReceived
 
-from put_media import REGION
+from aws_clients import REGION
 
 
 def connect(address):

@@ -13,7 +13,6 @@ import argparse
 import json
 import os
 import shutil
-import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -29,6 +28,7 @@ from account import START, Account, Stream, between
 from cluster import BINARY, PATIENCE_SECONDS
 from films import FPS, decoded, film, header
 from matroska import block, cluster, coded_frames, open_cluster, split
+from ports import free_address
 from put_media import errors_in, numbers_in
 
 FRAME_BYTES = 4_000_000 // 8 // FPS
@@ -149,8 +149,7 @@ def report(what: str, times_ms: list[float]) -> None:
 
 def address_for_the_browser() -> str:
     """The browser of the console's tests reaches only this host."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return "{}:{}".format(*probe.getsockname())
+    return free_address("127.0.0.1")
 
 
 def in_the_console(stream: Stream, times: list[float]) -> list[float]:

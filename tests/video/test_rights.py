@@ -12,8 +12,8 @@ from urllib.request import Request
 import pytest
 from botocore.exceptions import ResponseStreamingError
 
-from account import KEY, START, Stream, between, fetch, links, refusal, status_of
-from cluster import eventually
+from account import START, Stream, between, fetch, links, refusal, status_of
+from cluster import KEY, eventually
 from films import SECONDS, film, header, seconds
 from put_media import RefusedError, Upload, errors_in, numbers_in, signed
 

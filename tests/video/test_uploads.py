@@ -7,7 +7,8 @@ from unittest.mock import patch
 
 import pytest
 
-from account import KEY, START, Stream
+from account import START, Stream
+from cluster import KEY
 from films import SECONDS, film, header, output
 from matroska import AWS, block, cluster, coded_frames, open_cluster, tag
 from put_media import RefusedError, Upload, signed

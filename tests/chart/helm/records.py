@@ -10,6 +10,8 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
+from waiting import wait_until
+
 BATCH = 20
 PAUSE_SECONDS = 0.02
 
@@ -72,10 +74,8 @@ class Writer:
 
     def wait_for_more(self, seconds: float) -> None:
         """Waits until more records were acknowledged than before this call."""
-        known, deadline = len(self.acknowledged), time.monotonic() + seconds
-        while len(self.acknowledged) <= known:
-            assert time.monotonic() < deadline, f"no write was acknowledged for {seconds} s"
-            time.sleep(0.05)
+        known = len(self.acknowledged)
+        wait_until("another write is acknowledged", lambda: len(self.acknowledged) > known, seconds, pause=0.05)
 
     def stop(self) -> dict[tuple[str, str], bytes]:
         """Ends writing, and returns what was acknowledged."""

@@ -18,18 +18,21 @@ import re
 import shutil
 import signal
 import subprocess
-import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import trustme
 
+import waiting
 from chart import ADDRESSES, NAMESPACE, NETWORK_WITH_NAMES, binary, environment, files, hooks, of_kind
 
 # Generous, because test machines are busy; it takes 2 to 10 seconds on an idle one.
 READY_SECONDS_MAX = 120
 LOG_LINES_SHOWN = 40
+
+wait_until = partial(waiting.wait_until, seconds=READY_SECONDS_MAX, pause=0.1)
 
 
 def tls_secret(authority: trustme.CA, *names: str) -> dict[str, str]:
@@ -38,14 +41,6 @@ def tls_secret(authority: trustme.CA, *names: str) -> dict[str, str]:
     chain = b"".join(part.bytes() for part in issued.cert_chain_pems)
     parts = {"tls.crt": chain, "tls.key": issued.private_key_pem.bytes(), "ca.crt": authority.cert_pem.bytes()}
     return {name: pem.decode() for name, pem in parts.items()}
-
-
-def wait_until(what: str, holds: Callable[[], bool], seconds: float = READY_SECONDS_MAX) -> None:
-    """Waits for a condition, and fails when it takes too long."""
-    deadline = time.monotonic() + seconds
-    while not holds():
-        assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
-        time.sleep(0.1)
 
 
 class Pod:

@@ -159,7 +159,7 @@ TROUBLE = {
 
 def issuer(folder: Path, command: str) -> str:
     """The `setting` or a `token` of an issuer whose keys are in a file."""
-    program = [sys.executable, str(ROOT / "tests/oidc/issuer.py"), str(folder / "issuer"), command]
+    program = [sys.executable, str(ROOT / "tests/support/issuer.py"), str(folder / "issuer"), command]
     return subprocess.check_output(program, text=True).strip()
 
 

@@ -9,24 +9,22 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
+from waiting import PATIENCE_SECONDS, wait_until
+
 BINARY = sys.argv[1]
-ISSUER = Path(__file__).resolve().parents[2] / "oidc/issuer.py"
+ISSUER = Path(__file__).resolve().parents[2] / "support/issuer.py"
 SESSION_SECONDS = 6
 RECORDS = 100
-PATIENCE_SECONDS = 180
 CLEAN = {name: value for name, value in os.environ.items() if not name.startswith(("THALWEG_", "AWS_"))}
 
 
-def eventually(what, holds):
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not holds():
-        assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        time.sleep(0.1)
+eventually = partial(wait_until, pause=0.1)
 
 
 class Node:

@@ -2,15 +2,23 @@
 
 import os
 import subprocess
-import time
+import sys
+from functools import partial
 from pathlib import Path
 
 from botocore.exceptions import ClientError
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
+import ports
+import waiting
 
 NAME = os.environ["STREAM"]
 BUCKET = f"arn:aws:s3:::{NAME}"
 ROLE = "arn:aws:iam::000000000000:role/firehose"
 FOLDER = Path(os.environ["BUCKETS"]) / NAME
+
+eventually = partial(waiting.wait_until, seconds=120, pause=0.1)
+free_address = partial(ports.free_address, "127.0.0.1")
 
 
 def thalweg(*arguments, text="", succeeds=True):
@@ -38,15 +46,6 @@ def put(firehose, name, records):
         return not waiting
 
     eventually("the records are written", is_written)
-
-
-def eventually(what, look):
-    """Waits until `look` returns something, and returns that."""
-    deadline = time.monotonic() + 120
-    while not (found := look()):
-        assert time.monotonic() < deadline, f"not in time: {what}"
-        time.sleep(0.1)
-    return found
 
 
 def refused(code, text, call, **arguments):

@@ -2,16 +2,9 @@
 
 import contextlib
 import os
-import socket
 import subprocess
 
-from cluster import eventually, thalweg
-
-
-def free_address():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return "{}:{}".format(*probe.getsockname())
+from cluster import eventually, free_address, thalweg
 
 
 @contextlib.contextmanager

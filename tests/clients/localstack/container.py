@@ -5,14 +5,16 @@ import http.client
 import json
 import os
 import re
-import socket
 import subprocess
 import tempfile
-import time
+from functools import partial
 from pathlib import Path
 
 import boto3
 from botocore.config import Config
+
+from ports import free_port
+from waiting import wait_until
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[2]
@@ -33,18 +35,7 @@ def examples(page, language):
     return re.findall(rf"```{language}\n(.*?)```", (ROOT / "docs" / page).read_text(), re.S)
 
 
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
-
-
-def eventually(what, look):
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not (found := look()):
-        assert time.monotonic() < deadline, f"never happened: {what}"
-        time.sleep(0.01)
-    return found
+eventually = partial(wait_until, seconds=PATIENCE_SECONDS, pause=0.01)
 
 
 @contextlib.contextmanager

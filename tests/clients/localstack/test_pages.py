@@ -8,7 +8,8 @@ import pytest
 import yaml
 from moto.server import ThreadedMotoServer
 
-from container import ROOT, Container, eventually, examples, free_port
+from container import ROOT, Container, eventually, examples
+from ports import free_port
 from resources import LAKE
 
 ALONE, BESIDE, SET_UP = examples("coming-from/localstack.md", "yaml")

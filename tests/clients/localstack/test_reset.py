@@ -12,7 +12,8 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 
-from container import THALWEG, Container, eventually, free_port, of_image
+from container import THALWEG, Container, eventually, of_image
+from ports import free_port
 from resources import LAKE, MAPPING, ORDERS, TABLE
 
 

@@ -4,15 +4,18 @@ Holds: a process is ended by its own id, and only by the program that started it
 than 127.0.0.1.
 """
 
-import contextlib
 import os
 import select
-import socket
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import IO
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
+import waiting
+from ports import free_port
 
 HOST = "127.0.0.1"
 END_SECONDS_MAX = 15
@@ -21,12 +24,7 @@ SECTOR_BYTES = 512
 
 def free_ports(count: int) -> list[int]:
     """Ports that nothing listens on."""
-    with contextlib.ExitStack() as sockets:
-        # All are open at the same time, so that they differ.
-        found = [sockets.enter_context(socket.socket()) for _ in range(count)]
-        for each in found:
-            each.bind((HOST, 0))
-        return [each.getsockname()[1] for each in found]
+    return [free_port(HOST) for _ in range(count)]
 
 
 class Processes:
@@ -87,11 +85,7 @@ def ask(program: subprocess.Popen[str], question: str, seconds: float) -> str:
 
 def wait_until(what: str, holds: Callable[[], bool], seconds: float = 60, pause: float = 0.1) -> None:
     """Waits for a condition, and fails when it takes too long."""
-    deadline = time.monotonic() + seconds
-    while not holds():
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"not within {seconds:.0f} s: {what}")
-        time.sleep(pause)
+    waiting.wait_until(what, holds, seconds, pause, error=TimeoutError)
 
 
 def cpu_seconds(pids: Sequence[int]) -> float:

@@ -8,9 +8,10 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 
-from cluster import PATIENCE_SECONDS, free_address
+from cluster import PATIENCE_SECONDS
 from compacted import survivors
 from jvm import existing, running, write_properties
+from ports import free_address
 from postgresql import PROGRAMS, Server
 
 TOPIC = "shop.public.orders"

@@ -8,8 +8,8 @@ import pytest
 from confluent_kafka.admin import ConfigResource, NewTopic
 
 from brokers import Topic, numbered, take
-from cluster import free_address
 from jvm import command, existing, running, write_properties
+from ports import free_address
 from programs import output
 
 GUIDE = Path(__file__).parents[3] / "docs/coming-from/kafka.md"

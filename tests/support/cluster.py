@@ -2,10 +2,7 @@
 
 import json
 import os
-import socket
 import subprocess
-import time
-from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from http import HTTPStatus
@@ -13,30 +10,18 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any, TypeVar
 
+from ports import free_address
+from waiting import PATIENCE_SECONDS as PATIENCE_SECONDS
+from waiting import wait_until
+
 BINARY = os.environ["THALWEG_BIN"]
-PATIENCE_SECONDS = 180
+KEY = ("AKIAOPERATOR00000000", "a-secret-that-only-these-tests-know-0000")
 T = TypeVar("T")
-_recent_addresses: deque[str] = deque(maxlen=1_000)
-
-
-def free_address() -> str:
-    """An address of this machine at which nothing listens. Its host is one that outgoing connections do not take."""
-    while True:
-        with socket.create_server(("127.0.0.77", 0)) as probe:
-            address = "{}:{}".format(*probe.getsockname())
-        # The kernel can choose a port again before the program that it was meant for has started.
-        if address not in _recent_addresses:
-            _recent_addresses.append(address)
-            return address
 
 
 def eventually(condition: Callable[[], T]) -> T:
-    """The first result of `condition` that counts as true."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not (result := condition()):
-        assert time.monotonic() < deadline, "waited in vain"
-        time.sleep(0.2)
-    return result
+    """`wait_until` without a description, because pytest shows the line of the caller."""
+    return wait_until("the condition holds", condition)
 
 
 def is_ready(admin_address: str) -> bool:

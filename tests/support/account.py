@@ -15,16 +15,14 @@ from urllib.error import HTTPError
 from urllib.parse import urljoin
 from urllib.request import Request, urlopen
 
-import boto3
 import pytest
-from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from cluster import BINARY, PATIENCE_SECONDS, Cluster, eventually
+from aws_clients import aws_client
+from cluster import BINARY, KEY, PATIENCE_SECONDS, Cluster, eventually
 from matroska import Fragment, fragments
-from put_media import REGION, Ack, Key, Upload, errors_in, numbers_in
+from put_media import Ack, Key, Upload, errors_in, numbers_in
 
-KEY = ("AKIAOPERATOR00000000", "a-secret-that-only-these-tests-know-0000")
 # The producer time of the timecode 0.
 START = int(time.time()) - 600
 NAMES = (f"camera-{nth}" for nth in count())
@@ -44,9 +42,7 @@ EVERYTHING = between(START, START + 7_200, "SERVER")
 
 @cache
 def client(service: str, address: str, key: Key) -> Any:
-    login = {"aws_access_key_id": key[0], "aws_secret_access_key": key[1]}
-    config = Config(retries={"total_max_attempts": 1}, parameter_validation=False)
-    return boto3.client(service, REGION, endpoint_url=f"http://{address}", config=config, **login)
+    return aws_client(service, f"http://{address}", key, parameter_validation=False)
 
 
 def fetch(request: str | Request) -> bytes:

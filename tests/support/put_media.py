@@ -13,9 +13,9 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
+from aws_clients import REGION
 from cluster import PATIENCE_SECONDS
 
-REGION = "us-east-1"
 Key = tuple[str, str]
 Ack = dict[str, Any]
 

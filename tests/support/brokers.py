@@ -9,14 +9,13 @@ from pathlib import Path
 from typing import NamedTuple
 from unittest.mock import patch
 
-import boto3
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
+from aws_clients import aws_client
 from cluster import PATIENCE_SECONDS, Cluster
 
-KEY = ("AKIAOPERATOR00000000", "a-secret-that-only-these-tests-know-0000")
 NAMES = (f"topic-{nth}" for nth in count())
 
 
@@ -101,8 +100,7 @@ class Brokers(Cluster):
         return [int(kib) // 1_024 for kib in re.findall(r"VmHWM:\s*(\d+)", status)]
 
     def kinesis(self):
-        login = {"aws_access_key_id": KEY[0], "aws_secret_access_key": KEY[1]}
-        return boto3.client("kinesis", "us-east-1", endpoint_url=f"http://{self.servers.split(',')[0]}", **login)
+        return aws_client("kinesis", f"http://{self.servers.split(',')[0]}", retries=True)
 
     def close(self):
         super().close()
