@@ -83,7 +83,7 @@ fn secrets_of_similar_names_get_different_variables() {
 
 #[test]
 fn the_manual_names_every_setting() {
-    let page = std::fs::read_to_string("../../../docs/operating/apply.md").unwrap();
+    let page = std::fs::read_to_string("../../../docs/reference/definitions.md").unwrap();
     for table in Kind::ALL.map(Kind::table) {
         let row = page.lines().find(|line| line.starts_with(&format!("| `{}`", table.section))).unwrap();
         table
