@@ -216,7 +216,9 @@ fn the_manual_and_the_help_use_one_spelling() {
         texts.extend(command.get_after_help().map(|help| (path, help.to_string())));
     }
     let root = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this")).join("../..");
-    for page in pages(&root.join("docs")).into_iter().chain([root.join("README.md")]) {
+    // The generated reference lists every command.
+    let written = pages(&root.join("docs")).into_iter().filter(|page| !page.ends_with("reference/commands.md"));
+    for page in written.chain([root.join("README.md")]) {
         let text = std::fs::read_to_string(&page).unwrap().replace('`', " ");
         texts.push((page.display().to_string(), text.split("## Other spellings").next().unwrap().to_owned()));
     }
