@@ -18,6 +18,10 @@
 //! names the [`BatchFormat`], which determines whether the batch may have [`attributes`] or [`offsets`]. Compaction
 //! writes a separate kind of batch: see [`base`]. An encrypted batch of either kind is stored in an [`envelope`].
 //!
+//! The checksum does not cover the magic number, and "TWB3" differs from "TWB1" and "TWB2" in one bit each. The frames of the
+//! records reveal such a flip, unless the batch is valid under both numbers, in which case it has the same records. The
+//! checksum of a new format must cover its magic number.
+//!
 //! Holds: a [`RecordBatch`] always has a correct checksum and well-formed records, and never changes.
 //! Arrival time and sequence numbers are not part of it; they come from the entry of the shard's log
 //! that contains the batch.
@@ -378,6 +382,9 @@ fn check_checksum(bytes: &[u8]) -> Result<(), BatchError> {
 }
 
 #[cfg(test)]
+mod flipped_bit_test;
+
+#[cfg(test)]
 mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
@@ -395,7 +402,7 @@ mod tests {
     }
 
     prop_compose! {
-        fn any_record()(key in ".{1,20}", hash in proptest::option::of(any::<u128>()), data in vec(any::<u8>(), 0..200)) -> Record {
+        pub(super) fn any_record()(key in ".{1,20}", hash in proptest::option::of(any::<u128>()), data in vec(any::<u8>(), 0..200)) -> Record {
             Record { partition_key: key, explicit_hash_key: hash.map(HashKey), data: data.into() }
         }
     }
@@ -462,22 +469,6 @@ mod tests {
             if let Ok(batch) = RecordBatch::parse(bytes.into()) {
                 prop_assert_eq!(batch.downgraded(BatchFormat::Basic).unwrap().record_count(), batch.refs().count());
             }
-        }
-
-        #[test]
-        fn any_flipped_bit_is_detected(
-            records in vec(any_record(), 1..5),
-            at: prop::sample::Index,
-            bit in 0u8..8,
-            compressed: bool,
-        ) {
-            let batch = packed(&records);
-            let batch = if compressed { batch.into_compressed() } else { batch };
-            let mut bytes = batch.bytes().to_vec();
-            let at = at.index(bytes.len());
-            bytes[at] ^= 1 << bit;
-            prop_assert!(BatchSummary::of(&bytes).is_err());
-            prop_assert!(RecordBatch::parse(bytes.into()).is_err());
         }
 
         #[test]

@@ -17,7 +17,7 @@ pub enum BatchFormat {
 }
 
 impl BatchFormat {
-    const ALL: [BatchFormat; 3] = [BatchFormat::Basic, BatchFormat::Extended, BatchFormat::LargeHeaders];
+    pub(super) const ALL: [BatchFormat; 3] = [BatchFormat::Basic, BatchFormat::Extended, BatchFormat::LargeHeaders];
 
     /// The format of an encoded batch, or of the batch in an envelope. Bytes that are not a batch count as `Basic`.
     pub fn of(batch: &[u8]) -> BatchFormat {
@@ -150,17 +150,6 @@ mod tests {
         finish_header(&mut bytes, BatchFormat::Extended.magic());
         let error = RecordBatch::parse(bytes.into()).unwrap_err();
         assert_eq!(error, BatchError::Malformed("a record's headers exceed the limits of the batch's format"));
-    }
-
-    /// The checksum of a batch does not cover its magic number.
-    #[test]
-    fn one_flipped_bit_neither_makes_nor_unmakes_the_magic_number_of_large_headers() {
-        for magic in [BatchFormat::LargeHeaders.magic(), BatchFormat::LargeHeaders.compressed_magic()] {
-            for bit in 0..32 {
-                let flipped = u32::from_le_bytes(magic) ^ (1 << bit);
-                assert_eq!(BatchFormat::named_by(&flipped.to_le_bytes()), None);
-            }
-        }
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! What the header of a batch tells, for a node that passes the batch on without decompressing it.
 
-use super::{BatchError, check_checksum, check_header, compression, is_extended, record_count};
+use super::{
+    BatchError, Frame, check_checksum, check_header, compression, is_encrypted, is_extended, record_area, record_count,
+};
 
 /// The first bytes of a record in which the Kinesis Producer Library has packed others.
 pub const PACKED_MAGIC: [u8; 4] = [0xf3, 0x89, 0x9a, 0xc2];
@@ -28,11 +30,25 @@ pub struct BatchSummary {
 }
 
 impl BatchSummary {
-    /// Checks the header and the checksum, but not the records. The leader has checked those of a stored batch.
+    /// Checks the header, the checksum and the magic number, but not the content of the records. The leader has checked
+    /// that of a stored batch.
     pub fn of(batch: &[u8]) -> Result<BatchSummary, BatchError> {
         let summary = BatchSummary::of_header(batch)?;
         check_checksum(batch)?;
+        let is_plain = !compression::is_compressed(batch) && !is_encrypted(batch);
+        if is_plain && !summary.matches_frames(&batch[record_area(batch)]) {
+            return Err(BatchError::Malformed("its records do not have the format that its magic number names"));
+        }
         Ok(summary)
+    }
+
+    /// The checksum does not cover the magic number, so only the frames show that a batch is as plain as it claims.
+    fn matches_frames(&self, records: &[u8]) -> bool {
+        let rest = (0..self.record_count).try_fold(records, |rest, _| {
+            let frame = Frame::read(rest).filter(|frame| self.is_extended || frame.attributes().is_empty())?;
+            rest.get(frame.end()..)
+        });
+        rest.is_some_and(<[u8]>::is_empty)
     }
 
     /// Checks only the form of the header, so the result may be that of a damaged batch.
