@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::standby::{refused, two_sites, typed, until};
+use crate::standby::{follow, refused, two_sites, typed, until};
 use crate::with_cluster::{Dev, text};
 
 #[tokio::test]
@@ -102,8 +102,7 @@ async fn a_standby_and_a_restore_have_the_quotas_and_the_streams_that_exceed_the
     typed(&source, "stream create a-x --shards 2");
     typed(&source, "quota create old --prefix a- --max-shards 1");
     typed(&source, "backup schedule create file:///shared --every 1s");
-    typed(&standby, "standby follow file:///shared");
-    until(&standby, "standby status", |status| status["complete"] == true).await;
+    follow(&source, &standby).await;
     assert_eq!(typed(&standby, "quota describe old")[0]["limits"]["shards"], 1);
     refused(&standby, "quota delete old", 4, "standby open");
 

@@ -39,6 +39,16 @@ pub(crate) fn two_sites(dir: &std::path::Path) -> (Dev, Dev) {
     (a, b)
 }
 
+/// Makes `standby` follow the scheduled backups of `source`, and waits until it has loaded one.
+///
+/// It begins after the first backup. A standby that finds none reports a problem, and `status` still fails for a moment
+/// after the cause of a problem has gone.
+pub(crate) async fn follow(source: &Dev, standby: &Dev) {
+    until(source, "backup schedule describe", |schedule| schedule["last_backup"].is_string()).await;
+    typed(standby, "standby follow file:///shared");
+    until(standby, "standby status", |status| status["complete"] == true).await;
+}
+
 #[tokio::test]
 async fn a_replaced_site_is_not_advised_to_release_its_jobs_and_is_warned_if_it_does() {
     let dir = tempfile::tempdir().unwrap();
@@ -48,8 +58,7 @@ async fn a_replaced_site_is_not_advised_to_release_its_jobs_and_is_warned_if_it_
         typed(&a, &format!("deliver create {name} --stream orders --to file:///{name}/"));
     }
     typed(&a, "backup schedule create file:///shared --every 1s");
-    typed(&b, "standby follow file:///shared");
-    until(&b, "standby status", |standby| standby["complete"] == true).await;
+    follow(&a, &b).await;
     refused(&b, "admin take-over", 2, "--yes");
     typed(&b, "standby promote --take-over");
     until(&a, "deliver describe lake", |delivery| delivery["health"]["state"] == "held").await;
@@ -88,8 +97,7 @@ async fn a_site_is_followed_opened_and_completed_and_each_mistake_is_named() {
     refused(&b, "standby open", 4, "--force");
     refused(&b, "standby stop", 2, "--yes");
     typed(&b, "standby stop --yes");
-    typed(&b, "standby follow file:///shared");
-    until(&b, "standby status", |standby| standby["complete"] == true).await;
+    follow(&a, &b).await;
     assert_eq!(typed(&b, "status")[0]["standby"]["state"], "following");
     refused(&b, "stream create own", 4, "standby open");
     refused(&b, "stream delete orders --yes", 4, "standby open");
