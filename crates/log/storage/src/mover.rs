@@ -348,6 +348,10 @@ fn release_segments(shared: &Shared, groups: &[Arc<GroupMemory>], floor: u64, ba
             }
             Err(error) => tracing::warn!(%error, "write-ahead log segment not recycled"),
         }
+        debug_assert!(
+            groups.iter().filter_map(|group| group.lock().log.oldest_segment()).all(|hot| hot >= wal.oldest_segment()),
+            "no segment with an entry of a hot tail is released"
+        );
         shared.counters.measure(wal);
         shared.mover.unreleased_wal_bytes.store(wal.bytes_in_use(), Relaxed);
     }

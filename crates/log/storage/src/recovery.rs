@@ -95,6 +95,8 @@ pub(crate) fn open(
         wal.clear_damage().map_err(|error| OpenError::Wal(error.to_string()))?;
     }
     fencing::fence_unsaved(&mut groups, &replay.metas, &node);
+    let may_vote = |state: &LogState| state.exists() && !state.fence.is_up();
+    assert!(damaged.is_none() || !groups.values().any(may_vote), "a start that finds damage fences every group");
     let report = OpenReport {
         damaged: damaged.map(|(_, reason)| reason),
         torn_tail: matches!(recovery.integrity, Integrity::TornTail { .. }),

@@ -75,3 +75,6 @@ pub(crate) fn write_checksum(header: &mut [u8]) -> u32 {
 pub(crate) fn has_valid_checksum(header: &[u8], magic: [u8; 4]) -> bool {
     header[..4] == magic && header[4..8] == thalweg_types::crc32c(&header[8..]).to_le_bytes()
 }
+
+#[cfg(test)]
+mod flipped_bit_test;

@@ -113,6 +113,10 @@ impl Wal {
         if self.fence_is_due {
             self.write_fence()?;
         }
+        // A torn write may destroy a whole page, so a block shares none with the header or with an earlier block.
+        assert!(self.offset >= PAGE_BYTES && self.offset.is_multiple_of(PAGE_BYTES), "a block starts a page: {self:?}");
+        debug_assert!(self.offset + page_ceil(bytes) <= self.files.options.segment_bytes, "a block fits its segment");
+        debug_assert!(self.segment <= self.fence_file.now().segment, "the fence file names a segment before its use");
         let header = self.block_header(records, bytes as u32);
         let (header, chain) = header.encode();
         if let Err(error) = self.write_block(&header, records, bytes, cache) {
@@ -194,6 +198,7 @@ impl Wal {
             Some(made) => self.sync_name(made)?,
             None => self.make_segment()?,
         };
+        assert!(self.is_synced(), "a segment is synced before the next one is used: {self:?}");
         self.open.insert(segment, file.clone());
         self.used.insert(segment, 0);
         (self.file, self.segment, self.offset, self.chain) = (file, segment, PAGE_BYTES, chain);
@@ -334,6 +339,8 @@ impl Wal {
     }
 
     fn give_up(&mut self, segment: u64) -> io::Result<()> {
+        let first_replayed = self.fence_file.now().first_segment.min(self.segment);
+        assert!(segment < first_replayed, "the next start needs segment {segment}, which is being released: {self:?}");
         if self.files.options.kept.contains(&segment) {
             self.files.keep(segment)?;
             self.open.remove(segment);
@@ -396,6 +403,11 @@ impl Wal {
     /// The last block that is known to be durable. Blocks are numbered from 1, across all starts.
     pub fn durable_lsn(&self) -> u64 {
         self.durable_lsn
+    }
+
+    /// Whether every appended block is durable.
+    pub fn is_synced(&self) -> bool {
+        self.last_lsn == self.durable_lsn
     }
 
     /// Position (segment and offset) of damage that was reported and not yet cleared.

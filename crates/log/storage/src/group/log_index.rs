@@ -72,6 +72,20 @@ impl LogIndex {
         self.moved_end + self.hot.len() as u64
     }
 
+    /// `first`, `moved_end` and `applied_end`, which never fall.
+    fn rising_positions(&self) -> [u64; 3] {
+        [self.first(), self.moved_end, self.applied_end]
+    }
+
+    /// Checks the chain of positions, after a change that began at these [rising positions](Self::rising_positions).
+    fn debug_assert_chain(&self, before: [u64; 3]) {
+        let after = self.rising_positions();
+        debug_assert!(after.is_sorted() && self.applied_end <= self.end(), "positions {after:?}, end {}", self.end());
+        debug_assert!(before.iter().zip(&after).all(|(from, to)| from <= to), "positions {before:?} fell to {after:?}");
+        debug_assert!(self.bytes.movable <= self.bytes.hot, "movable entries are a part of the hot tail");
+        debug_assert!(self.bytes.movable == 0 || self.moved_end < self.applied_end, "only applied entries are movable");
+    }
+
     /// Index and term of the last trimmed entry.
     pub(crate) fn trimmed(&self) -> Option<(u64, u64)> {
         self.trimmed
@@ -147,27 +161,31 @@ impl LogIndex {
 
     /// Marks the entries below `end` as committed and applied.
     pub(crate) fn set_applied_end(&mut self, end: u64) {
+        let before = self.rising_positions();
         let end = end.min(self.end());
         while self.applied_end < end {
             let bytes = self.hot(self.applied_end).map_or(0, |hot| hot.bytes);
             self.bytes.movable += u64::from(bytes);
             self.applied_end += 1;
         }
+        self.debug_assert_chain(before);
     }
 
     /// Removes the entries from `end` on, except applied ones.
     pub(crate) fn truncate(&mut self, end: u64) {
+        let before = self.rising_positions();
         let end = end.max(self.applied_end);
         while self.end() > end {
             let hot = self.hot.pop_back().expect("the end lies above the moved entries");
             self.bytes.hot -= u64::from(hot.bytes);
         }
         self.terms.truncate(end);
+        self.debug_assert_chain(before);
     }
 
     /// Marks the entries below `end` as moved to the record store.
     pub(crate) fn set_moved_end(&mut self, end: u64) {
-        debug_assert!(end <= self.applied_end, "only applied entries are moved");
+        let before = self.rising_positions();
         while self.moved_end < end {
             let hot = self.hot.pop_front().expect("applied entries exist");
             self.bytes.hot -= u64::from(hot.bytes);
@@ -175,6 +193,7 @@ impl LogIndex {
             self.moved_end += 1;
         }
         shrink_if_sparse(&mut self.hot);
+        self.debug_assert_chain(before);
     }
 
     /// Makes everything up to `index` unreadable. `index` may lie past the end: then the log is empty.
@@ -182,6 +201,7 @@ impl LogIndex {
         if index < self.first() {
             return;
         }
+        let before = self.rising_positions();
         let first = index + 1;
         self.set_applied_end(first);
         self.set_moved_end(first.min(self.end()).max(self.moved_end));
@@ -193,6 +213,6 @@ impl LogIndex {
         if self.end() == first {
             self.terms = TermRuns::default();
         }
-        debug_assert!(self.first() <= self.moved_end && self.moved_end <= self.applied_end);
+        self.debug_assert_chain(before);
     }
 }

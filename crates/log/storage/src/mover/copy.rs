@@ -208,6 +208,10 @@ pub(super) fn put_entries(
         match read::read(shared, group, next, to, CHUNK_BYTES) {
             Ok(entries) if entries.is_empty() => break,
             Ok(entries) => {
+                debug_assert!(
+                    entries.iter().map(|entry| entry.index).eq((next..upto).take(entries.len())),
+                    "entries move without a gap"
+                );
                 if !copy(shared, group, &entries, bytes)? {
                     break;
                 }

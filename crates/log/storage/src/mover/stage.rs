@@ -147,12 +147,19 @@ fn stage_meta(
 ) -> StagedGroup {
     // A trim may have passed the entries that were put.
     let moved_end = reached.max(state.log.moved_end());
+    // The record store cannot truncate, so an entry that a leader may still replace would stay there for good.
+    assert!(moved_end <= state.log.applied_end(), "group {}: entry {} moves unapplied", group.id, moved_end - 1);
     let mut meta = state.meta(moved_end);
     let applied = |checkpoint: &Option<(u64, Bytes)>| checkpoint.as_ref().map(|(applied, _)| *applied);
     if applied(&checkpoint).is_some_and(|index| index < moved_end) && applied(&checkpoint) >= applied(&meta.checkpoint)
     {
         meta.checkpoint = checkpoint;
     }
+    let is_unwritten = |index| (moved_end..state.log.end()).contains(&index) && !state.log.is_written(index);
+    debug_assert!(
+        !applied(&meta.checkpoint).is_some_and(is_unwritten),
+        "a saved checkpoint includes no entry that the writer has yet to write"
+    );
     // New repairs may have been requested since this round took the earlier ones.
     state.dirty = !state.repairs.is_empty();
     let needed_before_trim = state.needed_before_trim.take();

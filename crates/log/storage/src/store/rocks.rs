@@ -16,6 +16,8 @@ mod blob_rewrite;
 mod blob_rewrite_test;
 mod database;
 mod direct_io;
+#[cfg(test)]
+mod flipped_bit_test;
 mod manifest;
 mod options;
 

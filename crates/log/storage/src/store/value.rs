@@ -95,6 +95,21 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn every_flipped_bit_of_an_entry_or_a_reference_is_detected() {
+        let group = GroupId(1);
+        let mut values = [Vec::new(), Vec::new()];
+        encode(group, &LogEntry { index: 2, term: 3, head: "head".into(), body: "TWB1".into() }, &mut values[0]);
+        encode_reference(group, 2, WalPosition { segment: 4, offset: 5, len: 6 }, &mut values[1]);
+        for value in values {
+            for bit in 0..value.len() * 8 {
+                let mut flipped = value.clone();
+                flipped[bit / 8] ^= 1 << (bit % 8);
+                assert_eq!(decode(group, 2, flipped.into()), None, "bit {bit}");
+            }
+        }
+    }
+
     proptest! {
         #[test]
         fn values_read_back_and_no_changed_byte_or_key_passes(
