@@ -5,16 +5,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::process::{Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::try_join_all;
 use parking_lot::Mutex as PlainMutex;
-use thalweg_client::{Client, CreateStream, NodeId, Options, StreamName};
+use thalweg_client::{Client, NodeId, Options, StreamName};
+use tokio::process::Command;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::disk::Disk;
+use crate::key_file::{KEY_NAME, KeyFile};
 use crate::net::Network;
 use crate::node::{self, Launch, Node, SharedState, State};
 
@@ -29,6 +32,10 @@ pub(crate) struct ClusterPlan {
     pub(crate) nodes: u64,
     /// Number of shards of the stream.
     pub(crate) shards: u32,
+    /// Whether the stream is a topic, with one partition for each shard.
+    pub(crate) topic: bool,
+    /// Whether the stream is encrypted, with the second of two keys.
+    pub(crate) encrypted: bool,
     /// Whether the nodes' wall clocks can be set.
     pub(crate) clocks: bool,
     /// Size of each node's disk.
@@ -39,7 +46,15 @@ pub(crate) struct ClusterPlan {
 
 impl Default for ClusterPlan {
     fn default() -> ClusterPlan {
-        ClusterPlan { nodes: 3, shards: 8, clocks: false, disk_mib: 2_048, settings: BTreeMap::new() }
+        ClusterPlan {
+            nodes: 3,
+            shards: 8,
+            topic: false,
+            encrypted: false,
+            clocks: false,
+            disk_mib: 2_048,
+            settings: BTreeMap::new(),
+        }
     }
 }
 
@@ -92,6 +107,9 @@ impl Cluster {
         let disk = Disk::create(&self.disks, id.0, self.plan.disk_mib).await?;
         let launch = Launch { seeds: self.seeds(id), ..self.launch.clone() };
         let mut node = Node::new(id, disk, &self.results, launch);
+        if self.plan.encrypted {
+            node.key_file.insert(KeyFile::create(&self.disks.join(format!("keys-{id}")))?).rotate()?;
+        }
         node.start()?;
         self.states.lock().insert(id, node.state());
         self.nodes.lock().insert(id, Arc::new(Mutex::new(node)));
@@ -179,9 +197,32 @@ impl Cluster {
 
     /// Creates the stream.
     pub(crate) async fn create_stream(&self, name: &StreamName) -> anyhow::Result<()> {
-        let settings = CreateStream { shard_count: Some(self.plan.shards), ..CreateStream::default() };
-        self.client(Duration::from_secs(30)).streams().create(name, settings).await?;
+        let shards = self.plan.shards;
+        let mut create = format!("stream create {name} --shards {shards}");
+        if self.plan.topic {
+            create += &format!(" --partitions {shards}");
+        }
+        if self.plan.encrypted {
+            self.administer("admin encryption enable").await?;
+            create += &format!(" --encryption-key {KEY_NAME}");
+        }
+        self.administer(&create).await
+    }
+
+    /// Runs a `thalweg` command that must succeed. The first node must be running.
+    pub(crate) async fn administer(&self, line: &str) -> anyhow::Result<()> {
+        let output = self.command(NodeId(1), &format!("{line} --timeout 90s")).await?;
+        anyhow::ensure!(output.status.success(), "`thalweg {line}`: {}", String::from_utf8_lossy(&output.stderr));
         Ok(())
+    }
+
+    /// Runs a `thalweg` command with one node as its endpoint.
+    pub(crate) async fn command(&self, via: NodeId, line: &str) -> anyhow::Result<Output> {
+        let mut command = Command::new(self.program());
+        command.args(line.split_whitespace()).args(["--endpoint", &node::public_address(via)]);
+        // The keys and contexts of the person who runs the test must not affect the command.
+        command.env_clear().env("HOME", &self.disks).env("AWS_EC2_METADATA_DISABLED", "true");
+        Ok(command.stdin(Stdio::null()).kill_on_drop(true).output().await?)
     }
 }
 

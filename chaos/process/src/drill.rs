@@ -14,7 +14,6 @@ mod clients;
 mod episodes;
 mod honesty;
 mod journal;
-mod key_file;
 mod ledger;
 mod operator;
 mod outside;

@@ -55,12 +55,16 @@ kinds! {
     StarveCpu "starve-cpu" "a node gets only a few milliseconds of CPU at a time";
     CrashLoop "crash-loop" "a node is killed repeatedly soon after its start";
     KillInRecovery "kill-in-recovery" "a node is killed while it reads its log";
+    OldKeyFile "old-key-file" "a node restarts with the key file from before a rotation";
     RollingRestart "rolling-restart" "all nodes restart in order, one after another";
     Partition "partition" "two groups of nodes do not reach each other";
     OneWay "one-way" "a node sends but does not receive, or the reverse";
     IsolateLeader "isolate-leader" "a node that leads shards reaches no other node, but clients reach it";
     IsolateController "isolate-controller" "the same for the controller's leader";
     Bridge "bridge" "two groups of nodes that only one other node connects";
+    LinkDown "link-down" "two nodes do not reach each other, but reach all others";
+    OneWayLink "one-way-link" "one link between two nodes delivers frames in one direction only";
+    FarNode "far-node" "a round trip between one node and its peers takes 200 ms";
     Loss "loss" "1 to 30 % of frames are lost";
     Delay "delay" "every frame takes 5 to 150 ms longer";
     Jitter "jitter" "frames overtake each other";
@@ -70,15 +74,18 @@ kinds! {
     HalfOpen "half-open" "connections of a node stay open and carry nothing, also those of clients";
     ClientPartition "client-partition" "clients do not reach some nodes, which reach each other";
     PowerCut "power-cut" "a node loses its power, and everything it had not synced";
+    PowerCutSilent "power-cut-silent" "the same, and none of its connections is reset";
     PowerCutAll "power-cut-all" "all nodes lose their power at once";
     SyncError "sync-error" "a node's fdatasync fails once";
     WriteError "write-error" "a node's writes to its log fail";
     DiskFull "disk-full" "a node's disk is full";
+    DiskFullAll "disk-full-all" "all disks are full";
     WalFlip "wal-flip" "one bit in the log of a stopped node flips";
     WalCut "wal-cut" "the log of a stopped node is truncated";
     WalDelete "wal-delete" "a file of a stopped node's log is deleted";
     StoreFlip "store-flip" "one bit in a record file of a stopped node flips";
     SlowDisk "slow-disk" "a node's disk does 20 writes a second";
+    SlowDiskAll "slow-disk-all" "all disks are that slow";
     StalledDisk "stalled-disk" "a node's disk neither writes nor syncs for a while";
     ReadOnly "read-only" "a node's file system turns read-only";
     Wipe "wipe" "a node loses its disk, is refused, and a new node replaces it";
@@ -104,6 +111,7 @@ kinds! {
     Backup "backup" "a backup is made and verified";
     Malformed "malformed" "clients send invalid data, too much, or too slowly";
     Overload "overload" "a client writes to one key as fast as it can";
+    Flood "flood" "clients write large records to all shards of another stream as fast as they can";
 }
 
 /// What a fault affects.

@@ -8,9 +8,11 @@
 //! ```
 //! Holds: every payload is unique and identifies its writer, and every operation is recorded.
 
+pub(crate) mod ballast;
 mod fan_out;
 mod payload;
 mod pollers;
+pub(crate) mod probes;
 mod tails;
 mod writers;
 

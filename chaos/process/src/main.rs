@@ -9,6 +9,7 @@
 //!                 ├─ observe, timeline, live: current state and progress
 //!                 └─ finale ──► verdict ──► report.html, exit code
 //! ```
+//! [`progress`] makes one such run for each fault, and checks that every API works while the fault lasts.
 //! [`drill`] uses the same nodes, disks and network for several clusters and an operator.
 //!
 //! Usage and coverage: chaos/process/README.md.
@@ -19,12 +20,14 @@ mod drill;
 mod faults;
 mod finale;
 mod gaps;
+mod key_file;
 mod live;
 mod load;
 mod nemesis;
 mod net;
 mod node;
 mod observe;
+mod progress;
 mod record;
 mod report;
 mod run;
@@ -57,6 +60,8 @@ enum Command {
     Run(RunArguments),
     /// Use every feature at once while an operator restores, copies and fails over; the exit code is 1 if a seed fails
     Drill(drill::DrillArguments),
+    /// Check that every API keeps working while one node is half broken; the exit code is 1 if a case fails
+    Progress(progress::ProgressArguments),
     /// List the kinds of faults
     Kinds,
 }
@@ -90,6 +95,7 @@ fn main() -> ExitCode {
         }
         Command::Run(arguments) => run_scenario(&arguments),
         Command::Drill(arguments) => drill::run(&arguments),
+        Command::Progress(arguments) => progress::run(&arguments),
     };
     outcome.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");
@@ -142,6 +148,7 @@ fn settings(arguments: &RunArguments, scenario: &Scenario) -> anyhow::Result<Set
         seed: arguments.seed,
         binary: arguments.binary.clone().unwrap_or_else(|| beside("thalweg")),
         results: arguments.results.clone().unwrap_or_else(|| beside(&results)),
+        repeat: format!("make chaos SCENARIO={name} SEED={} MINUTES={minutes:.1}", arguments.seed),
         name,
     })
 }

@@ -22,7 +22,7 @@ use crate::scenario::Scenario;
 
 /// Pause before another fault is tried, if one could not happen.
 const RETRY: Duration = Duration::from_millis(200);
-/// Maximum duration of a fault, including healing. If it takes longer, the run has failed.
+/// Maximum time to begin and heal a fault. If it takes longer, the run has failed.
 const FAULT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A fault that has begun.
@@ -172,7 +172,7 @@ impl Injector {
         let at = self.fault_log.begin(Fault { kind, target, began, ended: None, failed: false });
         let mut random = StdRng::seed_from_u64(seed);
         let happening = faults::happen(kind, &self.arena, lasts, &mut random);
-        let happened = tokio::time::timeout(FAULT_TIMEOUT, happening).await;
+        let happened = tokio::time::timeout(lasts + FAULT_TIMEOUT, happening).await;
         let happened = happened.unwrap_or_else(|_| Err(anyhow::anyhow!("it did not end within {FAULT_TIMEOUT:?}")));
         let ended = Some(self.arena.recorder.now());
         match happened {

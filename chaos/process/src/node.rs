@@ -18,6 +18,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use crate::disk::Disk;
+use crate::key_file::KeyFile;
 use crate::net::{self, Port};
 use crate::tools::run;
 
@@ -58,6 +59,8 @@ pub(crate) struct Node {
     log: PathBuf,
     clock: PathBuf,
     launch: Launch,
+    /// Its own key file, if the stream of a scenario is encrypted.
+    pub(crate) key_file: Option<KeyFile>,
     child: Option<Child>,
     state: SharedState,
     /// Size of its log file at the last start.
@@ -132,6 +135,7 @@ impl Node {
             log,
             clock,
             launch,
+            key_file: None,
             child: None,
             state,
             log_begun: 0,
@@ -142,6 +146,7 @@ impl Node {
     pub(crate) fn copy(&self, id: NodeId, disk: Disk, logs: &Path, seeds: Vec<String>) -> Node {
         let mut copy = Node::new(id, disk, logs, Launch { seeds, ..self.launch.clone() });
         copy.given_id.clone_from(&self.given_id);
+        copy.key_file.clone_from(&self.key_file);
         copy
     }
 
@@ -189,6 +194,7 @@ impl Node {
         }
         command.env("THALWEG_REBUILD_DAMAGED_STORE", "true");
         command.envs(self.launch.environment.iter().cloned());
+        command.envs(self.key_file.iter().map(|file| ("THALWEG_ENCRYPTION_KEY_FILE", file.path())));
         if self.launch.clock {
             self.give_clock(&mut command)?;
         }
@@ -323,6 +329,11 @@ impl Node {
         String::from_utf8_lossy(since).contains(words)
     }
 
+    /// How often its log contains these words, over all starts.
+    pub(crate) fn times_said(&self, words: &str) -> u64 {
+        String::from_utf8_lossy(&std::fs::read(&self.log).unwrap_or_default()).matches(words).count() as u64
+    }
+
     /// The last lines of its log.
     pub(crate) fn log_end(&self) -> String {
         const LINES: usize = 12;
@@ -351,6 +362,11 @@ pub(crate) async fn metric(id: NodeId, name: &str) -> Option<f64> {
     let (_, body) = get(id, "/metrics").await?;
     let line = body.lines().find(|line| line.split([' ', '{']).next() == Some(name))?;
     line.rsplit(' ').next()?.parse().ok()
+}
+
+/// Whether a node answers that it is ready.
+pub(crate) async fn is_ready(id: NodeId) -> bool {
+    get(id, "/readyz").await.is_some_and(|(status, _)| status == 200)
 }
 
 async fn get(id: NodeId, path: &str) -> Option<(u16, String)> {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use thalweg_checker::{Outcome, RetentionChange};
 use thalweg_client::StreamName;
 use tokio::signal::unix::{SignalKind, signal};
@@ -24,7 +24,7 @@ use crate::faults::Arena;
 use crate::finale;
 use crate::live::Live;
 use crate::load::Load;
-use crate::nemesis::Nemesis;
+use crate::nemesis::{Fault, Nemesis};
 use crate::observe::Observer;
 use crate::record::Recorder;
 use crate::run_result::RunResult;
@@ -55,22 +55,31 @@ pub(crate) struct Settings {
     pub(crate) binary: PathBuf,
     /// Directory for the results.
     pub(crate) results: PathBuf,
+    /// The command that repeats the run.
+    pub(crate) repeat: String,
 }
 
 /// Runs a scenario inside the sandbox.
 pub(crate) async fn run(scenario: &Scenario, settings: &Settings) -> anyhow::Result<RunResult> {
+    let play = async |stage: Participants, asked_to_end| stage.play(scenario, settings, asked_to_end).await;
+    with_participants(scenario, settings, play).await
+}
+
+/// Starts the cluster and the load of a scenario, and passes them to `play`, with a flag that Ctrl-C sets.
+pub(crate) async fn with_participants<T>(
+    scenario: &Scenario,
+    settings: &Settings,
+    play: impl AsyncFnOnce(Participants, watch::Receiver<bool>) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     sandbox::prepare()?;
     let dir = RunDir::new(sandbox::PREFIX)?;
     std::fs::create_dir_all(&settings.results)?;
     remove_earlier(&settings.results)?;
     let (asked_to_end, twice) = heed_interrupts(dir.path().to_owned())?;
-    // A build that runs at the same time would replace the program while nodes use it.
-    let binary = dir.path().join("thalweg");
-    std::fs::copy(&settings.binary, &binary)
-        .with_context(|| format!("no server program at {}", settings.binary.display()))?;
+    let binary = sandbox::copy_program(&dir, &settings.binary, "thalweg")?;
     let played = async {
         let stage = Participants::start(scenario, settings, binary, dir.path()).await?;
-        stage.play(scenario, settings, asked_to_end).await
+        play(stage, asked_to_end).await
     };
     tokio::select! {
         verdict = played => verdict,
@@ -105,7 +114,7 @@ fn heed_interrupts(disks: PathBuf) -> anyhow::Result<(watch::Receiver<bool>, Joi
 }
 
 /// Everything that takes part in a run.
-struct Participants {
+pub(crate) struct Participants {
     cluster: Arc<Cluster>,
     observer: Arc<Observer>,
     recorder: Arc<Recorder>,
@@ -151,17 +160,21 @@ impl Participants {
         Ok(())
     }
 
+    /// What faults need to act on the cluster.
+    pub(crate) fn arena(&self) -> Arena {
+        let client = self.cluster.client(Duration::from_secs(30));
+        Arena::new(self.cluster.clone(), self.observer.clone(), self.recorder.clone(), self.stream.clone(), client)
+    }
+
     async fn play(
-        mut self,
+        self,
         scenario: &Scenario,
         settings: &Settings,
         mut asked_to_end: watch::Receiver<bool>,
     ) -> anyhow::Result<RunResult> {
-        let client = self.cluster.client(Duration::from_secs(30));
-        let (recorder, stream) = (self.recorder.clone(), self.stream.clone());
-        let arena = Arena::new(self.cluster.clone(), self.observer.clone(), recorder.clone(), stream.clone(), client);
+        let recorder = self.recorder.clone();
         let until = Instant::now() + settings.lasts;
-        let mut nemesis = Nemesis::start(scenario, Arc::new(arena), settings.seed, until);
+        let mut nemesis = Nemesis::start(scenario, Arc::new(self.arena()), settings.seed, until);
         let fault_log = nemesis.fault_log().clone();
         let mut live = Live::new(&settings.name, settings.seed, self.recorder.elapsed() + settings.lasts);
         let (timeline, watched) = (self.timeline.clone(), fault_log.clone());
@@ -177,11 +190,21 @@ impl Participants {
             }
         }
         live.draw(&timeline, &fault_log, &recorder);
-        self.end(scenario, &mut live).await?;
-        let faults = fault_log.faults();
+        self.judge(scenario, settings, fault_log.faults(), &mut live).await
+    }
+
+    /// Ends the run after its faults, and runs the checker.
+    pub(crate) async fn judge(
+        mut self,
+        scenario: &Scenario,
+        settings: &Settings,
+        faults: Vec<Fault>,
+        live: &mut Live,
+    ) -> anyhow::Result<RunResult> {
+        self.end(scenario, live).await?;
         self.aside.abort_all();
         let samples = self.timeline.samples();
-        RunResult::reach(scenario, settings, &recorder, &self.observer.view(), faults, samples)
+        RunResult::reach(scenario, settings, &self.recorder, &self.observer.view(), faults, samples)
     }
 
     /// Heals everything and checks the state of the cluster.

@@ -196,7 +196,8 @@ impl RunResult {
         self.write_findings(to)
     }
 
-    fn write_findings(&self, to: &mut String) -> std::fmt::Result {
+    /// Writes what was found, and the verdict.
+    pub(crate) fn write_findings(&self, to: &mut String) -> std::fmt::Result {
         for (kind, count) in &self.checked.counts {
             writeln!(to, "FOUND {count} x {kind}")?;
         }
@@ -214,8 +215,7 @@ impl RunResult {
         let verdict = if self.passed() { "PASSED" } else { "FAILED" };
         writeln!(to, "{verdict}: {name}, seed {seed}; report: {}", results.join("report.html").display())?;
         if !self.passed() {
-            let minutes = self.settings.lasts.as_secs_f64() / 60.0;
-            writeln!(to, "again: make chaos SCENARIO={name} SEED={seed} MINUTES={minutes:.1}")?;
+            writeln!(to, "again: {}", self.settings.repeat)?;
         }
         Ok(())
     }

@@ -2,8 +2,9 @@
 //!
 //! Holds: outside of them, a run changes only files in its own directory and in that of the results.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use anyhow::Context;
 pub(crate) use thalweg_sandbox::RunDir;
 use thalweg_sandbox::namespaces::{self, Network};
 pub(crate) use thalweg_sandbox::namespaces::{die_with_parent, is_inside};
@@ -34,4 +35,11 @@ pub(crate) fn enter() -> anyhow::Error {
 pub(crate) fn prepare() -> anyhow::Result<()> {
     std::fs::create_dir_all("/run/netns")?;
     tools::run("mount -t tmpfs tmpfs /run/netns").map(drop)
+}
+
+/// Copies a program into the directory of a run, because a concurrent build would replace it while it is in use.
+pub(crate) fn copy_program(dir: &RunDir, program: &Path, name: &str) -> anyhow::Result<PathBuf> {
+    let copy = dir.path().join(name);
+    std::fs::copy(program, &copy).with_context(|| format!("no program at {}", program.display()))?;
+    Ok(copy)
 }

@@ -11,13 +11,13 @@ use tokio::time::{Instant, sleep};
 
 use super::clients::QUEUE;
 use super::journal::Journal;
-use super::key_file::KEY_NAME;
 use super::ledger::Stream;
 use super::outside::{self, HOOK, LAKE};
 use super::plan::Plan;
 use super::servers::POSTGRES_USER;
 use super::site::{Region, Site};
 use super::tables::{self, Tables};
+use crate::key_file::KEY_NAME;
 
 /// The folder of the delivery to the bucket.
 pub(super) const ARCHIVE: &str = "lake/archive/";

@@ -18,10 +18,10 @@ use tokio::time::timeout;
 
 use super::honesty::Status;
 use super::journal::Journal;
-use super::key_file::KeyFile;
 use super::outside;
 use crate::cluster::{self, ClusterPlan, READY_TIMEOUT};
 use crate::disk::Disk;
+use crate::key_file::KeyFile;
 use crate::net::{self, LinkRules, Network};
 use crate::node::{self, Launch, Node};
 use crate::tools::{run, run_aside};

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use anyhow::Context;
 use futures::{StreamExt, TryStreamExt, stream};
 use thalweg_sandbox::namespaces::{self, Network};
 use tokio::process::Command;
@@ -27,11 +26,7 @@ struct Sweep<'a> {
 pub(super) async fn run(arguments: &DrillArguments) -> anyhow::Result<bool> {
     let dir = RunDir::new(sandbox::PREFIX)?;
     let here = std::env::current_exe()?;
-    // A build that runs at the same time would replace the programs while seeds use them.
-    let copy = |program: &Path, name: &str| {
-        let to = dir.path().join(name);
-        std::fs::copy(program, &to).with_context(|| format!("no program at {}", program.display())).map(|_| to)
-    };
+    let copy = |program: &Path, name: &str| sandbox::copy_program(&dir, program, name);
     let sweep = Sweep {
         arguments,
         drill: copy(&here, "thalweg-chaos")?,

@@ -56,6 +56,8 @@ pub(crate) struct Arena {
     pub(crate) stream: StreamName,
     /// Client for administration.
     pub(crate) client: Client,
+    /// If set, faults of one node affect this node instead of a random one.
+    pub(crate) victim: Option<NodeId>,
     holds: [Arc<Mutex<()>>; 4],
 }
 
@@ -68,7 +70,7 @@ impl Arena {
         stream: StreamName,
         client: Client,
     ) -> Arena {
-        Arena { cluster, observer, recorder, stream, client, holds: Default::default() }
+        Arena { cluster, observer, recorder, stream, client, victim: None, holds: Default::default() }
     }
 
     /// Locks one of these things, unless another fault holds it.
@@ -88,6 +90,7 @@ impl Arena {
         wanted: impl Fn(NodeId) -> bool,
     ) -> Option<OwnedMutexGuard<Node>> {
         let mut ids: Vec<NodeId> = self.cluster.active().into_iter().filter(|id| wanted(*id)).collect();
+        ids.retain(|id| self.victim.is_none_or(|victim| victim == *id));
         ids.shuffle(random);
         ids.into_iter().find_map(|id| self.cluster.try_hold(id).filter(|node| node.has_process()))
     }

@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout};
 use super::FaultKind;
 use super::arena::{Arena, FaultOutcome};
 use crate::load;
+use crate::load::ballast::{self, Ballast};
 use crate::node::{admin_address, peer_address, public_address};
 
 /// Maximum number of connections that send a little and then stay silent.
@@ -30,6 +31,7 @@ pub(super) async fn happen(
 ) -> anyhow::Result<FaultOutcome> {
     match kind {
         FaultKind::Overload => overload(arena, lasts, random).await,
+        FaultKind::Flood => flood(arena, lasts).await,
         _ => malformed(arena, lasts, random).await,
     }
 }
@@ -91,4 +93,12 @@ async fn overload(arena: &Arena, lasts: Duration, random: &mut StdRng) -> anyhow
     load::burst(client, &arena.stream, &arena.recorder, random.random(), lasts).await?;
     let acked = arena.recorder.totals().acked - before;
     Ok(FaultOutcome::Happened(format!("{acked} records acknowledged meanwhile")))
+}
+
+async fn flood(arena: &Arena, lasts: Duration) -> anyhow::Result<FaultOutcome> {
+    if arena.client.streams().describe(&ballast::stream()).await.is_err() {
+        ballast::create(&arena.cluster).await?;
+    }
+    timeout(lasts, Ballast::FLOOD.write(&arena.cluster, None)).await.unwrap_or(Ok(()))?;
+    Ok(FaultOutcome::Happened("all nodes".to_owned()))
 }

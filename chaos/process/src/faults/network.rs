@@ -15,6 +15,9 @@ use crate::node::port;
 /// Pause between two resets of a node's connections.
 const RESET_INTERVAL: Duration = Duration::from_millis(700);
 
+/// The delay in each direction between a far node and its peers.
+const FAR_DELAY: Duration = Duration::from_millis(100);
+
 /// Runs a network fault.
 pub(super) async fn happen(
     kind: FaultKind,
@@ -35,6 +38,7 @@ async fn cut(kind: FaultKind, arena: &Arena, lasts: Duration, random: &mut StdRn
     let Some(_network) = arena.try_hold(Hold::Network) else { return Ok(FaultOutcome::NotNow("the network is taken")) };
     let mut nodes = arena.cluster.active();
     nodes.shuffle(random);
+    nodes.sort_by_key(|id| Some(*id) != arena.victim);
     let switch = arena.cluster.network().switch();
     let Some(target) = apply_cut(kind, arena, switch, &nodes, random) else {
         return Ok(FaultOutcome::NotNow("no such node is known"));
@@ -83,6 +87,19 @@ fn apply_cut(kind: FaultKind, arena: &Arena, switch: &Switch, nodes: &[NodeId], 
             let (one, other) = rest.split_at(rest.len() / 2);
             apart(one, other);
             Some(format!("{} | {bridge} | {}", list(one), list(other)))
+        }
+        FaultKind::LinkDown => {
+            apart(&nodes[..1], &nodes[1..2]);
+            Some(named(&nodes[..2]))
+        }
+        FaultKind::OneWayLink => {
+            switch.set(port(nodes[0]), port(nodes[1]), LinkRules::cut());
+            Some(format!("node {} cannot send to node {}", nodes[0], nodes[1]))
+        }
+        FaultKind::FarNode => {
+            let far = LinkRules { delay: FAR_DELAY, ..LinkRules::default() };
+            nodes[1..].iter().for_each(|other| switch.set_both(port(nodes[0]), port(*other), far));
+            Some(named(&nodes[..1]))
         }
         FaultKind::HalfOpen => {
             apart(&[nodes[0]], &others(nodes[0]));

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use anyhow::Context;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rustix::process::Signal;
 
 use super::FaultKind;
 use super::arena::{Arena, FaultOutcome, Hold, named};
+use crate::cluster::READY_TIMEOUT;
 
 /// Range of a pause that is too short for an election, in milliseconds.
 const SHORT_PAUSE: (u64, u64) = (20, 200);
@@ -28,6 +30,7 @@ pub(super) async fn happen(
 ) -> anyhow::Result<FaultOutcome> {
     match kind {
         FaultKind::KillAll => kill_all(arena, lasts).await,
+        FaultKind::OldKeyFile => old_key_file(arena, lasts, random).await,
         FaultKind::Stop => stop(arena, lasts, random).await,
         FaultKind::PauseShort | FaultKind::PauseLeader => pause(kind, arena, lasts, random).await,
         FaultKind::StarveCpu => starve(arena, lasts, random).await,
@@ -74,6 +77,18 @@ async fn stop(arena: &Arena, lasts: Duration, random: &mut StdRng) -> anyhow::Re
     }
     tokio::time::sleep(lasts).await;
     arena.restart(&mut node).await?;
+    Ok(FaultOutcome::Happened(named(&[node.id()])))
+}
+
+async fn old_key_file(arena: &Arena, lasts: Duration, random: &mut StdRng) -> anyhow::Result<FaultOutcome> {
+    let Some(mut node) = arena.any_node(random, |_| true) else { return Ok(FaultOutcome::NotNow("no node is free")) };
+    let mut file = node.key_file.clone().context("this fault needs `encrypted = true` in [cluster]")?;
+    node.stop().await?;
+    file.roll_back()?;
+    node.start()?;
+    tokio::time::sleep(lasts).await;
+    file.rotate()?;
+    node.wait_ready(READY_TIMEOUT).await?;
     Ok(FaultOutcome::Happened(named(&[node.id()])))
 }
 

@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::Context;
+use futures::future::try_join_all;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -17,14 +18,13 @@ use thalweg_sandbox::segment::{self, HEADER_BYTES};
 
 use super::arena::{Arena, FaultOutcome, Hold, named};
 use super::{FaultKind, operations};
-use crate::node::Node;
+use crate::net::{CLIENTS, LinkRules};
+use crate::node::{Node, port};
 
 /// Free space on a full disk, in KiB.
 const LEFT_KIB: u64 = 256;
 /// Writes a second of a slow disk.
 const SLOW_IOPS: u32 = 20;
-/// Maximum duration of a stall.
-const STALL_MAX: Duration = Duration::from_secs(12);
 /// Control group directory with the I/O limits of block devices.
 const BLKIO: &str = "/sys/fs/cgroup/blkio";
 
@@ -49,9 +49,14 @@ pub(super) async fn happen(
 ) -> anyhow::Result<FaultOutcome> {
     match kind {
         FaultKind::PowerCut => power_cut(arena, lasts, random).await,
+        FaultKind::PowerCutSilent => power_cut_silent(arena, lasts, random).await,
         FaultKind::PowerCutAll => power_cut_all(arena, lasts).await,
         FaultKind::SyncError | FaultKind::WriteError => failing_calls(kind, arena, lasts, random).await,
-        FaultKind::DiskFull | FaultKind::StalledDisk | FaultKind::SlowDisk => hinder(kind, arena, lasts, random).await,
+        FaultKind::DiskFull
+        | FaultKind::StalledDisk
+        | FaultKind::SlowDisk
+        | FaultKind::DiskFullAll
+        | FaultKind::SlowDiskAll => hinder(kind, arena, lasts, random).await,
         FaultKind::ReadOnly => read_only(arena, lasts, random).await,
         FaultKind::Wipe => operations::wipe(arena, random).await,
         _ => damage(kind, arena, lasts, random).await,
@@ -63,6 +68,24 @@ async fn power_cut(arena: &Arena, lasts: Duration, random: &mut StdRng) -> anyho
     lose_power(&node)?;
     node.wait_ended().await?;
     tokio::time::sleep(lasts).await;
+    node.disk().restore().await?;
+    arena.restart(&mut node).await?;
+    Ok(FaultOutcome::Happened(named(&[node.id()])))
+}
+
+/// The kernel resets the connections of a killed process, so the node's links are cut first.
+async fn power_cut_silent(arena: &Arena, lasts: Duration, random: &mut StdRng) -> anyhow::Result<FaultOutcome> {
+    let Some(_network) = arena.try_hold(Hold::Network) else { return Ok(FaultOutcome::NotNow("the network is taken")) };
+    let Some(mut node) = arena.any_node(random, |_| true) else { return Ok(NO_NODE) };
+    let switch = arena.cluster.network().switch();
+    for other in arena.cluster.ids().into_iter().map(port).chain([CLIENTS]) {
+        switch.set_both(node.port(), other, LinkRules::cut());
+    }
+    let lost = lose_power(&node);
+    tokio::time::sleep(lasts).await;
+    switch.heal();
+    lost?;
+    node.wait_ended().await?;
     node.disk().restore().await?;
     arena.restart(&mut node).await?;
     Ok(FaultOutcome::Happened(named(&[node.id()])))
@@ -123,25 +146,30 @@ fn fail(node: &Node, calls: &str) -> anyhow::Result<Child> {
 }
 
 async fn hinder(kind: FaultKind, arena: &Arena, lasts: Duration, random: &mut StdRng) -> anyhow::Result<FaultOutcome> {
-    let Some(node) = arena.any_node(random, |_| true) else { return Ok(NO_NODE) };
+    let nodes = match kind {
+        FaultKind::DiskFullAll | FaultKind::SlowDiskAll => arena.all_nodes(),
+        _ => arena.any_node(random, |_| true).map(|node| vec![node]),
+    };
+    let Some(nodes) = nodes else { return Ok(NO_NODE) };
     match kind {
-        FaultKind::DiskFull => {
-            node.disk().fill(LEFT_KIB).await?;
+        FaultKind::DiskFull | FaultKind::DiskFullAll => {
+            try_join_all(nodes.iter().map(|node| node.disk().fill(LEFT_KIB))).await?;
             tokio::time::sleep(lasts).await;
-            node.disk().empty()?;
+            nodes.iter().try_for_each(|node| node.disk().empty())?;
         }
         FaultKind::StalledDisk => {
-            node.disk().freeze().await?;
-            tokio::time::sleep(lasts.min(STALL_MAX)).await;
-            node.disk().thaw().await?;
+            nodes[0].disk().freeze().await?;
+            tokio::time::sleep(lasts).await;
+            nodes[0].disk().thaw().await?;
         }
         _ => {
-            let Some(slow) = SlowDisk::of(&node)? else { return Ok(FaultOutcome::NotNow("no limits of devices here")) };
+            let slow: Option<Vec<_>> = nodes.iter().map(|node| SlowDisk::of(node)).collect::<anyhow::Result<_>>()?;
+            let Some(slow) = slow else { return Ok(FaultOutcome::NotNow("no limits of devices here")) };
             tokio::time::sleep(lasts).await;
             drop(slow);
         }
     }
-    Ok(FaultOutcome::Happened(named(&[node.id()])))
+    Ok(FaultOutcome::Happened(named(&nodes.iter().map(|node| node.id()).collect::<Vec<_>>())))
 }
 
 /// A control group that limits the writes of a device. Dropping this value removes the limit.
@@ -153,7 +181,8 @@ struct SlowDisk {
 impl SlowDisk {
     fn of(node: &Node) -> anyhow::Result<Option<SlowDisk>> {
         let Some(process) = node.process_id() else { return Ok(None) };
-        let group = Path::new(BLKIO).join(format!("thalweg-chaos-{}", node.id()));
+        // Concurrent runs have the same node ids, but different devices.
+        let group = Path::new(BLKIO).join(format!("thalweg-chaos-{}", node.disk().device()?));
         if !Path::new(BLKIO).join("cgroup.procs").exists() {
             return Ok(None);
         }

@@ -1,0 +1,166 @@
+//! The faults of the progress check, and what the cluster must do during each of them. Pure.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use thalweg_client::{NodeId, ShardId};
+
+use crate::faults::FaultKind;
+use crate::load::ballast::Ballast;
+use crate::load::probes::{Api, Operation, Probe, Wait};
+
+/// Maximum time from the beginning of a fault until every probe works again.
+const RECOVERY: Duration = Duration::from_secs(10);
+/// After [`RECOVERY`], a wait of this length counts as an outage.
+const STALL: Duration = Duration::from_secs(3);
+/// The limit for clients of the other nodes after a machine has stopped.
+const FAILOVER: Duration = Duration::from_millis(1_500);
+
+/// Four times the write queue of the smallest node. It is written to a shard that the affected node leads.
+const QUEUES_FULL: Ballast = Ballast { mib: 64, mib_per_second: 12 };
+
+/// What a fault makes of the affected node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Condition {
+    /// It stays ready and serves its clients. It may keep its leaders.
+    Impaired,
+    /// It stays ready and serves its clients, but leads nothing.
+    Unfit,
+    /// It runs, but is not ready.
+    Unready,
+    /// It has stopped, and its connections are reset.
+    Dead,
+    /// It has stopped, and its connections stay open.
+    Silent,
+    /// The fault affects all nodes equally, so all stay ready and keep their leaders.
+    LikeAllOthers,
+}
+
+/// A fault and its expected effects.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Case {
+    pub(super) kind: FaultKind,
+    pub(super) condition: Condition,
+    pub(super) ballast: Option<Ballast>,
+    /// `status` must report a problem with the node's id and one of these phrases, unless there are none.
+    pub(super) causes: &'static [&'static str],
+}
+
+const UNREACHABLE: &[&str] = &["out of contact", "cut off"];
+
+pub(super) const CASES: [Case; 13] = [
+    Case::new(FaultKind::DiskFull, Condition::Unfit, &["full"]),
+    Case::new(FaultKind::StalledDisk, Condition::Unfit, &["stalled"]).with(QUEUES_FULL),
+    Case::new(FaultKind::OldKeyFile, Condition::Unready, &["key"]),
+    Case::new(FaultKind::LinkDown, Condition::Impaired, &["link"]),
+    Case::new(FaultKind::FarNode, Condition::Unfit, &["are slow"]),
+    Case::new(FaultKind::IsolateLeader, Condition::Unready, UNREACHABLE),
+    Case::new(FaultKind::PowerCutSilent, Condition::Silent, UNREACHABLE),
+    Case::new(FaultKind::Kill, Condition::Dead, UNREACHABLE),
+    Case::new(FaultKind::OneWayLink, Condition::Impaired, &["link"]),
+    Case::new(FaultKind::SlowDisk, Condition::Impaired, &[]),
+    Case::new(FaultKind::Flood, Condition::LikeAllOthers, &[]),
+    Case::new(FaultKind::SlowDiskAll, Condition::LikeAllOthers, &[]).with(Ballast::FLOOD),
+    Case::new(FaultKind::DiskFullAll, Condition::LikeAllOthers, &[]),
+];
+
+impl Case {
+    const fn new(kind: FaultKind, condition: Condition, causes: &'static [&'static str]) -> Case {
+        Case { kind, condition, ballast: None, causes }
+    }
+
+    const fn with(self, ballast: Ballast) -> Case {
+        Case { ballast: Some(ballast), ..self }
+    }
+
+    pub(super) fn named(name: &str) -> Result<Case, String> {
+        let known = || format!("use one of {}", CASES.map(|case| case.kind.name()).join(", "));
+        CASES.into_iter().find(|case| case.kind.name() == name).ok_or_else(known)
+    }
+
+    /// Whether a problem in the output of `status` names this fault of this node.
+    pub(super) fn is_named_by(&self, problem: &str, node: NodeId) -> bool {
+        let problem = problem.to_lowercase();
+        let names_node = ["node", "nodes", "and"].iter().any(|word| problem.contains(&format!("{word} {node}")));
+        names_node && self.causes.iter().any(|cause| problem.contains(cause))
+    }
+}
+
+impl Condition {
+    pub(super) fn is_ready(self) -> bool {
+        matches!(self, Condition::Impaired | Condition::Unfit | Condition::LikeAllOthers)
+    }
+
+    pub(super) fn has_stopped(self) -> bool {
+        matches!(self, Condition::Dead | Condition::Silent)
+    }
+}
+
+/// The affected node.
+#[derive(Clone, Debug)]
+pub(super) struct Victim {
+    pub(super) node: NodeId,
+    pub(super) condition: Condition,
+    /// The shards that it led before the fault.
+    pub(super) shards: BTreeSet<ShardId>,
+}
+
+impl Victim {
+    fn is_called_by(&self, probe: Probe) -> bool {
+        probe.via.map_or(self.shards.contains(&probe.shard), |node| node == self.node)
+    }
+
+    /// Whether the probe uses a node that is ready, or can switch to one.
+    pub(super) fn leaves_a_way_for(&self, probe: Probe) -> bool {
+        self.condition.is_ready() || probe.via != Some(self.node)
+    }
+
+    /// The limit that a wait exceeds. Its times count from the beginning of the fault.
+    pub(super) fn exceeded_limit(&self, wait: &Wait) -> Option<Duration> {
+        let is_called = self.is_called_by(wait.probe);
+        // The node may also be the coordinator of a group, which then has to rebalance.
+        let is_bystander = !is_called && wait.probe.operation != Operation::GroupRead;
+        match self.condition {
+            Condition::LikeAllOthers => None,
+            _ if !self.leaves_a_way_for(wait.probe) => None,
+            // Only its own timeouts make librdkafka leave a broker that sends nothing.
+            Condition::Silent if is_called && wait.probe.api == Api::Kafka => None,
+            Condition::Dead | Condition::Silent if is_bystander => (wait.length() >= FAILOVER).then_some(FAILOVER),
+            _ => (wait.to > RECOVERY && wait.length() >= STALL).then_some(RECOVERY),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn exceeded(condition: Condition, via: u64, secs: std::ops::Range<u64>) -> Option<Duration> {
+        let probe = Probe { api: Api::Kinesis, operation: Operation::Write, via: Some(NodeId(via)), shard: ShardId(0) };
+        let wait =
+            Wait { probe, from: Duration::from_secs(secs.start), to: Duration::from_secs(secs.end), last_error: None };
+        Victim { node: NodeId(1), condition, shards: BTreeSet::from([ShardId(0)]) }.exceeded_limit(&wait)
+    }
+
+    #[test]
+    fn an_outage_must_end_within_ten_seconds_of_the_fault_and_not_return() {
+        assert_eq!(exceeded(Condition::Unfit, 2, 0..9), None);
+        assert_eq!(exceeded(Condition::Unfit, 2, 6..11), Some(RECOVERY));
+        assert_eq!(exceeded(Condition::Unfit, 2, 15..19), Some(RECOVERY));
+        assert_eq!(exceeded(Condition::Silent, 2, 0..2), Some(FAILOVER));
+    }
+
+    #[test]
+    fn the_affected_node_must_serve_only_if_it_is_ready() {
+        assert_eq!(exceeded(Condition::Unfit, 1, 0..20), Some(RECOVERY));
+        assert_eq!(exceeded(Condition::Unready, 1, 0..20), None);
+    }
+
+    #[test]
+    fn a_problem_must_name_both_the_node_and_the_cause() {
+        let case = Case::named("disk-full").unwrap();
+        assert!(case.is_named_by("node 2: the disk is full", NodeId(2)));
+        assert!(!case.is_named_by("node 1: the disk is full", NodeId(2)));
+        assert!(!case.is_named_by("node 2 is not connected", NodeId(2)));
+    }
+}
