@@ -22,6 +22,8 @@ class Moto:
         self.calls = Counter()
         # An HTTP status and an error name, with which KMS answers every request. moto cannot produce most errors.
         self.failure = None
+        # Access key ids that no service knows.
+        self.unknown_ids = set()
         # Requests to KMS hang while this is cleared.
         self.responding = Event()
         self.responding.set()
@@ -34,6 +36,8 @@ class Moto:
         # moto looks for the action of an unsigned request only in its body. AWS also accepts it in the query.
         if "Action=AssumeRoleWithWebIdentity" in request["QUERY_STRING"]:
             return create_backend_app("sts")(request, respond)
+        if any(key_id in request.get("HTTP_AUTHORIZATION", "") for key_id in self.unknown_ids):
+            return Response(json.dumps({"__type": "UnrecognizedClientException"}), 403)(request, respond)
         service, _, operation = request.get("HTTP_X_AMZ_TARGET", "").partition(".")
         if service == "TrentService":
             self.calls[operation] += 1

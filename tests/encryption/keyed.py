@@ -3,12 +3,12 @@
 import base64
 import json
 import os
-from contextlib import closing
+from contextlib import closing, suppress
 from http.client import HTTPConnection
 
 from aws_clients import aws_client
 from brokers import Brokers
-from cluster import PATIENCE_SECONDS
+from cluster import PATIENCE_SECONDS, eventually
 
 
 def crc32c(content):
@@ -52,6 +52,26 @@ class KeyedCluster(Brokers):
                 draft.write_text("".join(f"{line}\n" for line in lines))
                 draft.replace(file)
 
+    def restart_with_keys(self, lines, nodes=None):
+        """Takes keys away, which a running node would keep. The nodes stay unready if a peer still has a lost key."""
+        self.write_keys(lines, nodes)
+        restarted = nodes or range(len(self.nodes))
+        for nth in restarted:
+            self.restart(nth)
+        settled = "ready" if len(restarted) == len(self.nodes) else "although node"
+        eventually(lambda: all(settled in self.readiness(nth) for nth in restarted))
+
+    def get(self, path, nth=0):
+        with closing(HTTPConnection(self.admins[nth], timeout=PATIENCE_SECONDS)) as connection:
+            connection.request("GET", path)
+            return connection.getresponse().read().decode()
+
+    def readiness(self, nth):
+        """The first line of `/readyz`."""
+        with suppress(OSError):
+            return self.get("/readyz", nth).partition("\n")[0]
+        return "down"
+
     def aws(self, service, nth=0):
         return aws_client(service, f"http://{self.servers.split(',')[nth]}")
 
@@ -69,7 +89,5 @@ class KeyedCluster(Brokers):
 
     def metric(self, prefix, nth=0):
         """The sum of a node's series whose name and labels start with `prefix`."""
-        with closing(HTTPConnection(self.admins[nth], timeout=PATIENCE_SECONDS)) as connection:
-            connection.request("GET", "/metrics")
-            lines = connection.getresponse().read().decode().splitlines()
+        lines = self.get("/metrics", nth).splitlines()
         return sum(float(line.split()[-1]) for line in lines if line.startswith(prefix))

@@ -137,6 +137,7 @@ def test_backups_are_made_verified_and_pruned_without_the_key(source, tmp_path):
     source.put(stream, [(SECRET, SECRET)])
     written = content(source, stream)
     set_keys(source, source.keys[:-1])
+    source.restart_with_keys(source.keys)
     second = back_up(source, tmp_path / "all", stream, "--keep-last", "1")
     assert (second["deleted"], second["new_bytes"]) == ([first["id"]], second["bytes"] - first["bytes"])
     source.run("backup", "delete", str(tmp_path / "all"), "--free-now", "--yes")

@@ -144,7 +144,7 @@ def test_a_stream_can_be_used_again_after_its_key_is_lost(start_cluster):
     cluster = start_cluster(keys=[key_line()])
     cluster.run(*ADMIN, "enable", "--all")
     cluster.put("ready", [("k", "lost")])
-    cluster.write_keys([key_line()])
+    cluster.restart_with_keys([key_line()])
     eventually(lambda: "use-key default" in text(cluster, "status"))
     cluster.run(*ADMIN, "use-key", "default")
     cluster.run("stream", "trim", "ready", "--before", "now", "--now", "--yes")

@@ -137,14 +137,14 @@ def test_a_rotation_waits_for_all_nodes_and_the_old_line_is_needed_until_its_rec
 def test_a_wrong_file_stops_writes_until_it_is_corrected_or_accepted(cluster):
     right = stream_with_own_key(cluster, "mixed")
     wrong = key_line("mixed")
-    cluster.write_keys([DEFAULT, wrong])
+    cluster.restart_with_keys([DEFAULT, wrong])
     await_notice(cluster, "use-key mixed")
     assert write_error(cluster, "mixed") == "KMSNotFoundException"
     cluster.write_keys([DEFAULT, right])
     eventually(lambda: write_error(cluster, "mixed") is None)
     assert data(cluster, "mixed") == ["first", "probe"]
 
-    cluster.write_keys([DEFAULT, wrong])
+    cluster.restart_with_keys([DEFAULT, wrong])
     await_notice(cluster, "use-key mixed")
     cluster.run(*ADMIN, "use-key", "mixed")
     eventually(lambda: write_error(cluster, "mixed") is None)
@@ -153,7 +153,7 @@ def test_a_wrong_file_stops_writes_until_it_is_corrected_or_accepted(cluster):
 
 def test_a_shredded_stream_fails_and_alerts_until_it_is_deleted(cluster):
     stream_with_own_key(cluster, "shredded")
-    cluster.write_keys([DEFAULT])
+    cluster.restart_with_keys([DEFAULT])
     eventually(lambda: keys_named(cluster, "shredded")[0]["missing_on"] == [1, 2, 3])
     assert write_error(cluster, "shredded") == "KMSNotFoundException"
     assert "`shredded`" in cluster.refused("tail", "shredded", "--from", "trim-horizon", "--no-follow")

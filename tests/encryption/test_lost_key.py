@@ -16,7 +16,7 @@ def configure(topic, *settings):
 
 
 def replace_key(cluster):
-    cluster.write_keys([key_line()])
+    cluster.restart_with_keys([key_line()])
     cluster.run(*ADMIN, "use-key", "default")
 
 

@@ -29,15 +29,12 @@ def cluster(start_shared_cluster):
 
 @contextmanager
 def without_key(cluster, nodes=(0,)):
-    def load(lines):
-        cluster.write_keys(lines, nodes)
-        eventually(lambda: all(cluster.metric("thalweg_encryption_keys", nth) == len(lines) for nth in nodes))
-
-    load([DEFAULT])
+    cluster.restart_with_keys([DEFAULT], nodes)
     try:
         yield
     finally:
-        load([DEFAULT, VAULT])
+        cluster.write_keys([DEFAULT, VAULT], nodes)
+        eventually(lambda: all(cluster.metric("thalweg_encryption_keys", nth) == 2 for nth in nodes))
 
 
 def filled(cluster, stream, *options):
@@ -90,11 +87,11 @@ def test_video_reports_the_missing_key(cluster):
     headers = {"x-amzn-stream-name": "door", "x-amzn-fragment-timecode-type": "ABSOLUTE"}
     with Upload(cluster.servers, headers, KEY) as upload:
         upload.persist(header + matroska.cluster(1_000, matroska.block(b"frame")))
-        with without_key(cluster):
-            upload.send(matroska.cluster(2_000, matroska.block(b"frame")))
-            assert errors_in(upload.finish()) == [(4506, "KMS_KEY_NOT_FOUND")]
-            with aws_error("KMSNotFoundException", NAMED):
-                cluster.aws("kinesis-video-archived-media").list_fragments(StreamName="door")
+    with without_key(cluster), Upload(cluster.servers, headers, KEY) as upload:
+        upload.send(header + matroska.cluster(2_000, matroska.block(b"frame")))
+        assert errors_in(upload.finish()) == [(4506, "KMS_KEY_NOT_FOUND")]
+        with aws_error("KMSNotFoundException", NAMED):
+            cluster.aws("kinesis-video-archived-media").list_fragments(StreamName="door")
 
 
 def test_kafka_clients_get_a_storage_error_and_continue_when_the_key_returns(cluster):

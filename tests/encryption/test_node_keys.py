@@ -60,8 +60,8 @@ def test_a_broken_or_deleted_file_is_a_problem_and_keeps_the_keys(cluster):
     await_health(cluster)
 
 
-def test_removing_the_last_line_drops_its_key_and_is_reported_without_traffic(cluster):
-    cluster.write_keys([])
+def test_a_key_that_is_missing_at_the_start_is_reported_without_traffic(cluster):
+    cluster.restart_with_keys([])
     await_problem(cluster, "key_missing", "neither write nor read")
     assert "is missing" in cluster.refused("tail", "orders", *READ_ALL)
     assert "is missing" in cluster.refused("put", "orders", given="refused\n")
@@ -128,7 +128,7 @@ def test_a_rotated_key_is_missed_as_long_as_its_records_are_retained(start_clust
     old, new = current(), key_line()
     cluster.write_keys([*cluster.keys, new])
     eventually(lambda: current() != old)
-    cluster.write_keys([new])
+    cluster.restart_with_keys([new])
     await_problem(cluster, "key_missing", "cannot read the retained records")
     assert old[0] in cluster.refused("tail", "orders", *READ_ALL)
     cluster.run("stream", "delete", "orders", "--yes")

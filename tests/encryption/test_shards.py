@@ -21,8 +21,7 @@ def test_compaction_pauses_without_the_key_and_then_continues(start_cluster):
     cluster = encrypting(start_cluster, **compacted.NODE_SETTINGS)
     topic = compacted.create(cluster, 2, {"min.compaction.lag.ms": "3600000"})
     written = topic.write([(f"key-{nth % 5}", str(nth)) for nth in range(50)])
-    cluster.write_keys([])
-    eventually(lambda: cluster.metric("thalweg_encryption_keys") == 0)
+    cluster.restart_with_keys([])
     no_lag = ConfigEntry("min.compaction.lag.ms", "0", incremental_operation=AlterConfigOpType.SET)
     change = ConfigResource("topic", topic.name, incremental_configs=[no_lag])
     admin = topic.admin()
@@ -36,15 +35,18 @@ def test_compaction_pauses_without_the_key_and_then_continues(start_cluster):
     eventually(lambda: compacted.survivors(topic) == compacted.newest(written))
 
 
-def test_hot_partition_keys_disappear_with_the_encryption_key(start_cluster):
-    cluster = encrypting(start_cluster)
+def test_hot_partition_keys_disappear_with_the_encryption_key(start_cluster, moto, monkeypatch):
+    cluster = start_cluster(encryption_kms_recheck="1s")
+    moto.connect(cluster)
+    cluster.run("admin", "encryption", "add-kms-key", "default", "--connection", "aws", "--key-id", moto.create_key())
+    cluster.run("admin", "encryption", "enable", "--all")
     cluster.put("ready", [("customer-17", "order")] * 100)
 
     def is_shown():
         return "customer-17" in json.dumps(cluster.run("stream", "hot", "ready"))
 
     eventually(is_shown)
-    cluster.write_keys([])
+    monkeypatch.setattr(moto, "failure", (400, "DisabledException"))
     eventually(lambda: not is_shown())
 
 

@@ -62,6 +62,11 @@ async fn backups_that_fail_are_a_problem_and_a_copy_of_the_cluster_makes_none() 
         ..Place::default()
     };
     a.deliveries().put_place(wrong, "secret").await.unwrap();
+    has_problem(&a, "rejects the changed settings of its connection").await;
+    next_backup(&a).await;
+    // The previous credentials are only in memory.
+    site_a.kill_all().unwrap();
+    site_a.restart_all().await.unwrap();
     has_problem(&a, "the permissions of its connection").await;
     bucket.connect(&a).await;
     next_backup(&a).await;

@@ -126,14 +126,16 @@ pub(crate) fn of_queue(call: &Call, error: &CallError) -> ApiError {
     }
 }
 
-/// The error class if a node cannot use an encryption key. The message quotes the exception of AWS KMS.
+/// The error class if a node cannot use an encryption key.
 pub(crate) fn kind_of_key(error: &WireError) -> Option<ErrorKind> {
     Some(match KeyProblem::of(error)? {
         KeyProblem::Missing => ErrorKind::KmsNotFound,
-        KeyProblem::Refused if error.message.contains("NotFoundException") => ErrorKind::KmsNotFound,
-        KeyProblem::Refused if error.message.contains("DisabledException") => ErrorKind::KmsDisabled,
-        KeyProblem::Refused if error.message.contains("InvalidStateException") => ErrorKind::KmsInvalidState,
-        KeyProblem::Refused => ErrorKind::KmsAccessDenied,
+        KeyProblem::Refused => match error.kms_exception() {
+            Some("NotFoundException") => ErrorKind::KmsNotFound,
+            Some("DisabledException") => ErrorKind::KmsDisabled,
+            Some("KMSInvalidStateException") => ErrorKind::KmsInvalidState,
+            _ => ErrorKind::KmsAccessDenied,
+        },
         KeyProblem::Authentication => ErrorKind::KmsInvalidState,
         KeyProblem::Unreachable => ErrorKind::ServiceUnavailable,
     })
@@ -233,14 +235,14 @@ pub(crate) fn of_read(error: &ReadError) -> ApiError {
 #[cfg(test)]
 mod tests {
     use thalweg_client::RoutingError;
-    use thalweg_proto::errors::META_KEY_PROBLEM;
+    use thalweg_proto::errors::{META_KEY_PROBLEM, META_KMS_EXCEPTION};
     use thalweg_types::ShardId;
 
     use super::*;
 
     #[test]
     fn only_an_outage_of_kms_is_a_key_problem_that_sdks_retry() {
-        for (problem, message, kind) in [
+        for (problem, exception, kind) in [
             ("missing", "", ErrorKind::KmsNotFound),
             ("refused", "NotFoundException", ErrorKind::KmsNotFound),
             ("refused", "DisabledException", ErrorKind::KmsDisabled),
@@ -250,7 +252,9 @@ mod tests {
             ("unreachable", "", ErrorKind::ServiceUnavailable),
         ] {
             for reason in [Reason::KeyUnavailable, Reason::Unavailable] {
-                assert_eq!(kind_of(&WireError::new(reason, message).with(META_KEY_PROBLEM, problem)), kind);
+                let error = |message: &str| WireError::new(reason, message).with(META_KEY_PROBLEM, problem);
+                assert_eq!(kind_of(&error("not a DisabledException").with(META_KMS_EXCEPTION, exception)), kind);
+                assert_eq!(kind_of(&error(&format!("Decrypt failed with {exception}; retry"))), kind, "from 0.2.0");
             }
         }
     }

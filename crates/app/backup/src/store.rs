@@ -281,6 +281,11 @@ impl Store {
         Ok(content.freeze())
     }
 
+    /// Whether the storage accepts a request to list the objects.
+    pub async fn is_listable(&self) -> bool {
+        self.found_after(&Path::default(), None, 1).try_next().await.is_ok()
+    }
+
     /// Whether an object exists.
     pub(crate) async fn has(&self, name: &Path) -> Result<bool, StoreError> {
         Ok(self.size(name).await?.is_some())

@@ -53,7 +53,7 @@ fn profile() -> Option<KeySource> {
     let name = variable("AWS_PROFILE");
     let usual = || name.as_ref().and(env::home_dir()).map(|home| home.join(".aws/credentials"));
     let file = variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from).or_else(usual)?;
-    Some(KeySource::Profile(Profile { file, name: name.unwrap_or_else(|| "default".to_owned()) }))
+    Some(KeySource::Profile(Profile { file: file.into(), name: name.unwrap_or_else(|| "default".to_owned()) }))
 }
 
 fn azure_account() -> Option<AzureAccount> {

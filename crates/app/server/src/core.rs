@@ -132,6 +132,7 @@ impl Core {
             log: log.clone(),
             host: host.clone(),
             problems: controller.problems(),
+            keyring: keyring.clone(),
             leaderless: controller.leaderless(),
             filling: controller.filling(),
             stopping: stop.subscribe(),
@@ -359,18 +360,14 @@ impl Core {
         }
     }
 
-    /// Transfers each shard that this node leads to another live voter, and waits a bounded time for it.
+    /// Transfers each shard that this node leads to the fittest other voter, and waits a bounded time for it.
     async fn hand_over_leaders(&self) {
-        let up = self.groups.peers_up().borrow().clone();
+        self.groups.announce_stop();
         let observed = self.host.observe().borrow().clone();
         let led = observed.iter().filter(|(_, replica)| replica.is_leading());
-        let hand_overs = led.filter_map(|(group, replica)| {
-            let successor = replica.voters.iter().copied().find(|voter| up.contains(voter))?;
-            Some((self.groups.get(*group)?, successor))
-        });
-        let moving = hand_overs.map(|(group, successor)| async move {
+        let moving = led.filter_map(|(group, _)| self.groups.get(*group)).map(|group| async move {
             let mut status = group.status();
-            if group.transfer_leader(successor).await.is_ok() {
+            if group.hand_over().await.is_some() {
                 let _ = status.wait_for(|status| !status.leading).await.is_ok();
             }
         });

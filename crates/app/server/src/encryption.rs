@@ -1,7 +1,7 @@
 //! Fills the node's keyring from `encryption_key_file`, and reports the keys that the node lacks.
 //!
-//! Holds: a file that becomes unreadable or invalid changes no key, and is reported as a problem. A valid file replaces
-//! all keys, so removing a line destroys the key on this node.
+//! Holds: a file that becomes unreadable or invalid changes no key, and is reported as a problem. Removing a line
+//! destroys its key on this node as soon as no stream needs the key. Until then, the key stays in memory and is reported.
 
 mod problems;
 
@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::{Config, StartError, reread};
-use problems::KeyProblems;
+use problems::{HOW_TO_SAVE, KeyProblems, Need};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -46,24 +46,18 @@ fn read_regular_file(path: &Path) -> Result<Vec<Key>, KeyFileError> {
     Err(KeyFileError::Unreadable(why))
 }
 
-/// The current problems, for metrics.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ProblemCounts {
-    pub(crate) of_keys: BTreeMap<FailureKind, usize>,
-    pub(crate) is_file_invalid: bool,
-}
-
 /// The background work for a keyring. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyMonitor {
     pub(crate) keyring: Keyring,
-    pub(crate) counts: watch::Sender<ProblemCounts>,
-    problems: Problems,
+    /// The number of current problems of each kind.
+    pub(crate) counts: watch::Sender<BTreeMap<FailureKind, usize>>,
+    pub(crate) problems: Problems,
 }
 
 impl KeyMonitor {
     pub(crate) fn new(keyring: Keyring, problems: Problems) -> KeyMonitor {
-        KeyMonitor { keyring, counts: watch::Sender::new(ProblemCounts::default()), problems }
+        KeyMonitor { keyring, counts: watch::Sender::default(), problems }
     }
 
     /// Applies each change of the key file.
@@ -74,13 +68,11 @@ impl KeyMonitor {
             }
             let problem = read.as_ref().err().map(|why| {
                 format!(
-                    "cannot read `encryption_key_file` {}: {why}. The node keeps its previous keys, but only in memory: \
-                     a restart, or a file without them, discards them. If you have no copy of the keys, first read \
-                     the encrypted records and save them elsewhere",
+                    "cannot read `encryption_key_file` {}: {why}. The node keeps its previous keys, but only in memory. \
+                     {HOW_TO_SAVE}",
                     path.display()
                 )
             });
-            self.counts.send_modify(|counts| counts.is_file_invalid = problem.is_some());
             self.problems.set(Topic::EncryptionKeyFile, problem);
         })
         .await;
@@ -88,7 +80,7 @@ impl KeyMonitor {
 
     fn replace_keys(&self, keys: Vec<Key>) {
         let before = self.file_keys();
-        self.keyring.set_file_keys(keys);
+        self.keyring.update_file_keys(keys);
         let after = self.file_keys();
         for key in after.difference(&before) {
             tracing::info!("encryption key {key} was added to `encryption_key_file`");
@@ -107,6 +99,10 @@ impl KeyMonitor {
 
     /// Compares the keyring with the catalog, so that a missing key is reported even if no client uses its stream.
     pub(crate) async fn check_keys(self, mut catalogs: watch::Receiver<Arc<Catalog>>) {
+        // Until the node has received a catalog, any key may be needed.
+        if catalogs.wait_for(|catalog| catalog.cluster().is_some()).await.is_err() {
+            return;
+        }
         let mut catalog = catalogs.borrow_and_update().clone();
         let mut needs = problems::needs(&catalog);
         while let Ok(has_changed) = catalogs.has_changed() {
@@ -114,6 +110,9 @@ impl KeyMonitor {
                 catalog = catalogs.borrow_and_update().clone();
                 needs = problems::needs(&catalog);
             }
+            let kept = self.keyring.retain_unlisted(|key| needs.contains_key(key));
+            let current = kept.iter().filter(|key| needs[key] == Need::Writing).filter_map(|key| key.fingerprint);
+            self.problems.set_keys_in_memory(problems::only_in_memory(&kept), current);
             let is_present = |key: &KeyVersion| match key.fingerprint {
                 Some(_) => self.keyring.has(key),
                 None => catalog.kms_key(&key.name).is_some(),
@@ -121,7 +120,7 @@ impl KeyMonitor {
             let now = Instant::now().into_std();
             let failures = self.keyring.failures(now, |stream, _| catalog.stream_by_id(stream).is_some());
             let found = KeyProblems::find(&needs, is_present, failures);
-            self.counts.send_modify(|counts| counts.of_keys = found.counts());
+            self.counts.send_replace(found.counts());
             self.problems.set(Topic::EncryptionKeys, found.texts());
             tokio::time::sleep(CHECK_INTERVAL).await;
         }

@@ -15,6 +15,7 @@ mod calls_end;
 mod compaction;
 mod console;
 mod consumer_groups;
+mod credentials_file;
 mod deliveries;
 mod earlier_backups;
 mod encryption;
@@ -60,7 +61,7 @@ use crate::core::Core;
 use crate::dev::DevLink;
 use crate::metrics::Collectors;
 use crate::sizes::Sizes;
-use crate::stores;
+use crate::stores::Stores;
 use crate::tls::Tls;
 use front::Front;
 
@@ -74,6 +75,7 @@ const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     compaction::front,
     keyring::front,
     kms::front,
+    credentials_file::front,
     standby::front,
     ownership::front,
     access_keys::front,
@@ -191,8 +193,11 @@ pub(crate) fn build(
         consumer_groups::parts(core, calling, node.clone(), kafka::coordinator(core, calling, kafka.clone()));
     let functions = functions::dispatcher(core, calling, http);
     let adviser = AdviserApi::new(consumer_groups.clone());
-    let stores =
-        calling.stores.clone().unwrap_or_else(|| stores::opener(calling.outside.clone(), node.catalog.clone()));
+    let stores = calling.stores.clone().unwrap_or_else(|| {
+        let stores = Stores::new(calling.outside.clone(), node.catalog.clone());
+        core.add_task(tokio::spawn(stores.clone().try_changes(core.controller().problems())));
+        stores.opener()
+    });
     let parts = FrontParts {
         core,
         calling,

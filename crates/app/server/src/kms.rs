@@ -3,8 +3,8 @@
 //! ```text
 //!   reads, writes ──► cache of one named key ◄──► its task ──► endpoint ──► AWS KMS
 //! ```
-//! Holds: only the task of a named key calls KMS for it, one call at a time. Reads and writes merely wait for the
-//! cache, so neither their number nor their cancellation affects the traffic to KMS.
+//! Holds: only the task of a named key calls KMS for it, one call at a time for each version of its connection.
+//! Reads and writes merely wait for the cache, so neither their number nor their cancellation affects the traffic to KMS.
 
 mod cache;
 mod endpoint;

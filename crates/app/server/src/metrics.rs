@@ -34,17 +34,17 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::registry::{Registry, Unit};
 use thalweg_catalog::ReplicaReports;
-use thalweg_controller::{ClusterImage, Membership};
-use thalweg_raft::{AgreedClock, RaftGroups};
+use thalweg_controller::{ClusterImage, Membership, Problems, Severity, Topic};
+use thalweg_raft::{AgreedClock, Fitness, RaftGroups};
 use thalweg_shard::ShardHost;
 use thalweg_storage::{Health, NodeLog};
-use thalweg_types::NodeId;
+use thalweg_types::{GroupId, NodeId};
 use tokio::sync::watch;
 
-use crate::data::sealing::KeyWatch;
 use crate::descriptors::Refusals;
 use crate::health::checks::Checks;
 use crate::health::disk_forecast::DiskForecast;
+use crate::health::fitness::is_disk_stalled;
 use crate::ports::public::Connections;
 use crate::tls::Tls;
 use encode::{Encoded, counter, counters, gauge, gauges, histogram, latencies};
@@ -64,7 +64,7 @@ pub(crate) struct Sources {
     pub(crate) reports: watch::Receiver<Arc<ReplicaReports>>,
     pub(crate) checks: Checks,
     pub(crate) tls: Option<Tls>,
-    pub(crate) sealing_keys: KeyWatch,
+    pub(crate) problems: Problems,
     pub(crate) agreed_clock: AgreedClock,
     pub(crate) disk_forecast: DiskForecast,
     pub(crate) connections: Connections,
@@ -101,6 +101,7 @@ impl Collector for Sources {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> Encoded {
         let version = [([("version", env!("CARGO_PKG_VERSION"))], 1)];
         gauges(&mut to, "build_info", "Always 1; the label contains this node's version", None, version)?;
+        self.encode_problems(&mut to)?;
         self.encode_storage(&mut to)?;
         self.encode_shards(&mut to)?;
         self.encode_connections(&mut to)?;
@@ -110,6 +111,21 @@ impl Collector for Sources {
 }
 
 impl Sources {
+    fn encode_problems(&self, to: &mut DescriptorEncoder<'_>) -> Encoded {
+        let series = Topic::all().flat_map(|topic| {
+            [(Severity::Error, "error"), (Severity::Warning, "warning")].map(|(severity, name)| {
+                ([("topic", topic.label()), ("severity", name.to_owned())], self.problems.count(topic, severity) as i64)
+            })
+        });
+        gauges(
+            to,
+            "problems",
+            "Current errors and warnings of this node, which `thalweg status` explains",
+            None,
+            series,
+        )
+    }
+
     fn encode_storage(&self, to: &mut DescriptorEncoder<'_>) -> Encoded {
         let (stats, bytes) = (self.log.stats(), Some(&Unit::Bytes));
         counter(to, "wal_appended", "Bytes of entries written to the write-ahead log", bytes, stats.appended_bytes)?;
@@ -138,11 +154,15 @@ impl Sources {
         let help = "Estimated time until free space drops to the reserve, at the last hour's rate; +Inf if usage is \
                     not growing";
         gauge(to, "disk_full_in", help, Some(&Unit::Seconds), self.disk_forecast.seconds_left())?;
-        let takes_writes = i64::from(*self.log.health().borrow() == Health::Ok);
+        let is_fit = self.groups.fitness(self.node, GroupId::CONTROLLER) == Fitness::Fit;
+        let help = "0 while this node avoids leadership because of a current or recent fault of its disk or links, otherwise 1";
+        gauge(to, "fit_to_lead", help, None, i64::from(is_fit))?;
+        let is_stalled = is_disk_stalled(&self.groups.findings());
+        let takes_writes = i64::from(!is_stalled && *self.log.health().borrow() == Health::Ok);
         gauge(
             to,
             "disk_takes_writes",
-            "1 while the log accepts writes, 0 when its disk is full or has failed",
+            "1 while the log accepts writes, 0 when its disk is full, is stalled or has failed",
             None,
             takes_writes,
         )?;
@@ -157,7 +177,7 @@ impl Sources {
         let damaged = i64::from(self.log.store_damage().is_some());
         gauge(to, "store_damaged", "1 if the record store has found damage in its own files", None, damaged)?;
         let help = "1 if the node would fail to restart, because `sealing_key_file` cannot decrypt its secrets";
-        gauge(to, "sealing_key_lost", help, None, i64::from(self.sealing_keys.is_lost()))?;
+        gauge(to, "sealing_key_lost", help, None, self.problems.count(Topic::SealingKeyFile, Severity::Error) as i64)?;
         self.encode_sync_latency(to, &stats.sync_micros)
     }
 

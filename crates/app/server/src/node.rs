@@ -29,12 +29,12 @@ use crate::access::grpc_access::GrpcAccess;
 use crate::access::issuers;
 use crate::access::operator_key::{self, OperatorKeyFile};
 use crate::core::{Core, CoreParts};
-use crate::data::sealing::{self, KeyWatch, check_sealing};
+use crate::data::sealing::{self, check_sealing};
 use crate::data::{self, Rebuild, identity, private_files};
 use crate::dev::DevLink;
 use crate::encryption::load_keyring;
 use crate::fronts::{self, HttpParts};
-use crate::health::{crowding, outages, reachability};
+use crate::health::{crowding, fitness, outages, reachability};
 use crate::machine_clock::MachineClock;
 use crate::memory::{self, available_memory_bytes};
 use crate::tls::Connectors;
@@ -143,9 +143,9 @@ impl Node {
         let access = Access::with_oidc(options::access(&config), core.controller().catalog(), core.clock(), oidc);
         let grpc_access = GrpcAccess::new(access.clone(), core.image(), core.clock(), drawn.grpc_seed);
         let grpc_access = grpc_access.with_restorer(Box::new(core.controller().restorer()));
-        let (key_watch, catalog) = (KeyWatch::default(), core.controller().catalog());
+        let catalog = core.controller().catalog();
         if config.sealing_key_file.is_some() {
-            core.add_task(tokio::spawn(key_watch.clone().watch(config.clone())));
+            core.add_task(tokio::spawn(sealing::watch_key(config.clone(), core.controller().problems())));
         }
         let sealed = sealing::begin_when_understood(config.clone(), drawn.data_key, sealing.clone(), catalog.clone());
         core.add_task(tokio::spawn(sealed));
@@ -157,6 +157,7 @@ impl Node {
             core.controller().problems(),
         );
         core.add_task(tokio::spawn(outages));
+        core.add_task(tokio::spawn(fitness::watch(core.groups().clone(), core.controller().problems())));
         let demands =
             client_demands::follow(config.clone(), tls.clone(), catalog.clone(), core.controller().problems());
         core.add_task(tokio::spawn(demands));
@@ -168,7 +169,7 @@ impl Node {
             Some(HttpParts { config: &config, access: &access, tls: tls.as_ref(), dev }),
             config.kafka.then_some(&access),
         );
-        let ports = PortParts { tls, grpc_access, metrics_token, sealing_keys: key_watch, unfound };
+        let ports = PortParts { tls, grpc_access, metrics_token, unfound };
         serve::start(&mut core, listeners, &calling, fronts, ports);
         Ok(Node { core, client: calling.client, rebuilds, operator_key, data_dir: config.data_dir })
     }

@@ -11,7 +11,7 @@ const READ_INTERVAL: Duration = Duration::from_secs(1);
 /// Reads the file periodically, and calls `apply` once for each new result.
 pub(crate) async fn follow<T: PartialEq + Send + 'static>(
     path: &Path,
-    read: fn(&Path) -> T,
+    read: impl Fn(&Path) -> T + Clone + Send + 'static,
     mut apply: impl FnMut(&T),
 ) {
     let mut previous = None;
@@ -19,6 +19,7 @@ pub(crate) async fn follow<T: PartialEq + Send + 'static>(
     loop {
         tokio::time::sleep(READ_INTERVAL).await;
         let path = path.to_owned();
+        let read = read.clone();
         let Ok(result) = tokio::task::spawn_blocking(move || read(&path)).await else { return };
         let is_stable = previous.as_ref() == Some(&result);
         if is_stable && !is_applied {

@@ -1,7 +1,8 @@
 //! Opens the storage in which the cluster keeps objects of its own: tiered records, and backups.
 //!
 //! An address means what it means for a delivery. Holds: storage is opened again when its connection has changed, and
-//! otherwise keeps its network connections.
+//! otherwise keeps its network connections. Credentials that the storage rejects do not replace working ones. A new URL
+//! applies at once, because objects that were still written to the previous server would be missing on the new one.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,31 +13,111 @@ use parking_lot::Mutex;
 use thalweg_backup::location::Store;
 use thalweg_backup::{Location, OpenStore, S3Access, StoreError};
 use thalweg_catalog::{Catalog, Place, StorageAddress};
+use thalweg_controller::{Problems, Topic};
 use thalweg_delivery::{Outside, PlacelessBuckets};
 use thalweg_egress::bucket::as_typed;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 /// How long storage may be silent.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// More addresses than a cluster uses. Those of refused requests are forgotten beyond this.
 const OPEN_MAX: usize = 8;
+/// The time limit of a request that tests credentials, and the pause after a failed test.
+const TRIAL_TIME: Duration = Duration::from_secs(5);
 
 /// The stores of a node with these settings and this catalog.
-pub(crate) fn opener(outside: Outside, catalog: watch::Receiver<Arc<Catalog>>) -> OpenStore {
-    let open = Mutex::new(BTreeMap::<StorageAddress, (Option<Arc<Place>>, Store)>::new());
-    Arc::new(move |address| {
-        let place = address.place().and_then(|name| catalog.borrow().place(name).cloned());
-        let mut open = open.lock();
-        if let Some((_, store)) = open.get(address).filter(|(known, _)| *known == place) {
-            return Ok(store.clone());
+pub(crate) struct Stores {
+    outside: Outside,
+    catalog: watch::Receiver<Arc<Catalog>>,
+    open: Mutex<BTreeMap<StorageAddress, Opened>>,
+}
+
+#[derive(Clone)]
+struct Opened {
+    place: Option<Arc<Place>>,
+    store: Store,
+}
+
+impl Stores {
+    pub(crate) fn new(outside: Outside, catalog: watch::Receiver<Arc<Catalog>>) -> Arc<Stores> {
+        Arc::new(Stores { outside, catalog, open: Mutex::default() })
+    }
+
+    pub(crate) fn opener(self: Arc<Self>) -> OpenStore {
+        Arc::new(move |address| self.get(address))
+    }
+
+    fn get(&self, address: &StorageAddress) -> Result<Store, StoreError> {
+        let catalog = self.catalog.borrow().clone();
+        let place = address.place().and_then(|name| catalog.place(name).cloned());
+        let is_used = |address: &StorageAddress| catalog.storage_addresses().iter().any(|(_, used)| *used == address);
+        let mut open = self.open.lock();
+        if let Some(known) = open.get(address)
+            && (known.place == place || is_used(address) && known.new_credentials(&catalog).is_some())
+        {
+            return Ok(known.store.clone());
         }
-        let store = open_store(address, place.as_deref(), &outside)?;
+        let store = open_store(address, place.as_deref(), &self.outside)?;
         if open.len() >= OPEN_MAX {
-            open.clear();
+            open.retain(|address, _| is_used(address));
         }
-        open.insert(address.clone(), (place, store.clone()));
+        open.insert(address.clone(), Opened { place, store: store.clone() });
         Ok(store)
-    })
+    }
+
+    /// Tests the changed credentials of the stores in use, until they work or the previous ones fail too.
+    pub(crate) async fn try_changes(self: Arc<Self>, problems: Problems) {
+        let mut catalogs = self.catalog.clone();
+        loop {
+            let catalog = catalogs.borrow_and_update().clone();
+            let mut refused = Vec::new();
+            for (purpose, address) in catalog.storage_addresses() {
+                if address.place().is_some() && self.keeps_previous(address, &catalog).await {
+                    refused.push(format!(
+                        "the storage of {purpose} rejects the changed settings of its connection. The node keeps the \
+                         previous ones until the new ones work; correct them with `thalweg connection change` before \
+                         the node restarts"
+                    ));
+                }
+            }
+            problems.set(Topic::Connections, refused.iter().cloned());
+            if !refused.is_empty() {
+                tokio::time::sleep(TRIAL_TIME).await;
+            } else if catalogs.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn keeps_previous(&self, address: &StorageAddress, catalog: &Catalog) -> bool {
+        // A node that has not used the store yet needs the previous credentials too.
+        let known = self.get(address).ok().and_then(|_| self.open.lock().get(address).cloned());
+        let Some(known) = known else { return false };
+        let Some(place) = known.new_credentials(catalog) else { return false };
+        let changed = open_store(address, Some(place), &self.outside).ok();
+        if !works(changed.as_ref()).await && works(Some(&known.store)).await {
+            return true;
+        }
+        match changed {
+            Some(store) => self.open.lock().insert(address.clone(), Opened { place: Some(place.clone()), store }),
+            None => self.open.lock().remove(address),
+        };
+        false
+    }
+}
+
+impl Opened {
+    /// The connection in the catalog, if it has changed and still has the same URL.
+    fn new_credentials<'a>(&self, catalog: &'a Catalog) -> Option<&'a Arc<Place>> {
+        let known = self.place.as_ref()?;
+        catalog.place(&known.name).filter(|place| *place != known && place.endpoint == known.endpoint)
+    }
+}
+
+async fn works(store: Option<&Store>) -> bool {
+    let Some(store) = store else { return false };
+    timeout(TRIAL_TIME, store.is_listable()).await.unwrap_or(false)
 }
 
 fn open_store(address: &StorageAddress, place: Option<&Place>, outside: &Outside) -> Result<Store, StoreError> {

@@ -21,7 +21,10 @@ use std::time::Duration;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ServerConfig};
 use thalweg_catalog::Demands;
-use thalweg_tls::{CertificateFacts, ClientVerifier, Refresh, Reloaded, TlsFiles, UnusableFiles, dial, server};
+use thalweg_controller::{Problems, Topic};
+use thalweg_tls::{
+    CertificateFacts, ClientVerifier, Refresh, Reloaded, TlsFiles, TlsMaterial, UnusableFiles, dial, server,
+};
 use thalweg_types::Clock;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -144,19 +147,30 @@ impl Tls {
         Some(self.configs.current().nodes.as_ref()?.accept.clone().into())
     }
 
-    /// Takes over changes of the files, and warns of certificates that end soon. Runs until the node ends.
-    pub(crate) async fn keep_current(self, clock: Arc<dyn Clock>) {
+    /// Takes over the changes of the files that keep peers and clients working, and reports the others. Warns of
+    /// certificates that end soon. Runs until the node ends.
+    pub(crate) async fn keep_current(self, public_address: String, clock: Arc<dyn Clock>, problems: Problems) {
         let mut warnings = Warnings::default();
         loop {
-            warnings.give(&self.configs.current().certificates, clock.now());
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            match self.configs.refresh() {
-                Refresh::Unchanged => {}
-                Refresh::Renewed => tracing::info!("new connections use the changed TLS files"),
-                Refresh::Kept(error) => {
-                    tracing::warn!(%error, "cannot load the changed TLS files; continuing with the previous ones");
-                }
+            let now = clock.now();
+            let signature = |files: &TlsMaterial| files.check_signature(now);
+            let host = |files: &TlsMaterial| own_certificate::check_host(files, &public_address);
+            if self.configs.refresh_at(now, &[&signature, &host]) == Refresh::Renewed {
+                tracing::info!("new connections use the changed TLS files");
             }
+            let refused = self.configs.refusal().map(|why| {
+                format!(
+                    "cannot use the changed TLS files: {why}. The node keeps its previous certificate, and switches \
+                     as soon as the files are valid; do not restart it before then"
+                )
+            });
+            let in_use = self.configs.material();
+            let invalid = in_use.check_dates(now).err();
+            let invalid =
+                invalid.map(|why| format!("new TLS connections fail, because {why}: replace `tls.certificate`"));
+            problems.set(Topic::TlsFiles, refused.into_iter().chain(invalid));
+            warnings.give(&in_use.certificates, now);
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 }

@@ -16,6 +16,8 @@ pub enum KeyError {
     Refused {
         /// The name of the key.
         name: KeyName,
+        /// The exception of KMS, such as `DisabledException`; empty if there is none.
+        exception: String,
         /// The cause and the remedy.
         reason: String,
     },

@@ -48,7 +48,7 @@ impl Key {
                 plaintext.len(),
                 wrapped.len()
             );
-            return Err(KeyError::Refused { name, reason });
+            return Err(KeyError::Refused { name, exception: String::new(), reason });
         }
         let secret = hmac::Key::new(hmac::HMAC_SHA256, plaintext);
         Ok(Key(Arc::new(Parts { reference: KeyReference::Kms { name, wrapped }, secret })))

@@ -1,8 +1,9 @@
 //! The keys of a node, from the key file and from a key service.
 //!
-//! Holds: the keyring never substitutes one key for another, and keeps no copy of a key that its source has dropped.
+//! Holds: the keyring never substitutes one key for another. A key that has left the key file stays only until
+//! [`Keyring::retain_unlisted`] rejects it, and is not among the file's fingerprints.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -70,6 +71,8 @@ type Reporter = Box<dyn Fn(Fingerprints) + Send + Sync>;
 #[derive(Default)]
 struct FileKeys {
     keys: BTreeMap<KeyVersion, Key>,
+    /// Those of `keys` that are no longer in the file.
+    unlisted: BTreeSet<KeyVersion>,
     fingerprints: Fingerprints,
     reporter: Option<Reporter>,
 }
@@ -101,6 +104,12 @@ impl Keyring {
 
     /// Replaces all keys of the key file. `keys` has the order of its lines; a repeated line counts at its last position.
     pub fn set_file_keys(&self, keys: Vec<Key>) {
+        self.update_file_keys(keys);
+        self.retain_unlisted(|_| false);
+    }
+
+    /// As [`Self::set_file_keys`], but the keys that the file no longer lists stay usable.
+    pub fn update_file_keys(&self, keys: Vec<Key>) {
         let mut fingerprints = Fingerprints::new();
         for key in &keys {
             if let KeyReference::File { name, fingerprint } = key.reference() {
@@ -109,13 +118,26 @@ impl Keyring {
                 of_name.push(*fingerprint);
             }
         }
-        let keys = keys.into_iter().map(|key| (key.version(), key)).collect();
         let mut file = self.0.file.write();
-        file.keys = keys;
+        file.unlisted = file.keys.keys().cloned().collect();
+        for key in keys {
+            file.unlisted.remove(&key.version());
+            file.keys.insert(key.version(), key);
+        }
         if let Some(report) = &file.reporter {
             report(fingerprints.clone());
         }
         file.fingerprints = fingerprints;
+    }
+
+    /// Destroys the keys that the file no longer lists, unless they are needed. Returns those that stay.
+    pub fn retain_unlisted(&self, is_needed: impl Fn(&KeyVersion) -> bool) -> BTreeSet<KeyVersion> {
+        let FileKeys { keys, unlisted, .. } = &mut *self.0.file.write();
+        for key in unlisted.iter().filter(|key| !is_needed(key)) {
+            keys.remove(key);
+        }
+        unlisted.retain(|key| keys.contains_key(key));
+        unlisted.clone()
     }
 
     /// Calls `report` now and whenever the file keys are replaced, in place of any earlier function. It must not call
@@ -131,7 +153,7 @@ impl Keyring {
         self.0.file.read().fingerprints.clone()
     }
 
-    /// Whether the key file contains this key.
+    /// Whether this key of the key file is usable, even if the file no longer lists it.
     pub fn has(&self, key: &KeyVersion) -> bool {
         self.0.file.read().keys.contains_key(key)
     }
@@ -149,6 +171,14 @@ impl Keyring {
             return self.note_service_result(Step::WriteKey, stream, service.write_key(&key.name).await);
         }
         self.file_key(Step::WriteKey, stream, key)
+    }
+
+    /// Whether [`Self::write_key`] would succeed. A negative answer is not recorded as a failure.
+    pub async fn can_write(&self, key: &KeyVersion) -> bool {
+        match self.service().filter(|_| key.fingerprint.is_none()) {
+            Some(service) => service.write_key(&key.name).await.is_ok(),
+            None => self.has(key),
+        }
     }
 
     /// The key that an envelope names.
@@ -198,7 +228,7 @@ impl Keyring {
     /// The figures since the keyring was created.
     pub fn usage(&self) -> Usage {
         Usage {
-            file_keys: self.0.file.read().keys.len(),
+            file_keys: self.0.file.read().fingerprints.values().map(Vec::len).sum(),
             encrypted_bytes: self.0.encrypted_bytes.load(Ordering::Relaxed),
             decrypted_bytes: self.0.decrypted_bytes.load(Ordering::Relaxed),
             failures: FailureKind::ALL.map(|kind| (kind, self.0.failure_counts[kind as usize].load(Ordering::Relaxed))),

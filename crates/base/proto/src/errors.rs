@@ -177,6 +177,12 @@ impl WireError {
         self.metadata.get(META_KEY_PROBLEM).map(String::as_str)
     }
 
+    /// See [`META_KMS_EXCEPTION`]. Release 0.2.0 names the exception only in its message.
+    pub fn kms_exception(&self) -> Option<&str> {
+        let of_earlier_release = || self.message.split([' ', ';']).find(|word| word.ends_with("Exception"));
+        self.metadata.get(META_KMS_EXCEPTION).map(String::as_str).or_else(of_earlier_release)
+    }
+
     /// An error without metadata.
     pub fn new(reason: Reason, message: impl Into<String>) -> WireError {
         WireError { reason, message: message.into(), metadata: HashMap::new() }

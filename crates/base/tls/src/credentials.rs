@@ -3,14 +3,16 @@
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::RootCertStore;
-use rustls::client::verify_server_name;
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::CertifiedKey;
 use thalweg_input::text;
+use thalweg_types::UnixMillis;
 
 use crate::{CertificateFacts, provider};
 
@@ -58,6 +60,34 @@ impl TlsMaterial {
         let certificate = self.identity.as_ref().and_then(|identity| identity.cert.first());
         let parsed = certificate.and_then(|certificate| ParsedCertificate::try_from(certificate).ok());
         parsed.is_some_and(|parsed| verify_server_name(&parsed, name).is_ok())
+    }
+
+    /// Checks that the certificate, if there is one, is valid at this time.
+    pub fn check_dates(&self, now: UnixMillis) -> Result<(), String> {
+        match self.certificates.iter().find(|(file, _)| *file == "certificate") {
+            Some((_, own)) if now < own.begins => Err("the certificate is not valid yet".to_owned()),
+            Some((_, own)) if now > own.ends => Err("the certificate has expired".to_owned()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that a peer with the same authorities would accept the certificate from a server.
+    pub fn check_signature(&self, now: UnixMillis) -> Result<(), String> {
+        let chain = self.identity.as_ref().and_then(|identity| identity.cert.split_first());
+        let Some(((own, intermediates), roots)) = chain.zip(self.authority.as_ref()) else { return Ok(()) };
+        let now = UnixTime::since_unix_epoch(Duration::from_millis(now.0));
+        let algorithms = provider().signature_verification_algorithms.all;
+        ParsedCertificate::try_from(own)
+            .and_then(|own| verify_server_cert_signed_by_trust_anchor(&own, roots, intermediates, now, algorithms))
+            .map_err(|_| "no valid chain leads from the certificate to one of the certificate authorities".to_owned())
+    }
+
+    /// This certificate and key, with the authorities of `other`.
+    pub(crate) fn with_authority_of(&self, other: &TlsMaterial) -> TlsMaterial {
+        let own = self.certificates.iter().filter(|(file, _)| *file == "certificate");
+        let authorities = other.certificates.iter().filter(|(file, _)| *file == "authority");
+        let certificates = own.chain(authorities).cloned().collect();
+        TlsMaterial { identity: self.identity.clone(), authority: other.authority.clone(), certificates }
     }
 }
 

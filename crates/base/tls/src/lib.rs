@@ -28,7 +28,7 @@ pub use client_verifier::ClientVerifier;
 pub use credentials::{FileError, TlsFiles, TlsMaterial};
 pub use facts::{CertificateFacts, Usage};
 pub use failure::{HandshakeError, HandshakeFault};
-pub use reloaded::{Refresh, Reloaded, UnusableFiles};
+pub use reloaded::{Check, Refresh, Reloaded, UnusableFiles};
 
 /// The DNS name that the certificate of every node contains, unless the cluster has another one.
 pub const NODE_NAME: &str = "thalweg-node";

@@ -6,13 +6,13 @@ use std::fmt::Display;
 use std::path::PathBuf;
 
 use thalweg_catalog::Place;
-use thalweg_egress::{AzureAccount, BucketName, KeySource, PlaceError, Profile, S3Access, StorageApi};
+use thalweg_egress::{AzureAccount, BucketName, CredentialsFile, KeySource, PlaceError, Profile, S3Access, StorageApi};
 
 /// Where a node finds keys for places that store none.
 #[derive(Clone, Debug, Default)]
 pub struct NodeKeys {
     /// The file of credentials, for places with a profile.
-    pub credentials_file: Option<PathBuf>,
+    pub credentials_file: Option<CredentialsFile>,
     /// The file with the token, for places with a role.
     pub token_file: Option<PathBuf>,
     /// The address of STS; default: that of AWS for the region of the place.
@@ -22,20 +22,20 @@ pub struct NodeKeys {
 impl NodeKeys {
     /// Where the key of a place comes from; `None` if the place has its own.
     pub(crate) fn source(&self, place: &Place) -> Result<Option<KeySource>, PlaceError> {
-        let file = |file: &Option<PathBuf>, setting: &str| {
+        let unset = |setting: &str| {
             let text = format!(
                 "the connection `{}` gets its credentials from the nodes: set `{setting}` on all nodes",
                 place.name
             );
-            file.clone().ok_or(PlaceError::Storage(text))
+            PlaceError::Storage(text)
         };
         Ok(match (place.role.clone(), place.profile.clone()) {
             (Some(role), _) => {
-                let token_file = file(&self.token_file, "outgoing_token_file")?;
+                let token_file = self.token_file.clone().ok_or_else(|| unset("outgoing_token_file"))?;
                 Some(KeySource::WebIdentity { role, token_file, sts_url: self.sts_url.clone() })
             }
             (None, Some(name)) => Some(KeySource::Profile(Profile {
-                file: file(&self.credentials_file, "outgoing_credentials_file")?,
+                file: self.credentials_file.clone().ok_or_else(|| unset("outgoing_credentials_file"))?,
                 name,
             })),
             (None, None) => None,

@@ -19,7 +19,7 @@ use reqwest::Url;
 use crate::error::{NoAnswer, PlaceError};
 use crate::outgoing::{Outgoing, service_url};
 pub use azure::AzureAccount;
-pub use keys::{KeySource, Profile};
+pub use keys::{CredentialsFile, KeySource, Profile};
 pub use listing::{Continuation, ListedObject, Page, Pages};
 pub use name::{BucketName, StorageApi};
 pub(crate) use s3::credentials;

@@ -29,8 +29,13 @@ const REPLY_BYTES_MAX: usize = 16 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KmsError {
     /// AWS has decided that the caller must not use the key.
-    #[error("{0}")]
-    Refused(String),
+    #[error("{text}")]
+    Refused {
+        /// The name of the exception, such as `DisabledException`.
+        exception: String,
+        /// The cause and the remedy.
+        text: String,
+    },
     /// There is no decision, for example because of an outage, throttling or a wrong setting.
     #[error("{0}")]
     Unavailable(String),

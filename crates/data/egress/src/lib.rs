@@ -17,7 +17,7 @@ mod meaning;
 mod outgoing;
 mod upload;
 
-pub use bucket::{AzureAccount, BucketName, KeySource, Profile, S3Access, StorageApi};
+pub use bucket::{AzureAccount, BucketName, CredentialsFile, KeySource, Profile, S3Access, StorageApi};
 pub use caller::{CallLimits, Caller, CallerError, NoReply, Reply, Request, origin};
 pub use echoes::SentSecrets;
 pub use error::{NoAnswer, PlaceError};

@@ -13,7 +13,7 @@ use thalweg_proto::peer::{self, TenantProblem};
 use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::NodeProblem;
 pub use thalweg_proto::v1::ProblemTopic as Topic;
-use thalweg_types::NodeId;
+use thalweg_types::{KeyFingerprint, NodeId};
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
@@ -32,15 +32,25 @@ pub struct Problem(peer::Problem);
 
 impl Problem {
     fn new(topic: Topic, severity: Severity, text: String) -> Problem {
-        Problem(peer::Problem { topic: topic.into(), is_warning: severity == Severity::Warning, text, tenant: None })
+        Problem(peer::Problem {
+            topic: topic.into(),
+            is_warning: severity == Severity::Warning,
+            text,
+            ..Default::default()
+        })
     }
 
     fn of_tenant(topic: Topic, TenantProblem { tenant, text, is_warning }: TenantProblem) -> Problem {
-        Problem(peer::Problem { topic: topic.into(), is_warning, text, tenant: Some(tenant) })
+        Problem(peer::Problem { topic: topic.into(), is_warning, text, tenant: Some(tenant), ..Default::default() })
     }
 
     fn severity(&self) -> Severity {
         if self.0.is_warning { Severity::Warning } else { Severity::Error }
+    }
+
+    /// Whether the problem is that its node has this key only in memory.
+    pub fn has_key_in_memory(&self, key: KeyFingerprint) -> bool {
+        self.0.keys_in_memory.contains(&u64::from_be_bytes(key.0))
     }
 
     /// The problem as the public API shows it to a caller.
@@ -111,9 +121,18 @@ impl Problems {
         self.replace(topic, problems.into_iter().map(|problem| Problem::of_tenant(topic, problem)).collect());
     }
 
+    /// Sets the problem of [`Topic::EncryptionKeysInMemory`]. A peer that starts without these keys stays unready.
+    pub fn set_keys_in_memory(&self, text: Option<String>, keys: impl Iterator<Item = KeyFingerprint>) {
+        let topic = Topic::EncryptionKeysInMemory;
+        let keys_in_memory = keys.map(|key| u64::from_be_bytes(key.0)).collect();
+        let problem =
+            text.map(|text| peer::Problem { topic: topic.into(), text, keys_in_memory, ..Default::default() });
+        self.replace(topic, Vec::from_iter(problem.map(Problem)));
+    }
+
     fn replace(&self, topic: Topic, problems: Vec<Problem>) {
         self.0.send_if_modified(|known| {
-            let before = known.remove(topic).unwrap_or_default();
+            let before = known.remove(&topic).unwrap_or_default();
             let is_news = before != problems;
             for problem in problems.iter().filter(|problem| !before.contains(problem)) {
                 let text = problem.shown_to(&CallerPermit::everything());

@@ -26,7 +26,7 @@ use thalweg_wal::Disk;
 use crate::Config;
 use crate::data::identity::replace_file;
 pub(crate) use begin::{at_start, begin_when_understood};
-pub(crate) use key_watch::KeyWatch;
+pub(crate) use key_watch::watch_key;
 
 /// The data key's file in the data directory.
 const DATA_KEY_FILE: &str = "sealed-key";

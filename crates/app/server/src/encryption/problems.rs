@@ -3,7 +3,7 @@
 //! Holds: there is one problem per key and kind of failure. Its text names no stream, because every access key may read
 //! the problems of the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_catalog::Catalog;
 use thalweg_encryption::{FailureKind, KeyError};
@@ -11,6 +11,24 @@ use thalweg_types::{KeyVersion, StreamName};
 
 /// The texts are sent to all nodes, and a node without its key file may lack thousands of keys.
 const TEXTS_MAX: usize = 5;
+
+/// What to do when the memory of the nodes may hold the last copy of a key.
+pub(super) const HOW_TO_SAVE: &str = "Do not restart the node before you have restored the file from another node or \
+    your saved copy. If no copy exists, a backup does not help, because it stays encrypted: stop the producers, and \
+    save each stream that `thalweg admin encryption status` lists with \
+    `thalweg tail STREAM --from oldest --no-follow -o json > FILE`. Then give all nodes a new key, and run \
+    `thalweg admin encryption use-key NAME`, `thalweg stream create NEW_STREAM --encryption-key NAME` and \
+    `thalweg put NEW_STREAM --input json < FILE`";
+
+/// The problem of a node whose key file has lost these keys.
+pub(super) fn only_in_memory(keys: &BTreeSet<KeyVersion>) -> Option<String> {
+    let first = keys.first()?;
+    let more = if keys.len() > 1 { format!(" and {} more", keys.len() - 1) } else { String::new() };
+    Some(format!(
+        "`encryption_key_file` has lost encryption key {first}{more}, which streams still need. The node continues \
+         with a copy that is only in memory. {HOW_TO_SAVE}"
+    ))
+}
 
 /// Why the streams need a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

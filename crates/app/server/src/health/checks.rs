@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_catalog::{ReplicaSpec, desired_replicas};
 use thalweg_controller::{ClusterImage, Filling, Leaderless, Membership, Problems};
+use thalweg_encryption::Keyring;
 use thalweg_raft::{Group, RaftGroups};
 use thalweg_shard::ShardHost;
 use thalweg_storage::NodeLog;
@@ -15,7 +16,9 @@ use thalweg_types::{GroupId, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::health::readiness::{CUT_OFF_AFTER, Contact, Facts, NotReady, Reach, Refill, Restoring, judge};
+use crate::health::isolation::Isolation;
+use crate::health::readiness::{Contact, Facts, NotReady, Reach, Refill, Restoring, judge};
+use crate::health::start_keys::{KeyWait, MissingKey};
 use crate::wiring::rest_after;
 
 /// How often the facts are collected if no request asks for them.
@@ -31,6 +34,7 @@ pub(crate) struct Sources {
     pub(crate) host: ShardHost,
     pub(crate) log: NodeLog,
     pub(crate) problems: Problems,
+    pub(crate) keyring: Keyring,
     /// Why the controller has no leader, if so.
     pub(crate) leaderless: watch::Receiver<Option<Arc<Leaderless>>>,
     /// Whether the data directory is new.
@@ -53,24 +57,28 @@ struct Inner {
     /// The first group that is newer than this start of the node.
     new_from: OnceLock<GroupId>,
     contact: Mutex<Contact>,
+    isolation: watch::Sender<Isolation>,
     /// Result of [`Inner::replicas_before`] for a revision of the catalog. The catalog rarely changes while
     /// thousands of replicas open and find their leaders.
     before: Mutex<Option<(u64, Arc<Vec<HeldReplica>>)>>,
     /// Whether the access key of `access_key_file` is created, if there is one.
     key: OnceLock<watch::Receiver<bool>>,
+    /// `None` once the node has been ready.
+    key_wait: Mutex<Option<KeyWait>>,
 }
 
 impl Checks {
     pub(crate) fn new(mut sources: Sources) -> Checks {
         sources.held.sort_unstable();
-        let (restored, new_from, contact, before, key) = Default::default();
+        let (restored, new_from, contact, isolation, before, key) = Default::default();
         let filled = AtomicBool::new(!sources.filling.is_due());
-        Checks(Arc::new(Inner { sources, restored, filled, new_from, contact, before, key }))
+        let key_wait = Mutex::new(Some(KeyWait::default()));
+        Checks(Arc::new(Inner { sources, restored, filled, new_from, contact, isolation, before, key, key_wait }))
     }
 
     /// Returns `Ok` if this node can serve clients, or else what it waits for.
     pub(crate) fn ready(&self) -> Result<(), NotReady> {
-        judge(self.0.facts())
+        judge(self.0.facts()).inspect(|()| *self.0.key_wait.lock() = None)
     }
 
     /// The node is not ready before `created` is true: a client that has this key would be refused.
@@ -78,10 +86,9 @@ impl Checks {
         let _ = self.0.key.set(created).is_ok();
     }
 
-    /// Whether this node had contact with its cluster, and has had none for a while. Other nodes can serve its clients.
-    pub(crate) fn is_cut_off(&self) -> bool {
-        let contact = *self.0.contact.lock();
-        matches!(contact, Contact::Lost(_)) && contact.lost_for(Instant::now()) >= CUT_OFF_AFTER
+    /// How far this node is cut off from its cluster.
+    pub(crate) fn isolation(&self) -> watch::Receiver<Isolation> {
+        self.0.isolation.subscribe()
     }
 
     /// Open shards whose leader is not known or does not answer this node.
@@ -120,7 +127,7 @@ impl Checks {
         loop {
             tokio::time::sleep(pause).await;
             let began = Instant::now();
-            self.0.facts();
+            let _ = self.ready();
             self.0.save_filled();
             pause = CHECK_INTERVAL.max(rest_after(began.elapsed()));
         }
@@ -135,6 +142,8 @@ impl Inner {
         let contact = {
             let mut contact = self.contact.lock();
             *contact = contact.after(reach, now);
+            let isolation = Isolation::of(*contact, reach, now);
+            self.isolation.send_if_modified(|known| std::mem::replace(known, isolation) != isolation);
             *contact
         };
         let joined = membership == Membership::Joined;
@@ -148,11 +157,17 @@ impl Inner {
             log: self.sources.log.health().borrow().clone(),
             membership,
             lacks_key: self.key.get().is_some_and(|created| !*created.borrow()),
+            missing_key: self.missing_key(&image, now),
             restoring,
             refill: self.refill(&image, joined),
             reach,
             cut_off_for: contact.lost_for(now),
         }
+    }
+
+    fn missing_key(&self, image: &ClusterImage, now: Instant) -> Option<MissingKey> {
+        let up = self.sources.groups.peers_up().borrow().clone();
+        self.key_wait.lock().as_mut()?.check(MissingKey::of(image, &up, |key| self.sources.keyring.has(key)), now)
     }
 
     /// What the cluster lacks since this node got a new disk; `None` once nothing did.

@@ -19,6 +19,8 @@ use thalweg_storage::Health;
 use thalweg_types::{GroupId, NodeId};
 use tokio::time::Instant;
 
+use super::start_keys::MissingKey;
+
 /// A node that has reached too little of its cluster for this long is cut off.
 pub(crate) const CUT_OFF_AFTER: Duration = Duration::from_secs(10);
 
@@ -33,6 +35,8 @@ pub(crate) struct Facts {
     pub(crate) membership: Membership,
     /// Whether the cluster still lacks the access key of `access_key_file`.
     pub(crate) lacks_key: bool,
+    /// The encryption key for which the node waits; `None` once the node has been ready.
+    pub(crate) missing_key: Option<MissingKey>,
     /// What its replicas lack since the start; `None` once they have all followed their leaders.
     pub(crate) restoring: Option<Restoring>,
     /// What the cluster lacks since this node got a new disk; `None` once that was complete.
@@ -222,6 +226,7 @@ pub(crate) enum NotReady {
     Refused(String),
     Joining(String),
     KeyPending,
+    KeyMissing(MissingKey),
     Restoring(Restoring),
     Refilling(Refill),
     CutOff(Reach),
@@ -244,6 +249,9 @@ pub(crate) fn judge(facts: Facts) -> Result<(), NotReady> {
     if facts.lacks_key {
         return Err(NotReady::KeyPending);
     }
+    if let Some(missing) = facts.missing_key {
+        return Err(NotReady::KeyMissing(missing));
+    }
     if let Some(restoring) = facts.restoring.filter(|restoring| !restoring.is_done()) {
         return Err(NotReady::Restoring(restoring));
     }
@@ -264,6 +272,14 @@ impl fmt::Display for NotReady {
             NotReady::Refused(reason) => write!(f, "refused by the cluster: {reason}"),
             NotReady::Joining(reason) => write!(f, "not a member yet: {reason}"),
             NotReady::KeyPending => f.write_str("the access key from `access_key_file` has not been created yet"),
+            NotReady::KeyMissing(MissingKey { key, holder: Some(holder) }) => write!(
+                f,
+                "encryption key {key} is missing, although node {holder} has it; add its line to \
+                 `encryption_key_file`, and do not restart another node until then"
+            ),
+            NotReady::KeyMissing(MissingKey { key, holder: None }) => {
+                write!(f, "encryption key {key} is missing; waiting for the other nodes to report their keys")
+            }
             NotReady::Restoring(restoring) => restoring.fmt(f),
             NotReady::Refilling(refill) => refill.fmt(f),
             NotReady::CutOff(Reach { shards: 0, .. }) => {

@@ -15,6 +15,7 @@ fn serving() -> Facts {
         log: Health::Ok,
         membership: Membership::Joined,
         lacks_key: false,
+        missing_key: None,
         restoring: None,
         refill: None,
         reach: HEALTHY,

@@ -21,7 +21,7 @@ const KEYS_MAX: usize = 1_024;
 const PLANNED_CALLS_MAX: usize = 256;
 /// A failed decryption is retried and reported until no reader has requested the data key for this long.
 const REQUEST_LIFETIME: Duration = Duration::from_secs(30);
-const RETRIES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
+pub(super) const RETRIES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 
 /// A call to KMS.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -126,6 +126,13 @@ impl Cache {
     pub(super) fn waiting_since(&self) -> Option<Instant> {
         let plan = &self.plans[&Call::Generate];
         (self.writing.is_none() && plan.error.is_none()).then_some(plan.due)
+    }
+
+    /// The calls that a changed connection must complete before it replaces the current one. There are none if the
+    /// current one provides no data key for new batches.
+    pub(super) fn trial_calls(&self) -> Vec<Call> {
+        let standing = self.plans.keys().filter(|call| !matches!(call, Call::Decrypt { .. }));
+        standing.filter(|_| self.writing.is_some()).cloned().collect()
     }
 
     /// Stops writing with the current data key. [`Self::repeat_calls`] must follow.

@@ -58,7 +58,7 @@ impl<'a> Endpoint<'a> {
             let name = self.name.clone();
             let reason = format!("connection `{}`: {error}", visible(&self.settings.key.connection));
             match error {
-                KmsError::Refused(_) => KeyError::Refused { name, reason },
+                KmsError::Refused { exception, .. } => KeyError::Refused { name, exception, reason },
                 KmsError::Unavailable(_) => KeyError::Unreachable { name, reason },
             }
         })

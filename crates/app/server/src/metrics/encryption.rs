@@ -2,6 +2,7 @@
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
+use thalweg_controller::{Severity, Topic};
 use thalweg_encryption::FailureKind;
 
 use super::encode::{Encoded, counters, gauge, gauges};
@@ -18,8 +19,10 @@ impl Collector for EncryptionMetrics {
         gauge(&mut to, "keys", help, None, usage.file_keys as i64)?;
 
         let counts = self.0.counts.borrow().clone();
-        let of_keys = FailureKind::ALL.map(|kind| (kind.as_str(), counts.of_keys.get(&kind).copied().unwrap_or(0)));
-        let problems = of_keys.into_iter().chain([("key_file", usize::from(counts.is_file_invalid))]);
+        let of_keys = FailureKind::ALL.map(|kind| (kind.as_str(), counts.get(&kind).copied().unwrap_or(0)));
+        let has = |topic| self.0.problems.count(topic, Severity::Error) > 0;
+        let is_file_wrong = has(Topic::EncryptionKeyFile) || has(Topic::EncryptionKeysInMemory);
+        let problems = of_keys.into_iter().chain([("key_file", usize::from(is_file_wrong))]);
         let help = "Current problems of this node with encryption keys or with their file";
         gauges(&mut to, "problems", help, None, problems.map(|(reason, count)| ([("reason", reason)], count as i64)))?;
 

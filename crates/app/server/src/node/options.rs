@@ -63,7 +63,7 @@ fn outside(config: &Config, listeners: &Listeners) -> Result<Outside, StartError
     let placeless = if config.buckets_as_folders { PlacelessBuckets::Folders } else { PlacelessBuckets::Refused };
     let outgoing = Outgoing::new(rules, own_ports.to_vec()).through(proxy(config)?);
     let keys = NodeKeys {
-        credentials_file: config.outgoing_credentials_file.clone(),
+        credentials_file: config.outgoing_credentials_file.clone().map(Into::into),
         token_file: config.outgoing_token_file.clone(),
         sts_url: config.outgoing_sts_url.clone(),
     };

@@ -9,7 +9,6 @@ use tokio::sync::watch;
 
 use crate::access::grpc_access::{GrpcAccess, NodeKeyCheck};
 use crate::core::Core;
-use crate::data::sealing::KeyWatch;
 use crate::descriptors::{DescriptorShare, Port, Refusals};
 use crate::health::disk_forecast::DiskForecast;
 use crate::metrics::calls::CallMetrics;
@@ -25,7 +24,6 @@ pub(super) struct PortParts {
     pub(super) tls: Option<Tls>,
     pub(super) grpc_access: GrpcAccess,
     pub(super) metrics_token: Option<Arc<str>>,
-    pub(super) sealing_keys: KeyWatch,
     /// Why the name of the node does not lead to it yet.
     pub(super) unfound: watch::Receiver<Option<String>>,
 }
@@ -38,11 +36,11 @@ pub(super) fn start(
     fronts: PublicServices,
     parts: PortParts,
 ) {
-    let PortParts { tls, grpc_access, metrics_token, sealing_keys, unfound } = parts;
+    let PortParts { tls, grpc_access, metrics_token, unfound } = parts;
     let PublicServices { routes, jobs, tasks, http, metrics: mut collectors, kafka } = fronts;
     let memory = ConnectionMemory::new(core.host().memory());
     core.add_task(tokio::spawn(grpc_answers::close_stalled(memory.clone())));
-    let connections = Connections::new(memory.clone());
+    let connections = Connections::new(memory.clone()).closed_during(core.checks().isolation());
     let (refusals, disk_forecast) = (Refusals::default(), DiskForecast::default());
     let port = |listener, share| Port::new(listener, share, refusals.clone());
     let (public, left_for_nodes) = port(listeners.public, DescriptorShare::Clients).with_reserve(connections.clone());
@@ -65,7 +63,7 @@ pub(super) fn start(
         reports: core.reports(),
         checks: core.checks().clone(),
         tls: tls.clone(),
-        sealing_keys,
+        problems: core.controller().problems(),
         agreed_clock: core.agreed_clock(),
         disk_forecast: disk_forecast.clone(),
         connections: connections.clone(),
@@ -83,7 +81,8 @@ pub(super) fn start(
     );
     let router = public::by_content_type(routes.into_axum_router(), http, grpc_access);
     if let Some(tls) = &tls {
-        core.add_task(tokio::spawn(tls.clone().keep_current(core.clock())));
+        let reloading = tls.clone().keep_current(calling.address.clone(), core.clock(), core.controller().problems());
+        core.add_task(tokio::spawn(reloading));
     }
     let nodes = NodeKeyCheck::new(core.image(), core.clock());
     let in_process = InProcessPort::open(&calling.client, calling.address.clone(), router.clone());

@@ -40,6 +40,15 @@ impl Rule {
     }
 }
 
+/// Checks that clients which connect to `host:port` find that host in the certificate.
+pub(super) fn check_host(files: &TlsMaterial, address: &str) -> Result<(), String> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    match ServerName::try_from(host) {
+        Ok(name) if !files.has_name(&name) => Err(format!("the certificate lacks the node's advertised host `{host}`")),
+        _ => Ok(()),
+    }
+}
+
 /// What is wrong with a certificate, and the remedy.
 fn fault(missing: &[Usage], has_name: bool, name: &ServerName<'_>) -> Option<String> {
     if !missing.is_empty() {

@@ -102,7 +102,11 @@ impl KeyService for Service {
     async fn read_key(&self, name: &KeyName, wrapped: &Bytes) -> Result<Key, KeyError> {
         match self.allows_reads {
             true => Key::from_kms(name.clone(), wrapped, wrapped.clone()),
-            false => Err(KeyError::Refused { name: name.clone(), reason: "access denied".to_owned() }),
+            false => Err(KeyError::Refused {
+                name: name.clone(),
+                exception: String::new(),
+                reason: "access denied".to_owned(),
+            }),
         }
     }
 
@@ -127,4 +131,18 @@ fn a_refused_read_is_resolved_by_a_read_and_not_by_a_write() {
     keyring.set_service(Arc::new(Service { allows_reads: true }));
     assert_eq!(read(&keyring, &stored), Ok(batch()));
     assert!(failures(&keyring, Instant::now()).is_empty());
+}
+
+#[test]
+fn a_key_that_left_the_file_stays_while_it_is_needed_and_is_not_reported_as_a_line() {
+    let keyring = Keyring::default();
+    let needed = key(1).version();
+    keyring.set_file_keys(vec![key(1), key(2)]);
+    for overwritten in [vec![key(3)], Vec::new()] {
+        keyring.update_file_keys(overwritten);
+        assert_eq!(keyring.retain_unlisted(|key| *key == needed), BTreeSet::from([needed.clone()]));
+        assert!(keyring.has(&needed) && !keyring.has(&key(2).version()));
+    }
+    assert!(keyring.fingerprints().is_empty());
+    assert!(keyring.retain_unlisted(|_| false).is_empty() && !keyring.has(&needed));
 }

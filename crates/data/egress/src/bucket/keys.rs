@@ -1,7 +1,7 @@
 //! Keys for S3 that change while a program runs.
 
 use std::io::Read;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -9,11 +9,13 @@ use object_store::CredentialProvider;
 use object_store::aws::AwsCredential;
 use thalweg_input::{access_key, text};
 use thalweg_types::visible;
+use tokio::sync::watch;
 
 use crate::error::PlaceError;
 
 /// Most bytes of a file of credentials.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
+const SECTION_FORM: &str = "its section needs the lines `aws_access_key_id = ID` and `aws_secret_access_key = SECRET`";
 
 /// Where a key comes from that is not fixed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,22 +37,70 @@ pub enum KeySource {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
     /// The file.
-    pub file: PathBuf,
+    pub file: CredentialsFile,
     /// The section.
     pub name: String,
 }
 
-impl Profile {
-    fn read(&self) -> Result<AwsCredential, String> {
+/// A file of credentials. While it is unreadable or has no key at all, its last content stays in use. Clones share that.
+#[derive(Clone)]
+pub struct CredentialsFile {
+    path: PathBuf,
+    last_usable: watch::Sender<Option<String>>,
+}
+
+impl From<PathBuf> for CredentialsFile {
+    fn from(path: PathBuf) -> CredentialsFile {
+        CredentialsFile { path, last_usable: watch::Sender::new(None) }
+    }
+}
+
+impl PartialEq for CredentialsFile {
+    fn eq(&self, other: &CredentialsFile) -> bool {
+        self.path == other.path
+    }
+}
+
+impl Eq for CredentialsFile {}
+
+impl std::fmt::Debug for CredentialsFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.path.fmt(f)
+    }
+}
+
+impl CredentialsFile {
+    /// Where the file is.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Reads the file, and returns why an earlier content stays in use, if it does.
+    pub fn refusal(&self) -> Option<String> {
+        self.read().err().filter(|_| self.last_usable.borrow().is_some())
+    }
+
+    fn read(&self) -> Result<String, String> {
         let mut bytes = Vec::new();
         let read =
-            std::fs::File::open(&self.file).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+            std::fs::File::open(&self.path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
         if read.map_err(|error| error.to_string())? as u64 > FILE_BYTES_MAX {
             return Err(format!("the file has more than {FILE_BYTES_MAX} bytes"));
         }
         let text = text::decode(&bytes).map_err(|error| error.to_string())?;
-        let key = access_key::of_profile(&text, &self.name)
-            .ok_or("its section needs the lines `aws_access_key_id = ID` and `aws_secret_access_key = SECRET`")?;
+        let sections = text.lines().filter_map(|line| Some(line.split_once('[')?.1.split(']').next()?.trim()));
+        if !sections.chain(["default"]).any(|name| access_key::of_profile(&text, name).is_some()) {
+            return Err(SECTION_FORM.to_owned());
+        }
+        self.last_usable.send_replace(Some(text.clone()));
+        Ok(text)
+    }
+}
+
+impl Profile {
+    fn read(&self) -> Result<AwsCredential, String> {
+        let text = self.file.read().or_else(|why| self.file.last_usable.borrow().clone().ok_or(why))?;
+        let key = access_key::of_profile(&text, &self.name).ok_or(SECTION_FORM)?;
         credential(key.id, key.secret, key.token).map_err(|error| error.to_string())
     }
 }
@@ -78,7 +128,7 @@ impl CredentialProvider for Profile {
         tokio::task::spawn_blocking(move || profile.read()).await?.map(Arc::new).map_err(|why| {
             let text = format!(
                 "`{}` has no credentials for the profile `{}`: {why}",
-                self.file.display(),
+                self.file.path.display(),
                 visible(&self.name)
             );
             object_store::Error::Generic { store: "S3", source: text.into() }

@@ -31,7 +31,7 @@ pub(super) fn output(operation: &str, reply: &Reply) -> Result<Value, KmsError> 
         cause = format!("{cause} ({})", reply.quote(message));
     }
     Err(match remedy_for_refusal(name) {
-        Some(remedy) => KmsError::Refused(format!("{cause}; {remedy}")),
+        Some(remedy) => KmsError::Refused { exception: name.to_owned(), text: format!("{cause}; {remedy}") },
         None => KmsError::Unavailable(format!("{cause}; {}", remedy_for_outage(name))),
     })
 }
@@ -79,7 +79,11 @@ pub(super) fn without_credentials(error: object_store::Error) -> KmsError {
     let is_denied = error.to_string().contains(XML_DENIAL);
     let cause = PlaceError::from(error).to_string().replace("the storage", "STS");
     let text = format!("cannot obtain credentials: {cause}; check the role or profile of the connection");
-    if is_denied { KmsError::Refused(text) } else { KmsError::Unavailable(text) }
+    if is_denied {
+        KmsError::Refused { exception: "AccessDenied".to_owned(), text }
+    } else {
+        KmsError::Unavailable(text)
+    }
 }
 
 pub(super) fn text<'a>(output: &'a Value, field: &str) -> Result<&'a str, KmsError> {
@@ -107,7 +111,10 @@ mod tests {
     fn only_a_decision_about_the_key_or_the_caller_is_a_refusal() {
         let named = |name: &str| error(400, &format!(r#"{{"__type": "{name}Exception"}}"#));
         for name in ["Disabled", "KMSInvalidState", "NotFound", "AccessDenied", "UnrecognizedClient"] {
-            assert!(matches!(named(name), KmsError::Refused(_)), "{name}");
+            assert!(
+                matches!(named(name), KmsError::Refused { exception, .. } if exception.starts_with(name)),
+                "{name}"
+            );
         }
         for name in ["Throttling", "KMSInternal", "KeyUnavailable", "DependencyTimeout", "InvalidSignature", "New"] {
             assert!(matches!(named(name), KmsError::Unavailable(_)), "{name}");
@@ -134,7 +141,7 @@ mod tests {
             let source = format!("<Error><Code>{code}</Code></Error>").into();
             without_credentials(object_store::Error::Generic { store: "S3", source })
         };
-        assert!(matches!(failure("AccessDenied"), KmsError::Refused(text) if text.contains("STS rejected")));
+        assert!(matches!(failure("AccessDenied"), KmsError::Refused { text, .. } if text.contains("STS rejected")));
         assert!(matches!(failure("IDPCommunicationError"), KmsError::Unavailable(_)));
     }
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use thalweg_catalog::ReplicaSpec;
 use thalweg_encryption::KeyError;
 use thalweg_proto::errors::{
-    META_KEY_PROBLEM, META_LEADER, META_LEADER_ADDRESS, META_TIERED, Reason, WireError, not_upgraded,
+    META_KEY_PROBLEM, META_KMS_EXCEPTION, META_LEADER, META_LEADER_ADDRESS, META_TIERED, Reason, WireError,
+    not_upgraded,
 };
 use thalweg_types::{BatchError, NodeId, ShardId, StreamId};
 
@@ -41,7 +42,7 @@ impl ErrorMapper<'_> {
             AppendError::NotUpgraded(refused) => not_upgraded(wire.reason, refused.what),
             AppendError::OutOfOrder { expected, .. } => wire.with(META_EXPECTED, expected.to_string()),
             AppendError::WrongShard { range, .. } => wire.with(META_RANGE, range.to_string()),
-            AppendError::Key(cause) => wire.with(META_KEY_PROBLEM, key_problem(&cause)),
+            AppendError::Key(cause) => with_key_problem(wire, &cause),
             _ => wire,
         }
     }
@@ -52,7 +53,7 @@ impl ErrorMapper<'_> {
             ReadError::Gone => self.not_leader(None),
             ReadError::Cold(_) => WireError::new(read_reason(&error), error.to_string()).with(META_TIERED, "yes"),
             ReadError::Key { error: ref cause, .. } => {
-                WireError::new(read_reason(&error), error.to_string()).with(META_KEY_PROBLEM, key_problem(cause))
+                with_key_problem(WireError::new(read_reason(&error), error.to_string()), cause)
             }
             error => WireError::new(read_reason(&error), error.to_string()),
         }
@@ -138,12 +139,14 @@ fn read_reason(error: &ReadError) -> Reason {
     }
 }
 
-fn key_problem(error: &KeyError) -> &'static str {
+fn with_key_problem(wire: WireError, error: &KeyError) -> WireError {
     match error {
-        KeyError::Missing { .. } => "missing",
-        KeyError::Refused { .. } => "refused",
-        KeyError::Unreachable { .. } => "unreachable",
-        KeyError::Authentication { .. } => "authentication",
+        KeyError::Missing { .. } => wire.with(META_KEY_PROBLEM, "missing"),
+        KeyError::Refused { exception, .. } => {
+            wire.with(META_KEY_PROBLEM, "refused").with(META_KMS_EXCEPTION, exception)
+        }
+        KeyError::Unreachable { .. } => wire.with(META_KEY_PROBLEM, "unreachable"),
+        KeyError::Authentication { .. } => wire.with(META_KEY_PROBLEM, "authentication"),
     }
 }
 

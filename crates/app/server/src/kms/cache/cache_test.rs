@@ -43,7 +43,7 @@ impl World {
             return Err(KeyError::Unreachable { name, reason: String::new() });
         }
         if self.disabled.contains(&wrapped[0]) {
-            return Err(KeyError::Refused { name, reason: String::new() });
+            return Err(KeyError::Refused { name, exception: String::new(), reason: String::new() });
         }
         Ok(Fetched { key: Key::from_kms(name, &[7; 32], wrapped.clone())?, arn: wrapped[0].to_string(), wrapped })
     }
