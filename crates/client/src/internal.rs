@@ -8,6 +8,7 @@
 
 mod at_rest;
 mod cluster_source;
+mod cluster_view;
 mod commit_search;
 mod home_port;
 mod key_problem;
@@ -21,6 +22,7 @@ mod uncompacted;
 
 pub use at_rest::{EncryptedBatches, EncryptionNotice, PageAtRest, WrittenAtRest, encryption_notices};
 pub use cluster_source::ClusterSource;
+pub use cluster_view::ClusterView;
 pub use commit_search::{CommitSearch, PartitionStart, position_of};
 pub use home_port::HomePort;
 pub(crate) use key_problem::KeySearch;

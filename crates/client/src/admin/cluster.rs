@@ -143,7 +143,7 @@ impl Cluster {
         &self.client
     }
 
-    async fn describe_cluster(&self) -> Result<v1::DescribeClusterResponse, CallError> {
+    pub(crate) async fn describe_cluster(&self) -> Result<v1::DescribeClusterResponse, CallError> {
         let call = |line| async move { stub::cluster(line).describe_cluster(v1::DescribeClusterRequest {}).await };
         self.client.call(Idempotency::Idempotent, call).await
     }
@@ -162,10 +162,13 @@ impl Cluster {
 
     /// All nodes, and the leader of the controller.
     pub async fn describe(&self) -> Result<ClusterDescription, CallError> {
-        let answer = self.describe_cluster().await?;
+        Ok(self.description(self.describe_cluster().await?))
+    }
+
+    pub(crate) fn description(&self, answer: v1::DescribeClusterResponse) -> ClusterDescription {
         self.client.pool().learn(answer.nodes.iter().map(|node| &node.public_address));
         let account = answer.account.unwrap_or_default();
-        Ok(ClusterDescription {
+        ClusterDescription {
             account: wire::account(&account),
             shards_max: account.shards_max,
             cluster_id: answer.cluster_id,
@@ -174,7 +177,7 @@ impl Cluster {
             revision: answer.revision,
             under_replicated_shards: answer.under_replicated_shards,
             no_leader: answer.no_leader,
-        })
+        }
     }
 
     /// What the nodes report although nothing fails, such as a client that keeps a shared pool full.

@@ -12,11 +12,28 @@ impl NodeDescription {
 impl ClusterDescription {
     /// All that is wrong, each with its remedy.
     pub fn problems(&self) -> Vec<String> {
-        let nodes = || self.nodes.iter().filter(|node| node.state != NodeState::Removed && !node.is_retired());
-        let voters = || nodes().filter(|node| node.controller_voter);
-        // A leader needs some seconds to notice that it has lost its majority.
-        let lacks_majority = 2 * voters().filter(|node| !node.connected).count() >= voters().count().max(1);
-        let is_leaderless = self.controller_leader.is_none() || lacks_majority;
+        self.problems_with_links(true)
+    }
+
+    /// The nodes that the cluster needs.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &NodeDescription> {
+        self.nodes.iter().filter(|node| node.state != NodeState::Removed && !node.is_retired())
+    }
+
+    /// Whether the answering node is in contact with at most half of the controller's voters.
+    pub(crate) fn lacks_majority(&self) -> bool {
+        let voters = || self.members().filter(|node| node.controller_voter);
+        2 * voters().filter(|node| !node.connected).count() >= voters().count().max(1)
+    }
+
+    /// A leader needs some seconds to notice that it has lost its majority.
+    pub(crate) fn is_leaderless(&self) -> bool {
+        self.controller_leader.is_none() || self.lacks_majority()
+    }
+
+    pub(crate) fn problems_with_links(&self, do_links_work: bool) -> Vec<String> {
+        let nodes = || self.members();
+        let is_leaderless = self.is_leaderless();
         // Only the controller's leader lets one node replace another.
         let successors: &[NodeDescription] = if is_leaderless { &[] } else { &self.nodes };
         let of_nodes = nodes().flat_map(|node| absence(node, successors).into_iter().chain(reported_by(node)));
@@ -27,15 +44,17 @@ impl ClusterDescription {
             return all.chain(of_nodes).collect();
         }
         let mut problems: Vec<_> = of_nodes.collect();
+        let outlook = match do_links_work {
+            true => "Replicas on running nodes catch up automatically",
+            false => "A replica cannot keep up while its link to the leader is broken or slow",
+        };
         // On one node, no shard can have the three replicas that streams get by default.
-        problems
-            .extend(self.under_replicated_shards.filter(|shards| *shards > 0 && nodes().count() > 1).map(|shards| {
-            format!(
-                "replicas are missing in {shards} shard{}. Replicas on running nodes catch up automatically; `thalweg \
-                 stream check` shows which node is needed",
+        if let Some(shards) = self.under_replicated_shards.filter(|shards| *shards > 0 && nodes().count() > 1) {
+            problems.push(format!(
+                "replicas are missing in {shards} shard{}. {outlook}; `thalweg stream check` shows which node is needed",
                 if shards == 1 { "" } else { "s" }
-            )
-        }));
+            ));
+        }
         problems
     }
 }

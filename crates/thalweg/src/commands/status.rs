@@ -7,11 +7,12 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 use thalweg_cli::health;
+use thalweg_client::internal::ClusterView;
 use thalweg_client::ownership::OwnershipDescription;
 use thalweg_client::quotas::QuotaUsage;
 use thalweg_client::readers::{ReaderHealth, ReaderState};
 use thalweg_client::standby::{BackupScheduleDescription, StandbyDescription, StandbyState};
-use thalweg_client::{CallError, ClusterDescription, NodeDescription, NodeState, Reason};
+use thalweg_client::{CallError, NodeDescription, NodeState, Reason};
 use thalweg_definitions::ADMINISTER;
 use thalweg_types::{Clock, SystemClock, visible};
 
@@ -54,17 +55,14 @@ pub(crate) struct StatusArgs {
 /// Runs the command.
 pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     let connection = args.connect.open()?;
-    let cluster = connection.wait("querying the nodes", connection.cluster().describe()).await?;
-    let mut problems = cluster.problems();
+    let view = connection.wait("querying the nodes", ClusterView::read(&connection.client())).await?;
+    let mut problems = view.problems();
     let keys =
         connection.wait("checking the access keys", KeyHealth::read(connection.client(), SystemClock.now())).await;
     let keys = keys.inspect_err(|error| problems.push(format!("cannot check the access keys: {error}")));
     let KeyHealth { mut warnings, problems: of_keys } = keys.ok().flatten().unwrap_or_default();
     problems.extend(of_keys);
-    match connection.wait("querying the nodes", connection.cluster().warnings()).await {
-        Ok(of_nodes) => warnings.extend(of_nodes),
-        Err(error) => problems.push(format!("cannot list the warnings of the nodes: {error}")),
-    }
+    warnings.extend_from_slice(&view.warnings);
     let report = connection.wait("checking the readers", connection.client().readers().health()).await;
     let report =
         report.inspect_err(|error| problems.push(format!("cannot list the readers: {error}"))).unwrap_or_default();
@@ -99,7 +97,7 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     let mut video = connection.wait("checking the cameras", Sources::survey(connection.watcher(), is_restricted)).await;
     problems.append(&mut video.problems);
     let status = Status {
-        cluster,
+        view,
         video,
         problems,
         warnings,
@@ -133,7 +131,7 @@ fn is_only_warned(reader: &ReaderHealth) -> bool {
 }
 
 struct Status {
-    cluster: ClusterDescription,
+    view: ClusterView,
     video: Sources,
     problems: Vec<String>,
     /// What does not fail yet, and so does not affect the exit code.
@@ -156,7 +154,7 @@ impl Status {
     }
 
     fn nodes(&self) -> impl Iterator<Item = &NodeDescription> {
-        self.cluster.nodes.iter().filter(|node| node.state != NodeState::Removed && !node.is_retired())
+        self.view.cluster.nodes.iter().filter(|node| node.state != NodeState::Removed && !node.is_retired())
     }
 
     fn print(&self, all: bool, format: Format) -> std::io::Result<()> {
@@ -169,7 +167,7 @@ impl Status {
         let notices = self.encryption.as_ref().map(|overview| overview.notices.as_slice()).unwrap_or_default();
         let mut object = json!({
             "ok": is_ok,
-            "cluster": self.cluster.cluster_id,
+            "cluster": self.view.cluster.cluster_id,
             "nodes": nodes,
             "nodes_connected": connected,
             "problems": self.problems,
@@ -183,10 +181,15 @@ impl Status {
             0 => "none".to_owned(),
             all => format!("{active} of {all} active"),
         };
+        let verdict = match is_ok {
+            true if self.view.is_degraded() => "working, but degraded",
+            true => "all is well",
+            false => "needs attention",
+        };
         let mut facts = vec![
-            ("status", if is_ok { "all is well" } else { "needs attention" }.to_owned()),
-            ("cluster", self.cluster.cluster_id.clone()),
-            ("nodes", format!("{connected} of {nodes} connected")),
+            ("status", verdict.to_owned()),
+            ("cluster", self.view.cluster.cluster_id.clone()),
+            ("nodes", self.view.headline()),
             ("readers", readers),
         ];
         if let Some(summary) = self.video.summary() {

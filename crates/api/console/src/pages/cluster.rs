@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use thalweg_access::ADMINISTER;
 use thalweg_client::history::HistoryOf;
+use thalweg_client::internal::ClusterView;
 use thalweg_client::{ClusterDescription, NodeDescription, NodeId, NodeState};
 
 use super::{charts, encryption, events, quotas};
@@ -18,11 +19,14 @@ fn nodes(cluster: &ClusterDescription) -> impl Iterator<Item = &NodeDescription>
 }
 
 /// The health of the cluster in one sentence.
-pub(super) fn health(cluster: &ClusterDescription) -> Markup {
-    let problems = cluster.problems();
+pub(super) fn health(view: &ClusterView) -> Markup {
+    let problems = view.problems();
     match problems.first() {
+        None if !view.warnings.is_empty() => Tone::Warn.note(
+            html! { (text::message(&view.warnings[0])) ". " a href="cluster" { "See " (units::count(view.warnings.len(), "warning")) } },
+        ),
         None => {
-            html! { p.health { (Tone::Good.label("nodes healthy")) " " a href="cluster" { (units::count(nodes(cluster).count(), "node")) } " reachable, and no replica is missing." } }
+            html! { p.health { (Tone::Good.label("nodes healthy")) " " a href="cluster" { (units::count(nodes(&view.cluster).count(), "node")) } " reachable, and no replica is missing." } }
         }
         Some(first) => Tone::Bad.note(
             html! { (text::message(first)) ". " a href="cluster" { "See " (units::count(problems.len(), "problem")) } },
@@ -31,17 +35,19 @@ pub(super) fn health(cluster: &ClusterDescription) -> Markup {
 }
 
 pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
-    let calls = visit.client.cluster();
-    let (cluster, latest, quotas) = tokio::join!(calls.describe(), events::latest(visit), quotas::section(visit));
-    let (cluster, headings) =
-        (cluster?, ["Node", "State", "Address", "Zone", "#Leads", "#Replicas", "Controller", "Change"]);
-    let (problems, rows) =
-        (cluster.problems(), html! { @for node in nodes(&cluster) { (row(visit, &cluster, node)) } });
-    let (disk, notices) = tokio::join!(disk(visit, &cluster), encryption::notices(visit, None));
+    let (view, latest, quotas) =
+        tokio::join!(ClusterView::read(&visit.client), events::latest(visit), quotas::section(visit));
+    let view = view?;
+    let cluster = &view.cluster;
+    let headings = ["Node", "State", "Address", "Zone", "#Leads", "#Replicas", "Controller", "Change"];
+    let problems = view.problems();
+    let rows = html! { @for node in nodes(cluster) { (row(visit, cluster, node)) } };
+    let (disk, notices) = tokio::join!(disk(visit, cluster), encryption::notices(visit, None));
     let disk = disk?;
     let content = html! {
-        @if problems.is_empty() { (health(&cluster)) }
+        @if problems.is_empty() && view.warnings.is_empty() { (health(&view)) }
         @for problem in &problems { (Tone::Bad.note(html! { (text::message(problem)) "." })) }
+        @for warning in &view.warnings { (Tone::Warn.note(html! { (text::message(warning)) "." })) }
         (parts::table("Nodes", &headings, rows))
         p.caption { "Choose a node to see its disk. Cluster " code { (cluster.cluster_id) } }
         (notices)

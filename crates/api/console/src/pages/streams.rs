@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use thalweg_client::internal::ClusterView;
 use thalweg_client::readers::ReaderState;
 use thalweg_client::sizes::{StreamSize, TIERING_BEHIND_SECS_MIN};
 use thalweg_client::traffic::{Traffic, TrafficSummary};
@@ -20,13 +21,14 @@ use crate::visit::Visit;
 const STREAMS_SHOWN: usize = 50;
 
 pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
-    let described = visit.client.cluster().describe().await?;
+    let described = ClusterView::read(&visit.client).await?;
     let frame = Frame::new("", "Streams");
     if !visit.may("ListStreams", None) {
         return Ok(frame.around(visit, html! { (cluster::health(&described)) (by_name()) }));
     }
     let calls = visit.client.streams();
-    let (streams, summaries) = tokio::try_join!(calls.list(), visit.client.traffic_summaries(&described.nodes))?;
+    let (streams, summaries) =
+        tokio::try_join!(calls.list(), visit.client.traffic_summaries(&described.cluster.nodes))?;
     let (sizes, report) = tokio::join!(calls.sizes(), readers::glance(visit));
     let no_sizes = sizes.as_ref().err().map(|error| format!("sizes are unknown: {error}"));
     let sizes = sizes.unwrap_or_default();

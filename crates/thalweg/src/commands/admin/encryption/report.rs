@@ -1,6 +1,7 @@
 //! The output of `thalweg admin encryption`: each key, where it is missing, and which streams need it.
 
 use serde_json::{Value, json};
+use thalweg_client::internal::ClusterView;
 use thalweg_client::{CallError, Client, EncryptionMode, KeyStatus, NodeId, Reason, StreamDescription};
 use thalweg_types::{KeyName, visible};
 
@@ -30,11 +31,7 @@ impl Report {
             streams => streams?,
         };
         streams.retain(|stream| stream.encryption.description().is_some());
-        let mut problems = Vec::new();
-        for node in client.cluster().describe().await?.nodes {
-            let own = node.problems.iter().filter(|problem| is_key_problem(problem));
-            problems.extend(own.map(|problem| format!("node {}: {problem}", node.id)));
-        }
+        let problems = ClusterView::read(client).await?.key_problems();
         Ok(Report { overview, streams, problems })
     }
 
@@ -74,11 +71,6 @@ impl Report {
         let cells = |stream: &StreamDescription| Some(vec![stream.name.to_string(), stream.encryption.description()?]);
         print_table(&["STREAM", "ENCRYPTION"], self.streams.iter().filter_map(cells).collect())
     }
-}
-
-/// The nodes report their problems only as sentences, so the subject identifies those about keys.
-fn is_key_problem(problem: &str) -> bool {
-    ["encryption key", "encryption_key_file", "failed authentication"].iter().any(|words| problem.contains(words))
 }
 
 fn print_table(header: &[&str], rows: Vec<Vec<String>>) -> std::io::Result<()> {
