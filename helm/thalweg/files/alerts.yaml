@@ -22,6 +22,15 @@ groups:
           description: Read the reason at /readyz on the node's admin port.
           runbook_url: docs/operations.md#thalwegnodenotready
       # An election takes seconds. Until it ends, the shard can be neither written nor read.
+      # Other alerts cover all problems of the excluded topics.
+      - alert: ThalwegNodeHasProblem
+        expr: thalweg_problems{severity="error",topic!~"encryption_.*|sealing_key_file|issuers|full_streams|compaction"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports a problem with the topic {{ $labels.topic }}"
+          description: "`thalweg status` shows the cause and the remedy."
+          runbook_url: docs/operations.md#thalwegnodehasproblem
       - alert: ThalwegShardsWithoutLeader
         expr: thalweg_shards_without_leader > 0
         for: 2m
@@ -435,8 +444,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot load its encryption key file and will not be able to restart"
-          description: The node still uses the keys that it loaded earlier. `thalweg status` shows the cause.
+          summary: "{{ $labels.instance }} has encryption keys only in memory and must not be restarted"
+          description: Its key file is invalid, or has lost keys that streams need. `thalweg status` shows what to do.
           runbook_url: docs/operations.md#thalwegencryptionkeyfileinvalid
       # Throttling a short burst is what a quota is for.
       - alert: ThalwegQuotaThrottles

@@ -111,6 +111,17 @@ spec:
           for: 10m
           labels:
             severity: warning
+        - alert: ThalwegNodeHasProblem
+          annotations:
+            description: '`thalweg status` shows the cause and the remedy.'
+            runbook_url: https://handbook.example/thalweg#thalwegnodehasproblem
+            summary: '{{ $labels.pod }} reports a problem with the topic {{ $labels.topic
+              }}'
+          expr: thalweg_problems{namespace="default",job="streams-thalweg-nodes",severity="error",topic!~"encryption_.*|sealing_key_file|issuers|full_streams|compaction"}
+            > 0
+          for: 5m
+          labels:
+            severity: warning
         - alert: ThalwegShardsWithoutLeader
           annotations:
             description: Bring the nodes that hold the other replicas back online.
@@ -640,11 +651,11 @@ spec:
             severity: critical
         - alert: ThalwegEncryptionKeyFileInvalid
           annotations:
-            description: The node still uses the keys that it loaded earlier. `thalweg status`
-              shows the cause.
+            description: Its key file is invalid, or has lost keys that streams need. `thalweg
+              status` shows what to do.
             runbook_url: https://handbook.example/thalweg#thalwegencryptionkeyfileinvalid
-            summary: '{{ $labels.pod }} cannot load its encryption key file and will not be
-              able to restart'
+            summary: '{{ $labels.pod }} has encryption keys only in memory and must not be
+              restarted'
           expr: thalweg_encryption_problems{namespace="default",job="streams-thalweg-nodes",reason="key_file"}
             > 0
           for: 1m

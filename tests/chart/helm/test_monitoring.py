@@ -79,6 +79,10 @@ HEALTHY = {
     "thalweg_oidc_issuer_up": "1x90",
     "thalweg_video_stopped": "0x90",
     'thalweg_encryption_problems reason="key_missing"': "0x90",
+    'thalweg_problems topic="withdrawn",severity="error"': "0x90",
+    # A warning raises no alert, and a topic with an alert of its own raises no second one.
+    'thalweg_problems topic="shared_pools",severity="warning"': "1x90",
+    'thalweg_problems topic="encryption_keys",severity="error"': "1x90",
 }
 # Labels of series that differ in more than their node.
 LABELS = {
@@ -100,6 +104,7 @@ LABELS = {
 TROUBLE = {
     "ThalwegNodesMissing": ("thalweg_ready", "_x90", 5),
     "ThalwegNodeNotReady": ("thalweg_ready", "0x90", 10),
+    "ThalwegNodeHasProblem": ('thalweg_problems topic="withdrawn",severity="error"', "1x90", 5),
     "ThalwegShardsWithoutLeader": ("thalweg_shards_without_leader", "4x90", 2),
     "ThalwegControllerWithoutLeader": ("thalweg_controller_leader", "0x90", 5),
     "ThalwegShardsUnderReplicated": ("thalweg_shards_under_replicated", "4x90", 15),
