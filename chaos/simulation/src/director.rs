@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use turmoil::{Builder, Sim};
 
 use crate::faults::Event;
@@ -24,6 +23,8 @@ mod events;
 mod identity;
 mod machines;
 mod operator;
+mod panics;
+mod progress;
 mod rounds;
 mod settle;
 mod standby;
@@ -39,25 +40,15 @@ const PULSE_MS: u64 = 1_000;
 const FORMS_WITHIN_MS: u64 = 60_000;
 /// Time after which a node that ended by itself is restarted.
 const RESTART_MS: u64 = 1_000;
-/// Maximum time from the end of the faults until the cluster has settled.
-const SETTLES_WITHIN_MS: u64 = 120_000;
-/// If the last clients end later than that, the cluster has this much time after them.
-const SETTLES_AFTER_CLIENTS_MS: u64 = 5_000;
-/// Maximum time from the end of the faults to the end of the run. The last readers take small pages, so each may need
-/// more than a minute for a long shard.
-const ENDS_WITHIN_MS: u64 = 360_000;
 /// Maximum number of segments in flight on a connection.
 const TCP_CAPACITY: usize = 1 << 16;
 /// Many ports are needed, because a connection that lost a segment keeps its port for a long time.
 const EPHEMERAL_PORTS: std::ops::RangeInclusive<u16> = 10_000..=65_535;
 
-/// Panics of this process that have not been reported yet.
-static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
-
 /// Runs the requested simulation. Call this only once in a process, before anything has read the system's
 /// time or random bytes.
 pub fn run(request: &Request) -> SeedResult {
-    std::panic::set_hook(Box::new(|panic| PANICS.lock().push(panic.to_string())));
+    panics::collect();
     mad_turmoil::rand::set_rng(rand_entropy::SeedableRng::seed_from_u64(request.seed));
     let request = request.clone();
     // The simulation needs a new thread, whose random sources have not been initialised yet.
@@ -67,8 +58,7 @@ pub fn run(request: &Request) -> SeedResult {
     });
     let ended = simulating.expect("a thread can be started").join();
     if ended.is_err() {
-        // The hook above has kept the reason.
-        eprintln!("the director panicked: {}", PANICS.lock().join("\n"));
+        eprintln!("the director panicked: {}", panics::take().join("\n"));
     }
     ended.expect("the director does not panic")
 }
@@ -109,13 +99,15 @@ struct Director {
     happened: Vec<u32>,
     load_from: Option<u64>,
     peace_from: Option<u64>,
-    /// When the last clients ended.
-    done_from: Option<u64>,
+    settling: settle::Settling,
+    /// Whether openraft's wrong assertion has ended the run, see [`panics`].
+    is_cut_short: bool,
     /// Copied nodes and older states of a disk.
     trials: identity::Trials,
     /// What an operator is doing.
     operator: operator::Operator,
     standby: standby::StandbyPower,
+    progress: progress::Watch,
 }
 
 impl Director {
@@ -153,10 +145,12 @@ impl Director {
             happened: Vec::new(),
             load_from: None,
             peace_from: None,
-            done_from: None,
+            settling: settle::Settling::default(),
+            is_cut_short: false,
             trials: identity::Trials::default(),
             operator: operator::Operator::default(),
             standby: standby::StandbyPower::default(),
+            progress: progress::Watch::default(),
             world,
         };
         for id in director.world.plan.nodes + 1..=director.world.plan.nodes + director.world.plan.spares {
@@ -180,14 +174,16 @@ impl Director {
             }
             let now = self.sim.elapsed().as_millis() as u64;
             self.world.time.set_ms(now);
-            for panic in PANICS.lock().drain(..) {
-                self.world.violated("panic", panic);
+            self.report_panics();
+            if self.is_cut_short {
+                return false;
             }
             self.look();
             self.sweep_up();
             self.advance_trials();
             self.advance_operator();
             self.advance_standby();
+            self.check_progress();
             self.begin_and_end();
             if now >= look_at {
                 look_at = now + LOOK_MS;
@@ -248,22 +244,7 @@ impl Director {
                 }
                 None
             }
-            Phase::Healing | Phase::Done => {
-                let peace = self.peace_from.unwrap_or(now);
-                // While clients write, the replicas differ by the entries in flight, so they are not compared.
-                let (why, deadline) = if phase == Phase::Healing {
-                    ("the clients have not read everything".to_owned(), peace + ENDS_WITHIN_MS)
-                } else {
-                    let Some(why) = self.unsettled() else { return Some(true) };
-                    let done = *self.done_from.get_or_insert(now);
-                    (why, (peace + SETTLES_WITHIN_MS).max(done + SETTLES_AFTER_CLIENTS_MS))
-                };
-                if now < deadline {
-                    return None;
-                }
-                self.world.violated("liveness", format!("{} ms after the last fault: {why}", now - peace));
-                Some(false)
-            }
+            Phase::Healing | Phase::Done => self.advance_settling(phase),
         }
     }
 
@@ -301,7 +282,9 @@ impl Director {
             events.filter(|event| now >= from + event.at_ms && !seen.contains(&event.id)).copied().collect()
         };
         for event in due {
-            let Some(event) = self.aim(event) else { continue };
+            let aimed =
+                if self.world.plan.extras.checks_progress { self.aim_at_leader(event) } else { self.aim(event) };
+            let Some(event) = aimed else { continue };
             self.happened.push(event.id);
             let began = self.begin(event);
             self.world.trace(format_args!("event {event:?} {}", if began { "begins" } else { "is passed over" }));

@@ -103,6 +103,8 @@ pub struct Extras {
     pub compaction: Option<CompactionPlan>,
     /// Encryption at rest, with rotations and missing keys.
     pub encryption: Option<EncryptionPlan>,
+    /// The probes of [`crate::progress`]. The stream is encrypted, so that a node can lack its key.
+    pub checks_progress: bool,
 }
 
 impl Extras {

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::extras;
 use crate::plan::Plan;
+use crate::progress;
 
 /// A kind of fault or operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -73,6 +74,12 @@ pub enum FaultKind {
     CopiedCluster,
     LostFences,
     OldDiskAlone,
+    OldKeyFile,
+    FarNode,
+    CutOffFromPeers,
+    SilentPowerCut,
+    SlowDiskAll,
+    DiskFullAll,
 }
 
 /// Number of kinds that the lowest seeds draw from. Higher seeds draw the others from random streams of their own.
@@ -83,10 +90,12 @@ const FIRST_EXTRA_KINDS: usize = 44;
 const LATER_EXTRA_KINDS: usize = 51;
 /// Number of kinds that seeds with the third additions draw from.
 const IDENTITY_KINDS: usize = 53;
+/// Number of kinds that seeds with an operator's accidents draw from.
+const OPERATOR_KINDS: usize = 56;
 
 impl FaultKind {
     /// All kinds.
-    pub const ALL: [FaultKind; 56] = [
+    pub const ALL: [FaultKind; 62] = [
         FaultKind::Kill,
         FaultKind::KillAll,
         FaultKind::PowerCut,
@@ -143,6 +152,12 @@ impl FaultKind {
         FaultKind::CopiedCluster,
         FaultKind::LostFences,
         FaultKind::OldDiskAlone,
+        FaultKind::OldKeyFile,
+        FaultKind::FarNode,
+        FaultKind::CutOffFromPeers,
+        FaultKind::SilentPowerCut,
+        FaultKind::SlowDiskAll,
+        FaultKind::DiskFullAll,
     ];
 
     /// The kinds that all seeds may draw from.
@@ -158,10 +173,11 @@ impl FaultKind {
             extras::FIRST_SEED..extras::LATER_SEED => FIRST_EXTRA_KINDS,
             extras::LATER_SEED..extras::IDENTITY_SEED => LATER_EXTRA_KINDS,
             extras::IDENTITY_SEED..extras::OPERATOR_SEED => IDENTITY_KINDS,
-            extras::OPERATOR_SEED.. => FaultKind::ALL.len(),
+            extras::OPERATOR_SEED.. => OPERATOR_KINDS,
         };
         let may_move_time = rank < extras::FAILOVER_SEED && !extras::KAFKA_SEEDS.contains(&rank);
-        FaultKind::ALL[..known].iter().copied().filter(move |kind| may_move_time || !kind.moves_time())
+        let kinds = if progress::SEEDS.contains(&seed) { &progress::KINDS[..] } else { &FaultKind::ALL[..known] };
+        kinds.iter().copied().filter(move |kind| may_move_time || !kind.moves_time())
     }
 
     /// Whether all clocks show days more afterwards. A standby then expires records by itself, so that missing ones could

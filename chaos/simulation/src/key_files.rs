@@ -66,7 +66,7 @@ fn read(world: &World, machine: &Arc<Machine>) -> Vec<Key> {
 
 /// The keyring of a node that starts. It follows the machine's file until the process ends.
 pub(crate) fn keyring(world: &Arc<World>, machine: &Arc<Machine>) -> Keyring {
-    if world.plan.extras.encryption.is_none() {
+    if world.plan.extras.encryption.is_none() && !world.plan.extras.checks_progress {
         return Keyring::default();
     }
     let mut random = StdRng::from_seed(machine.entropy()[8..].try_into().expect("32 bytes"));

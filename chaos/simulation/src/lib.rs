@@ -33,6 +33,7 @@ pub mod machine;
 pub mod network;
 pub mod node;
 pub mod plan;
+pub mod progress;
 pub mod seed_result;
 pub mod shrink;
 pub mod storage;

@@ -116,7 +116,7 @@ async fn start(world: &Arc<World>, machine: &Arc<Machine>) -> Result<Core, Strin
         core.add_task(tokio::spawn(services.jobs));
     }
     // Lower seeds keep the runs that they had without these tasks.
-    if world.plan.extras.tiering.is_some() || world.plan.extras.serves_kafka() {
+    if world.plan.extras.tiering.is_some() || world.plan.extras.serves_kafka() || world.plan.extras.checks_progress {
         services.tasks.into_iter().for_each(|task| core.add_task(tokio::spawn(task)));
     }
     let public_routes = without_access_control(services.routes);

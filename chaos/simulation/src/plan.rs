@@ -13,6 +13,7 @@ use rand::{Rng, SeedableRng};
 
 use crate::extras::{self, Extras};
 use crate::faults::{Event, FaultKind, draw};
+use crate::progress;
 
 /// What to simulate.
 #[derive(Clone, Debug, Default)]
@@ -156,7 +157,9 @@ impl Plan {
             (0..nodes + plan.spares).map(|_| if skewed { random.random_range(-3_000..3_000) } else { 0 }).collect();
         plan.kinds = if request.only.is_empty() { swarm(&mut random) } else { request.only.clone() };
         plan.events = draw(&mut random, &plan);
-        if !request.plain {
+        if !request.plain && progress::SEEDS.contains(&plan.seed) {
+            progress::replace_plan(&mut plan, request);
+        } else if !request.plain {
             extras::add(&mut plan, &request.only);
         }
         plan.events.retain(|event| !request.without.contains(&event.id));

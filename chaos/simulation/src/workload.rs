@@ -15,6 +15,7 @@ pub mod operations;
 pub mod plain;
 pub mod probes;
 pub mod producers;
+pub mod progress;
 pub mod queue;
 pub mod readers;
 pub mod recorder;
@@ -26,6 +27,7 @@ pub mod workers;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_catalog::EncryptionMode;
 use thalweg_client::{CallError, Client, CreateStream, ListShards, Options, ShardDescription, StreamName};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -124,6 +126,9 @@ pub async fn run(world: Arc<World>) -> turmoil::Result {
     if let Some(plan) = world.plan.extras.encryption {
         producing.push(tokio::task::spawn_local(encryption::operate(world.clone(), plan)));
     }
+    if world.plan.extras.checks_progress {
+        producing.push(tokio::task::spawn_local(progress::probe(world.clone())));
+    }
     tokio::spawn(readers::observe(world.clone()));
     tokio::spawn(operations::operate(world.clone(), ops.clone()));
     // A seed has at most one of them.
@@ -152,6 +157,9 @@ async fn finish(world: &Arc<World>, ops: &Client, producing: Vec<JoinHandle<()>>
 async fn prepare(world: &World, ops: &Client) {
     if let Some(plan) = world.plan.extras.encryption {
         Box::pin(encryption::prepare(world, ops, plan)).await;
+    }
+    if world.plan.extras.checks_progress {
+        encryption::set_mode(world, ops, EncryptionMode::All).await;
     }
     let settings = CreateStream {
         shard_count: Some(world.plan.shards),

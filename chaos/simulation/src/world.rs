@@ -19,6 +19,7 @@ use crate::key_files::KeyFiles;
 use crate::machine::Machine;
 use crate::network::{Connections, PEER_PORT};
 use crate::plan::Plan;
+use crate::progress::Probe;
 use crate::store::ObjectStorage;
 use crate::trace::Trace;
 use crate::workload::failover::Failover;
@@ -89,6 +90,8 @@ pub struct World {
     pub elsewhere: Mutex<BTreeMap<String, Output>>,
     /// The key files of the machines.
     pub key_files: Mutex<KeyFiles>,
+    /// The probes that are waiting for a success, with the time of their first attempt.
+    pub waiting_since_ms: Mutex<BTreeMap<Probe, u64>>,
     /// Phase of the run.
     pub phase: watch::Sender<Phase>,
     /// Sends operations to the clients.
@@ -135,7 +138,8 @@ impl World {
             standby: Arc::new(standby),
             failover: Failover::default(),
             elsewhere: Mutex::default(),
-            key_files: Mutex::default(),
+            key_files: Mutex::new(KeyFiles { rotations: plan.extras.checks_progress.into(), ..KeyFiles::default() }),
+            waiting_since_ms: Mutex::default(),
             phase: watch::Sender::new(Phase::Forming),
             operations,
             to_do: Mutex::new(Some(to_do)),

@@ -7,7 +7,7 @@ use thalweg_simulation::extras::{
     RESERVE_SEED, TOPIC_CHANGE_SEEDS,
 };
 use thalweg_simulation::faults::FaultKind;
-use thalweg_simulation::{Plan, Request};
+use thalweg_simulation::{Plan, Request, progress};
 
 fn request(seed: u64) -> Request {
     Request { seed, ..Request::default() }
@@ -15,7 +15,9 @@ fn request(seed: u64) -> Request {
 
 /// `count` seeds of each range, because higher seeds have more kinds.
 fn of_every_age(count: u64) -> impl Iterator<Item = u64> {
-    [1, FIRST_SEED, LATER_SEED, IDENTITY_SEED, OPERATOR_SEED].into_iter().flat_map(move |first| first..first + count)
+    [1, FIRST_SEED, LATER_SEED, IDENTITY_SEED, OPERATOR_SEED, progress::SEEDS.start]
+        .into_iter()
+        .flat_map(move |first| first..first + count)
 }
 
 #[test]
@@ -89,6 +91,18 @@ fn only_the_encryption_seeds_encrypt_and_each_workload_does_so_from_the_start_an
         combinations.insert((workloads, encryption.starts_at_ms.is_some()));
     }
     assert_eq!(combinations.len(), 8);
+}
+
+#[test]
+fn the_progress_seeds_have_one_fault_at_a_time_and_each_kind_with_three_and_five_nodes() {
+    let mut combinations = BTreeSet::new();
+    for seed in progress::SEEDS.take(2 * progress::KINDS.len()) {
+        let Plan { nodes, events, extras, .. } = Plan::of(&request(seed));
+        assert!(extras.checks_progress);
+        assert!(events.windows(2).all(|pair| pair[0].at_ms + pair[0].for_ms < pair[1].at_ms));
+        combinations.insert((events[0].kind, nodes));
+    }
+    assert_eq!(combinations, progress::KINDS.into_iter().flat_map(|kind| [(kind, 3), (kind, 5)]).collect());
 }
 
 #[test]

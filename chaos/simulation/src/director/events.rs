@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use thalweg_types::NodeId;
 
 use super::{Director, Power, RESTART_MS, damage};
 use crate::faults::{Event, FaultKind};
+use crate::key_files::Loss;
 use crate::machine::Machine;
 use crate::workload::operations::Operation;
 use crate::workload::{APP, stream};
@@ -16,6 +18,8 @@ use crate::workload::{APP, stream};
 const LEAP_MS: u64 = 60 * 24 * 3_600_000;
 /// Factor by which the load rises.
 const OVERLOAD: u32 = 8;
+/// The latency in each direction between a far node and its peers.
+const FAR_MS: u64 = 100;
 
 impl Director {
     pub(super) fn begin(&mut self, event: Event) -> bool {
@@ -112,6 +116,24 @@ impl Director {
             FaultKind::LostFences => return self.lose_fences(&event),
             FaultKind::AddNode => return self.add_node(),
             FaultKind::ReplaceNode => return self.replace_node(&event),
+            FaultKind::OldKeyFile if self.is_up(node) => {
+                self.kill(node, Some(self.now() + RESTART_MS));
+                self.world.key_files.lock().loss = Some((machine.id, Loss::Newest));
+            }
+            FaultKind::FarNode => self.set_peer_latency(node, FAR_MS),
+            FaultKind::CutOffFromPeers => {
+                self.links.hold(id, self.peer_pairs_of(node));
+                self.links.apply(&mut self.sim);
+            }
+            // Held links leave new connections unanswered too.
+            FaultKind::SilentPowerCut if self.is_up(node) => {
+                self.cut_power(id, node, until);
+                self.links.hold(id, self.pairs_of(node));
+                self.links.apply(&mut self.sim);
+            }
+            FaultKind::SlowDiskAll | FaultKind::DiskFullAll => {
+                return self.on_each_disk(event).all(|event| self.begin(event));
+            }
             _ => return false,
         }
         true
@@ -137,6 +159,11 @@ impl Director {
             FaultKind::ClockJumpAll => self.world.time.leap_ms(0),
             FaultKind::ReturnEmpty => self.give_up(self.world.plan.victim),
             FaultKind::CopiedCluster => self.end_copied_cluster(&event),
+            FaultKind::OldKeyFile => self.world.key_files.lock().loss = None,
+            FaultKind::FarNode => self.set_peer_latency(event.node, 1),
+            FaultKind::SlowDiskAll | FaultKind::DiskFullAll => {
+                self.on_each_disk(event).for_each(|event| self.end(event))
+            }
             _ => {}
         }
         let cut = self.links.end(event.id);
@@ -145,6 +172,26 @@ impl Director {
             // The network does not send lost segments again, see `network`.
             let pairs: BTreeSet<(&str, &str)> = cut.iter().map(|(from, to)| (from.as_str(), to.as_str())).collect();
             self.world.connections.reset(|a, b| pairs.contains(&(a, b)) || pairs.contains(&(b, a)));
+        }
+    }
+
+    /// The faults of single disks that make up a fault of all disks.
+    fn on_each_disk(&self, event: Event) -> impl Iterator<Item = Event> + use<> {
+        let kind = if event.kind == FaultKind::SlowDiskAll { FaultKind::SlowDisk } else { FaultKind::DiskFull };
+        (1..=self.world.plan.nodes).map(move |node| Event { kind, node, ..event })
+    }
+
+    /// The links between a node and the other nodes.
+    fn peer_pairs_of(&self, node: u64) -> Vec<(String, String)> {
+        self.pairs_of(node).filter(|(from, to)| from != APP && to != APP).collect()
+    }
+
+    /// Sets the minimum latency of these links. `Delay` raises only the maximum, which few messages reach.
+    fn set_peer_latency(&self, node: u64, ms: u64) {
+        let max = Duration::from_millis(ms.max(self.world.plan.latency_ms_max));
+        for (from, to) in self.peer_pairs_of(node) {
+            self.sim.set_link_latency(from.as_str(), to.as_str(), Duration::from_millis(ms));
+            self.sim.set_link_max_message_latency(from.as_str(), to.as_str(), max);
         }
     }
 

@@ -9,6 +9,7 @@ impl Director {
     /// Checks the invariants for the last time.
     pub(super) fn finish(&mut self, finished: bool) {
         self.invariants.check(&self.world, true);
+        self.report_panics();
         self.world.trace(format_args!("{}", if finished { "finished" } else { "broken off" }));
     }
 
@@ -16,6 +17,25 @@ impl Director {
     pub(super) fn judge(self, request: &Request) -> SeedResult {
         let world = self.world;
         let simulated_ms = world.time.now_ms();
+        let result = |figures: thalweg_checker::Figures| SeedResult {
+            seed: world.plan.seed,
+            violations: world.violations(),
+            coverage: world.coverage(),
+            events: self.happened,
+            simulated_ms,
+            cpu_ms: cpu_ms(),
+            nodes: world.plan.nodes,
+            acked: figures.acked,
+            indefinite: figures.indefinite,
+            records_read: figures.records_read,
+            acked_unjudged: figures.acked_unjudged,
+            trace: world.trace.finish(),
+        };
+        if self.is_cut_short {
+            // The clients were interrupted, so their history is incomplete.
+            world.cover("run cut short by openraft's wrong assertion");
+            return result(thalweg_checker::Figures::default());
+        }
         delivery::judge(&world);
         tiering::judge(&world);
         failover::judge(&world);
@@ -47,21 +67,7 @@ impl Director {
         if figures.acked_unjudged > 0 && world.violations().is_empty() {
             world.violated("unjudged", format!("{} acknowledged records were never read", figures.acked_unjudged));
         }
-        let (acked, indefinite) = (figures.acked, figures.indefinite);
         world.trace(format_args!("judged {figures:?}"));
-        SeedResult {
-            seed: world.plan.seed,
-            violations: world.violations(),
-            coverage: world.coverage(),
-            events: self.happened,
-            simulated_ms,
-            cpu_ms: cpu_ms(),
-            nodes: world.plan.nodes,
-            acked,
-            indefinite,
-            records_read: figures.records_read,
-            acked_unjudged: figures.acked_unjudged,
-            trace: world.trace.finish(),
-        }
+        result(figures)
     }
 }

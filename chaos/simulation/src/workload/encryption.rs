@@ -67,7 +67,7 @@ pub async fn operate(world: Arc<World>, plan: EncryptionPlan) {
     tokio::join!(Box::pin(operating), Box::pin(withheld::run(&world)));
 }
 
-async fn set_mode(world: &World, client: &Client, mode: EncryptionMode) {
+pub(super) async fn set_mode(world: &World, client: &Client, mode: EncryptionMode) {
     while let Err(error) = client.set_encryption_mode(mode).await {
         world.trace(format_args!("encryption: the mode is not {mode:?} yet: {error}"));
         sleep(RETRY).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use thalweg_checker::Hash;
 use thalweg_client::{Client, ListShards, Record, ShardDescription};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::recorder::Sent;
 use super::{delivery, now_ns, open_shards, producers, queue, readers, stream, tiering, trigger, workers};
@@ -15,9 +15,8 @@ use crate::world::World;
 pub const SERVES_WITHIN: Duration = Duration::from_secs(30);
 /// Number of readers that read everything.
 const READERS: u32 = 2;
-/// Time after which a reader's calls must no longer fail. A reader that only has much to read may take longer, up to the
-/// limit of the whole run.
-const READABLE_WITHIN: Duration = Duration::from_secs(60);
+/// Maximum time of one reader.
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum time in which a reader that follows the stream must reach its end, after others have read everything.
 const FOLLOWED_WITHIN: Duration = Duration::from_secs(20);
 /// Time in which a record that its client has given up may still be written, because it is on its way or
@@ -45,8 +44,8 @@ pub async fn read(world: &Arc<World>, client: &Client) {
     take_drains_back(world, client).await;
     sleep(LATE).await;
     for round in 1..=READERS {
-        let Some(shards) = read_all(world, client).await else {
-            return world.violated("liveness", format!("reads still fail after {READABLE_WITHIN:?}"));
+        let Ok(shards) = timeout(READ_TIMEOUT, read_all(world, client)).await else {
+            return world.violated("liveness", format!("not every shard could be read within {READ_TIMEOUT:?}"));
         };
         if round == READERS {
             world.recorder.lineage(&shards, now_ns());
@@ -116,16 +115,14 @@ async fn take_drains_back(world: &World, client: &Client) {
     }
 }
 
-/// Reads every shard to its end. Returns nothing if a call fails after [`READABLE_WITHIN`].
-async fn read_all(world: &Arc<World>, client: &Client) -> Option<Vec<ShardDescription>> {
-    let deadline = Instant::now() + READABLE_WITHIN;
+async fn read_all(world: &Arc<World>, client: &Client) -> Vec<ShardDescription> {
     let mut reader = world.recorder.reader();
     let shards = loop {
         match client.streams().list_shards(&stream(), ListShards::default()).await {
             Ok(shards) => break shards,
             Err(error) => world.trace(format_args!("app: shards are not listed: {error}")),
         }
-        pause_before_retry(deadline).await?;
+        sleep(Duration::from_millis(500)).await;
     };
     for shard in &shards {
         while let Err(error) = readers::read_shard(world, client, reader, shard.id, true, !shard.is_open()).await {
@@ -133,13 +130,8 @@ async fn read_all(world: &Arc<World>, client: &Client) -> Option<Vec<ShardDescri
             // What was read so far stays in the history. The next attempt counts as another reader, which also
             // reads the children: the earlier one has not reached the end of their parent.
             reader = world.recorder.reader();
-            pause_before_retry(deadline).await?;
+            sleep(Duration::from_millis(500)).await;
         }
     }
-    Some(shards)
-}
-
-/// Waits before the next attempt. Returns nothing if that attempt would begin after `deadline`.
-async fn pause_before_retry(deadline: Instant) -> Option<()> {
-    timeout_at(deadline, sleep(Duration::from_millis(500))).await.ok()
+    shards
 }

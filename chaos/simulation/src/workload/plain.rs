@@ -10,7 +10,7 @@ use thalweg_client::{Connector, ProduceError, RecordPosition, ShardId};
 use thalweg_proto::v1::plain_record_service_client::PlainRecordServiceClient;
 use thalweg_proto::v1::{PutRecord, PutRequest, PutResult};
 use tokio::time::{Instant, sleep, timeout};
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 
 use super::producers::{Records, note};
 use super::{APP, stream};
@@ -76,15 +76,19 @@ async fn put(world: &World, mut request: PutRequest, random: &mut StdRng) -> Vec
     last
 }
 
-async fn put_at(world: &World, node: u64, request: PutRequest) -> Result<Vec<PutResult>, String> {
+pub(super) async fn connect(world: &World, node: u64) -> Result<PlainRecordServiceClient<Channel>, String> {
     let endpoint = Endpoint::from_shared(format!("http://node-{node}:{PUBLIC_PORT}")).expect("a valid address");
     let dialler = Dialler::new(APP, world.connections.clone());
     let channel = Connector::connect(&dialler, endpoint).await.map_err(|error| error.to_string())?;
-    let answer = PlainRecordServiceClient::new(channel).put(request).await;
+    Ok(PlainRecordServiceClient::new(channel))
+}
+
+pub(super) async fn put_at(world: &World, node: u64, request: PutRequest) -> Result<Vec<PutResult>, String> {
+    let answer = connect(world, node).await?.put(request).await;
     Ok(answer.map_err(|status| status.message().to_owned())?.into_inner().results)
 }
 
-fn outcome(result: Option<&PutResult>) -> Result<RecordPosition, ProduceError> {
+pub(super) fn outcome(result: Option<&PutResult>) -> Result<RecordPosition, ProduceError> {
     match result {
         Some(PutResult { failure: None, shard, sequence_number }) => {
             let sequence_number = sequence_number.parse().expect("a node returns valid numbers");

@@ -16,6 +16,9 @@ use crate::world::{Phase, World};
 
 /// Maximum size of a page.
 const PAGE_BYTES: u32 = 16 * 1024;
+/// The same for the last readers, which have a time limit. Each page takes several steps of the simulation, so with small
+/// pages that limit would measure the length of the stream instead of the cluster's health.
+const LAST_PAGE_BYTES: u32 = 256 * 1024;
 /// A replica computes how far it is behind from its leader's last message, which may be as old as this.
 const BELATED_NS: u64 = 10_000_000_000;
 /// Number of requests for the end of a closed shard, and the pause between them.
@@ -123,9 +126,10 @@ pub async fn read_shard(
 ) -> Result<bool, ReadError> {
     let (mut position, mut start) = (Position::TrimHorizon, Start::Horizon);
     let mut waits = if last && closed { WAITS_FOR_END_MAX } else { 0 };
+    let max_bytes = if last { LAST_PAGE_BYTES } else { PAGE_BYTES };
     loop {
         let call = now_ns();
-        let options = ReadOptions { max_bytes: PAGE_BYTES, ..ReadOptions::default() };
+        let options = ReadOptions { max_bytes, ..ReadOptions::default() };
         let page = client.read_page(&stream(), shard, position, options).await?;
         if let Some(newest) = page.records.last() {
             durable::read(world, shard, newest.sequence_number);
