@@ -98,7 +98,7 @@ NATIVE_API = (
 )
 AWS_API = ("crates/api/aws-protocol", "crates/api/aws-api", "crates/api/access")
 VIDEO = ("crates/data/media", "crates/data/video")
-CLIENT_TESTS = ("tests/clients/support", "tests/clients/clients.rs")
+CLIENT_TESTS = ("tests/clients/support", "tests/clients/clients.rs", "tests/support")
 LANGUAGES = ("go", "java", "node")
 DRILL_EPISODES = "rollback,returning-site,full-disk"
 KUBERNETES_BEHAVIOURS = "upgrade apply kafka-names kill-all lose-volume"
@@ -334,7 +334,6 @@ SUITES = (
             "crates/log/shard",
             "tests/support",
             "tests/teams",
-            "tests/video",
         ),
         tools=("ffmpeg",),
         commands=(replace(pytest("teams"), alone=True),),
@@ -353,7 +352,6 @@ SUITES = (
             "crates/log/shard",
             *NATIVE_API,
             "tests/kafka",
-            "tests/oidc",
             "tests/support",
         ),
         tools=(*LANGUAGES, "kcat", "openssl"),
@@ -383,6 +381,7 @@ SUITES = (
             "crates/app/server/src/access",
             "crates/client/src/transport",
             "tests/clients/kcl",
+            "tests/kafka/build-java",
             "tests/oidc",
             "tests/support",
         ),
@@ -409,6 +408,7 @@ SUITES = (
             "helm",
             "packaging",
             "tests/chart",
+            "tests/support",
             # The packages quote these pages, and the alerts link to them.
             "README.md",
             "docs/clients",
@@ -425,7 +425,7 @@ SUITES = (
     Suite(
         "compare",
         "the driver of `make compare`",
-        subject=("tests/compare",),
+        subject=("tests/compare", "tests/support"),
         tests={"compare": EVERY_TEST},
     ),
     # It checks bounds of real time, so it needs a release build, runs alone, and ends before the new seeds begin.
