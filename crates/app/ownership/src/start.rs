@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use thalweg_catalog::{Catalog, JobTerms, OwnedLocation};
+use thalweg_catalog::{Catalog, FeatureLevel, JobTerms, OwnedLocation};
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -44,8 +44,24 @@ impl Owner {
 }
 
 /// If only some nodes of a copy have new addresses, only some notice the move. Every majority contains one of them, and its
-/// hold arrives together with its settings.
+/// hold arrives together with its settings. Nodes below level 4 report no settings, so waiting for them is futile.
 fn has_heard_majority(catalog: &Catalog, terms: &JobTerms) -> bool {
     let voters = catalog.controller_voters();
-    terms.is_upgrading || voters.iter().filter(|voter| terms.outgoing.contains_key(voter)).count() * 2 > voters.len()
+    let may_not_report = terms.is_upgrading && catalog.feature_level() < FeatureLevel::MANAGED_JOBS;
+    may_not_report || voters.iter().filter(|voter| terms.outgoing.contains_key(voter)).count() * 2 > voters.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_catalog::Command;
+
+    use super::*;
+
+    #[test]
+    fn an_upgrade_skips_the_wait_for_a_majority_only_if_older_nodes_cannot_report() {
+        let (mut catalog, terms) = (Catalog::new(), JobTerms { is_upgrading: true, ..JobTerms::default() });
+        assert!(has_heard_majority(&catalog, &terms));
+        catalog.apply(&Command::RaiseFeatureLevel { to: FeatureLevel::OWNERSHIP }).unwrap();
+        assert!(!has_heard_majority(&catalog, &terms));
+    }
 }
