@@ -12,6 +12,13 @@ use thalweg_test_cluster::{ClusterOptions, Load, LoadOptions, TestCluster, event
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// The program and the feature level of the earlier release.
+pub(crate) fn old_release() -> (PathBuf, FeatureLevel) {
+    let old = PathBuf::from(std::env::var_os("THALWEG_OLD_BIN").expect("THALWEG_OLD_BIN names an earlier release"));
+    let old_level = std::env::var("THALWEG_OLD_LEVEL").expect("THALWEG_OLD_LEVEL is the feature level of that release");
+    (old, FeatureLevel(old_level.parse().expect("THALWEG_OLD_LEVEL is a number")))
+}
+
 /// Stops the node in order and starts it with another program. The others go on meanwhile.
 async fn replace(cluster: &mut TestCluster, id: u64, binary: &Path) {
     let node = cluster.node(NodeId(id));
@@ -65,9 +72,7 @@ async fn tiering_is_refused(client: &Client, stream: &StreamName) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the program of an earlier release: tests/system/upgrades runs it"]
 async fn no_call_fails_while_nodes_are_upgraded_and_the_older_version_can_return_until_all_are() {
-    let old = PathBuf::from(std::env::var_os("THALWEG_OLD_BIN").expect("THALWEG_OLD_BIN names an earlier release"));
-    let old_level = std::env::var("THALWEG_OLD_LEVEL").expect("THALWEG_OLD_LEVEL is the feature level of that release");
-    let old_level = FeatureLevel(old_level.parse().expect("THALWEG_OLD_LEVEL is a number"));
+    let (old, old_level) = old_release();
     let new = ClusterOptions::new(env!("CARGO_BIN_EXE_test-node")).binary;
     let options = ClusterOptions { binary: old.clone(), ..ClusterOptions::new("") };
     let mut cluster = TestCluster::start(options).await.unwrap();

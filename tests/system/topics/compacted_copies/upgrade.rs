@@ -1,14 +1,16 @@
-//! The programs of earlier releases would drop the base of a compacted topic, so they can neither save nor restore it.
+//! The programs below feature level 5 would drop the base of a compacted topic, so they can neither save nor restore it.
 
 use thalweg_backup::{Location, S3Access};
+use thalweg_catalog::FeatureLevel;
 use tokio::process::Command;
 
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the program of an earlier release: tests/system/upgrades runs it"]
-async fn an_earlier_program_neither_backs_up_nor_restores_a_compacted_topic() {
-    let old = std::env::var_os("THALWEG_OLD_BIN").expect("THALWEG_OLD_BIN names an earlier release");
+async fn an_earlier_program_backs_up_and_restores_a_compacted_topic_only_if_it_knows_compaction() {
+    let (old, old_level) = crate::upgrade::old_release();
+    let knows_compaction = old_level >= FeatureLevel::OWNERSHIP;
     let bucket = Bucket::in_memory().await;
     let mut source = Source::start(&bucket, "0").await;
     source.compact("second", 0).await;
@@ -31,8 +33,9 @@ async fn an_earlier_program_neither_backs_up_nor_restores_a_compacted_topic() {
         // The first release has no backups, and the second one needs a majority.
         let reasons = [reason, "unrecognized subcommand 'backup'", "unexpected argument '--without-majority'"];
         let has_reason = reasons.iter().any(|reason| errors.contains(reason));
-        assert!(!ended.status.success() && has_reason, "{arguments:?}: {errors}");
+        assert_eq!(ended.status.success(), knows_compaction, "{arguments:?}: {errors}");
+        assert!(knows_compaction || has_reason, "{arguments:?}: {errors}");
     }
-    assert_eq!(thalweg_backup::list(&store).await.unwrap().backups.len(), 1);
-    assert_eq!(source.site.client.streams().list().await.unwrap().len(), 1);
+    assert_eq!(thalweg_backup::list(&store).await.unwrap().backups.len(), if knows_compaction { 3 } else { 1 });
+    assert_eq!(source.site.client.streams().list().await.unwrap().len(), if knows_compaction { 2 } else { 1 });
 }
