@@ -115,6 +115,7 @@ async fn destinations_that_hang_fail_no_write_and_delay_no_healthy_job() {
 
     let mut filling = vec![0; RECORD_BYTES];
     StdRng::seed_from_u64(1).fill_bytes(&mut filling);
+    // The writer does not wait for the jobs, so a job that the hanging ones slow down falls further and further behind.
     let mut pace = tokio::time::interval(Duration::from_millis(300));
     let mut written = Vec::new();
     for number in 0..short_or_soak(16, 400) as u16 {
@@ -122,10 +123,9 @@ async fn destinations_that_hang_fail_no_write_and_delay_no_healthy_job() {
         let record = Record::new(number.to_string(), [MARK, &number.to_be_bytes(), &filling].concat());
         client.append(&stream, vec![record]).await.unwrap();
         written.push(Instant::now());
-        // A slow machine cannot keep the pace, and its backlog would count as a delay that the hanging jobs caused.
-        let have_all = async || (arrivals.lock().unwrap().len() == 2 * written.len()).then_some(());
-        eventually("both healthy jobs have all records", PATIENCE, have_all).await.unwrap();
     }
+    let have_all = async || (arrivals.lock().unwrap().len() == 2 * written.len()).then_some(());
+    eventually("both healthy jobs have all records", PATIENCE, have_all).await.unwrap();
     let mut lateness = BTreeMap::<String, Duration>::new();
     let arrivals = std::mem::take(&mut *arrivals.lock().unwrap());
     for ((job, number), arrived) in arrivals {
