@@ -53,3 +53,4 @@ pub use sealing::Sealing;
 pub use store::{MemoryStore, RecordStore, RocksOptions, RocksStore};
 pub use thalweg_sealing::{SealingKey, Unopened};
 pub use withdrawn::WITHDRAWN_FILE_BYTES_MAX;
+pub use writer::pace::WritePace;

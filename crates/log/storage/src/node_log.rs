@@ -13,7 +13,8 @@ use crate::mover::{Trigger, reclaim};
 use crate::shared::Shared;
 use crate::threads::Threads;
 use crate::{
-    Driver, Health, OpenError, OpenReport, Options, RecordStore, Stats, StorageError, mover, recovery, space, writer,
+    Driver, Health, OpenError, OpenReport, Options, RecordStore, Stats, StorageError, WritePace, mover, recovery,
+    space, writer,
 };
 
 /// The log of a node: one write-ahead log and one record store for all its groups. Cheap to clone.
@@ -134,6 +135,11 @@ impl NodeLog {
     /// The share of its time that the writer has spent on jobs lately, from 0 to 1.
     pub fn write_load(&self) -> f64 {
         self.shared.write_load.share(Instant::now())
+    }
+
+    /// The speed of the writer since the last call. It does not touch the disk, which may be stalled.
+    pub fn take_write_pace(&self) -> WritePace {
+        self.shared.queue.take_pace()
     }
 
     /// Moves all applied entries to the record store, and blocks until they are durable there. Fails with

@@ -15,6 +15,7 @@ pub(crate) mod busy_share;
 pub(crate) mod cache;
 pub(crate) mod cache_bypass;
 pub(crate) mod control_records;
+pub(crate) mod pace;
 pub(crate) mod queue;
 pub(crate) mod resource_shortage;
 
@@ -136,13 +137,21 @@ fn postpone(shared: &Shared, postponed: NumberedJobs, behind: AnsweredJobs) {
 /// Syncs the batch that [`begin`] wrote, and answers.
 pub(crate) fn finish(shared: &Shared, batch: WrittenBatch) {
     let synced = sync(shared, &batch.written);
+    if synced.is_ok() && needs_sync(&batch.written) {
+        debug_assert!(
+            shared.wal.lock().as_ref().is_none_or(Wal::is_synced),
+            "a success follows the sync that covers it"
+        );
+    }
     let mut answered = batch.refused;
     answered.extend(batch.written.into_iter().map(|(at, job)| {
         let answer = if let Job::Answer(result) = &job.job { result.clone() } else { Ok(()) };
         (at, job, synced.clone().and(answer))
     }));
     answered.sort_by_key(|(at, ..)| *at);
+    debug_assert!(answered.iter().map(|(at, ..)| *at).eq(0..answered.len()), "no answer overtakes an earlier call");
     answered.into_iter().for_each(|(_, job, answer)| (job.done)(answer));
+    shared.queue.note_batch_done();
     shared.cache.evict();
     shared.write_load.end(Instant::now());
     if mover::is_due(shared) {
@@ -363,6 +372,7 @@ fn set_positions(jobs: &[(usize, QueuedJob)], positions: &[WalPosition]) {
             Job::Control(_) | Job::Answer(_) => {}
         }
     }
+    debug_assert!(rest.is_empty(), "every written record belongs to a job that counts as written");
 }
 
 /// Removes the entries of refused appends from memory. Appends in the queue that follow them will be refused.

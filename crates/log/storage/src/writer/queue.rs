@@ -10,6 +10,7 @@ use parking_lot::{Condvar, Mutex};
 use thalweg_wal::WalRecord;
 use tokio::sync::Notify;
 
+use super::pace::{PaceMeter, WritePace};
 use crate::group::GroupMemory;
 use crate::{Done, Driver, LogEntry, StorageError};
 
@@ -102,6 +103,7 @@ struct Inner {
     jobs: VecDeque<QueuedJob>,
     bytes: u64,
     closed: bool,
+    pace: PaceMeter,
 }
 
 impl Queue {
@@ -119,6 +121,7 @@ impl Queue {
         }
         inner.bytes += job.job.byte_count();
         inner.jobs.push_back(job);
+        inner.pace.on_job();
         self.filled.notify_one();
         if let Some(task) = &self.task {
             task.notify_one();
@@ -168,6 +171,16 @@ impl Queue {
         }
         inner.bytes -= taken.iter().map(|taken: &QueuedJob| taken.job.byte_count()).sum::<u64>();
         taken
+    }
+
+    /// Called when the jobs that were taken last are answered.
+    pub(crate) fn note_batch_done(&self) {
+        let inner = &mut *self.inner.lock();
+        inner.pace.on_batch_done(!inner.jobs.is_empty());
+    }
+
+    pub(crate) fn take_pace(&self) -> WritePace {
+        self.inner.lock().pace.take()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
