@@ -2,7 +2,8 @@
 //! once.
 //!
 //! The live voters of a group form a queue of candidates, which begins with a different node in each
-//! group. The first candidate campaigns at once, the others only if there is still no leader after a
+//! group, and ends with those that are [unfit to lead](crate::fitness).
+//! The first candidate campaigns at once, the others only if there is still no leader after a
 //! while. Each election takes one of the node's [slots], so that a thousand groups without a leader
 //! wait in turn instead of holding a thousand elections at once. A replica whose removal is not committed
 //! [campaigns too](GroupStatus::may_campaign), after all voters.
@@ -75,9 +76,9 @@ async fn campaign_until_led(elections: &Arc<Elections>, dead: Option<NodeId>, at
         elections.activity.wake();
         return;
     }
-    let queue = candidate_queue(core, elections.options.preferred_leader, &status.borrow(), dead);
+    let candidates = candidate_queue(core, elections.options.preferred_leader, &status.borrow(), dead);
     elections.activity.wake();
-    let place = queue.iter().position(|node| *node == core.node.id).unwrap_or(queue.len());
+    let (queue, place) = fittest_first(core, &candidates);
     if let (Some(_), Some(first)) = (dead, queue.first().filter(|_| place > 0)) {
         Box::pin(end_leader_lease(core, *first)).await;
     }
@@ -90,6 +91,8 @@ async fn campaign_until_led(elections: &Arc<Elections>, dead: Option<NodeId>, at
     let (pause, mut up) = (TAKEOVER_STAGGER * (queue.len() as u32 + 1), core.node.peers.up());
     let (mut wait, mut lost) = (if at_once { Duration::ZERO } else { TAKEOVER_STAGGER * place as u32 }, 0);
     for _ in 0..CAMPAIGNS_MAX {
+        // Candidates that disagree about their order refuse each other, so a change of fitness must reach all of them.
+        let (queue, place) = fittest_first(core, &candidates);
         up.mark_unchanged();
         let turn = async {
             // After a lost election a peer that comes up may be the voter that was missing.
@@ -293,9 +296,17 @@ fn candidate_queue(
     queue
 }
 
+/// The queue with its fittest candidates first, and the place of this replica in it.
+fn fittest_first(core: &RaftCore, candidates: &[NodeId]) -> (Vec<NodeId>, usize) {
+    let mut queue = candidates.to_vec();
+    queue.sort_by_cached_key(|node| core.node.voter(*node, core.id).fitness());
+    let place = queue.iter().position(|node| *node == core.node.id).unwrap_or(queue.len());
+    (queue, place)
+}
+
 /// The order of all voters, so that replicas which see different nodes alive agree on which of two candidates comes
 /// first. Over many groups each order is equally frequent, so that the groups of a dead leader go to all others.
-fn order_of_candidates(mut voters: Vec<NodeId>, group: GroupId) -> Vec<NodeId> {
+pub(crate) fn order_of_candidates(mut voters: Vec<NodeId>, group: GroupId) -> Vec<NodeId> {
     let (mut order, mut number) = (Vec::with_capacity(voters.len()), group.0 as usize);
     while !voters.is_empty() {
         order.push(voters.remove(number % voters.len()));
@@ -344,6 +355,15 @@ mod tests {
             *successors.entry((order[0], order[1])).or_insert(0) += 1;
         }
         assert_eq!(successors.into_values().collect::<Vec<_>>(), [100; 6]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unfit_replica_campaigns_last() {
+        let (_groups, group, _) = leader().await;
+        let candidates = [1, 3, 2].map(NodeId);
+        assert_eq!(fittest_first(&group.replica().core, &candidates), (candidates.to_vec(), 0));
+        group.set_fitness(crate::Fitness::KeyMissing);
+        assert_eq!(fittest_first(&group.replica().core, &candidates), ([3, 2, 1].map(NodeId).to_vec(), 2));
     }
 
     /// If a candidate campaigned again while it waits, it would make its own votes void each time.

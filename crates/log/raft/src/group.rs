@@ -162,6 +162,17 @@ impl Group {
         self.0.hand_over.hand_over(to).boxed().await
     }
 
+    /// Hands leadership to the first of the [successors](Self::successors) that takes it, and returns that node.
+    pub async fn hand_over(&self) -> Option<NodeId> {
+        for to in self.successors() {
+            match self.transfer_leader(to).await {
+                Ok(()) => return Some(to),
+                Err(error) => tracing::debug!(group = %self.id(), %to, %error, "cannot hand over leadership"),
+            }
+        }
+        None
+    }
+
     /// Replaces an entry whose bytes are damaged here with the copy of another node. Asks every node
     /// once. Does nothing if the entry is intact.
     pub async fn repair(&self, index: u64) -> Result<(), DamagedEntry> {

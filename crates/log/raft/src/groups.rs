@@ -38,11 +38,11 @@ use crate::election::ballot::Ballots;
 use crate::election::{self, failover};
 use crate::group::replica::{GroupReplica, ReplicaParts};
 use crate::group::{Group, tasks};
-use crate::log_io;
 use crate::recovery::repair::{RepairCounts, Repairer};
 use crate::recovery::scrub;
 use crate::transport::{Connector, PeerRecord, Run, RunKeeper};
-use crate::{DamagedEntry, GroupOptions, OpenError, Options, StateMachine};
+use crate::{DamagedEntry, Fitness, GroupOptions, OpenError, Options, StateMachine};
+use crate::{fitness, log_io};
 use node::NodeContext;
 
 pub use peer_service::Server;
@@ -53,14 +53,20 @@ pub(crate) use registry::Registry;
 pub struct RaftGroups(Arc<Registry>);
 
 impl RaftGroups {
-    /// The registry over a node's log. Starts the tasks that watch peers, put idle groups to sleep and
+    /// The registry over a node's log. Starts the tasks that watch peers and fitness, put idle groups to sleep and
     /// look for damage; must be called within a tokio runtime.
     pub fn start(id: NodeId, options: Options, log: NodeLog, connector: Arc<dyn Connector>) -> RaftGroups {
         let groups = RaftGroups(Arc::new(Registry::new(NodeContext::new(id, options, log, connector))));
         tokio::spawn(failover::watch_peers(Arc::downgrade(&groups.0), groups.0.node.peers.events()));
         tokio::spawn(hibernate::run(Arc::downgrade(&groups.0)));
         tokio::spawn(scrub::run(Arc::downgrade(&groups.0)));
+        tokio::spawn(fitness::tasks::publish_condition(Arc::downgrade(&groups.0)));
+        tokio::spawn(fitness::tasks::hand_over_while_unfit(Arc::downgrade(&groups.0)));
         groups
+    }
+
+    pub(crate) fn node(&self) -> &NodeContext {
+        &self.0.node
     }
 
     /// This node.
@@ -163,6 +169,7 @@ impl RaftGroups {
     pub async fn close(&self, id: GroupId) {
         let Some(group) = self.0.remove(id) else { return };
         self.0.node.awake.lock().remove(&id);
+        group.set_fitness(Fitness::Fit);
         group.replica().tasks.lock().drain(..).for_each(|task| task.abort());
         group.replica().repairer.close();
         let _ = group.replica().core.raft().shutdown().await;

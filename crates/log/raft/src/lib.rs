@@ -17,7 +17,8 @@
 //! is one group on this node, `groups` are all of them. `adapter` connects openraft with the log, the
 //! state machine and the `transport`, and lists what works around openraft. `election` decides when a
 //! replica campaigns, `recovery` what it may do after it has lost data, `read` what a fresh read waits
-//! for. `clock` compares this node's clock with those of the others.
+//! for. `fitness` decides which replicas can do a leader's work. `clock` compares
+//! this node's clock with those of the others.
 //!
 //! Holds: no other crate uses openraft's types. A write is acknowledged only when a majority has synced
 //! it. A replica is fenced if its log lost acknowledged entries, or if it had left the group: it does not
@@ -28,6 +29,7 @@
 mod adapter;
 mod clock;
 mod election;
+mod fitness;
 mod group;
 mod groups;
 mod log_io;
@@ -43,6 +45,8 @@ mod timing;
 mod transport;
 
 pub use clock::{AgreedClock, CLOCK_TOLERANCE, SteadyClock, TimeUncertain};
+pub use fitness::condition::Fitness;
+pub use fitness::monitor::Findings;
 pub use group::Group;
 pub use group::membership::MembershipError;
 pub use group::propose::{AppliedEntry, Proposal, ProposeError};

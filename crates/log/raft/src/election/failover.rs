@@ -86,7 +86,7 @@ fn on_peer_up(group: &Group, peer: NodeId) {
 
 /// Called when a peer is down. If the peer led the group, this replica campaigns. If this replica leads
 /// and the peer is a voter, it wakes to notice the loss.
-fn on_peer_down(group: &Group, peer: NodeId) {
+pub(crate) fn on_peer_down(group: &Group, peer: NodeId) {
     let replica = group.replica();
     replica.majority.note_peer_down();
     let status = replica.core.status.borrow().clone();

@@ -71,6 +71,9 @@ impl RaftCore {
 
     /// The term in which this replica leads; `None` if it does not.
     pub(crate) fn leading_term(&self) -> Option<u64> {
+        if self.is_suspended() {
+            return None;
+        }
         let metrics = self.raft.server_metrics();
         let now = metrics.borrow_watched();
         let leads = now.state == ServerState::Leader && !self.stopped.load(Ordering::Acquire);

@@ -38,8 +38,13 @@ impl MajorityContact {
     pub(crate) fn note_peer_down(&self) {
         let voters = self.core.status.borrow().voters.clone();
         if self.core.lacks_majority(&voters) {
-            *self.lost_at.lock() = Some(Instant::now());
+            self.note_loss();
         }
+    }
+
+    /// Notes that the other voters may have elected another leader by now.
+    pub(crate) fn note_loss(&self) {
+        *self.lost_at.lock() = Some(Instant::now());
     }
 
     /// Called when a majority that was asked at `asked_at` has confirmed this leader.

@@ -47,13 +47,18 @@ async fn publish_status(group: Weak<GroupReplica>) {
     let mut applied_term = replica.applier.applied_term();
     let mut contact_term = replica.leader.newest_term.subscribe();
     let mut missing = replica.repairer.missing();
+    let mut is_stalled = replica.core.node.fitness.is_stalled.subscribe();
     drop(replica);
     loop {
         let published = without_contact_time(&metrics.borrow_and_update());
         {
             let Some(replica) = group.upgrade() else { return };
             let (contact, applied) = (*contact_term.borrow_and_update(), *applied_term.borrow_and_update());
-            let status = GroupStatus::new(&published, contact, applied, replica.fence.is_fenced());
+            let mut status = GroupStatus::new(&published, contact, applied, replica.fence.is_fenced());
+            if replica.core.is_suspended() {
+                // openraft cannot save a newer vote, so its metrics may name a leader that has been replaced.
+                status = GroupStatus { leader: None, leading: false, may_campaign: false, ..status };
+            }
             // A reply with a higher term may depose a leader that sleeps. Its followers sleep as well, so
             // no other replica would notice.
             let is_leaderless = status.leader.is_none() && status.may_campaign;
@@ -85,6 +90,7 @@ async fn publish_status(group: Weak<GroupReplica>) {
             changed = applied_term.changed() => if changed.is_err() { return },
             changed = contact_term.changed() => if changed.is_err() { return },
             changed = missing.changed() => if changed.is_err() { return },
+            changed = is_stalled.changed() => if changed.is_err() { return },
         }
     }
 }

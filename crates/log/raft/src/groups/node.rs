@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use crate::Options;
 use crate::election::slots::ElectionSlots;
+use crate::fitness::OwnFitness;
 use crate::log_io::blocking;
 use crate::recovery::repair::Repairs;
 use crate::single_flight::SingleFlight;
@@ -27,6 +28,7 @@ pub(crate) struct NodeContext {
     pub(crate) failure: watch::Sender<Option<String>>,
     pub(crate) repairs: Arc<Repairs>,
     pub(crate) elections: Arc<ElectionSlots>,
+    pub(crate) fitness: OwnFitness,
     /// Whether the end of the log is part of the answers to pings.
     pub(crate) reports_durable_block: AtomicBool,
     flushes: SingleFlight<Result<(), String>>,
@@ -48,6 +50,7 @@ impl NodeContext {
             failure,
             repairs: Arc::default(),
             elections: Arc::default(),
+            fitness: OwnFitness::default(),
             reports_durable_block: AtomicBool::new(false),
             flushes: SingleFlight::default(),
         })

@@ -98,10 +98,13 @@ impl Stream for RequestStream {
 /// answers are boxed, because each append would copy their state.
 async fn answer(registry: Arc<Registry>, from: NodeId, request: Request) -> Reply {
     match request {
-        Request::Ping => {
+        Request::Ping | Request::Checkup => {
             let node = &registry.node;
             node.peers.note_ping(from);
-            node.ping_answer().map_or(Reply::Yes, Reply::Alive)
+            match request {
+                Request::Checkup => Reply::Checkup(node.fitness.condition.borrow().clone(), node.ping_answer()),
+                _ => node.ping_answer().map_or(Reply::Yes, Reply::Alive),
+            }
         }
         Request::Fetch(group, index, term, or_snapshot) => {
             entry_source::answer_fetch(&registry, group, index, term, or_snapshot).boxed().await

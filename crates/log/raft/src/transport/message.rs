@@ -7,13 +7,17 @@
 //! ```
 //! The entries of one append follow `prev` without a gap, so their indexes are not written.
 
+use std::sync::Arc;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
+use prost::Message;
 use thalweg_storage::LogEntry;
 use thalweg_types::{GroupId, UnixMillis, crc32c};
 
 use super::Frame;
 use crate::adapter::codec::{self, LogId, Malformed, SnapshotMeta, StoredMembers, TypeConfig, Vote};
+use crate::fitness::condition::Condition;
 
 /// A request to another node.
 #[derive(Clone, Debug)]
@@ -36,6 +40,8 @@ pub(crate) enum Request {
     Fetch(GroupId, u64, u64, bool),
     /// Asks whether the node is alive.
     Ping,
+    /// A ping that also asks for the node's condition. Versions that do not know this request read it as `Ping`.
+    Checkup,
 }
 
 /// The outcome of an append.
@@ -60,6 +66,26 @@ pub(crate) struct PingAnswer {
     pub(crate) durable_block: Option<u64>,
 }
 
+impl PingAnswer {
+    fn encode(&self, to: &mut BytesMut) {
+        to.put_u64_le(self.now.0);
+        to.put_u8(u8::from(self.disk_full));
+        self.durable_block.iter().for_each(|block| to.put_u64_le(*block));
+    }
+
+    /// Older versions end after the time, or after the flag.
+    fn decode(mut from: Bytes) -> Result<Option<PingAnswer>, Malformed> {
+        if from.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(PingAnswer {
+            now: UnixMillis(codec::get_u64(&mut from, "time")?),
+            disk_full: codec::get_u8(&mut from, "disk full").unwrap_or(0) == 1,
+            durable_block: codec::get_u64(&mut from, "durable block").ok(),
+        }))
+    }
+}
+
 /// The answer to a [`Request`].
 #[derive(Clone, Debug)]
 pub(crate) enum Reply {
@@ -76,6 +102,8 @@ pub(crate) enum Reply {
     Yes,
     /// To a ping. Versions that do not know this reply read it as `Yes`.
     Alive(PingAnswer),
+    /// To a checkup.
+    Checkup(Arc<Condition>, Option<PingAnswer>),
     /// Not done, not accepted, or not available.
     No,
     /// To a fetch.
@@ -108,7 +136,7 @@ impl Request {
             | Request::Transfer(group, ..)
             | Request::Hibernate(group, ..)
             | Request::Fetch(group, ..) => *group,
-            Request::Ping => GroupId::CONTROLLER,
+            Request::Ping | Request::Checkup => GroupId::CONTROLLER,
         }
     }
 
@@ -159,6 +187,10 @@ impl Request {
                 to.put_u8(u8::from(or_snapshot));
             }
             Request::Ping => start(PING),
+            Request::Checkup => {
+                start(PING);
+                to.put_u8(1);
+            }
         }
         Frame::whole(to.freeze())
     }
@@ -202,7 +234,8 @@ impl Request {
                 let term = codec::get_u64(&mut from, "fetch")?;
                 Request::Fetch(group, index, term, from.first() == Some(&1))
             }
-            PING => Request::Ping,
+            PING if from.is_empty() => Request::Ping,
+            PING => Request::Checkup,
             _ => return Err(Malformed("request kind")),
         };
         Ok((number, request))
@@ -281,6 +314,7 @@ const NO: u8 = 7;
 const REFUSED: u8 = 8;
 const ENTRY: u8 = 9;
 const TRIMMED: u8 = 10;
+const CHECKUP: u8 = 11;
 
 impl Reply {
     pub(crate) fn encode(&self, number: u64) -> Frame {
@@ -310,11 +344,14 @@ impl Reply {
                 codec::put_vote(&mut to, vote);
             }
             Reply::Yes => to.put_u8(YES),
-            Reply::Alive(PingAnswer { now, disk_full, durable_block }) => {
+            Reply::Alive(answer) => {
                 to.put_u8(YES);
-                to.put_u64_le(now.0);
-                to.put_u8(u8::from(*disk_full));
-                durable_block.iter().for_each(|block| to.put_u64_le(*block));
+                answer.encode(&mut to);
+            }
+            Reply::Checkup(condition, answer) => {
+                to.put_u8(CHECKUP);
+                condition.encode_length_delimited(&mut to).expect("the buffer grows");
+                answer.iter().for_each(|answer| answer.encode(&mut to));
             }
             Reply::No => to.put_u8(NO),
             Reply::Entry(entry) => {
@@ -361,13 +398,11 @@ impl Reply {
                 }
             }
             INSTALLED => Reply::Snapshot(codec::get_vote(&mut from)?),
-            YES if from.is_empty() => Reply::Yes,
-            // Older versions end after the time, or after the flag.
-            YES => Reply::Alive(PingAnswer {
-                now: UnixMillis(codec::get_u64(&mut from, "time")?),
-                disk_full: codec::get_u8(&mut from, "disk full").unwrap_or(0) == 1,
-                durable_block: codec::get_u64(&mut from, "durable block").ok(),
-            }),
+            YES => PingAnswer::decode(from)?.map_or(Reply::Yes, Reply::Alive),
+            CHECKUP => {
+                let condition = Condition::decode_length_delimited(&mut from).map_err(|_| Malformed("condition"))?;
+                Reply::Checkup(Arc::new(condition), PingAnswer::decode(from)?)
+            }
             NO => Reply::No,
             ENTRY => Reply::Entry(get_entry(from)?),
             TRIMMED => get_trimmed(from)?,
@@ -497,6 +532,18 @@ mod tests {
             let yes = Reply::Yes.encode(number).into_bytes();
             prop_assert!(frame.starts_with(&yes));
             prop_assert!(matches!(Reply::decode(yes), Ok((_, Reply::Yes))));
+        }
+
+        #[test]
+        fn a_checkup_extends_a_ping_and_its_answer_reads_back(reached: Vec<u64>, now: Option<u64>, block: Option<u64>) {
+            let request = Request::Checkup.encode(7).into_bytes();
+            prop_assert!(request.starts_with(&Request::Ping.encode(7).into_bytes()));
+            prop_assert!(matches!(Request::decode(Frame::whole(request)), Ok((7, Request::Checkup))));
+            let condition = Arc::new(Condition { reached, ..Condition::default() });
+            let answer = now.map(|now| PingAnswer { now: UnixMillis(now), disk_full: true, durable_block: block });
+            let frame = Reply::Checkup(condition.clone(), answer).encode(7).into_bytes();
+            let Ok((7, Reply::Checkup(read, read_answer))) = Reply::decode(frame) else { panic!("not a checkup") };
+            prop_assert_eq!((read, read_answer), (condition, answer));
         }
 
         #[test]

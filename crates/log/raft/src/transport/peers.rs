@@ -2,7 +2,8 @@
 //!
 //! A peer is *up* while its control stream is open and its pings are answered. It is *down* when the
 //! stream breaks (its process has ended), or when a ping stays unanswered for longer than [`PingTimeout`]
-//! allows (the machine is halted or cut off).
+//! allows (the machine is halted or cut off). A peer that reports a stalled disk is down too, because it can
+//! neither vote nor store entries.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -21,6 +22,8 @@ use super::ping_timeout::PingTimeout;
 use super::{Connector, Identities, PingAnswer, Reply, Request, Run, StreamKind, peer_stream::PeerStream};
 use crate::Options;
 use crate::adapter::codec::TypeConfig;
+use crate::fitness::condition::{Condition, Fitness};
+use crate::fitness::monitor::PeerLink;
 use crate::timing::{BUSY_TIMER_DELAY, RPC_TIMEOUT};
 
 /// A peer appeared or disappeared.
@@ -78,6 +81,8 @@ pub(crate) struct Peers {
     up: watch::Sender<BTreeSet<NodeId>>,
     events: broadcast::Sender<PeerEvent>,
     reports: RwLock<HashMap<NodeId, PingReport>>,
+    /// The peers that answer pings.
+    links: RwLock<BTreeMap<NodeId, PeerLink>>,
     /// The nodes that could not prove their logs, for each group that continues from a log of this node.
     doubts: Mutex<BTreeMap<GroupId, BTreeSet<NodeId>>>,
 }
@@ -115,6 +120,7 @@ impl Peers {
             up: watch::Sender::new(BTreeSet::new()),
             events: broadcast::Sender::new(EVENTS_MAX),
             reports: RwLock::default(),
+            links: RwLock::default(),
             doubts: Mutex::default(),
         })
     }
@@ -171,6 +177,20 @@ impl Peers {
     /// Whether a node is up and its disk has no room for records.
     pub(crate) fn is_full(&self, node: NodeId) -> bool {
         self.is_up(node) && self.reports.read().get(&node).is_some_and(|report| report.disk_full)
+    }
+
+    /// The peers that answer pings, including those with a stalled disk.
+    pub(crate) fn links(&self) -> BTreeMap<NodeId, PeerLink> {
+        self.links.read().clone()
+    }
+
+    /// The condition of a peer that answers pings, unless its release reports none.
+    pub(crate) fn condition(&self, node: NodeId) -> Option<Arc<Condition>> {
+        self.links.read().get(&node)?.condition.clone()
+    }
+
+    fn is_stalled(&self, node: NodeId) -> bool {
+        self.condition(node).is_some_and(|condition| condition.fitness() == Fitness::DiskStalled)
     }
 
     /// Notes that a group may continue from this node's log, although these nodes cannot prove theirs.
@@ -239,7 +259,7 @@ impl Peers {
         self.new_addresses.write().remove(&node);
         self.peers.write().remove(&node);
         self.reports.write().remove(&node);
-        self.mark_down(node);
+        self.lose_link(node);
     }
 
     /// Forgets all peers, also those that are down.
@@ -257,7 +277,7 @@ impl Peers {
             control.clone().run(self.identities.clone(), node, self.connector.channel(address)?, move |event| {
                 up_sender.send_replace(event == StreamEvent::Up);
                 if event == StreamEvent::Down {
-                    this.mark_down(node);
+                    this.lose_link(node);
                     this.reconnect_if_moved(node);
                 }
             });
@@ -288,7 +308,7 @@ impl Peers {
             match answer_in_time(&control, ping_timeout.current()).await {
                 Ok(Some(reply)) => {
                     ping_timeout.on_answer(asked, Instant::now());
-                    self.on_ping_answer(node, &reply);
+                    self.on_ping_answer(node, reply, asked.elapsed());
                 }
                 unanswered => {
                     if unanswered.is_err() {
@@ -296,7 +316,7 @@ impl Peers {
                     } else {
                         ping_timeout.on_disconnect()
                     }
-                    self.mark_down(node);
+                    self.lose_link(node);
                     self.reconnect_if_moved(node);
                 }
             }
@@ -305,8 +325,14 @@ impl Peers {
     }
 
     /// Notes a peer's answer to a ping.
-    fn on_ping_answer(&self, node: NodeId, reply: &Reply) {
-        if let Reply::Alive(PingAnswer { now, disk_full, durable_block }) = *reply {
+    fn on_ping_answer(&self, node: NodeId, reply: Reply, round_trip: Duration) {
+        let (condition, answer) = match reply {
+            Reply::Checkup(condition, answer) => (Some(condition), answer),
+            Reply::Alive(answer) => (None, Some(answer)),
+            _ => (None, None),
+        };
+        self.links.write().insert(node, PeerLink { round_trip, condition });
+        if let Some(PingAnswer { now, disk_full, durable_block }) = answer {
             let mut reports = self.reports.write();
             // A node that has just started does not report the block yet.
             let durable_block = durable_block.or(reports.get(&node).and_then(|last| last.durable_block));
@@ -314,7 +340,12 @@ impl Peers {
             reports.insert(node, PingReport { now, received_at, suspended, disk_full, durable_block });
             drop(reports);
         }
-        self.mark_up(node);
+        if self.is_stalled(node) { self.mark_down(node) } else { self.mark_up(node) }
+    }
+
+    fn lose_link(&self, node: NodeId) {
+        self.links.write().remove(&node);
+        self.mark_down(node);
     }
 
     fn mark_up(&self, node: NodeId) {
@@ -326,7 +357,7 @@ impl Peers {
 
     fn mark_down(&self, node: NodeId) {
         if self.up.send_if_modified(|up| up.remove(&node)) {
-            tracing::warn!(%node, "peer is down");
+            tracing::warn!(%node, is_disk_stalled = self.is_stalled(node), "peer is down");
             let _ = self.events.send(PeerEvent::Down(node));
         }
     }
@@ -338,6 +369,10 @@ impl Peers {
         kind: StreamKind,
         request: Request,
     ) -> Result<oneshot::Receiver<Reply>, CallError> {
+        // Requests that wait for the peer's disk would pile up there, until it reads no more pings.
+        if self.is_stalled(to) && !matches!(request, Request::Ping | Request::Fetch(..)) {
+            return Err(CallError::NotConnected);
+        }
         let peer_stream = self.peers.read().get(&to).map(|peer| match kind {
             StreamKind::Data => peer.data.clone(),
             StreamKind::Control => peer.control.clone(),
@@ -369,7 +404,7 @@ impl Peers {
 /// within `timeout`. Any other reply that arrives meanwhile also proves that the peer is alive, because a
 /// busy node may answer pings late.
 async fn answer_in_time(control: &PeerStream, timeout: Duration) -> Result<Option<Reply>, tokio::time::error::Elapsed> {
-    let mut answer = std::pin::pin!(async { control.call(Request::Ping).await?.await.ok() });
+    let mut answer = std::pin::pin!(async { control.call(Request::Checkup).await?.await.ok() });
     let mut late_retries = 0;
     loop {
         let since = Instant::now();

@@ -13,12 +13,12 @@ use crate::support::{Cluster, Node, PATIENCE, Recorder, command, leader_of, put,
 
 const ALL: [u64; 3] = [1, 2, 3];
 
-async fn in_time<T>(what: impl Future<Output = T>) -> T {
+pub(crate) async fn in_time<T>(what: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, what).await.expect("in time")
 }
 
 /// Leaves a node's disk a little less than the reserve, and waits until the node has noticed.
-async fn fill(node: &Node) {
+pub(crate) async fn fill(node: &Node) {
     node.disk.leave(thalweg_storage::Options::new("").reserve_bytes - 1);
     in_time(node.log.health().wait_for(|health| *health != Health::Ok)).await.unwrap();
 }

@@ -3,6 +3,7 @@
 mod cramped;
 mod crowd;
 mod fence;
+mod fitness;
 mod full;
 mod gated;
 mod group;

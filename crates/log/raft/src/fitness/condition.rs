@@ -1,0 +1,90 @@
+//! What a node publishes about itself in its answers to pings.
+//!
+//! Holds: the numbers of fields and variants are part of the protocol between nodes.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use thalweg_types::NodeId;
+
+/// How well a replica can do a leader's work, from best to worst. The numbers leave gaps for later variants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum Fitness {
+    /// Nothing is known to be wrong.
+    Fit = 0,
+    /// The node was unfit recently. It keeps its leaders, and gets others only from nodes that fail requests.
+    Recovering = 10,
+    /// The node's disk or network is much slower than those of its peers.
+    Slow = 20,
+    /// The replica lacks an encryption key of older records.
+    OldKeyMissing = 30,
+    /// Some nodes or clients cannot reach the node.
+    PartlyUnreachable = 40,
+    /// The replica lacks the encryption key for new records.
+    KeyMissing = 50,
+    /// The node has no space for records.
+    DiskFull = 60,
+    /// The node is shutting down.
+    Stopping = 70,
+    /// The node's disk completes no writes.
+    DiskStalled = 80,
+    /// The node does not answer pings.
+    Down = 90,
+}
+
+impl Fitness {
+    /// Whether the node runs, but would not store the records that a leader sends.
+    pub fn has_unusable_disk(self) -> bool {
+        matches!(self, Fitness::DiskFull | Fitness::DiskStalled)
+    }
+}
+
+/// Continues a sentence whose subject is the node.
+impl fmt::Display for Fitness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Fitness::Fit => "is fit to lead",
+            Fitness::Recovering => "has only just recovered from a fault",
+            Fitness::Slow => "has a much slower disk or network than its peers",
+            Fitness::OldKeyMissing => "lacks an encryption key of older records",
+            Fitness::PartlyUnreachable => "cannot be reached by all nodes",
+            Fitness::KeyMissing => "lacks the current encryption key",
+            Fitness::DiskFull => "has a full disk",
+            Fitness::Stopping => "is shutting down",
+            Fitness::DiskStalled => "has a stalled disk",
+            Fitness::Down => "is down",
+        })
+    }
+}
+
+/// A node's judgement of itself, and the measurements with which its peers compare their own.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct Condition {
+    #[prost(enumeration = "Fitness", tag = "1")]
+    pub(crate) fitness: i32,
+    /// By group: the replicas that have a fault of their own.
+    #[prost(btree_map = "uint64, enumeration(Fitness)", tag = "2")]
+    pub(crate) unfit_replicas: BTreeMap<u64, i32>,
+    /// The peers that answer the node's pings.
+    #[prost(uint64, repeated, tag = "3")]
+    pub(crate) reached: Vec<u64>,
+    /// The peers whose port for clients the node cannot reach.
+    #[prost(uint64, repeated, tag = "4")]
+    pub(crate) closed_ports: Vec<u64>,
+    /// The slowest recent write. `None` if the disk was idle.
+    #[prost(uint64, optional, tag = "5")]
+    pub(crate) slowest_write_ms: Option<u64>,
+    /// The median of the recent round trips to the nearest peer.
+    #[prost(uint64, optional, tag = "6")]
+    pub(crate) round_trip_ms: Option<u64>,
+    /// The median of the recent writes.
+    #[prost(uint64, optional, tag = "7")]
+    pub(crate) typical_write_ms: Option<u64>,
+}
+
+impl Condition {
+    pub(crate) fn reaches(&self, node: NodeId) -> bool {
+        self.reached.contains(&node.0)
+    }
+}

@@ -1,0 +1,199 @@
+//! How a node judges its own disk and links. Pure.
+//!
+//! Holds: a delay is a fault only in comparison with the peers, so a cluster that is slow everywhere has no slow node. A
+//! node whose fault keeps returning waits ever longer before it is fit again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_storage::WritePace;
+use thalweg_types::{Backoff, NodeId};
+use tokio::time::Instant;
+
+use super::Declared;
+use super::condition::{Condition, Fitness};
+use super::recent::{Delays, Streaks, lower_median};
+
+/// The time between two samples.
+pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
+/// A delay is a fault if it is this many times that of the peers.
+const SLOWER_FACTOR: u32 = 4;
+/// A shorter write or round trip is never a fault.
+const SLOW_FROM: Duration = Duration::from_millis(100);
+/// A write that has taken this long is measured although it is not complete.
+const OVERDUE_FROM: Duration = Duration::from_secs(1);
+/// The disk is stalled if a write has taken this long in so many consecutive samples.
+const STALLED_FROM: Duration = Duration::from_secs(3);
+const STALLED_SAMPLES: u32 = 4;
+/// Three seconds. When a node dies or starts, its peers notice that up to two seconds apart.
+const BROKEN_LINK_SAMPLES: u32 = 12;
+/// How long a node is [`Fitness::Recovering`] after its first fault, and after repeated ones.
+const RECOVERY: Backoff = Backoff::new(Duration::from_secs(15), Duration::from_secs(8 * 60));
+/// After a node has been fit for this long, its next fault counts as the first.
+const FORGIVEN_AFTER: Duration = Duration::from_secs(10 * 60);
+
+/// A peer that answers pings.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PeerLink {
+    pub(crate) round_trip: Duration,
+    /// `None` for a node of an earlier release.
+    pub(crate) condition: Option<Arc<Condition>>,
+}
+
+/// What a node measures at one moment.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Sample {
+    pub(super) pace: WritePace,
+    pub(super) is_full: bool,
+    pub(super) peers: BTreeMap<NodeId, PeerLink>,
+    pub(super) declared: Declared,
+}
+
+/// What a node has found wrong with its disk and its links.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Findings {
+    /// How long the log has had writes to do without completing any.
+    pub write_wait: Duration,
+    /// The disk completes no writes, while those of the peers do.
+    pub is_disk_stalled: bool,
+    /// Writes take much longer than on the peers.
+    pub is_disk_slow: bool,
+    /// The nearest peer is much farther from this node than the peers are from each other.
+    pub is_distant: bool,
+    /// Nodes that are connected with a majority, but not in both directions with this node.
+    pub broken_links: BTreeSet<NodeId>,
+    /// Nodes that answer this node, but cannot call it. A leader there cannot replicate to this node.
+    pub(super) one_way_peers: BTreeSet<NodeId>,
+}
+
+/// The memory between samples.
+#[derive(Debug)]
+pub(super) struct Monitor {
+    me: NodeId,
+    writes: Delays,
+    round_trips: Delays,
+    stalled_samples: u32,
+    broken_links: Streaks,
+    one_way_peers: Streaks,
+    relapses: u32,
+    recovering_until: Option<Instant>,
+    pub(super) findings: Findings,
+}
+
+impl Monitor {
+    pub(super) fn new(me: NodeId) -> Monitor {
+        Monitor {
+            me,
+            writes: Delays::default(),
+            round_trips: Delays::default(),
+            stalled_samples: 0,
+            broken_links: Streaks::default(),
+            one_way_peers: Streaks::default(),
+            relapses: 0,
+            recovering_until: None,
+            findings: Findings::default(),
+        }
+    }
+
+    /// Adds a sample, and returns what the node publishes until the next one.
+    pub(super) fn assess(&mut self, sample: &Sample, now: Instant) -> Condition {
+        self.examine_disk(sample, now);
+        self.examine_links(sample, now);
+        let found = &self.findings;
+        let is_port_closed = sample.conditions().any(|(_, peer)| peer.closed_ports.contains(&self.me.0));
+        let faults = [
+            (found.is_disk_slow || found.is_distant, Fitness::Slow),
+            (!found.broken_links.is_empty() || is_port_closed, Fitness::PartlyUnreachable),
+            (sample.is_full, Fitness::DiskFull),
+            (sample.declared.is_stopping, Fitness::Stopping),
+            (found.is_disk_stalled, Fitness::DiskStalled),
+        ];
+        let worst = faults.into_iter().filter_map(|(applies, fitness)| applies.then_some(fitness)).max();
+        let Declared { unfit_replicas, closed_ports, .. } = &sample.declared;
+        Condition {
+            fitness: self.with_recovery(worst, now).into(),
+            unfit_replicas: unfit_replicas.iter().map(|(group, fitness)| (group.0, i32::from(*fitness))).collect(),
+            reached: sample.peers.keys().map(|node| node.0).collect(),
+            closed_ports: closed_ports.iter().map(|node| node.0).collect(),
+            slowest_write_ms: self.writes.peak().map(|delay| delay.as_millis() as u64),
+            typical_write_ms: self.writes.typical().map(|delay| delay.as_millis() as u64),
+            round_trip_ms: self.round_trips.typical().map(|delay| delay.as_millis() as u64),
+        }
+    }
+
+    /// Under overload, disks take turns at being the slowest. So this disk must also be worse than the others at their worst.
+    fn examine_disk(&mut self, sample: &Sample, now: Instant) {
+        let WritePace { slowest, waiting } = sample.pace;
+        self.writes.record(slowest.max((waiting >= OVERDUE_FROM).then_some(waiting)), now);
+        let peak_of_peers = sample.of_peers(|peer| peer.slowest_write_ms);
+        let found = &mut self.findings;
+        // Without a peer that understands the condition, no other replica would take over.
+        let is_alone = sample.conditions().next().is_none();
+        let is_unusual = !is_alone && waiting >= SLOWER_FACTOR * peak_of_peers.unwrap_or_default();
+        let is_stalled = waiting >= STALLED_FROM && (found.is_disk_stalled || is_unusual);
+        self.stalled_samples = if is_stalled { self.stalled_samples.saturating_add(1) } else { 0 };
+        found.write_wait = waiting;
+        found.is_disk_stalled = self.stalled_samples >= STALLED_SAMPLES;
+        let exceeds_peak = found.is_disk_slow || self.writes.sustained() > peak_of_peers;
+        found.is_disk_slow =
+            exceeds_peak && is_slow(&self.writes, sample.of_peers(|peer| peer.typical_write_ms), found.is_disk_slow);
+    }
+
+    fn examine_links(&mut self, sample: &Sample, now: Instant) {
+        self.round_trips.record(sample.peers.values().map(|peer| peer.round_trip).min(), now);
+        let found = &mut self.findings;
+        found.is_distant = is_slow(&self.round_trips, sample.of_peers(|peer| peer.round_trip_ms), found.is_distant);
+        found.broken_links = self.broken_links.lasting(sample.broken_links(self.me), BROKEN_LINK_SAMPLES);
+        let one_way = sample.conditions().filter(|(_, peer)| !peer.reaches(self.me)).map(|(node, _)| node);
+        found.one_way_peers = self.one_way_peers.lasting(one_way, BROKEN_LINK_SAMPLES);
+    }
+
+    fn with_recovery(&mut self, fault: Option<Fitness>, now: Instant) -> Fitness {
+        let is_recovering = self.recovering_until.is_some_and(|until| now < until);
+        let Some(fault) = fault else { return if is_recovering { Fitness::Recovering } else { Fitness::Fit } };
+        if !is_recovering {
+            let is_relapse = self.recovering_until.is_some_and(|until| now < until + FORGIVEN_AFTER);
+            self.relapses = if is_relapse { self.relapses.saturating_add(1) } else { 0 };
+        }
+        self.recovering_until = Some(now + RECOVERY.pause(self.relapses));
+        fault
+    }
+}
+
+/// A node that was slow stays so until it has drawn level with its peers, so that their spikes do not clear the finding.
+fn is_slow(own: &Delays, of_peers: Option<Duration>, was_slow: bool) -> bool {
+    let factor = if was_slow { 1 } else { SLOWER_FACTOR };
+    own.sustained().zip(of_peers).is_some_and(|(own, of_peers)| own >= SLOW_FROM && own > factor * of_peers)
+}
+
+impl Sample {
+    fn conditions(&self) -> impl Iterator<Item = (NodeId, &Condition)> {
+        self.peers.iter().filter_map(|(node, peer)| Some((*node, peer.condition.as_deref()?)))
+    }
+
+    fn of_peers(&self, delay_ms: impl Fn(&Condition) -> Option<u64>) -> Option<Duration> {
+        lower_median(self.conditions().filter_map(|(_, peer)| delay_ms(peer)).map(Duration::from_millis))
+    }
+
+    /// Whether calls between a peer and `other` succeed in both directions, as far as this node can tell.
+    fn is_linked(&self, peer: NodeId, other: NodeId) -> bool {
+        let reaches = |from, to| self.peers.get(&from)?.condition.as_ref().map(|condition| condition.reaches(to));
+        self.peers.contains_key(&peer) && reaches(peer, other) != Some(false) && reaches(other, peer) != Some(false)
+    }
+
+    /// A node that is not linked with a majority is down or cut off, which is not this node's fault.
+    fn broken_links(&self, me: NodeId) -> impl Iterator<Item = NodeId> {
+        let seen = self.conditions().flat_map(|(_, peer)| peer.reached.iter().copied().map(NodeId));
+        let alive = BTreeSet::from_iter(seen.chain(self.peers.keys().copied()).chain([me]));
+        let count = alive.len();
+        alive.into_iter().filter(move |node| *node != me && !self.is_linked(*node, me)).filter(move |node| {
+            let witnesses = self.conditions().filter(|(peer, _)| self.is_linked(*peer, *node)).count();
+            2 * (witnesses + 1) > count
+        })
+    }
+}
+
+#[cfg(test)]
+#[path = "monitor_test.rs"]
+mod tests;

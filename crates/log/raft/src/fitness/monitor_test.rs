@@ -1,0 +1,149 @@
+//! Monitors that exchange their conditions, as the nodes of a cluster do.
+
+use proptest::prelude::*;
+
+use super::Fitness::*;
+use super::*;
+
+struct Cluster {
+    monitors: Vec<Monitor>,
+    conditions: Vec<Arc<Condition>>,
+    now: Instant,
+}
+
+impl Cluster {
+    fn of(nodes: u64) -> Cluster {
+        let monitors = Vec::from_iter((0..nodes).map(|id| Monitor::new(NodeId(id))));
+        let mut cluster = Cluster { conditions: vec![Arc::default(); monitors.len()], monitors, now: Instant::now() };
+        cluster.run(20, |_, _, _| ());
+        cluster
+    }
+
+    /// Returns the fitness of each node afterwards. `fault` changes a node's healthy sample, given the elapsed time.
+    fn run(&mut self, seconds: u64, fault: impl Fn(u64, &mut Sample, Duration)) -> Vec<Fitness> {
+        let began = self.now;
+        while self.now < began + Duration::from_secs(seconds) {
+            self.now += SAMPLE_INTERVAL;
+            for (id, monitor) in (0..).zip(&mut self.monitors) {
+                let link = |condition: &Arc<_>| PeerLink { round_trip: ms(1), condition: Some(Arc::clone(condition)) };
+                let peers = (0..).map(NodeId).zip(self.conditions.iter().map(link)).filter(|(peer, _)| peer.0 != id);
+                let mut sample = Sample { peers: peers.collect(), ..Sample::default() };
+                sample.pace.slowest = Some(ms(3));
+                fault(id, &mut sample, self.now - began);
+                self.conditions[id as usize] = Arc::new(monitor.assess(&sample, self.now));
+            }
+        }
+        self.conditions.iter().map(|condition| condition.fitness()).collect()
+    }
+}
+
+fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+/// Calls from the first node of each pair to the second one fail.
+fn cut(calls: &[(u64, u64)]) -> impl Fn(u64, &mut Sample, Duration) {
+    |id, sample, _| sample.peers.retain(|peer, _| !calls.contains(&(id, peer.0)))
+}
+
+fn hang(nodes: &[u64]) -> impl Fn(u64, &mut Sample, Duration) {
+    |id, sample, waiting| {
+        if nodes.contains(&id) {
+            sample.pace = WritePace { slowest: None, waiting };
+        }
+    }
+}
+
+#[test]
+fn a_disk_that_hangs_is_stalled_unless_all_hang() {
+    assert_eq!(Cluster::of(3).run(3, hang(&[0])), [Fit; 3]);
+    assert_eq!(Cluster::of(3).run(4, hang(&[0])), [DiskStalled, Fit, Fit]);
+    assert_eq!(Cluster::of(3).run(60, hang(&[0, 1, 2])), [Fit; 3]);
+    assert_eq!(Cluster::of(1).run(60, hang(&[0])), [Fit]);
+}
+
+#[test]
+fn only_the_node_with_the_slow_disk_or_the_long_distance_is_slow() {
+    let slow_disk = |id, sample: &mut Sample, _| sample.pace.slowest = Some(ms(if id == 0 { 200 } else { 3 }));
+    assert_eq!(Cluster::of(3).run(6, slow_disk), [Slow, Fit, Fit]);
+    let distant = |id, sample: &mut Sample, _| {
+        let far = sample.peers.iter_mut().filter(|(peer, _)| id == 0 || peer.0 == 0);
+        far.for_each(|(_, link)| link.round_trip = ms(200));
+    };
+    assert_eq!(Cluster::of(3).run(6, distant), [Slow, Fit, Fit]);
+}
+
+#[test]
+fn a_disk_is_slow_despite_spikes_on_its_peers_unless_they_are_as_bad() {
+    for (spike_ms, expected) in [(120, Slow), (300, Fit)] {
+        let spikes = |id, sample: &mut Sample, elapsed: Duration| {
+            let of_peer = if elapsed.subsec_millis() == 0 { spike_ms } else { 3 };
+            sample.pace.slowest = Some(ms(if id == 0 { 200 } else { of_peer }));
+        };
+        assert_eq!(Cluster::of(3).run(10, spikes), [expected, Fit, Fit]);
+    }
+}
+
+#[test]
+fn one_slow_write_on_an_idle_disk_is_not_a_fault() {
+    let once = |id, sample: &mut Sample, elapsed| {
+        if id == 0 {
+            sample.pace.slowest = (elapsed == ms(20_000)).then_some(ms(900));
+        }
+    };
+    assert_eq!(Cluster::of(3).run(34, once), [Fit; 3]);
+}
+
+#[test]
+fn both_ends_of_a_broken_link_are_unfit_even_if_one_direction_works() {
+    for calls in [&[(0, 1), (1, 0)][..], &[(0, 1)]] {
+        assert_eq!(Cluster::of(3).run(4, cut(calls)), [PartlyUnreachable, PartlyUnreachable, Fit]);
+        let mut five = Cluster::of(5);
+        assert_eq!(five.run(4, cut(calls)), [PartlyUnreachable, PartlyUnreachable, Fit, Fit, Fit]);
+        assert_eq!(five.monitors[0].findings.broken_links, [NodeId(1)].into());
+    }
+}
+
+#[test]
+fn a_node_without_a_majority_does_not_make_its_peers_unfit() {
+    assert_eq!(Cluster::of(3).run(10, cut(&[(1, 0), (2, 0)]))[1..], [Fit; 2]);
+    let mut cluster = Cluster::of(3);
+    assert_eq!(cluster.run(10, cut(&[(0, 1), (0, 2)]))[1..], [Fit; 2]);
+    assert_eq!(cluster.monitors[1].findings.one_way_peers, [NodeId(0)].into());
+    let all_but_one = [(0, 1), (1, 0), (0, 2), (2, 0), (0, 3), (3, 0)];
+    assert_eq!(Cluster::of(5).run(10, cut(&all_but_one)), [PartlyUnreachable, Fit, Fit, Fit, Fit]);
+}
+
+#[test]
+fn a_node_learns_from_its_peers_that_its_port_for_clients_is_closed() {
+    let closed = |id, sample: &mut Sample, _| sample.declared.closed_ports.extend((id == 1).then_some(NodeId(0)));
+    assert_eq!(Cluster::of(3).run(1, closed), [PartlyUnreachable, Fit, Fit]);
+}
+
+#[test]
+fn each_relapse_doubles_the_recovery_until_the_node_has_been_fit_for_long() {
+    let mut cluster = Cluster::of(3);
+    for (recovery, fit_for) in [(15, 1), (30, 1), (60, 601), (15, 1)] {
+        assert_eq!(cluster.run(1, |id, sample, _| sample.is_full = id == 0)[0], DiskFull);
+        assert_eq!(cluster.run(recovery - 1, |_, _, _| ())[0], Recovering);
+        assert_eq!(cluster.run(fit_for, |_, _, _| ())[0], Fit);
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_cluster_that_is_slow_everywhere_has_no_slow_node(
+        phases in prop::collection::vec((1_u64..12, 1_u64..2_000), 1..4),
+        factors in prop::array::uniform3(1_u64..4),
+    ) {
+        let mut cluster = Cluster::of(3);
+        for (seconds, delay_ms) in phases {
+            let slow = |id: u64, sample: &mut Sample, _| {
+                let delay = ms(delay_ms * factors[id as usize]);
+                sample.pace.slowest = Some(delay);
+                sample.peers.values_mut().for_each(|link| link.round_trip = delay);
+            };
+            prop_assert_eq!(cluster.run(seconds, slow), [Fit; 3]);
+        }
+    }
+}

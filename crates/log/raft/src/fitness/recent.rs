@@ -1,0 +1,64 @@
+//! Short histories, with which the [monitor](super::monitor) tells a lasting fault from a spike. Pure.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use thalweg_types::NodeId;
+use tokio::time::Instant;
+
+/// How long a measurement is remembered.
+const MEMORY: Duration = Duration::from_secs(15);
+/// A delay is sustained if it has lasted this long, and for this many measurements.
+const SUSTAINED_FOR: Duration = Duration::from_secs(5);
+const SUSTAINED_SAMPLES: usize = 5;
+
+/// The recent measurements of one delay, the newest first.
+#[derive(Debug, Default)]
+pub(super) struct Delays(VecDeque<(Instant, Duration)>);
+
+impl Delays {
+    pub(super) fn record(&mut self, delay: Option<Duration>, now: Instant) {
+        if let Some(delay) = delay {
+            self.0.push_front((now, delay));
+        }
+        self.0.retain(|(at, _)| now - *at < MEMORY);
+    }
+
+    pub(super) fn peak(&self) -> Option<Duration> {
+        self.0.iter().map(|(_, delay)| *delay).max()
+    }
+
+    /// The delay below which no measurement has been for a while.
+    pub(super) fn sustained(&self) -> Option<Duration> {
+        let count = (self.newest().count() + 1).max(SUSTAINED_SAMPLES);
+        self.0.iter().take(count).map(|(_, delay)| *delay).min().filter(|_| self.0.len() >= count)
+    }
+
+    /// When a delay rises, this follows in half the time that [`Self::sustained`] needs.
+    pub(super) fn typical(&self) -> Option<Duration> {
+        lower_median(self.newest())
+    }
+
+    fn newest(&self) -> impl Iterator<Item = Duration> {
+        self.0.iter().take_while(|(at, _)| self.0[0].0 - *at < SUSTAINED_FOR).map(|(_, delay)| *delay)
+    }
+}
+
+pub(super) fn lower_median(delays: impl Iterator<Item = Duration>) -> Option<Duration> {
+    let mut delays = Vec::from_iter(delays);
+    delays.sort_unstable();
+    delays.get(delays.len().saturating_sub(1) / 2).copied()
+}
+
+/// For each node, the number of consecutive samples in which it was suspect. Samples are counted instead of time, so
+/// that a pause of this process proves nothing.
+#[derive(Debug, Default)]
+pub(super) struct Streaks(BTreeMap<NodeId, u32>);
+
+impl Streaks {
+    /// Adds a sample, and returns the nodes that were suspect in the last `samples`.
+    pub(super) fn lasting(&mut self, suspects: impl Iterator<Item = NodeId>, samples: u32) -> BTreeSet<NodeId> {
+        self.0 = suspects.map(|node| (node, self.0.get(&node).map_or(1, |count| count.saturating_add(1)))).collect();
+        self.0.iter().filter(|(_, count)| **count >= samples).map(|(node, _)| *node).collect()
+    }
+}

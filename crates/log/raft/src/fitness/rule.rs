@@ -1,0 +1,96 @@
+//! Which replica of a group should lead. Pure.
+//!
+//! Holds: a leader hands over only to a strictly fitter voter. So one replica still leads if none is fit, and
+//! leadership cannot move in a circle while the conditions stay the same.
+
+use thalweg_types::NodeId;
+
+use super::condition::Fitness;
+
+/// A voter of one group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Voter {
+    pub(crate) id: NodeId,
+    /// What applies to all replicas of its node.
+    pub(crate) node: Fitness,
+    /// What applies to this replica alone.
+    pub(crate) replica: Fitness,
+}
+
+impl Voter {
+    pub(crate) fn fitness(self) -> Fitness {
+        self.node.max(self.replica)
+    }
+}
+
+/// The voters to which `leader` should hand over, the fittest first. Equally fit voters keep their order.
+pub(crate) fn successors(leader: Voter, voters: &[Voter]) -> Vec<NodeId> {
+    let storing = voters.iter().filter(|voter| voter.node < Fitness::DiskFull).count();
+    let is_better = |voter: &&Voter| match leader.fitness() {
+        Fitness::Fit | Fitness::Recovering => false,
+        // Leading may be what makes a node slow, so a voter that was slow a moment ago would be slow again.
+        Fitness::Slow => voter.fitness() == Fitness::Fit,
+        // No leader can commit records without a majority that stores them.
+        Fitness::DiskFull if 2 * storing <= voters.len() => false,
+        unfit => voter.fitness() < unfit,
+    };
+    let mut better: Vec<&Voter> = voters.iter().filter(|voter| voter.id != leader.id).filter(is_better).collect();
+    better.sort_by_key(|voter| voter.fitness());
+    better.into_iter().map(|voter| voter.id).collect()
+}
+
+/// Whether `leader` may hand over to `preferred` merely to balance the load.
+pub(crate) fn may_balance(leader: Voter, preferred: Voter) -> bool {
+    preferred.node == Fitness::Fit && preferred.replica <= leader.replica
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::Fitness::*;
+    use super::*;
+
+    fn successors_of_first(nodes: &[Fitness]) -> Vec<u64> {
+        let voters = (1..).zip(nodes).map(|(id, node)| Voter { id: NodeId(id), node: *node, replica: Fit });
+        let voters = Vec::from_iter(voters);
+        successors(voters[0], &voters).into_iter().map(|node| node.0).collect()
+    }
+
+    #[test]
+    fn an_unfit_leader_hands_over_to_the_fittest_voter() {
+        assert_eq!(successors_of_first(&[DiskFull, Slow, Fit]), [3, 2]);
+        assert_eq!(successors_of_first(&[PartlyUnreachable, PartlyUnreachable, Recovering]), [3]);
+        assert_eq!(successors_of_first(&[Stopping, Down, DiskFull]), [3]);
+    }
+
+    #[test]
+    fn a_leader_stays_if_a_handover_would_not_help() {
+        for nodes in [[DiskFull; 3], [DiskFull, DiskFull, Fit], [Slow, Recovering, Slow], [Recovering, Fit, Fit]] {
+            assert!(successors_of_first(&nodes).is_empty(), "{nodes:?}");
+        }
+    }
+
+    fn voters() -> impl Strategy<Value = Vec<Voter>> {
+        let node =
+            prop::sample::select(vec![Fit, Fit, Recovering, Slow, PartlyUnreachable, DiskFull, DiskStalled, Down]);
+        let replica = prop::sample::select(vec![Fit, Fit, OldKeyMissing, KeyMissing]);
+        prop::collection::vec((node, replica), 1..6).prop_map(|voters| {
+            (0..).zip(voters).map(|(id, (node, replica))| Voter { id: NodeId(id), node, replica }).collect()
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn handovers_and_balancing_together_come_to_rest(voters in voters(), preferred: prop::sample::Index) {
+            let preferred = *preferred.get(&voters);
+            let next = |leader: &Voter| match successors(*leader, &voters).first() {
+                Some(successor) => Some(voters[successor.0 as usize]),
+                None => (*leader != preferred && may_balance(*leader, preferred)).then_some(preferred),
+            };
+            let leaders = Vec::from_iter(std::iter::successors(Some(voters[0]), next).take(10));
+            prop_assert!(leaders.len() <= 3, "{:?}", leaders);
+            prop_assert!(leaders.is_sorted_by(|earlier, later| later.fitness() <= earlier.fitness()));
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! The two tasks of a node: one publishes its condition, and one hands over the groups that it is unfit to lead.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::StreamExt;
+use tokio::time::{Instant, sleep};
+
+use super::condition::{Condition, Fitness};
+use super::monitor::{Monitor, SAMPLE_INTERVAL, Sample};
+use crate::Group;
+use crate::election::failover;
+use crate::groups::Registry;
+use crate::groups::node::NodeContext;
+
+/// A group is handed over if that is due in two rounds that are this far apart. In between, the peers report whether they
+/// have the same fault, and a disk that a compaction has filled for a moment has space again.
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// The handovers that run at the same time. Each takes about four round trips.
+const HANDOVERS_MAX: usize = 128;
+
+pub(crate) async fn publish_condition(registry: Weak<Registry>) {
+    let Some(mut monitor) = registry.upgrade().map(|registry| Monitor::new(registry.node.id)) else { return };
+    loop {
+        sleep(SAMPLE_INTERVAL).await;
+        let Some(registry) = registry.upgrade() else { return };
+        let own = &registry.node.fitness;
+        own.condition.send_modify(|published| {
+            let condition = monitor.assess(&sample(&registry.node), Instant::now());
+            if condition.fitness != published.fitness {
+                tracing::info!("this node {}", condition.fitness());
+            }
+            *published = Arc::new(condition);
+        });
+        let found = &monitor.findings;
+        let before = std::mem::replace(&mut *own.findings.lock(), found.clone());
+        if found.is_disk_stalled != before.is_disk_stalled {
+            // The peers elect other leaders meanwhile, so a leader that resumes has to be confirmed.
+            for group in registry.all() {
+                group.replica().majority.note_loss();
+                group.replica().activity.wake();
+            }
+            own.is_stalled.send_replace(found.is_disk_stalled);
+        }
+        for peer in found.one_way_peers.difference(&before.one_way_peers) {
+            registry.all().iter().for_each(|group| failover::on_peer_down(group, *peer));
+        }
+    }
+}
+
+fn sample(node: &NodeContext) -> Sample {
+    Sample {
+        pace: node.log.take_write_pace(),
+        is_full: node.is_full(),
+        peers: node.peers.links(),
+        declared: node.fitness.declared.lock().clone(),
+    }
+}
+
+pub(crate) async fn hand_over_while_unfit(registry: Weak<Registry>) {
+    let Some(mut condition) = registry.upgrade().map(|registry| registry.node.fitness.condition.subscribe()) else {
+        return;
+    };
+    let is_due = |group: &Group| group.replica().core.leads() && !group.successors().is_empty();
+    while condition.wait_for(|condition| may_have_to_hand_over(condition)).await.is_ok() {
+        let Some(groups) = registry.upgrade().map(|registry| registry.all()) else { return };
+        // Ordered by id, so the controller comes first.
+        let due = BTreeSet::from_iter(groups.into_iter().filter(is_due).map(|group| group.id()));
+        sleep(ROUND_INTERVAL).await;
+        let Some(registry) = registry.upgrade() else { return };
+        let groups = Vec::from_iter(due.into_iter().filter_map(|id| registry.get(id)));
+        futures::stream::iter(groups).for_each_concurrent(HANDOVERS_MAX, hand_over).await;
+    }
+}
+
+/// A node that stops hands over in the order of its shutdown.
+fn may_have_to_hand_over(condition: &Condition) -> bool {
+    let has_fault = condition.fitness() > Fitness::Recovering || !condition.unfit_replicas.is_empty();
+    has_fault && condition.fitness() < Fitness::Stopping
+}
+
+async fn hand_over(group: Group) {
+    let fitness = group.replica().core.own_voter().fitness();
+    if let Some(to) = group.hand_over().await {
+        tracing::info!(group = %group.id(), %to, "handed over leadership, because this node {fitness}");
+    }
+}
