@@ -385,8 +385,9 @@ impl Replica {
         self.group.entries_behind() == Some(0)
     }
 
-    pub(crate) fn peer_is_up(&self, peer: NodeId) -> bool {
-        self.groups.peers_up().borrow().contains(&peer)
+    /// Declares this replica unfit to lead for as long as the node lacks a key of the stream.
+    pub(crate) fn check_keys(&self) {
+        self.appender.check_keys();
     }
 
     /// Tells waiting readers that the replica is being removed from this node.

@@ -94,8 +94,8 @@ pub(super) async fn perform(replica: Arc<Replica>, duty: LeaderDuty, changes: Ar
             placement::apply_placement(&replica, placed, voters).await
         }
         LeaderDuty::HandOver(to) => {
-            if !replica.peer_is_up(to) {
-                return Err(format!("node {to} is not up"));
+            if !replica.group().may_balance_to(to) {
+                return Err(format!("node {to} is not fit to lead"));
             }
             let _slot = changes.acquire_owned().await;
             replica.group().transfer_leader(to).await.map_err(|error| error.to_string())

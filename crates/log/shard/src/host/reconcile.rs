@@ -158,6 +158,7 @@ async fn open(host: &Arc<Host>, spec: Arc<ReplicaSpec>) -> Result<(), String> {
     if let Some(newest) = host.desired.borrow().get(&spec.group) {
         replica.set_spec(newest);
     }
+    replica.check_keys();
     tokio::spawn(supervisor::run(host.clone(), replica));
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! The node's timers: they let failed duties be tried again, trim records that are past retention or dropped, and count
-//! the bytes of batches and the memory of replicated state. They also shrink the partition indexes.
+//! the bytes of batches and the memory of replicated state. They also shrink the partition indexes, and check for
+//! missing encryption keys.
 //!
 //! Holds: nothing is trimmed by an outdated retention, even if this node has not learnt yet that it was
 //! raised. The controller confirms the retention before each sweep, and nothing is trimmed without that.
@@ -43,6 +44,7 @@ pub(super) async fn run(host: Arc<Host>) {
         let replicas = host.replicas();
         replicated.set(replicas.iter().map(|replica| replica.state().memory_bytes()).sum());
         shrink_indexes(&host, &replicas, number);
+        replicas.iter().for_each(|replica| replica.check_keys());
         replicas
             .iter()
             .filter(|replica| replica.has_open_duties())

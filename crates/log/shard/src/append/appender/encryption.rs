@@ -4,9 +4,10 @@
 //! was prepared under an earlier key epoch follows a fence, and a slow key service cannot reorder batches.
 
 use bytes::Bytes;
+use futures::FutureExt;
 use thalweg_catalog::ReplicaSpec;
 use thalweg_encryption::Key;
-use thalweg_raft::Proposal;
+use thalweg_raft::{Fitness, Proposal, ProposeError};
 
 use super::Appender;
 use crate::append::{AppendError, to_append_error};
@@ -27,8 +28,41 @@ impl Appender {
         let Some(version) = &spec.encryption_key else { return Ok(WriteKey { key: None, epoch }) };
         // A follower redirects the client without waiting for a key.
         self.leading_term()?;
-        let key = self.node.options.keyring.write_key(spec.stream_id, version).await?;
+        let key = self.node.options.keyring.write_key(spec.stream_id, version).await.map_err(|error| {
+            self.check_keys();
+            self.unless_handing_over(error.into())
+        })?;
         Ok(WriteKey { key: Some(key), epoch })
+    }
+
+    /// Declares this replica unfit to lead for as long as the node lacks a key of the stream.
+    pub(crate) fn check_keys(&self) {
+        let spec = self.spec.borrow().clone();
+        if spec.key_epoch == 0 {
+            return;
+        }
+        let keyring = &self.node.options.keyring;
+        // A key service that has not answered its first call yet is given time.
+        let lacks_current = spec.encryption_key.iter().any(|key| keyring.can_write(key).now_or_never() == Some(false));
+        let stream = self.node.catalog().and_then(|catalog| catalog.stream_by_id(spec.stream_id).cloned());
+        let mut retired = stream.iter().flat_map(|stream| &stream.encryption.retired);
+        self.group.set_fitness(match lacks_current {
+            true => Fitness::KeyMissing,
+            false if retired.any(|old| old.key.fingerprint.is_some() && !keyring.has(&old.key)) => {
+                Fitness::OldKeyMissing
+            }
+            false => Fitness::Fit,
+        });
+    }
+
+    /// Makes the client retry if the error is this node's own, and a fitter replica is about to take over.
+    fn unless_handing_over(&self, error: AppendError) -> AppendError {
+        match self.group.successors().first() {
+            Some(successor) => {
+                AppendError::Unavailable { reason: format!("its leader is handing over to node {successor}: {error}") }
+            }
+            None => error,
+        }
     }
 
     /// Fails if the log or the catalog has a later key epoch. The caller must have checked that this replica leads,
@@ -63,7 +97,10 @@ impl Appender {
             // Another leader could write a fence before this replica leads again.
             _ => self.group.propose_in(term, payload).await,
         };
-        proposal.map_err(to_append_error)
+        proposal.map_err(|error| match error {
+            ProposeError::DiskFull => self.unless_handing_over(AppendError::DiskFull),
+            other => to_append_error(other),
+        })
     }
 
     /// Proposes a base batch that contains records.
