@@ -331,14 +331,12 @@ impl ControllerHandle {
 
     async fn hand_over(&self) {
         let Some(group) = self.node.replica.led_group() else { return };
-        let voters = group.status().borrow().voters.clone();
-        let connected = self.node.image.borrow().connected.clone();
-        let successor = voters.into_iter().find(|voter| *voter != self.node.id() && connected.contains(voter));
-        let Some(successor) = successor else { return };
-        match tokio::time::timeout(HAND_OVER_TIMEOUT, group.transfer_leader(successor)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => warn!(%error, %successor, "could not hand over the leadership of the controller"),
-            Err(_) => warn!(%successor, "the successor did not take over the leadership of the controller in time"),
+        self.node.groups.announce_stop();
+        if group.successors().is_empty() {
+            return;
+        }
+        if !matches!(tokio::time::timeout(HAND_OVER_TIMEOUT, group.hand_over()).await, Ok(Some(_))) {
+            warn!("no other node took over the leadership of the controller in time");
         }
     }
 }

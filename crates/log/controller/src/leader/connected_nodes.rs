@@ -4,11 +4,21 @@
 //! contact, even for a minute, starts late or not at all. So new groups are planned as if disconnected
 //! nodes were dead. If this leaves too few nodes for the catalog's rules, disconnected nodes take part
 //! as well, but connected nodes come first, and form the majority where there are enough of them.
+//!
+//! A node with a full or stalled disk counts as disconnected here.
 
 use std::collections::BTreeSet;
 
 use thalweg_catalog::{Catalog, Command, NodeChange, Refusal};
-use thalweg_types::{NodeId, UnixMillis};
+use thalweg_raft::RaftGroups;
+use thalweg_types::{GroupId, NodeId, UnixMillis};
+
+/// The `connected` nodes whose disks can take new replicas. If most cannot, avoiding them would only fill the rest.
+pub(crate) fn with_usable_disks(groups: &RaftGroups, connected: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    let mut usable = connected.clone();
+    usable.retain(|node| !groups.fitness(*node, GroupId::CONTROLLER).has_unusable_disk());
+    if 2 * usable.len() > connected.len() { usable } else { connected.clone() }
+}
 
 /// Returns the commands of `plan`, placed on `connected` nodes where the catalog's rules allow it.
 pub(crate) fn place(

@@ -19,7 +19,7 @@ use super::propose::{Proposer, propose};
 use super::round::{self, RoundInput};
 use super::scope::{Rounds, Scope};
 use super::upgrade::Upgrade;
-use super::{client_demands, key_rotation};
+use super::{client_demands, connected_nodes, key_rotation};
 use crate::controller_replica::ControllerReplica;
 use crate::node::Node;
 
@@ -121,6 +121,7 @@ impl ControlLoopState {
         let mut commands = round::plan(&RoundInput {
             catalog,
             view: &view,
+            targets: &connected_nodes::with_usable_disks(&node.groups, &view.connected),
             scope: &scope,
             now: node.now(),
             agreed_time: proposer.steady_clock.now().ok(),

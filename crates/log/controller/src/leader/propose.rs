@@ -205,7 +205,8 @@ fn plan(proposer: &Proposer, catalog: &Catalog, operation: &CatalogOperation) ->
     key_rotation::check(catalog, &proposer.hub, &command)?;
     let on = |catalog: &Catalog| operation.command(catalog, now, seed).into_iter().collect();
     let connected = proposer.hub.soft().borrow().connected.clone();
-    Ok(connected_nodes::place(catalog, &connected, on).pop().unwrap_or(command))
+    let targets = connected_nodes::with_usable_disks(&node.groups, &connected);
+    Ok(connected_nodes::place(catalog, &targets, on).pop().unwrap_or(command))
 }
 
 /// If a node that is to be removed is out of contact, marks it dead at once. The operator has decided

@@ -38,6 +38,8 @@ const LARGE_CLUSTER: usize = 7;
 pub(crate) struct RoundInput<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) view: &'a ClusterView,
+    /// The connected nodes that may get new replicas.
+    pub(crate) targets: &'a BTreeSet<NodeId>,
     pub(crate) scope: &'a Scope,
     pub(crate) now: UnixMillis,
     /// The time by which expired shards are deleted, and with them all older records of the stream.
@@ -143,7 +145,7 @@ fn scaling_steps(input: &RoundInput<'_>, stream: &Stream) -> Vec<Command> {
         return Vec::new();
     }
     let plan = |on: &Catalog| scale::next_commands(on, &stream.name, SCALING_STEPS_MAX, input.seed, input.now);
-    connected_nodes::place(input.catalog, &input.view.connected, plan)
+    connected_nodes::place(input.catalog, input.targets, plan)
 }
 
 /// Removes a deleted stream from the catalog. This waits until every live node that may hold a replica
@@ -182,7 +184,7 @@ fn rollback_steps(input: &RoundInput<'_>) -> Vec<Command> {
         return Vec::new();
     }
     let plan = |on: &Catalog| rollback::next_commands(on, input.seed, input.now);
-    connected_nodes::place(input.catalog, &input.view.connected, plan)
+    connected_nodes::place(input.catalog, input.targets, plan)
 }
 
 /// Starts the splits and merges that the traffic of on-demand streams requires.
@@ -194,7 +196,7 @@ fn on_demand_steps(input: &RoundInput<'_>) -> Vec<Command> {
         let seeded = input.on_demand.iter().zip(input.seed..);
         seeded.map(|(step, seed)| step.command(on, seed, input.now)).collect()
     };
-    connected_nodes::place(input.catalog, &input.view.connected, plan)
+    connected_nodes::place(input.catalog, input.targets, plan)
 }
 
 /// The next steps of running reshards. While a reshard can still be aborted, it continues only if its
@@ -273,11 +275,15 @@ fn with_majority(input: &RoundInput<'_>, shard: &Shard) -> Option<(GroupId, Obse
 }
 
 /// Whether a node may receive a replica of the shard. It must be connected, and it must either be a host
-/// of the shard or hold no replica of it. A node that was released and has not processed that yet would
+/// of the shard, or have a usable disk and hold no replica of it.
+/// A node that was released and has not processed that yet would
 /// count as up to date at once, and would then delete its replica although it is a voter.
 fn may_receive(input: &RoundInput<'_>, shard: &Shard, node: NodeId) -> bool {
     let holds = input.view.holders.get(&shard.group).is_some_and(|holders| holders.contains(&node));
-    input.view.connected.contains(&node) && (!holds || shard.hosts().any(|host| host == node))
+    match shard.hosts().any(|host| host == node) {
+        true => input.view.connected.contains(&node),
+        false => input.targets.contains(&node) && !holds,
+    }
 }
 
 /// Adds only connected nodes to the controller's voters: a voter that is out of contact delays every

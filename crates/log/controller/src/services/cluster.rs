@@ -13,6 +13,7 @@ use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::cluster_service_server::{ClusterService, ClusterServiceServer};
 use thalweg_proto::v1::*;
 use thalweg_proto::wire;
+use thalweg_raft::Fitness;
 use thalweg_types::{NodeId, StreamId};
 use tokio::sync::watch;
 use tokio_stream::wrappers::ReceiverStream;
@@ -211,8 +212,13 @@ impl ClusterService for ClusterApi {
             let group = image.catalog.shard(&stream, shard)?.group;
             (image.leader(group) == Some(to)).then_some(())
         };
-        let late = |_: &ClusterImage| {
-            format!("node {to} does not lead {shard} of `{stream}` yet; the transfer is still in progress")
+        let late = |image: &ClusterImage| {
+            let groups = &self.mutator.node.groups;
+            let why = match image.catalog.shard(&stream, shard).map(|shard| groups.fitness(to, shard.group)) {
+                None | Some(Fitness::Fit) => "the transfer is still in progress".to_owned(),
+                Some(unfit) => format!("it {unfit}, and will take over when it is fit to lead"),
+            };
+            format!("node {to} does not lead {shard} of `{stream}` yet; {why}")
         };
         wait::until(&self.mutator.node.image, deadline, leads, late).await?;
         Ok(Response::new(TransferLeaderResponse {}))

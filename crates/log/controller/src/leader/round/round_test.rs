@@ -22,6 +22,7 @@ fn input<'a>(catalog: &'a Catalog, view: &'a ClusterView) -> RoundInput<'a> {
     RoundInput {
         catalog,
         view,
+        targets: &view.connected,
         scope: &Scope::Everything,
         now: UnixMillis(10_000),
         agreed_time: Some(UnixMillis(10_000)),
@@ -93,6 +94,23 @@ fn a_dead_nodes_replicas_move_a_few_at_a_time_until_none_is_left() {
     assert_eq!(catalog.replicas_on(NodeId(2)), 0);
     assert!(!catalog.controller_voters().contains(&NodeId(2)));
     assert!(catalog.shards().all(|(_, shard)| shard.replicas.len() == 3 && shard.settled));
+}
+
+#[test]
+fn a_node_with_an_unusable_disk_receives_no_replica_of_a_dead_one() {
+    let (dead, full) = (NodeId(2), NodeId(5));
+    let mut catalog = with_stream(5, 24);
+    settle(&mut catalog, all_well);
+    let mut view = all_well(&catalog);
+    view.connected.remove(&dead);
+    catalog.apply(&Command::ChangeNode { node: dead, change: NodeChange::MarkDead, now: UnixMillis(9_000) }).unwrap();
+    let before = [dead, full].map(|node| catalog.shards().filter(|(_, shard)| shard.replicas.contains(&node)).count());
+    let targets = [1, 3, 4].map(NodeId).into();
+    for command in plan(&RoundInput { targets: &targets, ..input(&catalog, &view) }) {
+        catalog.apply(&command).unwrap();
+    }
+    let after = [dead, full].map(|node| catalog.shards().filter(|(_, shard)| shard.replicas.contains(&node)).count());
+    assert!(after[0] < before[0] && after[1] == before[1], "{before:?}, then {after:?}");
 }
 
 /// The leader continues to lead, although no change of voters that it starts can be committed.

@@ -172,6 +172,7 @@ impl World {
         plan(&RoundInput {
             catalog: &self.catalog,
             view: &self.view,
+            targets: &self.view.connected,
             scope,
             now: UnixMillis(10_000),
             agreed_time: None,
