@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_proto::errors::WireError;
+use thalweg_proto::errors::{META_LEADER_ADDRESS, Reason, WireError};
 use thalweg_types::{HashKey, ShardId, StreamId, StreamName};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
@@ -241,6 +241,46 @@ impl Routing {
             }
             _ => false,
         });
+    }
+
+    /// Returns the address of a leader that was elected after `known_term`, once `address` has been silent for
+    /// [`LEADER_TIMEOUT`] since `since`.
+    pub(crate) async fn successor(&self, shard: ShardId, address: &str, known_term: u64, since: Instant) -> String {
+        let successor = |state: &RoutingState| match state {
+            RoutingState::Known(image) if image.leader_term(shard) > known_term => {
+                image.leader_address(shard).filter(|leader| *leader != address).map(str::to_owned)
+            }
+            _ => None,
+        };
+        let mut states = self.watch();
+        while states.wait_for(|state| successor(state).is_some()).await.is_ok() {
+            tokio::time::sleep_until(since + LEADER_TIMEOUT).await;
+            let leader = successor(&states.borrow());
+            if let Some(leader) = leader {
+                return leader;
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Awaits a call to the node at `address`, unless another node is elected to lead the shard meanwhile. A machine that
+    /// has lost power resets no connection, so the election is the first sign of that. The error then names the new leader.
+    pub(crate) async fn unless_replaced<T>(
+        &self,
+        shard: ShardId,
+        address: &str,
+        call: impl Future<Output = Result<T, WireError>>,
+    ) -> Result<T, WireError> {
+        let known_term = self.image().map_or(0, |image| image.leader_term(shard));
+        tokio::select! {
+            biased;
+            answer = call => answer,
+            leader = self.successor(shard, address, known_term, Instant::now()) => {
+                let mut error = WireError::new(Reason::OutcomeUnknown, format!("former leader {address} is not responding"));
+                error.metadata.insert(META_LEADER_ADDRESS.to_owned(), leader);
+                Err(error)
+            }
+        }
     }
 
     /// Asks another node for the image, because a node's answer contradicts it.

@@ -63,7 +63,8 @@ impl Cursors {
     /// be advanced alone: to wait for something, to find the leader, or to learn why they are refused.
     pub async fn advance_all(&self, advances: &[v1::AdvanceCursorRequest]) -> Vec<Option<v1::Cursor>> {
         let mut cursors = vec![None; advances.len()];
-        let Ok(image) = self.client.routing(&self.stream).known(self.timeout).await else { return cursors };
+        let routing = &self.client.routing(&self.stream);
+        let Ok(image) = routing.known(self.timeout).await else { return cursors };
         let mut by_leader = BTreeMap::<&str, Vec<usize>>::new();
         for (place, advance) in advances.iter().enumerate() {
             if let Some(leader) = image.leader_address(shard_of(advance.shard)) {
@@ -78,7 +79,8 @@ impl Cursors {
             let request =
                 v1::AdvanceCursorsRequest { advances: places.iter().map(|place| advances[*place].clone()).collect() };
             let advance = |line| async move { stub::cursors(line).advance_cursors(request).await };
-            (places, ask_line_at(&self.client, leader, "answer", deadline, advance).await)
+            let attempt = ask_line_at(&self.client, leader, "answer", deadline, advance);
+            (places, routing.unless_replaced(shard_of(advances[places[0]].shard), leader, attempt).await)
         });
         for (places, answer) in futures::future::join_all(calls).await {
             let answers = answer.map(|answer| answer.answers).unwrap_or_default();

@@ -26,13 +26,15 @@ pub async fn append_merged(
     request: AppendMergedRequest,
     deadline: Instant,
 ) -> Result<AppendMergedResponse, WireError> {
-    let Some(image) = client.routing(stream).image() else {
+    let routing = client.routing(stream);
+    let Some(image) = routing.image() else {
         return Err(WireError::new(Reason::Unavailable, format!("the leaders of `{stream}` are not known yet")));
     };
-    let address = image.candidate(shard_of(request.shard), 0);
+    let shard = shard_of(request.shard);
+    let address = image.candidate(shard, 0);
     let deadline = deadline.min(Instant::now() + ATTEMPT_MAX);
-    ask_line_at(client, &address, "answer", deadline, move |line| async move {
+    let attempt = ask_line_at(client, &address, "answer", deadline, move |line| async move {
         stub::partitions(line).append_merged(request).await
-    })
-    .await
+    });
+    routing.unless_replaced(shard, &address, attempt).await
 }

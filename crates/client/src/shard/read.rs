@@ -499,7 +499,8 @@ impl PageRequest<'_> {
             too_large = answer.as_ref().is_err_and(is_too_large);
             answer
         };
-        match ask_at(self.client, address, "page", deadline, read).await {
+        let attempt = ask_at(self.client, address, "page", deadline, read);
+        match self.routing.unless_replaced(self.shard, address, attempt).await {
             Ok(wire) => Ok(Some(wire)),
             Err(_) if too_large => Ok(None),
             Err(error) => Err(error),

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{DescribeStreamRequest, ShardRef, UpdateAccountRequest};
-use thalweg_types::{ShardId, StreamName};
+use thalweg_types::StreamName;
 use tokio::time::Instant;
 
 use crate::admin::streams::CreateStream;
 use crate::client::Client;
-use crate::routing::{Routing, RoutingState};
 use crate::transport::backoff::Backoff;
 use crate::transport::call::ask_line_at;
 use crate::transport::erased::Rpc;
@@ -19,8 +18,6 @@ use crate::transport::stub;
 
 /// How long one node may take to answer. A leader gives up sooner.
 const ATTEMPT_MAX: Duration = Duration::from_secs(6);
-/// How long a node may still answer after another one was elected.
-const REPLACED_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub(super) struct Leader {
@@ -103,13 +100,8 @@ impl Leader {
         let named = ShardRef { stream_id: image.stream_id().0, shard: shard.0 };
         let ask = async |address: &str| {
             let asking = |line| call(named, line);
-            tokio::select! {
-                biased;
-                answer = ask_line_at(&self.client, address, "answer", Instant::now() + ATTEMPT_MAX, asking) => answer,
-                () = replaced(&routing, shard, address) => {
-                    Err(WireError::new(Reason::OutcomeUnknown, format!("former leader {address} is not responding")))
-                }
-            }
+            let attempt = ask_line_at(&self.client, address, "answer", Instant::now() + ATTEMPT_MAX, asking);
+            routing.unless_replaced(shard, address, attempt).await
         };
         let error = match ask(&image.candidate(shard, failures)).await {
             Ok(answer) => return Ok(answer),
@@ -121,21 +113,6 @@ impl Leader {
         routing.note_leader(shard, &leader);
         ask(&leader).await
     }
-}
-
-/// Returns a little after another node than that at `address` has won an election.
-async fn replaced(routing: &Routing, shard: ShardId, address: &str) {
-    let term = routing.image().map_or(0, |image| image.leader_term(shard));
-    let is_replaced = |state: &RoutingState| match state {
-        RoutingState::Known(image) => {
-            image.leader_term(shard) > term && image.leader_address(shard).is_some_and(|leader| leader != address)
-        }
-        _ => false,
-    };
-    if routing.watch().wait_for(is_replaced).await.is_err() {
-        std::future::pending::<()>().await;
-    }
-    tokio::time::sleep(REPLACED_TIMEOUT).await;
 }
 
 /// The error of a call that came before the operation, so that the operation itself had no effect.

@@ -64,7 +64,8 @@ fn ask_leader_erased<'a>(
             let address = hint.take().unwrap_or_else(|| newest.candidate(shard, backoff.failures()));
             let asking = |line| call(image.stream_id(), line);
             let attempt_end = (began + timeout).min(Instant::now() + ATTEMPT_MAX);
-            let error: WireError = match ask_erased(client, &address, "answer", attempt_end, Box::new(asking)).await {
+            let attempt = ask_erased(client, &address, "answer", attempt_end, Box::new(asking));
+            let error: WireError = match routing.unless_replaced(shard, &address, attempt).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };

@@ -151,7 +151,7 @@ pub(crate) fn retry_decision(error: &WireError, idempotency: Idempotency) -> Ret
         Reason::NotLeader => leader_hint(error).map_or(RetryDecision::TryElsewhere, RetryDecision::TryAt),
         Reason::Unavailable | Reason::Throttled => RetryDecision::TryElsewhere,
         Reason::Timeout | Reason::OutcomeUnknown if idempotency != Idempotency::NotIdempotent => {
-            RetryDecision::TryElsewhere
+            leader_hint(error).map_or(RetryDecision::TryElsewhere, RetryDecision::TryAt)
         }
         _ => RetryDecision::GiveUp,
     }

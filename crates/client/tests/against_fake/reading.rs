@@ -183,3 +183,21 @@ async fn a_batch_larger_than_the_room_for_it_does_not_come_and_a_page_ends_after
     let whole = within(Position::Index(first.next_index), 1_000, 10).await.unwrap();
     assert_eq!((whole.records.len(), whole.next_index > first.next_index), (10, true));
 }
+
+/// The connection stays open, as it does when a machine loses power or its disk hangs.
+#[tokio::test(start_paused = true)]
+async fn a_read_waits_for_a_silent_leader_only_until_another_one_is_elected() {
+    let fake = Fake::start(1);
+    let client = fake.client();
+    client.append(&stream(), vec![Record::new("k", "v")]).await.unwrap();
+    fake.change(|world| world.silent = vec![1]);
+    let electing = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        fake.change(|world| world.move_leader(0, 3));
+        Instant::now()
+    };
+    let (page, elected_at) = tokio::join!(read(&client, 0), electing);
+    assert_eq!(page.unwrap().records[0].data, "v");
+    assert!(elected_at.elapsed() < Duration::from_millis(200), "{:?}", elected_at.elapsed());
+    assert_eq!(fake.look().read_requests, [1, 3]);
+}

@@ -13,7 +13,7 @@ use super::connections::ConnectionShare;
 use super::route::Route;
 use super::{TailError, TailOptions};
 use crate::client::Client;
-use crate::routing::{LEADER_TIMEOUT, Routing, RoutingState};
+use crate::routing::Routing;
 use crate::shard::read::{Position, may_lack_records};
 use crate::transport::link::Link;
 use crate::transport::retry::{call_channel, is_broken_connection};
@@ -81,7 +81,8 @@ impl TailAttempt {
         }
         let address = self.route.choose(&image, self.shard);
         let share = self.client.tail_connections().share(&address);
-        let opened = match timeout(OPEN_TIMEOUT, self.open(&share, stream)).await {
+        let opening = self.routing.unless_replaced(self.shard, &address, Box::pin(self.open(&share, stream)));
+        let opened = match timeout(OPEN_TIMEOUT, opening).await {
             Ok(opened) => opened,
             Err(_) => Err(unavailable(format!("{address} did not start responding within {OPEN_TIMEOUT:?}"))),
         };
@@ -138,7 +139,7 @@ impl OpenTail {
 
     pub(super) async fn page(&mut self) -> Result<v1::ReadResponse, TailFailure> {
         let since = *self.awaited_since.get_or_insert_with(Instant::now);
-        let successor = successor(&self.routing, self.shard, &self.address, self.known_term, since);
+        let successor = self.routing.successor(self.shard, &self.address, self.known_term, since);
         let message = tokio::select! {
             biased;
             message = timeout_at(since + SILENCE_MAX, self.pages.message()) => message,
@@ -167,26 +168,6 @@ impl OpenTail {
     fn failed(&self, error: WireError) -> TailFailure {
         TailFailure::Failed { address: self.address.clone(), error }
     }
-}
-
-/// Returns the address of a leader that was elected after `known_term`, once `address` has been silent for
-/// [`LEADER_TIMEOUT`] since `since`.
-async fn successor(routing: &Routing, shard: ShardId, address: &str, known_term: u64, since: Instant) -> String {
-    let successor = |state: &RoutingState| match state {
-        RoutingState::Known(image) if image.leader_term(shard) > known_term => {
-            image.leader_address(shard).filter(|leader| *leader != address).map(str::to_owned)
-        }
-        _ => None,
-    };
-    let mut states = routing.watch();
-    if states.wait_for(|state| successor(state).is_some()).await.is_ok() {
-        tokio::time::sleep_until(since + LEADER_TIMEOUT).await;
-        let leader = successor(&states.borrow());
-        if let Some(leader) = leader {
-            return leader;
-        }
-    }
-    std::future::pending().await
 }
 
 fn wire_error(client: &Client, share: &ConnectionShare, status: &Status) -> WireError {

@@ -119,6 +119,9 @@ impl RecordService for Node {
             world.read_requests.push(self.id);
             world.read_refusals.pop_front()
         });
+        if self.fake.look().silent.contains(&self.id) {
+            return std::future::pending().await;
+        }
         refusal.map_or(Ok(()), |reason| Err(WireError::new(reason, "scripted")))?;
         Ok(Response::new(self.read(request.shard.as_ref(), &request.position.unwrap())?))
     }
