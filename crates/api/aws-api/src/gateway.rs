@@ -61,6 +61,7 @@ pub struct Gateway {
     answers: AnswerMemory,
     kcl_reports: KclReportSink,
     reset: Option<Reset>,
+    is_cut_off: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
 struct Inner {
@@ -118,6 +119,7 @@ impl Gateway {
             answers,
             kcl_reports: Arc::new(drop),
             reset: None,
+            is_cut_off: Arc::new(|| false),
         }
     }
 
@@ -131,6 +133,16 @@ impl Gateway {
     #[must_use]
     pub fn with_reset(self, reset: Option<Reset>) -> Gateway {
         Gateway { reset, ..self }
+    }
+
+    /// The same gateway with a way to learn that its node reaches no shard's leader.
+    #[must_use]
+    pub fn with_cut_off(self, is_cut_off: impl Fn() -> bool + Send + Sync + 'static) -> Gateway {
+        Gateway { is_cut_off: Arc::new(is_cut_off), ..self }
+    }
+
+    pub(crate) fn is_cut_off(&self) -> bool {
+        (self.is_cut_off)()
     }
 
     /// The same gateway with another length of subscriptions than the service's five minutes, for tests

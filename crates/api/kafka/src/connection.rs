@@ -101,6 +101,7 @@ impl Kafka {
     ) {
         let shares = self.shares.for_tenant(&format!("{} (not logged in)", peer.ip.to_canonical()));
         let displaced = Arc::new(Notify::new());
+        let sent_away = self.clone().until_sent_away();
         let mut session = Session {
             slot: self.connections.new.occupy(&shares.tenant, displaced.clone()),
             has_key: None,
@@ -123,6 +124,7 @@ impl Kafka {
         let outcome = tokio::select! {
             biased;
             outcome = session.run(BufReader::new(io), stop) => outcome,
+            true = sent_away => Ok(()),
             () = displaced.notified() => Err(format!(
                 "the node has too many Kafka connections, and `{}` has the most: close unused clients, or raise \
                  `memory_bytes`",
@@ -132,6 +134,12 @@ impl Kafka {
         if let Err(why) = outcome {
             session.report(Code::InvalidRequest, &format!("closing the connection: {why}"));
         }
+    }
+
+    /// Returns true when this node is cut off and ends its calls. The request in progress may never complete then.
+    async fn until_sent_away(self: Arc<Self>) -> bool {
+        let is_ending = self.parts.node.calls_end.clone().wait_for(Option::is_some).await.is_ok();
+        is_ending && (self.parts.cluster)().is_cut_off()
     }
 }
 
@@ -176,7 +184,7 @@ impl Session {
                 .await
                 .map_err(|_| "timed out waiting for the client to read the response")??;
             outcome?;
-            if !is_open {
+            if !is_open || self.has_given_stale_directions() {
                 break;
             }
             self.follow_login(&mut frames);
@@ -184,6 +192,13 @@ impl Session {
         }
         let _ = timeout(FRAME_TIMEOUT, io.shutdown()).await;
         Ok(())
+    }
+
+    /// Clients repeat these requests on an open connection if they have one, so a node that is cut off has to close it.
+    fn has_given_stale_directions(&self) -> bool {
+        let gives_directions =
+            self.api.is_some_and(|api| matches!(api.key, ApiKey::Metadata | ApiKey::FindCoordinator));
+        gives_directions && (self.front.parts.cluster)().is_cut_off()
     }
 
     /// Returns false if the client has disconnected or stayed idle. Fails if its access key has ended.

@@ -78,10 +78,13 @@ impl Broker {
 
 /// The nodes and the leaders, as this node knows them at one moment.
 pub trait ClusterView: Send + Sync {
-    /// The nodes to which clients are directed, including this one, by rising id. All of them are up.
+    /// The nodes to which clients are directed, including this one, by rising id. All of them are up, unless this node
+    /// is cut off.
     fn nodes(&self) -> Vec<NodeAddresses>;
     /// Whether a node counts towards the quorum of a shard, even if clients are not directed to that node.
     fn is_up(&self, node: NodeId) -> bool;
+    /// Whether this node has lost contact with most of its cluster, so that other nodes know it better.
+    fn is_cut_off(&self) -> bool;
     /// The leader of a shard's group.
     fn leader(&self, group: GroupId) -> Option<NodeId>;
     /// The leader of the controller.
@@ -143,7 +146,7 @@ impl Session {
         }
         let (catalog, cluster) = (self.catalog(), (self.front.parts.cluster)());
         let brokers = self.brokers(&*cluster);
-        let up = Vec::from_iter(brokers.iter().map(|broker| broker.node));
+        let up = Vec::from_iter(brokers.iter().map(|broker| broker.node).filter(|node| cluster.is_up(*node)));
         let topics = named.unwrap_or_else(|| self.known_streams(&catalog)).into_iter().map(|name| {
             let stream = stream_name(&name).and_then(|name| {
                 self.permit(Code::TopicDenied, KNOWS_STREAM, Some(&name))?;

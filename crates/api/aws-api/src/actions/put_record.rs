@@ -17,7 +17,7 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, mut input: Struct) ->
     }
     let record = put::record(gateway, &stream, &mut input, put::RecordPlace::Only)?;
     call.end_dry_run(input.flag("DryRun"))?;
-    let mut written = put_records::written(gateway, call, &stream, vec![record]).await;
+    let mut written = put_records::written(gateway, call, &stream, vec![record]).await?;
     let position = written.outcomes.pop().expect("each record has an outcome")?;
     if input.get("SequenceNumberForOrdering").is_some() {
         // This caller's next request will name this number.

@@ -19,7 +19,7 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, mut input: Struct) ->
     let stream = target::serving_stream(gateway, call, &input)?;
     let records = records(gateway, &stream, &mut input)?;
     call.end_dry_run(input.flag("DryRun"))?;
-    let written = written(gateway, call, &stream, records).await;
+    let written = written(gateway, call, &stream, records).await?;
     written.check_key()?;
     let encryption_type = written.encryption_type();
     let outcomes = written.outcomes;
@@ -55,8 +55,19 @@ fn records(gateway: &Gateway, stream: &Stream, input: &mut Struct) -> Result<Vec
     }
 }
 
-/// Writes the records that the stream's limits admit.
-pub(crate) async fn written(gateway: &Gateway, call: &Call, stream: &Stream, records: Vec<Record>) -> put::Written {
+/// Writes the records that the stream's limits admit. A node that is cut off fails the whole request, because SDKs
+/// retry failed requests but not failed entries.
+pub(crate) async fn written(
+    gateway: &Gateway,
+    call: &Call,
+    stream: &Stream,
+    records: Vec<Record>,
+) -> Result<put::Written, ApiError> {
+    if gateway.is_cut_off() {
+        let text = "This node is cut off from the other nodes, and has written nothing. Retry on another node, or check \
+                    that a majority of the nodes is running.";
+        return Err(ApiError::new(ErrorKind::ServiceUnavailable, text));
+    }
     let bytes: Vec<usize> = records.iter().map(Record::counted_bytes).collect();
     let mut throttled = put::charge(gateway, call, stream, &records).await;
     let admitted = records.into_iter().enumerate().filter(|(place, _)| !throttled.contains_key(place));
@@ -64,7 +75,7 @@ pub(crate) async fn written(gateway: &Gateway, call: &Call, stream: &Stream, rec
     let count = admitted.len();
     if count == 0 {
         let is_encrypted = encryption::key_id(gateway, stream).is_some();
-        return put::Written { outcomes: throttled.into_values().map(Err).collect(), is_encrypted };
+        return Ok(put::Written { outcomes: throttled.into_values().map(Err).collect(), is_encrypted });
     }
     let producer = gateway.producers().of(&stream.name, stream.id);
     let WrittenAtRest { outcomes: delivered, encrypted_records } =
@@ -85,7 +96,7 @@ pub(crate) async fn written(gateway: &Gateway, call: &Call, stream: &Stream, rec
         0 => stream.encryption.key.is_some(),
         written_records => encrypted_records == written_records,
     };
-    put::Written { outcomes, is_encrypted: is_encrypted || encryption::pretends(gateway, stream) }
+    Ok(put::Written { outcomes, is_encrypted: is_encrypted || encryption::pretends(gateway, stream) })
 }
 
 /// The service has only two error codes for records, and gives no details of internal failures. A full disk and an

@@ -329,12 +329,12 @@ impl DeliveryStreams for ClusterStore<'_> {
         }
     }
 
-    async fn put(&self, stream: &DeliveryStream, records: Vec<Bytes>) -> Written<String> {
+    async fn put(&self, stream: &DeliveryStream, records: Vec<Bytes>) -> Result<Written<String>, ApiError> {
         let is_requested = stream.encryption.is_some();
         let own = self.own_stream(&stream.name).and_then(|own| target::stream_named(self.gateway, self.call, &own));
         let own = match own {
             Ok(own) => own,
-            Err(error) => return Written { outcomes: vec![Err(error); records.len()], is_encrypted: is_requested },
+            Err(error) => return Ok(Written { outcomes: vec![Err(error); records.len()], is_encrypted: is_requested }),
         };
         // Each record goes to a shard of its own choice: a delivery stream promises no order.
         let record = |data| Record {
@@ -343,10 +343,10 @@ impl DeliveryStreams for ClusterStore<'_> {
             data,
         };
         let records = records.into_iter().map(record).collect();
-        let written = put_records::written(self.gateway, self.call, &own, records).await;
+        let written = put_records::written(self.gateway, self.call, &own, records).await?;
         let ids =
             written.outcomes.into_iter().map(|outcome| outcome.map(|position| position.sequence_number.to_string()));
         let is_encrypted = if encryption::is_echoed(self.gateway, &own) { is_requested } else { written.is_encrypted };
-        Written { outcomes: ids.collect(), is_encrypted }
+        Ok(Written { outcomes: ids.collect(), is_encrypted })
     }
 }

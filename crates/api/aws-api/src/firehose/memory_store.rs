@@ -61,11 +61,11 @@ impl DeliveryStreams for MemoryStore {
         None
     }
 
-    async fn put(&self, stream: &DeliveryStream, records: Vec<Bytes>) -> Written<String> {
+    async fn put(&self, stream: &DeliveryStream, records: Vec<Bytes>) -> Result<Written<String>, ApiError> {
         let is_encrypted = stream.encryption.is_some();
         let mut streams = self.streams.lock();
         let Some((_, written)) = streams.get_mut(&stream.name) else {
-            return Written { outcomes: Vec::new(), is_encrypted };
+            return Ok(Written { outcomes: Vec::new(), is_encrypted });
         };
         let put = |record: Bytes| match record.as_ref() {
             UNWRITABLE => Err(ApiError::new(ErrorKind::ServiceUnavailable, "the disk is full")),
@@ -74,6 +74,6 @@ impl DeliveryStreams for MemoryStore {
                 Ok(written.len().to_string())
             }
         };
-        Written { outcomes: records.into_iter().map(put).collect(), is_encrypted }
+        Ok(Written { outcomes: records.into_iter().map(put).collect(), is_encrypted })
     }
 }

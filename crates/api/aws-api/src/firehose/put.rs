@@ -14,7 +14,7 @@ const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub(super) async fn one(store: &impl DeliveryStreams, call: &Call, mut input: Struct) -> Result<Struct, ApiError> {
     let stream = written_to(store, call, &input).await?;
     let record = input.take_structure("Record").map(data).unwrap_or_default();
-    let mut written = store.put(&stream, vec![record]).await;
+    let mut written = store.put(&stream, vec![record]).await?;
     let outcome = written.outcomes.pop();
     let id = outcome.unwrap_or_else(|| Err(ApiError::bare(ErrorKind::InternalFailure))).map_err(|error| {
         // This API has one error for all that passes by itself.
@@ -37,7 +37,7 @@ pub(super) async fn batch(store: &impl DeliveryStreams, call: &Call, mut input: 
         let text = format!("Records size exceeds 4 MB limit: the records have {bytes} bytes");
         return Err(ApiError::new(ErrorKind::InvalidArgument, text));
     }
-    let written = store.put(&stream, records).await;
+    let written = store.put(&stream, records).await?;
     written.check_key()?;
     let outcomes = written.outcomes;
     let failed = outcomes.iter().filter(|outcome| outcome.is_err()).count();

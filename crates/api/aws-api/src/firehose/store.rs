@@ -33,5 +33,9 @@ pub(super) trait DeliveryStreams: Sync {
     fn encryption_status(&self, stream: &DeliveryStream) -> Option<&'static str>;
 
     /// Writes records. Returns an id or an error for each of them, in their order.
-    fn put(&self, stream: &DeliveryStream, records: Vec<Bytes>) -> impl Future<Output = Written<String>> + Send;
+    fn put(
+        &self,
+        stream: &DeliveryStream,
+        records: Vec<Bytes>,
+    ) -> impl Future<Output = Result<Written<String>, ApiError>> + Send;
 }

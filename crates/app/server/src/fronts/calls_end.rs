@@ -3,34 +3,39 @@
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
 use crate::core::Core;
+use crate::health::isolation::Isolation;
 
-/// How often a node checks whether it is cut off.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A node that stays cut off sends its clients away once in so many checks.
-const CHECKS_UNTIL_REPEATED: u32 = 60;
+/// For how long a node that is cut off ends and refuses calls each time.
+const REFUSAL: Duration = Duration::from_secs(1);
+/// How long it then serves the clients that come back. It waits longer if they can get some work done here.
+const PAUSE_WITHOUT_LEADERS: Duration = Duration::from_secs(5);
+const PAUSE_WITH_SOME_LEADERS: Duration = Duration::from_secs(60);
 
-/// Why this node ends the long calls of its clients, once it does: they continue at another node. A node that is cut off
-/// from the others would let them wait, although another one can serve them. If most nodes are lost, the clients come back,
-/// and it serves them as far as it can.
+/// Why this node ends the long calls of its clients, while it does: it stops, or it is [cut off](Isolation).
 pub(super) fn watch(core: &Core) -> watch::Receiver<Option<&'static str>> {
     let (sender, receiver) = watch::channel(None);
-    let (checks, mut stopping) = (core.checks().clone(), core.stopping());
+    let isolation = core.checks().isolation();
+    let mut stopping = core.stopping();
     tokio::spawn(async move {
-        let mut checks_cut_off = 0_u32;
-        loop {
-            tokio::select! {
-                _ = stopping.wait_for(|stopping| *stopping) => break,
-                () = sender.closed() => return,
-                () = tokio::time::sleep(CHECK_INTERVAL) => {}
-            }
-            let is_due = checks.is_cut_off() && checks_cut_off.is_multiple_of(CHECKS_UNTIL_REPEATED);
-            checks_cut_off = if checks.is_cut_off() { checks_cut_off + 1 } else { 0 };
-            let why = is_due.then_some("is cut off from the other nodes");
-            sender.send_if_modified(|known| std::mem::replace(known, why) != why);
+        tokio::select! {
+            _ = stopping.wait_for(|stopping| *stopping) => {}
+            () = sender.closed() => {}
+            () = end_calls_while_cut_off(isolation, &sender) => {}
         }
         sender.send_replace(Some("is shutting down"));
     });
     receiver
+}
+
+async fn end_calls_while_cut_off(mut isolation: watch::Receiver<Isolation>, why: &watch::Sender<Option<&'static str>>) {
+    while let Ok(degree) = isolation.wait_for(Isolation::sends_clients_away).await.map(|degree| *degree) {
+        why.send_replace(Some("is cut off from the other nodes"));
+        sleep(REFUSAL).await;
+        why.send_replace(None);
+        let pause = if degree == Isolation::Total { PAUSE_WITHOUT_LEADERS } else { PAUSE_WITH_SOME_LEADERS };
+        let _ = timeout(pause, isolation.changed()).await;
+    }
 }

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::{Calling, Front, FrontParts};
 use crate::core::Core;
+use crate::health::isolation::Isolation;
 use crate::metrics::calls::CallMetrics;
 use crate::ports::grpc::ImageDirectory;
 
@@ -37,12 +38,19 @@ pub(super) fn kafka(
     let (image, own) = (core.image(), (core.id(), calling.address.clone()));
     let groups = core.groups().clone();
     let is_reachable: IsReachable = Arc::new(move |node| groups.is_reached_by(node));
+    let isolation = core.checks().isolation();
     Kafka::new(KafkaParts {
         node,
         access,
         memory: core.host().memory().clone(),
         cluster: Arc::new(move || {
-            Arc::new(View { image: image.borrow().clone(), own: own.clone(), is_reachable: is_reachable.clone() })
+            let is_cut_off = *isolation.borrow() != Isolation::None;
+            Arc::new(View {
+                image: image.borrow().clone(),
+                own: own.clone(),
+                is_reachable: is_reachable.clone(),
+                is_cut_off,
+            })
         }),
         topics,
     })
@@ -107,6 +115,7 @@ struct View {
     image: Arc<ClusterImage>,
     own: (NodeId, String),
     is_reachable: IsReachable,
+    is_cut_off: bool,
 }
 
 impl ClusterView for View {
@@ -115,6 +124,10 @@ impl ClusterView for View {
         // The exception is the controller's leader itself, which clients need as their group coordinator.
         let mut listed = self.image.connected.clone();
         listed.extend(self.controller().filter(|node| self.is_up(*node)));
+        if self.is_cut_off {
+            // Clients forget the brokers that an answer omits, and would be left with this node alone.
+            listed.extend(self.image.catalog.nodes().filter(|node| node.is_alive()).map(|node| node.id));
+        }
         let others = listed.iter().filter(|node| **node != self.own.0);
         let others = others.filter_map(|node| Some((*node, self.image.public_address(*node)?.to_owned())));
         let mut nodes = Vec::from_iter(others.chain([self.own.clone()]));
@@ -129,7 +142,11 @@ impl ClusterView for View {
     }
 
     fn is_up(&self, node: NodeId) -> bool {
-        node == self.own.0 || self.image.connected.contains(&node) || (self.is_reachable)(node)
+        node == self.own.0 || (!self.is_cut_off && self.image.connected.contains(&node)) || (self.is_reachable)(node)
+    }
+
+    fn is_cut_off(&self) -> bool {
+        self.is_cut_off
     }
 
     fn leader(&self, group: GroupId) -> Option<NodeId> {
@@ -137,7 +154,7 @@ impl ClusterView for View {
     }
 
     fn controller(&self) -> Option<NodeId> {
-        self.image.controller_leader
+        self.image.controller_leader.filter(|_| !self.is_cut_off)
     }
 }
 
@@ -151,7 +168,10 @@ mod tests {
             image: Arc::new(ClusterImage { connected: [NodeId(2)].into(), ..ClusterImage::default() }),
             own: (NodeId(1), "node-1:4567".to_owned()),
             is_reachable: Arc::new(|node: NodeId| node == NodeId(3)),
+            is_cut_off: false,
         };
         assert_eq!([1, 2, 3, 4].map(|id| view.is_up(NodeId(id))), [true, true, true, false]);
+        let cut_off = View { is_cut_off: true, ..view };
+        assert!(!cut_off.is_up(NodeId(2)), "the controller's last report is outdated");
     }
 }

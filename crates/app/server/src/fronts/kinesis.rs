@@ -9,6 +9,7 @@ use thalweg_consumer_groups::kcl_service;
 use super::{Front, FrontParts, HttpParts};
 use crate::Config;
 use crate::dev::DevLink;
+use crate::health::isolation::Isolation;
 use crate::metrics::calls::CallMetrics;
 use crate::metrics::kcl::KclMetrics;
 use crate::metrics::kinesis::KinesisMetrics;
@@ -24,6 +25,8 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         seed: parts.calling.seed,
         config: gateway_config(config, parts),
     });
+    let isolation = parts.core.checks().isolation();
+    let gateway = gateway.with_cut_off(move || *isolation.borrow() == Isolation::Total);
     let reports = parts.kcl_reports.clone();
     let taken = reports.clone();
     let gateway = gateway.with_kcl_reports(Arc::new(move |more| taken.take(&more))).with_reset(dev.map(DevLink::reset));

@@ -1,5 +1,5 @@
-//! Reports the conditions in which a running node accepts no records, so that `thalweg status` names them: a full or
-//! stalled disk, a failing record store, shards without a leader, and unfinished restores.
+//! Reports the conditions in which a running node accepts no records, so that `thalweg status` names them: a full
+//! disk, a failing record store, shards without a leader, and unfinished restores.
 //!
 //! Holds: the text of a problem contains no value that changes all the time, because each change is logged and sent
 //! to the controller.
@@ -17,8 +17,8 @@ use crate::data::REBUILD_HINT;
 use crate::wiring::rest_after;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a write may wait for the disk, a shard for its leader, or a restore for its client, before that is a problem.
-/// Elections and busy disks take seconds.
+/// How long a shard may wait for its leader, or a restore for its client, before that is a problem.
+/// Elections take seconds.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The state of a node at one moment.
@@ -27,9 +27,6 @@ struct Sample {
     health: Health,
     store_refusal: Option<String>,
     store_damage: Option<String>,
-    has_queued_writes: bool,
-    /// Blocks that the log has written since the start.
-    blocks: u64,
     /// Counted only by the controller's leader, so that the cluster reports them once.
     shards_without_leader: usize,
     idle_restores: usize,
@@ -38,8 +35,6 @@ struct Sample {
 /// Remembers since when the conditions hold that are problems only if they last.
 #[derive(Debug, Default)]
 struct Outages {
-    /// Since when writes have been queued, and the number of blocks, which has not changed since.
-    stalled: Option<(Instant, u64)>,
     leaderless_since: Option<Instant>,
 }
 
@@ -48,15 +43,12 @@ pub(crate) async fn watch(log: NodeLog, host: ShardHost, checks: Checks, problem
     let mut outages = Outages::default();
     loop {
         let began = Instant::now();
-        let stats = log.stats();
         let health = log.health().borrow().clone();
         let store_refusal = log.store_refusal().borrow().clone();
         let sample = Sample {
             health,
             store_refusal,
             store_damage: log.store_damage(),
-            has_queued_writes: stats.queued_bytes > 0,
-            blocks: stats.blocks,
             shards_without_leader: if checks.leads_controller() { checks.shards_without_leader() } else { 0 },
             idle_restores: host.idle_restores(PATIENCE),
         };
@@ -68,8 +60,6 @@ pub(crate) async fn watch(log: NodeLog, host: ShardHost, checks: Checks, problem
 impl Outages {
     /// Adds a sample, and returns the problems at that time.
     fn problems(&mut self, sample: &Sample, now: Instant) -> Vec<String> {
-        let unchanged = self.stalled.filter(|(_, blocks)| *blocks == sample.blocks);
-        self.stalled = sample.has_queued_writes.then(|| unchanged.unwrap_or((now, sample.blocks)));
         self.leaderless_since = (sample.shards_without_leader > 0).then(|| self.leaderless_since.unwrap_or(now));
         let has_lasted = |since: Instant| now.duration_since(since) >= PATIENCE;
         let problems = [
@@ -78,7 +68,6 @@ impl Outages {
                 format!("the record store is rejecting writes, and the write-ahead log is filling up: {why}")
             }),
             sample.store_damage.as_ref().map(|damage| format!("the record store is damaged: {damage}. {REBUILD_HINT}")),
-            self.stalled.is_some_and(|(since, _)| has_lasted(since)).then(stalled),
             self.leaderless_since.is_some_and(has_lasted).then(|| leaderless(sample.shards_without_leader)),
             (sample.idle_restores > 0).then(|| unfinished(sample.idle_restores)),
         ];
@@ -100,14 +89,6 @@ fn refusal(health: &Health) -> Option<String> {
         )),
         Health::Failed(why) => Some(format!("the log has failed: {why}. Check the disk, and restart the node")),
     }
-}
-
-fn stalled() -> String {
-    format!(
-        "the disk is stalled: the log has completed no write for {} s, so this node acknowledges no records. Check the \
-         disk, or stop the node so that others replace it",
-        PATIENCE.as_secs()
-    )
 }
 
 /// The text names no stream, because every access key may read the problems of the cluster.
@@ -138,8 +119,6 @@ mod tests {
         health: Health::Ok,
         store_refusal: None,
         store_damage: None,
-        has_queued_writes: false,
-        blocks: 7,
         shards_without_leader: 0,
         idle_restores: 0,
     };
@@ -167,14 +146,6 @@ mod tests {
         assert!(after(&[refusing]).starts_with("the record store is rejecting writes"));
         assert!(after(&[full]).starts_with("the log is full"));
         assert!(after(&[Sample { store_damage: Some("a table".to_owned()), ..WELL }]).contains("is damaged: a table"));
-    }
-
-    #[test]
-    fn a_disk_is_stalled_only_if_writes_wait_and_none_completes() {
-        let waiting = |blocks| Sample { has_queued_writes: true, blocks, ..WELL };
-        assert!(after(&[waiting(7), waiting(7), waiting(7)]).starts_with("the disk is stalled"));
-        assert_eq!(after(&[waiting(7), waiting(8), waiting(8)]), "", "a busy disk");
-        assert_eq!(after(&[WELL, WELL, waiting(7)]), "", "an idle disk");
     }
 
     #[test]

@@ -3,12 +3,12 @@
 //! Nodes and clients write to the leader of a shard at the address that its node advertises. If that cannot be reached,
 //! writes fail although every node runs. So each node tries the addresses of all nodes, its own too, and reports those
 //! that fail. This does not make it unready: behind a load balancer, the address of a node may only work once the node
-//! is ready.
+//! is ready. But a node whose address fails while others work is unfit to lead.
 //!
 //! Only a start waits, until the name of the node leads to it: see [`until_found`]. After a pod has moved, a name leads to
 //! its old address for a while, and requests to the shards that it leads would fail.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,20 +16,18 @@ use std::time::Duration;
 use futures::future::join_all;
 use thalweg_client::in_domain;
 use thalweg_controller::{ClusterImage, Problems, Topic};
-use thalweg_raft::RaftGroups;
-use thalweg_types::NodeId;
+use thalweg_raft::{Fitness, RaftGroups};
+use thalweg_types::{GroupId, NodeId};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// Time between two checks of all addresses.
-const CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// The same, while an address fails or the node has just started.
-const DOUBT_INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// An address that accepts no connection within this time fails.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// So many failures in a row are a problem. Single ones come with restarts.
-const FAILURES_MIN: u32 = 2;
+/// So many failures in a row are a problem. Fewer come with restarts.
+const FAILURES_MIN: u32 = 3;
 
 /// Why an address failed, and how often in a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,7 +79,12 @@ pub(crate) async fn watch(
     let (mut failing, mut unreachable_count) = (BTreeMap::new(), 0);
     loop {
         let newest = image.borrow().clone();
-        failing = check(&newest, &inner_domain, failing).await;
+        let next_check = Instant::now() + CHECK_INTERVAL;
+        // A broken link is reported as such, and a node that shuts down closes its port first.
+        let is_running = |node: &NodeId| groups.fitness(*node, GroupId::CONTROLLER) < Fitness::Stopping;
+        let running = newest.connected.iter().copied().filter(is_running).collect();
+        failing = check(&newest, &running, &inner_domain, failing).await;
+        groups.set_closed_ports(closed_ports(me, &running, &failing));
         unreachable_count = if is_unreachable_for_all(&groups) { unreachable_count + 1 } else { 0 };
         let own_peer_address = newest.catalog.node(me).map(|node| node.peer_address.clone());
         problems.set(Topic::AdvertisePublic, unreachable(me, &failing));
@@ -90,19 +93,26 @@ pub(crate) async fn watch(
             own_peer_address.filter(|_| unreachable_count >= FAILURES_MIN).map(|own| not_reached(&own)),
         );
         problems.set(Topic::Withdrawn, groups.withdrawn().await.iter().map(|file| withdrawn(file)));
-        let is_sure = failing.is_empty() && unreachable_count == 0;
-        sleep(if is_sure { CHECK_INTERVAL } else { DOUBT_INTERVAL }).await;
+        sleep_until(next_check).await;
     }
 }
 
-/// Tries the addresses at which nodes call the ports for clients of all connected nodes. `before` are those that failed last
+/// The peers that are to blame for their failing addresses. If no peer's address works, this node or DNS is at fault.
+fn closed_ports(me: NodeId, checked: &BTreeSet<NodeId>, failing: &BTreeMap<NodeId, Failing>) -> BTreeSet<NodeId> {
+    let reaches_any = checked.iter().any(|node| *node != me && !failing.contains_key(node));
+    let closed = failing.iter().filter(|(node, failing)| reaches_any && **node != me && failing.times >= FAILURES_MIN);
+    closed.map(|(node, _)| *node).collect()
+}
+
+/// Tries the addresses at which nodes call the ports for clients of the `running` nodes. `before` are those that failed last
 /// time.
 async fn check(
     image: &ClusterImage,
+    running: &BTreeSet<NodeId>,
     inner_domain: &str,
     before: BTreeMap<NodeId, Failing>,
 ) -> BTreeMap<NodeId, Failing> {
-    let nodes = image.catalog.nodes().filter(|node| image.connected.contains(&node.id));
+    let nodes = image.catalog.nodes().filter(|node| running.contains(&node.id));
     let checks = nodes.map(async |node| {
         let address = in_domain(&node.public_address, inner_domain).unwrap_or_else(|| node.public_address.clone());
         let why = connect(&address).await?;
@@ -174,7 +184,7 @@ mod tests {
             unreachable(NodeId(1), &failing)
         };
         assert_eq!(of(&[(2, failing(1))]), [""; 0], "a node may be starting");
-        let told = of(&[(1, failing(2)), (2, failing(7)), (3, failing(1))]).join("\n");
+        let told = of(&[(1, failing(FAILURES_MIN)), (2, failing(7)), (3, failing(1))]).join("\n");
         for part in [
             "this node cannot reach its own public address 10.0.0.9:1",
             "node 2 cannot be reached",
@@ -183,6 +193,17 @@ mod tests {
             assert!(told.contains(part), "{part}: {told}");
         }
         assert!(!told.contains("node 3"), "{told}");
+    }
+
+    #[test]
+    fn a_peer_is_blamed_for_its_address_only_if_that_of_another_peer_works() {
+        let failing = Failing { address: String::new(), why: String::new(), times: FAILURES_MIN };
+        let blamed = |nodes: &[u64]| {
+            let failing = nodes.iter().map(|node| (NodeId(*node), failing.clone())).collect();
+            closed_ports(NodeId(1), &[1, 2, 3].map(NodeId).into(), &failing)
+        };
+        assert_eq!(blamed(&[1, 2]), [NodeId(2)].into());
+        assert_eq!(blamed(&[2, 3]), BTreeSet::new());
     }
 
     #[tokio::test]

@@ -20,27 +20,30 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::{BoxError, Router};
+use futures::FutureExt;
 use http::header::CONTENT_TYPE;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use socket2::{SockRef, TcpKeepalive};
 use thalweg_access::Peer;
 use thalweg_kafka::{Kafka, Listener};
 use thalweg_lambda::ConnectionEnd;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 use tower::ServiceExt;
 
 use crate::access::grpc_access::{CallerAddress, GrpcAccess};
 use crate::descriptors::Port;
+use crate::health::isolation::Isolation;
 use crate::ports::connection_memory::bodies::CountedRequest;
 use crate::ports::connection_memory::{Connection, ConnectionMemory};
 use crate::ports::gathered_writes::gather_writes;
 use crate::ports::grpc::{FRAME_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STOP_GRACE, STREAMS_MAX};
-use crate::ports::open_requests::OpenRequests;
+use crate::ports::open_requests::{OpenRequest, OpenRequests};
 use crate::ports::protocol_timeout;
 use crate::tls::{Lacking, TLS_HANDSHAKE, Tls};
 
@@ -56,6 +59,12 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 const HEAD_TIMEOUT: Duration = Duration::from_secs(620);
 /// How long a node waits for the answers to requests that have arrived, before it closes their connections.
 pub(super) const ANSWERS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Keeps an idle connection in the tables of NATs and load balancers, some of which forget it after a minute. The client's
+/// next request would otherwise wait for its whole timeout.
+const TCP_KEEPALIVE: TcpKeepalive =
+    TcpKeepalive::new().with_time(Duration::from_secs(20)).with_interval(Duration::from_secs(10));
+/// How long a node that is cut off continues an answer that has begun, such as a subscription.
+const CUT_OFF_GRACE: Duration = Duration::from_secs(2);
 
 /// Routes gRPC calls that are authorized to one router, and all other requests to the other.
 pub(crate) fn by_content_type(grpc: Router, kinesis: Router, grpc_access: GrpcAccess) -> Router {
@@ -85,11 +94,18 @@ pub(crate) fn is_grpc(request: &Request) -> bool {
 pub(crate) struct Connections {
     free: Arc<Semaphore>,
     memory: Arc<ConnectionMemory>,
+    isolation: Option<watch::Receiver<Isolation>>,
 }
 
 impl Connections {
     pub(crate) fn new(memory: Arc<ConnectionMemory>) -> Connections {
-        Connections { free: Arc::new(Semaphore::new(CONNECTIONS_MAX)), memory }
+        Connections { free: Arc::new(Semaphore::new(CONNECTIONS_MAX)), memory, isolation: None }
+    }
+
+    /// Closes the connections of HTTP clients after each answer while the node is cut off. AWS's APIs have no redirects,
+    /// so only a new connection lets a load balancer or DNS choose another node.
+    pub(crate) fn closed_during(self, isolation: watch::Receiver<Isolation>) -> Connections {
+        Connections { isolation: Some(isolation), ..self }
     }
 
     /// The number of open connections.
@@ -108,7 +124,14 @@ pub(crate) async fn serve(
     tls: Option<Tls>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let serving = Arc::new(Serving { router, kafka, tls, http: http(&room.memory), open: OpenRequests::default() });
+    let serving = Arc::new(Serving {
+        router,
+        kafka,
+        tls,
+        http: http(&room.memory),
+        open: OpenRequests::default(),
+        isolation: room.isolation.clone(),
+    });
     let (mut connections, stop_connections) = (JoinSet::new(), stop.clone());
     loop {
         tokio::select! {
@@ -147,6 +170,7 @@ struct Serving {
     tls: Option<Tls>,
     http: auto::Builder<TokioExecutor>,
     open: OpenRequests,
+    isolation: Option<watch::Receiver<Isolation>>,
 }
 
 fn http(memory: &ConnectionMemory) -> auto::Builder<TokioExecutor> {
@@ -171,7 +195,7 @@ impl Serving {
         memory: Arc<ConnectionMemory>,
         stop: watch::Receiver<bool>,
     ) {
-        let (Ok(()), Ok(peer)) = (socket.set_nodelay(true), socket.peer_addr()) else { return };
+        let (Ok(()), Ok(peer)) = (tune(&socket), socket.peer_addr()) else { return };
         let memory = memory.admit(peer.ip());
         tokio::select! {
             () = self.by_protocol(socket, peer.ip(), &memory, stop) => memory.release(),
@@ -259,12 +283,15 @@ impl Serving {
         let (_until_closed, end) = watch::channel(());
         let caller = CallerAddress::new(peer.ip);
         let charged = memory.clone();
+        let plain_http = Arc::new(PlainHttp::default());
+        let counting = plain_http.clone();
         let service = service_fn(move |request: http::Request<Incoming>| {
             let (counted, mut request) = CountedRequest::begin(&charged, request.map(Body::new));
             request.extensions_mut().insert(caller.clone());
             request.extensions_mut().insert(peer);
             request.extensions_mut().insert(ConnectionEnd(end.clone()));
-            let (router, waiting) = (router.clone(), open.begin());
+            let router = router.clone();
+            let waiting = (open.begin(), (!is_grpc(&request)).then(|| counting.begin()));
             async move {
                 let answer = match lacking {
                     Some(lacking) => Ok(lacking.refuse(request)),
@@ -282,15 +309,45 @@ impl Serving {
             () = silent => return tracing::debug!("timed out detecting the protocol of a connection"),
             () = judged_anew => {
                 tracing::debug!("closing a connection, because the cluster's authentication requirements have changed");
-                ANSWERS_TIMEOUT
+                tokio::time::sleep(ANSWERS_TIMEOUT).boxed()
+            }
+            true = plain_http.is_sent_away(self.isolation.clone()) => {
+                plain_http.open.wait_quiet(CUT_OFF_GRACE, HEAD_TIMEOUT).boxed()
             }
             // [`serve`] limits this time.
-            _ = stop.wait_for(|stop| *stop) => Duration::MAX,
+            _ = stop.wait_for(|stop| *stop) => std::future::pending().boxed(),
         };
         connection.as_mut().graceful_shutdown();
-        if let Ok(ended) = tokio::time::timeout(limit, flusher.drive(connection)).await {
-            note_end(ended);
+        tokio::select! {
+            ended = flusher.drive(connection) => note_end(ended),
+            () = limit => {}
         }
+    }
+}
+
+fn tune(socket: &TcpStream) -> std::io::Result<()> {
+    socket.set_nodelay(true)?;
+    SockRef::from(socket).set_tcp_keepalive(&TCP_KEEPALIVE)
+}
+
+/// The requests of one connection that are not gRPC calls, which have their own way to send a client elsewhere.
+#[derive(Default)]
+struct PlainHttp {
+    arrived: Notify,
+    open: OpenRequests,
+}
+
+impl PlainHttp {
+    fn begin(&self) -> OpenRequest {
+        self.arrived.notify_one();
+        self.open.begin()
+    }
+
+    /// Returns true once the connection has had such a request, and the node is cut off.
+    async fn is_sent_away(&self, isolation: Option<watch::Receiver<Isolation>>) -> bool {
+        let Some(mut isolation) = isolation else { return false };
+        self.arrived.notified().await;
+        isolation.wait_for(Isolation::sends_clients_away).await.is_ok()
     }
 }
 
@@ -361,6 +418,37 @@ mod tests {
             let mut rest = vec![0; 4_096];
             assert!(ours.read(&mut rest).await.unwrap() > 0, "the rest of the answer");
         }
+    }
+
+    #[tokio::test]
+    async fn a_node_that_is_cut_off_answers_an_http_request_and_then_closes_the_connection() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let isolation = watch::Sender::new(Isolation::Total);
+        let stop = watch::Sender::new(false);
+        let port = Port::new(listener, DescriptorShare::Clients, Refusals::default());
+        let connections = Connections::new(memory()).closed_during(isolation.subscribe());
+        tokio::spawn(serve(
+            port,
+            connections,
+            Router::new().fallback(async || "answered"),
+            None,
+            None,
+            stop.subscribe(),
+        ));
+        client.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
+        let mut answer = String::new();
+        tokio::time::timeout(HEAD_TIMEOUT / 10, client.read_to_string(&mut answer)).await.unwrap().unwrap();
+        assert!(answer.ends_with("answered"), "{answer}");
+    }
+
+    #[tokio::test]
+    async fn an_idle_connection_is_probed_before_a_nat_forgets_it() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        tune(&socket).unwrap();
+        let socket = SockRef::from(&socket);
+        assert!(socket.keepalive().unwrap() && socket.tcp_keepalive_time().unwrap() < Duration::from_secs(30));
     }
 
     #[tokio::test]
