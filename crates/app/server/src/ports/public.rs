@@ -385,6 +385,7 @@ mod tests {
             tls: None,
             http: http(&memory()),
             open: OpenRequests::default(),
+            isolation: None,
         };
         tokio::spawn(async move {
             let (_node, stop) = watch::channel(false);
