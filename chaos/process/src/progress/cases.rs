@@ -118,14 +118,14 @@ impl Victim {
     /// The limit that a wait exceeds. Its times count from the beginning of the fault.
     pub(super) fn exceeded_limit(&self, wait: &Wait) -> Option<Duration> {
         let is_called = self.is_called_by(wait.probe);
-        // The node may also be the coordinator of a group, which then has to rebalance.
-        let is_bystander = !is_called && wait.probe.operation != Operation::GroupRead;
         match self.condition {
             Condition::LikeAllOthers => None,
             _ if !self.leaves_a_way_for(wait.probe) => None,
             // Only its own timeouts make librdkafka leave a broker that sends nothing.
             Condition::Silent if is_called && wait.probe.api == Api::Kafka => None,
-            Condition::Dead | Condition::Silent if is_bystander => (wait.length() >= FAILOVER).then_some(FAILOVER),
+            // A group rebalances for five seconds after its next heartbeat has found a new coordinator.
+            _ if wait.probe.operation == Operation::GroupRead => (wait.length() >= RECOVERY).then_some(RECOVERY),
+            Condition::Dead | Condition::Silent if !is_called => (wait.length() >= FAILOVER).then_some(FAILOVER),
             _ => (wait.to > RECOVERY && wait.length() >= STALL).then_some(RECOVERY),
         }
     }
