@@ -29,7 +29,7 @@
 //! | publishes its metrics later than it sends | [`network`] waits for them; `read/read_index.rs` asks the core | none | none known |
 //! | passes on only the text of a storage error | `recovery/repair.rs` keeps the damaged entry | none | none known |
 //! | logs an error for each message to a group that was closed in order | `crates/app/cli/src/logging.rs` drops that line | `of_groups_that_end_only_those_that_were_closed_in_order_are_not_logged` | none known |
-//! | asserts, in debug builds, that no snapshot ends in an earlier term than the log that it replaces | `Cargo.toml` turns its debug assertions off | seed 702049 of `chaos/simulation/seeds.txt` | related: [#1894] |
+//! | asserts, in debug builds, that no snapshot ends in an earlier term than the log that it replaces | its debug assertions are on only in the simulation, where `chaos/simulation/src/director/panics.rs` exempts this one | `adapter/applier/applier_test.rs`: `a_snapshot_replaces_uncommitted_entries_of_a_later_term` | related: [#1894] |
 //! | changes voters without a joint step, or with three configurations | `group/membership.rs` computes the steps | `election/change_of_voters_test.rs`: `an_interrupted_change_can_be_continued_towards_other_voters` | by design |
 //! | loads all committed entries into memory before it applies them | [`paged_applier`] reads them instead | none | none known |
 //! | grants the former leader a lease when a replica opens | `election.rs` ends it | `election/change_of_voters_test.rs`: `reopened_replicas_do_not_wait_for_the_lease_of_their_former_leader` | by design |

@@ -22,6 +22,7 @@
 
 mod bases;
 mod codec;
+mod invariants;
 mod key_fences;
 mod outcome;
 mod producers;
@@ -103,6 +104,20 @@ impl ReplicatedState {
 
     /// As [`apply`](Self::apply), with the offsets that the batch of an append has.
     pub fn apply_counted(&mut self, index: u64, command: &ShardCommand, offsets: BatchOffsets<'_>) -> ApplyOutcome {
+        self.checked(|state| state.apply_command(index, command, offsets))
+    }
+
+    /// Makes a change, and checks the [`invariants`] if debug assertions are on.
+    fn checked<T>(&mut self, change: impl FnOnce(&mut ReplicatedState) -> T) -> T {
+        let before = cfg!(debug_assertions).then(|| self.extent());
+        let result = change(self);
+        if let Some(before) = before {
+            invariants::assert_follows(before, self.extent());
+        }
+        result
+    }
+
+    fn apply_command(&mut self, index: u64, command: &ShardCommand, offsets: BatchOffsets<'_>) -> ApplyOutcome {
         match command {
             ShardCommand::Append { arrived, record_count, tag } => {
                 let facts = EntryFacts { index, arrived: *arrived, record_count: *record_count };

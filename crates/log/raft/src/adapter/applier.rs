@@ -174,6 +174,8 @@ impl ApplierState {
 
     fn apply(&mut self, entry: Entry) -> Result<Bytes, UnknownCommand> {
         let id = entry.log_id();
+        debug_assert!(self.applied < Some(id), "terms never fall: {id} follows {:?}", self.applied);
+        let snapshot_before = if cfg!(debug_assertions) { self.machine.snapshot_index() } else { None };
         let response = match entry.payload {
             EntryPayload::Blank => Bytes::new(),
             EntryPayload::Normal(payload) => self.machine.apply(id.index, &payload)?,
@@ -184,7 +186,20 @@ impl ApplierState {
             }
         };
         self.applied = Some(id);
+        debug_assert!(
+            (snapshot_before..=Some(id.index)).contains(&self.machine.snapshot_index()),
+            "entry {id} moved the snapshot index from {snapshot_before:?} to {:?}",
+            self.machine.snapshot_index()
+        );
         Ok(response)
+    }
+
+    /// Applies an entry of a running group. After a skipped or repeated entry, this replica would differ from the others,
+    /// and its next checkpoint would make that permanent.
+    fn apply_next(&mut self, entry: Entry) -> Result<Bytes, UnknownCommand> {
+        let next = self.applied.map_or(0, |id| id.index + 1);
+        assert_eq!(entry.log_id.index, next, "every entry is applied once, in the order of the log");
+        self.apply(entry)
     }
 
     /// Keeps the membership in force at the snapshot index and all later ones.
@@ -218,7 +233,7 @@ impl Applier {
                 }
             };
             let id = entry.log_id();
-            let applied = self.shared.state.lock().apply(entry);
+            let applied = self.shared.state.lock().apply_next(entry);
             match applied {
                 Ok(response) => answers.extend(responder.map(|responder| (responder, response))),
                 Err(error) => {
@@ -241,6 +256,7 @@ impl Applier {
         let Some(last) = meta.last_log_id else { return Ok(()) };
         let checkpoint = {
             let mut state = self.shared.state.lock();
+            debug_assert!(state.applied.is_none_or(|id| id.index <= last.index), "a snapshot undoes no applied entry");
             state.machine.install(last.index, &snapshot).map_err(io::Error::other)?;
             state.applied = Some(last);
             state.memberships = vec![meta.last_membership.clone()];
@@ -273,6 +289,10 @@ impl Applier {
 
     fn publish(&self, last: LogId) {
         let shared = &self.shared;
+        debug_assert!(
+            shared.log.read_term(last.index).is_none_or(|term| term == codec::term_of(&last)),
+            "the applied entry {last} was replaced in the log"
+        );
         shared.log.set_applied(last.index);
         shared.applied.send_replace(last.index);
         raise(&shared.applied_term, codec::term_of(&last));
@@ -288,3 +308,6 @@ fn raise(watch: &watch::Sender<u64>, to: u64) {
         rises
     });
 }
+
+#[cfg(test)]
+mod applier_test;

@@ -182,6 +182,12 @@ impl LogStore {
         Box::pin(pages.try_flatten())
     }
 
+    fn keeps_terms_in_order(&self, appended: &[LogEntry]) -> bool {
+        let last = self.log.state().last.map(|(_, term)| term);
+        let voted = self.vote().map_or(0, |vote| vote.leader_id.term);
+        last.into_iter().chain(appended.iter().map(|entry| entry.term)).chain([voted]).is_sorted()
+    }
+
     fn progress(&self) -> LogProgress {
         let state = self.log.state();
         LogProgress { applied: state.applied_hint, last: state.last.map(|(index, _)| index) }
@@ -289,6 +295,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        if let Some(saved) = self.vote() {
+            // With an earlier term on disk, this replica could help to elect a second leader after a restart.
+            assert!(saved.leader_id.term <= vote.leader_id.term, "the vote {vote} replaces the later vote {saved}");
+            debug_assert!(
+                saved.leader_id.term < vote.leader_id.term || saved.leader_id == vote.leader_id || vote.committed,
+                "a replica votes once in a term: {vote} replaces {saved}"
+            );
+        }
         let mut bytes = BytesMut::new();
         codec::put_vote(&mut bytes, vote);
         durable(|done| self.log.save_vote(bytes.freeze(), done)).await?;
@@ -302,6 +316,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<LogEntry> = entries.into_iter().map(codec::to_log_entry).collect();
+        debug_assert!(self.keeps_terms_in_order(&entries), "terms never fall within a log, nor exceed the vote");
         self.wait_for_space(&entries).await?;
         let done: Done = Box::new(move |result| callback.io_completed(result.map_err(io::Error::other)));
         self.log.append_admitted(entries, self.sync, done);
@@ -315,6 +330,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
+        debug_assert!(log_id.index < self.repairer.applied_end(), "entry {log_id} is trimmed before it is applied");
         durable(|done| self.log.trim(log_id.index, codec::term_of(&log_id), done)).await
     }
 }

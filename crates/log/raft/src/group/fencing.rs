@@ -47,6 +47,10 @@ impl ReplicaFence {
     /// fence if the leader's commit index shows that nothing is missing here any more.
     pub(super) fn observe_commit(&self, leader_term: u64, committed: Option<LogId>) {
         if self.lost_entries() && fence::may_lift(leader_term, committed, |index| self.log.read_term(index)) {
+            debug_assert!(
+                committed.map(|id| id.index) <= self.log.last_written().map(|(index, _)| index),
+                "the entries that lift a fence are written"
+            );
             self.request_lift();
         }
     }
@@ -65,6 +69,7 @@ impl ReplicaFence {
         if !self.lost_entries() {
             return;
         }
+        debug_assert!(!self.core.leads(), "group {}: a fenced replica leads", self.core.id);
         self.log.lift_fence();
         if let Err(error) = self.core.node.flush_store().await {
             return tracing::warn!(

@@ -146,7 +146,7 @@ impl ReplicatedState {
         let mut base = continued.map_or_else(|| Base { cut: batch.cut, ..Base::default() }, Arc::unwrap_or_clone);
         base.bytes += bytes;
         match batch.closing {
-            Some(closing) => self.close(ClosedBase { base, closing_index: index, closing }),
+            Some(closing) => self.checked(|state| state.close(ClosedBase { base, closing_index: index, closing })),
             None => {
                 base.indexes.push(index);
                 base.positions.extend(batch.positions);

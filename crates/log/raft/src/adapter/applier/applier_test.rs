@@ -1,0 +1,44 @@
+//! The order in which entries and snapshots reach the state machine.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use openraft::raft::AppendEntriesRequest;
+
+use super::*;
+use crate::adapter::codec::{Members, Vote, log_id};
+use crate::testing::{EmptyMachine, OTHERS, first_member};
+use crate::transport::{AppendResult, Reply, Request};
+
+#[test]
+#[should_panic(expected = "every entry is applied once")]
+fn a_skipped_entry_stops_the_group() {
+    let mut state = ApplierState { machine: Box::new(EmptyMachine), applied: Some(log_id(1, 4)), memberships: vec![] };
+    let _ = state.apply_next(Entry::new_blank(log_id(1, 6)));
+}
+
+/// The simulation cannot cover this case, because it runs with a debug assertion of openraft that rejects it.
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_replaces_uncommitted_entries_of_a_later_term() {
+    let (_groups, group) = first_member().await;
+    let members = Members::new(vec![BTreeSet::from([1, 2, 3])], BTreeMap::from([(1, ()), (2, ()), (3, ())])).unwrap();
+    let append = async |vote, prev_log_id, entries, leader_commit| {
+        let append = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit };
+        let reply = group.replica().handle_request(OTHERS[0], Request::Append(group.id(), append)).await;
+        assert!(matches!(reply, Reply::Append(AppendResult::Matched(Some(_)))), "{reply:?}");
+    };
+    let first = Entry::new(log_id(0, 0), EntryPayload::Membership(members.clone()));
+    append(Vote::new_committed(5, 2), None, vec![first, Entry::new_blank(log_id(5, 1))], None).await;
+
+    let vote = Vote::new_committed(7, 2);
+    let members = StoredMembers::new(Some(log_id(0, 0)), members);
+    let snapshot = Request::Snapshot(group.id(), vote, Some(log_id(4, 9)), members, Bytes::new());
+    let reply = group.replica().handle_request(OTHERS[0], snapshot).await;
+    assert!(matches!(reply, Reply::Snapshot(_)), "{reply:?}");
+    append(vote, Some(log_id(4, 9)), vec![Entry::new_blank(log_id(7, 10))], Some(log_id(7, 10))).await;
+
+    let mut applied = group.applied();
+    let caught_up = applied.wait_for(|applied| *applied == 10);
+    tokio::time::timeout(std::time::Duration::from_secs(1), caught_up).await.unwrap().unwrap();
+    let state = group.log().state();
+    assert_eq!((state.trimmed, state.last), (Some((9, 4)), Some((10, 7))));
+}
