@@ -106,3 +106,17 @@ fn a_stream_whose_partitions_have_changed_has_a_format_that_earlier_versions_ref
         StreamContent::new(String::new(), StreamId(1), serde_json::from_str(&definition).unwrap(), Vec::new());
     assert_eq!(content.format, 5);
 }
+
+/// The last line break may turn into other white space, which does not count.
+#[test]
+fn every_flipped_bit_is_detected_or_changes_nothing() {
+    let (content, _) = encode(&backup());
+    for bit in 0..content.len() * 8 {
+        let mut flipped = content.to_vec();
+        flipped[bit / 8] ^= 1 << (bit % 8);
+        match decode::<Backup>("b1", &flipped, None) {
+            Ok(read) => assert_eq!(encode(&read).0, content, "bit {bit}"),
+            Err(error) => assert!(matches!(error, ManifestError::Damaged { .. }), "bit {bit}: {error}"),
+        }
+    }
+}

@@ -255,6 +255,22 @@ mod tests {
         }
     }
 
+    #[test]
+    fn every_flipped_bit_is_detected_and_changes_no_salvaged_record() {
+        let (object, content) = object(&[b"one".to_vec()]);
+        for bit in 0..content.len() * 8 {
+            let mut flipped = content.to_vec();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            let flipped = Bytes::from(flipped);
+            assert!(read(&object, &flipped).is_err(), "bit {bit}");
+            for (stored, _) in salvage(object.first..object.next, &flipped) {
+                assert_eq!((stored.index, stored.arrived), (5, UnixMillis(50)), "bit {bit}");
+                let records = RecordBatch::parse(stored.batch).unwrap().records();
+                assert!(records.eq([Record::new("key", "one")]), "bit {bit}");
+            }
+        }
+    }
+
     /// One damaged place costs at most the batch that it hits, and never yields a record that was not written.
     #[test]
     fn the_intact_batches_of_a_damaged_object_are_found() {

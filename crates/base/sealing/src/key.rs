@@ -70,7 +70,8 @@ impl SealingKey {
         Ok(body.into())
     }
 
-    /// As [`open`](Self::open), and returns bytes that were never sealed as they are.
+    /// As [`open`](Self::open), and returns bytes that were never sealed as they are. Bytes with a damaged mark look
+    /// like those, so the caller must have verified a checksum.
     pub fn open_if_sealed(&self, place: &[u8], bytes: Bytes) -> Result<Bytes, Unopened> {
         if bytes.starts_with(MARK) { self.open(place, &bytes) } else { Ok(bytes) }
     }
@@ -106,16 +107,24 @@ mod tests {
 
     proptest! {
         #[test]
-        fn sealed_bytes_open_with_their_key_at_their_place_only(plain: Vec<u8>, place: Vec<u8>, flipped: usize) {
+        fn sealed_bytes_open_with_their_key_at_their_place_only(plain: Vec<u8>, place: Vec<u8>) {
             let (key, other) = (SealingKey::new(b"one"), SealingKey::new(b"two"));
             let sealed = key.seal(&place, &plain);
             prop_assert!(plain.len() < 4 || !sealed.windows(plain.len()).any(|part| part == plain));
             prop_assert_eq!(SealingKey::new(b"one").open(&place, &sealed), Ok(Bytes::from(plain.clone())));
             prop_assert_eq!(other.open(&place, &sealed), Err(Unopened));
             prop_assert_eq!(key.open(&[&*place, b"+"].concat(), &sealed), Err(Unopened));
-            let mut damaged = sealed.to_vec();
-            damaged[flipped % sealed.len()] ^= 1;
-            prop_assert_eq!(key.open(&place, &damaged), Err(Unopened));
+        }
+    }
+
+    #[test]
+    fn every_flipped_bit_is_detected() {
+        let key = SealingKey::new(b"one");
+        let sealed = key.seal(b"place", b"plain");
+        for bit in 0..sealed.len() * 8 {
+            let mut flipped = sealed.to_vec();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(key.open(b"place", &flipped), Err(Unopened), "bit {bit}");
         }
     }
 

@@ -269,13 +269,15 @@ mod tests {
         }
     }
 
+    /// A reader fetches only the table and blocks, so it never sees the magic number.
     #[test]
-    fn any_changed_byte_after_the_magic_is_found() {
-        let (object, content, _) = object(&[10, 20]);
-        for at in MAGIC.len()..content.len() {
-            let mut changed = content.to_vec();
-            changed[at] ^= 1;
-            assert!(read(&object, &changed.into()).is_err(), "byte {at}");
+    fn every_flipped_bit_is_detected_or_changes_no_batch() {
+        let (object, content, batches) = object(&[10, 20]);
+        for bit in 0..content.len() * 8 {
+            let mut flipped = content.to_vec();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            let expected = (bit / 8 < MAGIC.len()).then_some(&batches);
+            assert_eq!(read(&object, &flipped.into()).ok().as_ref(), expected, "bit {bit}");
         }
     }
 

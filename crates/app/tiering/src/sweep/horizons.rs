@@ -70,6 +70,16 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn a_note_with_any_flipped_bit_allows_nothing() {
+        let note = Horizons([((StreamId(1), ShardId(2)), 3)].into()).encode();
+        for bit in 0..note.len() * 8 {
+            let mut flipped = note.to_vec();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert!(Horizons::decode(&flipped).is_empty(), "bit {bit}");
+        }
+    }
+
     proptest! {
         #[test]
         fn a_note_reads_back_and_a_damaged_one_allows_nothing(
