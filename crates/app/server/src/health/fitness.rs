@@ -39,8 +39,8 @@ fn disk_problem(found: &Findings) -> Option<(Severity, String)> {
 fn link_problems(found: &Findings) -> Vec<(Severity, String)> {
     let broken = found.broken_links.iter().map(|peer| {
         let text = format!(
-            "the link to node {peer} is broken, although other nodes reach both ends. They lead the shards of both \
-             nodes where they can. Check the network and the firewall between the peer ports of the two nodes"
+            "the link to node {peer} is broken, although that node is running. Other nodes lead this node's shards \
+             where they can. Check the network and the firewall between the peer ports of the two nodes"
         );
         (Severity::Error, text)
     });

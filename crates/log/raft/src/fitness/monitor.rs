@@ -182,14 +182,15 @@ impl Sample {
         self.peers.contains_key(&peer) && reaches(peer, other) != Some(false) && reaches(other, peer) != Some(false)
     }
 
-    /// A node that is not linked with a majority is down or cut off, which is not this node's fault.
+    /// If only one end of a broken link is linked with a majority, the other end alone is at fault.
     fn broken_links(&self, me: NodeId) -> impl Iterator<Item = NodeId> {
         let seen = self.conditions().flat_map(|(_, peer)| peer.reached.iter().copied().map(NodeId));
         let alive = BTreeSet::from_iter(seen.chain(self.peers.keys().copied()).chain([me]));
         let count = alive.len();
+        let is_in_minority = 2 * (self.peers.keys().filter(|peer| self.is_linked(**peer, me)).count() + 1) <= count;
         alive.into_iter().filter(move |node| *node != me && !self.is_linked(*node, me)).filter(move |node| {
             let witnesses = self.conditions().filter(|(peer, _)| self.is_linked(*peer, *node)).count();
-            2 * (witnesses + 1) > count
+            is_in_minority || 2 * (witnesses + 1) > count
         })
     }
 }
