@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_catalog::{FeatureLevel, changed};
@@ -16,6 +17,9 @@ use tonic::Status;
 use super::present;
 use crate::ClusterImage;
 use crate::node::Node;
+
+/// How long a node that reaches no majority serves one watch.
+const MINORITY_WATCH: Duration = Duration::from_secs(2);
 
 type Sender = mpsc::Sender<Result<WatchRoutingResponse, Status>>;
 
@@ -80,7 +84,7 @@ fn affected(before: &ClusterImage, now: &ClusterImage) -> Option<BTreeSet<Stream
     same_nodes.then(|| streams().collect())
 }
 
-/// Sends the routing of `name` until the caller disconnects, the stream is deleted or the node stops.
+/// Sends the routing of `name` until the caller disconnects, the stream is deleted, or the node stops or is cut off.
 pub(crate) fn watch(
     node: Arc<Node>,
     watchers: Arc<Watchers>,
@@ -92,9 +96,24 @@ pub(crate) fn watch(
             () = tell(&node.image, &watchers, &name, &sender) => {}
             () = sender.closed() => {}
             () = node.stop.cancelled() => {}
+            () = cut_off(&node) => {}
         }
     });
     receiver
+}
+
+/// Returns when this node has reached no majority for a while. It would not learn of the leaders that the majority
+/// elects, so the client has to watch another node.
+async fn cut_off(node: &Node) {
+    let mut up = node.groups.peers_up();
+    loop {
+        let reached = up.borrow_and_update().len() + 1;
+        let alive = node.image.borrow().catalog.nodes().filter(|known| known.is_alive()).count();
+        tokio::select! {
+            () = tokio::time::sleep(MINORITY_WATCH), if 2 * reached <= alive => return,
+            changed = up.changed() => if changed.is_err() { return },
+        }
+    }
 }
 
 async fn tell(image: &watch::Sender<Arc<ClusterImage>>, watchers: &Watchers, name: &StreamName, sender: &Sender) {
