@@ -1,5 +1,6 @@
 """A wrong change of a key, a certificate or a credential is reported, and running work continues."""
 
+import json
 import re
 import shutil
 import subprocess
@@ -185,17 +186,20 @@ def test_the_status_through_a_node_that_its_peers_reject_does_not_blame_them(sta
     cluster.restart(0)
     cluster.environment["THALWEG_ENDPOINT"] = cluster.servers.split(",")[0]
 
-    def check(connected):
-        report = cluster.report("status")
+    def check(report, connected):
         assert report["nodes_connected"] == connected
         assert report["problems"][0].startswith("node 1 is cut off")
         assert not re.search("node [23] is out of contact", str(report))
 
-    check(connected=2)
+    report = cluster.report("status")
+    check(report, connected=2)
+    assert "cannot list" not in str(report)
     for node in cluster.nodes[1:]:
         node.kill()
         node.wait()
-    check(connected=1)
+    # Without a majority, the command uses up its timeout.
+    alone = subprocess.run([BINARY, "status", "--timeout", "10s"], env=cluster.environment, capture_output=True)
+    check(json.loads(alone.stdout), connected=1)
 
 
 def test_unreadable_files_reach_the_status_and_the_metric(start_cluster, tmp_path):

@@ -123,11 +123,14 @@ impl ClusterView {
         let source = self.source_name();
         let first = format!(
             "{source} is cut off from the majority of the nodes, and no node with a better view responds. Check its \
-             network first. If the other nodes are down instead, the controller has no leader, so nothing can be \
-             created or changed"
+             network, and then whether the other nodes are running"
+        );
+        let effect = format!(
+            "the controller has no leader that {source} can use, so nothing can be created or changed, and the \
+             reports of the nodes may be out of date"
         );
         let causes = self.cluster.no_leader.iter().map(|text| format!("as seen by {source}: {text}"));
-        std::iter::once(first).chain(causes).chain(self.errors(|_, _| true)).collect()
+        [first, effect].into_iter().chain(causes).chain(self.errors(|_, _| true)).collect()
     }
 
     /// The errors of the nodes that concern encryption keys.
