@@ -235,7 +235,7 @@ def build_jobs(suites: Sequence[Suite], only: Sequence[str]) -> list[Job]:
     programs = [program for program in programs if not only or program.name in map(plan.program_of, only)]
     jobs = [replace(command, suite=suite.name) for suite in suites for command in suite.commands]
     for program, job in zip(programs, cargo.build(programs), strict=True):
-        jobs += divided(replace(job, suite=LOG.name if program.package in workspace.log_packages else NODE.name))
+        jobs += divided(replace(job, suite=LOG.name if workspace.is_of_log(program) else NODE.name))
     jobs = [job for job in jobs if BY_NAME[job.suite] in suites]
     return [job for job in jobs if not only or job.name in only or plan.program_of(job.name) in only]
 

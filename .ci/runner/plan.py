@@ -38,7 +38,7 @@ def stages(suites: Sequence[Suite]) -> list[list[Suite]]:
 
 def programs_of(suite: Suite, workspace: Workspace) -> list[Program]:
     """The programs that can have tests of a suite."""
-    of_log = [program for program in workspace.programs if program.package in workspace.log_packages]
+    of_log = [program for program in workspace.programs if workspace.is_of_log(program)]
     if suite == LOG:
         return of_log
     if suite == NODE:

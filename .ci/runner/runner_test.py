@@ -144,6 +144,7 @@ class ThisWorkspace(unittest.TestCase):
 
     def test_the_log_is_tested_without_the_server(self):
         self.assertNotIn("thalweg-server", self.workspace.closure(self.workspace.log_packages))
+        self.assertNotIn("doc", [program.kind for program in plan.programs_of(LOG, self.workspace)])
         self.assertFalse(self.workspace.needs_node(plan.programs_of(LOG, self.workspace)))
 
     def test_a_suite_builds_only_its_programs(self):

@@ -35,6 +35,10 @@ class Workspace:
         tested = (package for name, package in self.packages.items() if name not in SQL_PACKAGES)
         self.programs = with_distinct_names([program for package in tested for program in programs_of(package)])
 
+    def is_of_log(self, program: Program) -> bool:
+        """Doc examples are not, because `--doc` also selects tests/features, and so builds the server."""
+        return program.package in self.log_packages and program.kind != "doc"
+
     def closure(self, packages: Iterable[str]) -> set[str]:
         """These packages, and the members that they or their tests depend on, directly or indirectly."""
         roots = set(packages)
@@ -60,6 +64,7 @@ class Workspace:
         Unit tests are built with all tests of their package. `--lib` would also select the library of tests/features,
         whose tests depend on the whole node.
         """
+        programs = [program for program in programs if program.kind != "doc"]
         incomplete = {program.package for program in self.programs if program not in programs}
         whole = {one.package for one in programs if one.kind != "test" or one.package not in incomplete}
         packages = [word for package in sorted(whole) for word in ("-p", package)]
