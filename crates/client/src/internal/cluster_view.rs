@@ -176,8 +176,10 @@ mod tests {
     fn view(source: u64, connected: &[u64], problems: &[(ProblemTopic, &str)]) -> ClusterView {
         let node = |node_id| v1::Node {
             node_id,
+            peer_address: format!("node-{node_id}:4568"),
             connected: connected.contains(&node_id),
             controller_voter: true,
+            peer_address: format!("host-{node_id}:1"),
             problems: problems.iter().filter(|_| node_id == 1).map(|(_, text)| text.to_string()).collect(),
             ..Default::default()
         };
