@@ -179,7 +179,6 @@ mod tests {
             peer_address: format!("node-{node_id}:4568"),
             connected: connected.contains(&node_id),
             controller_voter: true,
-            peer_address: format!("host-{node_id}:1"),
             problems: problems.iter().filter(|_| node_id == 1).map(|(_, text)| text.to_string()).collect(),
             ..Default::default()
         };
