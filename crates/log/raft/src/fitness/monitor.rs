@@ -61,10 +61,10 @@ pub struct Findings {
     pub is_disk_slow: bool,
     /// The nearest peer is much farther from this node than the peers are from each other.
     pub is_distant: bool,
-    /// Nodes that are connected with a majority, but not in both directions with this node.
+    /// Running nodes that are not connected with this node in both directions, unless they are cut off themselves.
     pub broken_links: BTreeSet<NodeId>,
     /// Nodes that answer this node, but cannot call it. A leader there cannot replicate to this node.
-    pub(super) one_way_peers: BTreeSet<NodeId>,
+    pub one_way_peers: BTreeSet<NodeId>,
 }
 
 /// The memory between samples.

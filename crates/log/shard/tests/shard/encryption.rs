@@ -124,9 +124,15 @@ async fn a_new_leader_with_a_stale_image_writes_nothing() {
     assert!(matches!(&refused, AppendError::Unavailable { reason } if reason.contains("encryption")), "{refused}");
 
     cluster.apply(&[with_key(1, moved.clone())]);
-    assert!(matches!(append_tagged(&stale, "a", 1).await, Err(AppendError::Key(_))));
+    let refused = append_tagged(&stale, "a", 1).await.unwrap_err();
+    assert!(matches!(&refused, AppendError::Unavailable { reason } if reason.contains("handing over")), "{refused}");
+    // Only node 1 has the key, so it leads although node 2 is preferred.
+    let fit = cluster.leader_among(&[1], 1).await;
+    let appended = append_tagged(&fit, "a", 1).await.unwrap();
+    assert!(appended.is_encrypted && !appended.duplicate);
     cluster.apply(&[ReplicaSpec { key_epoch: 2, ..moved }]);
-    assert!(!append_tagged(&stale, "a", 1).await.unwrap().is_encrypted);
+    let preferred = cluster.leader_among(&[2], 1).await;
+    assert!(!append_tagged(&preferred, "b", 2).await.unwrap().is_encrypted);
 }
 
 #[tokio::test(flavor = "multi_thread")]
