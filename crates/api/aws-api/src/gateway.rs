@@ -159,7 +159,8 @@ impl Gateway {
         Gateway { answers: AnswerMemory::new(Share::new(bytes_max), stall_max), ..self }
     }
 
-    /// The same gateway with the signal that its node stops, at which long polls and requests for video end.
+    /// The same gateway with the signal that its node stops or is cut off, at which long polls, subscriptions and requests
+    /// for video end.
     #[must_use]
     pub fn with_stop(self, stop: watch::Receiver<bool>) -> Gateway {
         Gateway { long_polls: LongPolls { stop, ..self.long_polls }, ..self }

@@ -178,7 +178,8 @@ impl Target {
         Ok(Reading { target: self, reader, memory, _slot })
     }
 
-    /// Resolves when the request has to end: its stream is deleted, its caller has lost the right, or the node stops.
+    /// Resolves when the request has to end: its stream is deleted, its caller has lost the right, or the node stops
+    /// or is cut off.
     pub(super) async fn interruption(&self) -> Exception {
         let open = self.clone();
         let check = move || {
@@ -198,7 +199,7 @@ impl Target {
             true = async { catalogs.wait_for(|catalog| !serves(catalog, self.stream.id)).await.is_ok() } => deleted(),
             error = revoked => error.into(),
             true = async { stop.wait_for(|stop| *stop).await.is_ok() } => {
-                Exception::new(ErrorKind::ServiceUnavailable, "This node is stopping: continue on another node.")
+                Exception::new(ErrorKind::ServiceUnavailable, "This node is stopping or is cut off: continue on another node.")
             }
         }
     }

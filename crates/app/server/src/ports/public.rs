@@ -20,7 +20,6 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::{BoxError, Router};
-use futures::FutureExt;
 use http::header::CONTENT_TYPE;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -43,7 +42,7 @@ use crate::ports::connection_memory::bodies::CountedRequest;
 use crate::ports::connection_memory::{Connection, ConnectionMemory};
 use crate::ports::gathered_writes::gather_writes;
 use crate::ports::grpc::{FRAME_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STOP_GRACE, STREAMS_MAX};
-use crate::ports::open_requests::{OpenRequest, OpenRequests};
+use crate::ports::open_requests::OpenRequests;
 use crate::ports::protocol_timeout;
 use crate::tls::{Lacking, TLS_HANDSHAKE, Tls};
 
@@ -63,8 +62,6 @@ pub(super) const ANSWERS_TIMEOUT: Duration = Duration::from_secs(5);
 /// next request would otherwise wait for its whole timeout.
 const TCP_KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(20)).with_interval(Duration::from_secs(10));
-/// How long a node that is cut off continues an answer that has begun, such as a subscription.
-const CUT_OFF_GRACE: Duration = Duration::from_secs(2);
 
 /// Routes gRPC calls that are authorized to one router, and all other requests to the other.
 pub(crate) fn by_content_type(grpc: Router, kinesis: Router, grpc_access: GrpcAccess) -> Router {
@@ -283,15 +280,17 @@ impl Serving {
         let (_until_closed, end) = watch::channel(());
         let caller = CallerAddress::new(peer.ip);
         let charged = memory.clone();
-        let plain_http = Arc::new(PlainHttp::default());
-        let counting = plain_http.clone();
+        let plain_request = Arc::new(Notify::new());
+        let arrived = plain_request.clone();
         let service = service_fn(move |request: http::Request<Incoming>| {
             let (counted, mut request) = CountedRequest::begin(&charged, request.map(Body::new));
             request.extensions_mut().insert(caller.clone());
             request.extensions_mut().insert(peer);
             request.extensions_mut().insert(ConnectionEnd(end.clone()));
-            let router = router.clone();
-            let waiting = (open.begin(), (!is_grpc(&request)).then(|| counting.begin()));
+            if !is_grpc(&request) {
+                arrived.notify_one();
+            }
+            let (router, waiting) = (router.clone(), open.begin());
             async move {
                 let answer = match lacking {
                     Some(lacking) => Ok(lacking.refuse(request)),
@@ -309,18 +308,16 @@ impl Serving {
             () = silent => return tracing::debug!("timed out detecting the protocol of a connection"),
             () = judged_anew => {
                 tracing::debug!("closing a connection, because the cluster's authentication requirements have changed");
-                tokio::time::sleep(ANSWERS_TIMEOUT).boxed()
+                ANSWERS_TIMEOUT
             }
-            true = plain_http.is_sent_away(self.isolation.clone()) => {
-                plain_http.open.wait_quiet(CUT_OFF_GRACE, HEAD_TIMEOUT).boxed()
-            }
+            // The fronts end their long answers themselves.
+            true = is_sent_away(&plain_request, self.isolation.clone()) => Duration::MAX,
             // [`serve`] limits this time.
-            _ = stop.wait_for(|stop| *stop) => std::future::pending().boxed(),
+            _ = stop.wait_for(|stop| *stop) => Duration::MAX,
         };
         connection.as_mut().graceful_shutdown();
-        tokio::select! {
-            ended = flusher.drive(connection) => note_end(ended),
-            () = limit => {}
+        if let Ok(ended) = tokio::time::timeout(limit, flusher.drive(connection)).await {
+            note_end(ended);
         }
     }
 }
@@ -330,25 +327,12 @@ fn tune(socket: &TcpStream) -> std::io::Result<()> {
     SockRef::from(socket).set_tcp_keepalive(&TCP_KEEPALIVE)
 }
 
-/// The requests of one connection that are not gRPC calls, which have their own way to send a client elsewhere.
-#[derive(Default)]
-struct PlainHttp {
-    arrived: Notify,
-    open: OpenRequests,
-}
-
-impl PlainHttp {
-    fn begin(&self) -> OpenRequest {
-        self.arrived.notify_one();
-        self.open.begin()
-    }
-
-    /// Returns true once the connection has had such a request, and the node is cut off.
-    async fn is_sent_away(&self, isolation: Option<watch::Receiver<Isolation>>) -> bool {
-        let Some(mut isolation) = isolation else { return false };
-        self.arrived.notified().await;
-        isolation.wait_for(Isolation::sends_clients_away).await.is_ok()
-    }
+/// Returns true once a connection has had a request that is not a gRPC call, and the node is cut off. gRPC calls end with
+/// an error that sends their clients elsewhere.
+async fn is_sent_away(plain_request: &Notify, isolation: Option<watch::Receiver<Isolation>>) -> bool {
+    let Some(mut isolation) = isolation else { return false };
+    plain_request.notified().await;
+    isolation.wait_for(Isolation::sends_clients_away).await.is_ok()
 }
 
 fn is_kafka(first_bytes: &[u8]) -> bool {

@@ -98,7 +98,7 @@ async fn wait_for_records(
     if *stop.borrow() {
         return Err(ApiError::new(
             ErrorKind::ServiceUnavailable,
-            "this node is stopping; try again later or on another node",
+            "this node is stopping or is cut off; try again later or on another node",
         ));
     }
     let text = "this node has too many receive calls waiting; try again in a moment or on another node";
