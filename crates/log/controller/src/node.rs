@@ -46,6 +46,18 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    /// Whether this node reaches neither most of the controller's voters nor most nodes, so that its clients are better off
+    /// at another node.
+    pub(crate) fn is_in_minority(&self) -> bool {
+        let catalog = self.image.borrow().catalog.clone();
+        let up = self.groups.peers_up().borrow().clone();
+        let reaches_most = |nodes: &[NodeId]| {
+            2 * nodes.iter().filter(|node| **node == self.id() || up.contains(node)).count() > nodes.len()
+        };
+        let alive = Vec::from_iter(catalog.nodes().filter(|node| node.is_alive()).map(|node| node.id));
+        !reaches_most(catalog.controller_voters()) && !reaches_most(&alive)
+    }
+
     pub(crate) fn id(&self) -> NodeId {
         self.groups.node_id()
     }

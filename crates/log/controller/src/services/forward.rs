@@ -24,6 +24,8 @@ use crate::node::Node;
 
 /// Pause between two attempts while there is no leader.
 const PAUSE: Duration = Duration::from_millis(50);
+/// How long a node in a minority waits for the majority, before it lets its client try another node.
+pub(super) const MINORITY_WAIT: Duration = Duration::from_secs(2);
 /// After this many redirects there is a pause.
 const REDIRECTS_MAX: u32 = 3;
 
@@ -98,7 +100,17 @@ pub(crate) async fn execute(
     must_be_understood(&forwarder.node, operation)?;
     let (mut hint, mut why) = (None, "the controller has no leader".to_owned());
     let (mut perhaps, mut redirects) = (false, 0);
+    let began = Instant::now();
     while Instant::now() < deadline {
+        // A deposed leader would accept the operation, whose outcome would then be unknown.
+        if forwarder.node.is_in_minority() {
+            why = "the controller has no leader that this node can reach".to_owned();
+            if began.elapsed() >= MINORITY_WAIT {
+                break;
+            }
+            tokio::time::sleep(PAUSE).await;
+            continue;
+        }
         match attempt(forwarder, operation, hint.take(), deadline).await {
             Attempt::Answered(answer) => return Ok(answer),
             Attempt::Elsewhere(address) => (hint, redirects) = (address, redirects + 1),

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_catalog::{FeatureLevel, changed};
@@ -14,12 +13,10 @@ use thalweg_types::StreamName;
 use tokio::sync::{mpsc, watch};
 use tonic::Status;
 
+use super::forward::MINORITY_WAIT;
 use super::present;
 use crate::ClusterImage;
 use crate::node::Node;
-
-/// How long a node that reaches no majority serves one watch.
-const MINORITY_WATCH: Duration = Duration::from_secs(2);
 
 type Sender = mpsc::Sender<Result<WatchRoutingResponse, Status>>;
 
@@ -107,10 +104,8 @@ pub(crate) fn watch(
 async fn cut_off(node: &Node) {
     let mut up = node.groups.peers_up();
     loop {
-        let reached = up.borrow_and_update().len() + 1;
-        let alive = node.image.borrow().catalog.nodes().filter(|known| known.is_alive()).count();
         tokio::select! {
-            () = tokio::time::sleep(MINORITY_WATCH), if 2 * reached <= alive => return,
+            () = tokio::time::sleep(MINORITY_WAIT), if node.is_in_minority() => return,
             changed = up.changed() => if changed.is_err() { return },
         }
     }
