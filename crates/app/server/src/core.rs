@@ -31,6 +31,7 @@ use tonic::service::Routes;
 use crate::data::Data;
 use crate::fronts::{self, Calling, PublicServices};
 use crate::health::checks::{Checks, Sources};
+use crate::health::fitness::is_disk_stalled;
 use crate::ports::grpc;
 use crate::ports::wrong_port::OtherPort;
 use crate::wiring;
@@ -319,6 +320,9 @@ impl Core {
     /// Ends the node in order: transfers leaders, drains the fronts, answers open requests, ends calls,
     /// closes the log.
     pub async fn shutdown(mut self) {
+        if is_disk_stalled(&self.groups.findings()) {
+            tracing::error!("the shutdown waits for a stalled disk; killing the process loses no acknowledged record");
+        }
         let drained = join_all(self.drains.drain(..).map(|drain| drain()));
         tokio::join!(self.hand_over_leaders(), drained);
         self.end(HandOver::Yes).await;

@@ -154,7 +154,7 @@ impl Sources {
         let help = "Estimated time until free space drops to the reserve, at the last hour's rate; +Inf if usage is \
                     not growing";
         gauge(to, "disk_full_in", help, Some(&Unit::Seconds), self.disk_forecast.seconds_left())?;
-        let is_fit = self.groups.fitness(self.node, GroupId::CONTROLLER) == Fitness::Fit;
+        let is_fit = self.groups.fitness(self.node, GroupId::CONTROLLER) == Fitness::Fit && !self.checks.is_cut_off();
         let help = "0 while this node avoids leadership because of a current or recent fault of its disk or links, otherwise 1";
         gauge(to, "fit_to_lead", help, None, i64::from(is_fit))?;
         let is_stalled = is_disk_stalled(&self.groups.findings());

@@ -157,7 +157,11 @@ impl Node {
             core.controller().problems(),
         );
         core.add_task(tokio::spawn(outages));
-        core.add_task(tokio::spawn(fitness::watch(core.groups().clone(), core.controller().problems())));
+        core.add_task(tokio::spawn(fitness::watch(
+            core.groups().clone(),
+            core.checks().clone(),
+            core.controller().problems(),
+        )));
         let demands =
             client_demands::follow(config.clone(), tls.clone(), catalog.clone(), core.controller().problems());
         core.add_task(tokio::spawn(demands));

@@ -104,7 +104,7 @@ pub(crate) async fn report(
                 continue;
             };
             match groups.get(group) {
-                Some(running) => following.check(&running, now),
+                Some(running) => following.check(&groups, &running, now),
                 None => following.forget(group),
             }
             let behind = following.is_behind(group);

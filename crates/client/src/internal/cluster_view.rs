@@ -133,6 +133,11 @@ impl ClusterView {
         [first, effect].into_iter().chain(causes).chain(self.errors(|_, _| true)).collect()
     }
 
+    /// The errors of the nodes that concern broken links.
+    pub fn link_problems(&self) -> Vec<String> {
+        self.errors(|topic, _| topic == ProblemTopic::Link)
+    }
+
     /// The errors of the nodes that concern encryption keys.
     pub fn key_problems(&self) -> Vec<String> {
         use ProblemTopic::{EncryptionKeyFile, EncryptionKeys, EncryptionKeysInMemory, Unspecified};

@@ -12,6 +12,7 @@ pub(crate) mod take_over;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
+use thalweg_client::internal::ClusterView;
 use thalweg_client::{ClusterDescription, NodeDescription, NodeId, NodeState, ShardId};
 use thalweg_input::duration;
 use thalweg_server::OPERATOR_FILE;
@@ -156,7 +157,7 @@ pub(crate) async fn run(command: AdminCommand) -> anyhow::Result<()> {
 
 async fn nodes(args: NodesArgs) -> anyhow::Result<()> {
     let connection = args.connect.open()?;
-    let cluster = connection.wait("listing the nodes", connection.cluster().describe()).await?;
+    let cluster = connection.wait("listing the nodes", ClusterView::read(&connection.client())).await?.cluster;
     let mut listing =
         Listing::new(&["NODE", "STATE", "ZONE", "LEADERS", "REPLICAS", "CONTROLLER", "PUBLIC", "PEER", "ADMIN"]);
     // Programs get removed nodes too, as their ids are never free again.

@@ -86,6 +86,11 @@ impl Checks {
         let _ = self.0.key.set(created).is_ok();
     }
 
+    /// Whether this node sends its clients to other nodes.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.0.isolation.borrow().sends_clients_away()
+    }
+
     /// How far this node is cut off from its cluster.
     pub(crate) fn isolation(&self) -> watch::Receiver<Isolation> {
         self.0.isolation.subscribe()

@@ -7,17 +7,22 @@ use std::time::Duration;
 use thalweg_controller::{Problems, Severity, Topic};
 use thalweg_raft::{Findings, RaftGroups};
 
+use super::checks::Checks;
+
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk that completes no write for this long is stalled even if the node has no faster peer.
 const WRITE_WAIT_MAX: Duration = Duration::from_secs(30);
+const CUT_OFF: &str = "this node is cut off from most other nodes, and sends its clients away. Check its network, and \
+                       whether the other nodes are running";
 
 /// Keeps the problems up to date while the node runs.
-pub(crate) async fn watch(groups: RaftGroups, problems: Problems) {
+pub(crate) async fn watch(groups: RaftGroups, checks: Checks, problems: Problems) {
     loop {
         let found = groups.findings();
         problems.set_with_severity(Topic::Disk, disk_problem(&found));
-        problems.set_with_severity(Topic::Link, link_problems(&found));
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        let cut_off = checks.is_cut_off().then(|| (Severity::Error, CUT_OFF.to_owned()));
+        problems.set_with_severity(Topic::Link, link_problems(&found).into_iter().chain(cut_off));
+        let _ = tokio::time::timeout(CHECK_INTERVAL, checks.isolation().changed()).await;
     }
 }
 
@@ -28,7 +33,8 @@ pub(crate) fn is_disk_stalled(found: &Findings) -> bool {
 fn disk_problem(found: &Findings) -> Option<(Severity, String)> {
     if is_disk_stalled(found) {
         let text = "the disk is stalled: the log completes no writes, so this node stores no records, and other nodes \
-                    lead its shards where they can. Check the disk, or stop the node so that others replace it";
+                    lead its shards where they can. Check the disk. To replace the node, kill it, because an orderly \
+                    shutdown waits for the disk";
         return Some((Severity::Error, text.to_owned()));
     }
     let text = "the disk is slow: writes take much longer than on the other nodes, so they lead this node's shards where \

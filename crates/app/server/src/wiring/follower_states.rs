@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use thalweg_raft::Group;
+use thalweg_raft::{Fitness, Group, RaftGroups};
 use thalweg_types::{GroupId, NodeId};
 use tokio::time::Instant;
 
@@ -22,7 +22,7 @@ const SILENCE: Duration = Duration::from_secs(3);
 enum Distance {
     /// It leads or is close to its leader.
     Close,
-    /// It is far behind, is fenced, or is a learner.
+    /// It is far behind, is fenced, is a learner, or cannot store records.
     Far,
     /// It has a leader but receives nothing from it.
     Silence,
@@ -50,10 +50,11 @@ impl FollowerStates {
     }
 
     /// Updates the state of a group that runs on this node.
-    pub(crate) fn check(&mut self, group: &Group, now: Instant) {
+    pub(crate) fn check(&mut self, groups: &RaftGroups, group: &Group, now: Instant) {
         let new = Follower { follows: !self.held.contains(&group.id()), silent_since: None };
         let follower = self.followers.entry(group.id()).or_insert(new);
-        *follower = follower.after(seen(group, self.node), now);
+        let distance = if stores_nothing(groups, group) { Distance::Far } else { seen(group, self.node) };
+        *follower = follower.after(distance, now);
     }
 
     /// Forgets a group that does not run here.
@@ -78,6 +79,17 @@ impl Follower {
                 Follower { follows: self.follows && now < since + SILENCE, silent_since: Some(since) }
             }
         }
+    }
+}
+
+/// Whether the replica could not be part of a quorum because of its disk. If the leader's disk is full too, the replica
+/// misses nothing, and a rolling restart with larger disks must remain possible.
+fn stores_nothing(groups: &RaftGroups, group: &Group) -> bool {
+    let leader = group.status().borrow().leader;
+    match groups.fitness(groups.node_id(), group.id()) {
+        Fitness::DiskStalled => true,
+        Fitness::DiskFull => leader.is_some_and(|leader| groups.fitness(leader, group.id()) < Fitness::DiskFull),
+        _ => false,
     }
 }
 

@@ -3,6 +3,7 @@
 mod rollout;
 
 use clap::Args;
+use thalweg_client::internal::ClusterView;
 use thalweg_client::{NodeDescription, NodeState, StreamDescription};
 use thalweg_input::duration;
 use tokio::time::{Duration, Instant, sleep};
@@ -66,8 +67,10 @@ pub(super) async fn run(args: CheckArgs) -> anyhow::Result<()> {
 }
 
 async fn look(connection: &Connection, nodes: &[NodeArg]) -> anyhow::Result<Vec<String>> {
-    let cluster = connection.cluster().describe().await?;
-    Ok(missing(nodes, &cluster.nodes, &connection.streams().list().await?))
+    let view = ClusterView::read(&connection.client()).await?;
+    let missing = missing(nodes, &view.cluster.nodes, &connection.streams().list().await?);
+    // The replicas at both ends of a broken link are up to date, but could not form a quorum with each other.
+    Ok([missing, view.link_problems()].concat())
 }
 
 /// What is missing: nodes of those `expected`, and replicas for which there are nodes.
