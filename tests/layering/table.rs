@@ -251,9 +251,11 @@ pub(crate) const FENCES: &[Fence] = &[
         tests_too: true,
     },
     Fence { what: "openraft", packages: &["openraft", "openraft-*"], only: &["raft"], tests_too: true },
+    // Raft's transport has its own frames, and encodes one extensible message with it.
+    Fence { what: "protobuf", packages: &["prost"], only: &["proto", "raft"], tests_too: true },
     Fence {
-        what: "protobuf and its code generation",
-        packages: &["prost", "prost-types", "prost-build", "tonic-prost", "tonic-prost-build", "tonic-types"],
+        what: "protobuf's code generation",
+        packages: &["prost-types", "prost-build", "tonic-prost", "tonic-prost-build", "tonic-types"],
         only: &["proto"],
         tests_too: true,
     },

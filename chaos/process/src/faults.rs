@@ -64,6 +64,7 @@ kinds! {
     Bridge "bridge" "two groups of nodes that only one other node connects";
     LinkDown "link-down" "two nodes do not reach each other, but reach all others";
     OneWayLink "one-way-link" "one link between two nodes delivers frames in one direction only";
+    SmallMtu "small-mtu" "the large frames that one node sends to its peers are lost";
     FarNode "far-node" "a round trip between one node and its peers takes 200 ms";
     Loss "loss" "1 to 30 % of frames are lost";
     Delay "delay" "every frame takes 5 to 150 ms longer";

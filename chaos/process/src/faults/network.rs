@@ -96,6 +96,11 @@ fn apply_cut(kind: FaultKind, arena: &Arena, switch: &Switch, nodes: &[NodeId], 
             switch.set(port(nodes[0]), port(nodes[1]), LinkRules::cut());
             Some(format!("node {} cannot send to node {}", nodes[0], nodes[1]))
         }
+        FaultKind::SmallMtu => {
+            let narrow = LinkRules { frame_bytes_max: Some(1_280), ..LinkRules::default() };
+            nodes[1..].iter().for_each(|other| switch.set(port(nodes[0]), port(*other), narrow));
+            Some(named(&nodes[..1]))
+        }
         FaultKind::FarNode => {
             let far = LinkRules { delay: FAR_DELAY, ..LinkRules::default() };
             nodes[1..].iter().for_each(|other| switch.set_both(port(nodes[0]), port(*other), far));

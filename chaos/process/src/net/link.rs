@@ -14,6 +14,8 @@ const BACKLOG_MAX: Duration = Duration::from_millis(500);
 pub(crate) struct LinkRules {
     /// Whether all frames are dropped silently.
     pub(crate) cut: bool,
+    /// Larger frames are dropped silently.
+    pub(crate) frame_bytes_max: Option<usize>,
     /// Share of lost frames, 0 to 1.
     pub(crate) loss: f64,
     /// Share of duplicated frames, 0 to 1.
@@ -42,7 +44,7 @@ impl LinkRules {
         random: &mut StdRng,
     ) -> Vec<Instant> {
         let lost = self.cut || (self.loss > 0.0 && random.random_bool(self.loss.min(1.0)));
-        if lost {
+        if lost || self.frame_bytes_max.is_some_and(|max| bytes > max) {
             return Vec::new();
         }
         let mut leaves = now;

@@ -48,7 +48,7 @@ pub(super) struct Case {
 
 const UNREACHABLE: &[&str] = &["out of contact", "cut off"];
 
-pub(super) const CASES: [Case; 13] = [
+pub(super) const CASES: [Case; 14] = [
     Case::new(FaultKind::DiskFull, Condition::Unfit, &["full"]),
     Case::new(FaultKind::StalledDisk, Condition::Unfit, &["stalled"]).with(QUEUES_FULL),
     Case::new(FaultKind::OldKeyFile, Condition::Unready, &["key"]),
@@ -59,6 +59,7 @@ pub(super) const CASES: [Case; 13] = [
     Case::new(FaultKind::Kill, Condition::Dead, UNREACHABLE),
     Case::new(FaultKind::OneWayLink, Condition::Impaired, &["link"]),
     Case::new(FaultKind::SlowDisk, Condition::Impaired, &[]),
+    Case::new(FaultKind::SmallMtu, Condition::Unready, UNREACHABLE).with(Ballast { mib: 2, mib_per_second: 1 }),
     Case::new(FaultKind::Flood, Condition::LikeAllOthers, &[]),
     Case::new(FaultKind::SlowDiskAll, Condition::LikeAllOthers, &[]).with(Ballast::FLOOD),
     Case::new(FaultKind::DiskFullAll, Condition::LikeAllOthers, &[]),

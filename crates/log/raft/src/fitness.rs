@@ -63,6 +63,8 @@ impl NodeContext {
         };
         let observed = match is_full {
             true => Fitness::DiskFull,
+            // A node that can call no peer does not know that they are running, and finds no fault with itself.
+            false if self.fitness.findings.lock().one_way_peers.contains(&id) => Fitness::PartlyUnreachable,
             false if condition.is_some() || self.peers.is_up(id) => Fitness::Fit,
             false => Fitness::Down,
         };

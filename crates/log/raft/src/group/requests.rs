@@ -81,7 +81,7 @@ impl GroupReplica {
                 }
             }
             Request::Hibernate(_, term, last) => self.handle_hibernate(from, term, last),
-            Request::Ping | Request::Checkup => Reply::Yes,
+            Request::Ping | Request::Checkup { .. } => Reply::Yes,
             // The node answers this request itself, because the group need not be open.
             Request::Fetch(..) => Reply::No,
         }

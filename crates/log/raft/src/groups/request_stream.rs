@@ -98,11 +98,11 @@ impl Stream for RequestStream {
 /// answers are boxed, because each append would copy their state.
 async fn answer(registry: Arc<Registry>, from: NodeId, request: Request) -> Reply {
     match request {
-        Request::Ping | Request::Checkup => {
+        Request::Ping | Request::Checkup { .. } => {
             let node = &registry.node;
             node.peers.note_ping(from);
             match request {
-                Request::Checkup => Reply::Checkup(node.fitness.condition.borrow().clone(), node.ping_answer()),
+                Request::Checkup { .. } => Reply::Checkup(node.fitness.condition.borrow().clone(), node.ping_answer()),
                 _ => node.ping_answer().map_or(Reply::Yes, Reply::Alive),
             }
         }

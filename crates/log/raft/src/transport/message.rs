@@ -41,7 +41,10 @@ pub(crate) enum Request {
     /// Asks whether the node is alive.
     Ping,
     /// A ping that also asks for the node's condition. Versions that do not know this request read it as `Ping`.
-    Checkup,
+    Checkup {
+        /// Bytes that only make the request larger.
+        padding: usize,
+    },
 }
 
 /// The outcome of an append.
@@ -136,7 +139,7 @@ impl Request {
             | Request::Transfer(group, ..)
             | Request::Hibernate(group, ..)
             | Request::Fetch(group, ..) => *group,
-            Request::Ping | Request::Checkup => GroupId::CONTROLLER,
+            Request::Ping | Request::Checkup { .. } => GroupId::CONTROLLER,
         }
     }
 
@@ -187,9 +190,10 @@ impl Request {
                 to.put_u8(u8::from(or_snapshot));
             }
             Request::Ping => start(PING),
-            Request::Checkup => {
+            Request::Checkup { padding } => {
                 start(PING);
                 to.put_u8(1);
+                to.put_bytes(0, padding);
             }
         }
         Frame::whole(to.freeze())
@@ -235,7 +239,7 @@ impl Request {
                 Request::Fetch(group, index, term, from.first() == Some(&1))
             }
             PING if from.is_empty() => Request::Ping,
-            PING => Request::Checkup,
+            PING => Request::Checkup { padding: from.len() - 1 },
             _ => return Err(Malformed("request kind")),
         };
         Ok((number, request))
@@ -536,9 +540,9 @@ mod tests {
 
         #[test]
         fn a_checkup_extends_a_ping_and_its_answer_reads_back(reached: Vec<u64>, now: Option<u64>, block: Option<u64>) {
-            let request = Request::Checkup.encode(7).into_bytes();
+            let request = Request::Checkup { padding: 9 }.encode(7).into_bytes();
             prop_assert!(request.starts_with(&Request::Ping.encode(7).into_bytes()));
-            prop_assert!(matches!(Request::decode(Frame::whole(request)), Ok((7, Request::Checkup))));
+            let Ok((7, Request::Checkup { padding: 9 })) = Request::decode(Frame::whole(request)) else { panic!("not a checkup") };
             let condition = Arc::new(Condition { reached, ..Condition::default() });
             let answer = now.map(|now| PingAnswer { now: UnixMillis(now), disk_full: true, durable_block: block });
             let frame = Reply::Checkup(condition.clone(), answer).encode(7).into_bytes();

@@ -141,6 +141,11 @@ impl PeerStream {
         stream.is_some_and(|stream| stream.last_reply_at.lock().is_some_and(|at| at > since))
     }
 
+    /// Whether calls are waiting, and no reply has arrived after `since`.
+    pub(super) fn is_unanswered_since(&self, since: Instant) -> bool {
+        self.budget.available_permits() < self.budget_bytes && !self.has_reply_since(since)
+    }
+
     /// Closes the stream for good.
     pub(super) fn close(&self) {
         self.closed.notify_one();

@@ -51,6 +51,8 @@ const LATE_RETRIES_MAX: u32 = 4;
 const PINGS_MISSED: u32 = 2;
 /// Maximum bytes of unanswered requests on one stream to another node, over all groups.
 const PEER_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Makes a ping fill the largest packets, even with jumbo frames.
+const PING_PADDING_BYTES: usize = 9_000;
 
 struct Peer {
     address: String,
@@ -281,7 +283,7 @@ impl Peers {
                     this.reconnect_if_moved(node);
                 }
             });
-        let pings = self.clone().ping(node, control.clone(), up_receiver);
+        let pings = self.clone().ping(node, control.clone(), data.clone(), up_receiver);
         let tasks = vec![tokio::spawn(run_data), tokio::spawn(run_control), tokio::spawn(pings)];
         let (address, channel, pinged_at) = (address.to_owned(), self.connector.channel(address)?, Mutex::default());
         Ok(Peer { address, channel, data, control, pinged_at, tasks })
@@ -300,13 +302,30 @@ impl Peers {
     }
 
     /// Pings the peer as long as the control stream is open. The first answer marks the peer as up.
-    async fn ping(self: Arc<Self>, node: NodeId, control: Arc<PeerStream>, mut connected: watch::Receiver<bool>) {
+    ///
+    /// A link with a wrong MTU passes pings and drops entries. So when entries stay unanswered, pings are padded until one
+    /// of them is answered. So they are when another peer goes down, because this node may be the cause.
+    async fn ping(
+        self: Arc<Self>,
+        node: NodeId,
+        control: Arc<PeerStream>,
+        data: Arc<PeerStream>,
+        mut connected: watch::Receiver<bool>,
+    ) {
         let timing = &self.options.timing;
         let mut ping_timeout = PingTimeout::new(timing, Instant::now());
+        let mut asked = Instant::now();
+        let mut padding = 0;
+        let mut peers_up = 0;
         while connected.wait_for(|connected| *connected).await.is_ok() {
-            let asked = Instant::now();
-            match answer_in_time(&control, ping_timeout.current()).await {
+            let were_up = std::mem::replace(&mut peers_up, self.up.borrow().len());
+            if peers_up < were_up || data.is_unanswered_since(asked) {
+                padding = PING_PADDING_BYTES;
+            }
+            asked = Instant::now();
+            match answer_in_time(&control, Request::Checkup { padding }, ping_timeout.current()).await {
                 Ok(Some(reply)) => {
+                    padding = 0;
                     ping_timeout.on_answer(asked, Instant::now());
                     self.on_ping_answer(node, reply, asked.elapsed());
                 }
@@ -403,8 +422,12 @@ impl Peers {
 /// Waits for the answer to a ping. Returns `None` if the stream broke, and an error if no answer comes
 /// within `timeout`. Any other reply that arrives meanwhile also proves that the peer is alive, because a
 /// busy node may answer pings late.
-async fn answer_in_time(control: &PeerStream, timeout: Duration) -> Result<Option<Reply>, tokio::time::error::Elapsed> {
-    let mut answer = std::pin::pin!(async { control.call(Request::Checkup).await?.await.ok() });
+async fn answer_in_time(
+    control: &PeerStream,
+    ping: Request,
+    timeout: Duration,
+) -> Result<Option<Reply>, tokio::time::error::Elapsed> {
+    let mut answer = std::pin::pin!(async { control.call(ping).await?.await.ok() });
     let mut late_retries = 0;
     loop {
         let since = Instant::now();
