@@ -2,7 +2,7 @@
 //!
 //! The table of settings is in [`settings`], and [`layers`] puts together what was given.
 
-mod addresses;
+pub(crate) mod addresses;
 mod environment;
 mod file;
 mod layers;

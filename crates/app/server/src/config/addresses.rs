@@ -4,6 +4,11 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use super::Config;
 
+/// `host` of `host:port`, without the brackets of an IPv6 address.
+pub(crate) fn host(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_start_matches('[').trim_end_matches(']')
+}
+
 /// An address as `host:port`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct HostPort<'a> {

@@ -9,6 +9,7 @@ use rustls::pki_types::ServerName;
 use thalweg_tls::{TlsMaterial, Usage};
 
 use super::{NodeTls, TlsSettings};
+use crate::config::addresses;
 
 /// What other nodes demand of the certificate.
 pub(super) struct Rule {
@@ -42,7 +43,7 @@ impl Rule {
 
 /// Checks that clients which connect to `host:port` find that host in the certificate.
 pub(super) fn check_host(files: &TlsMaterial, address: &str) -> Result<(), String> {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    let host = addresses::host(address);
     match ServerName::try_from(host) {
         Ok(name) if !files.has_name(&name) => Err(format!("the certificate lacks the node's advertised host `{host}`")),
         _ => Ok(()),

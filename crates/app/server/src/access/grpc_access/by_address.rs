@@ -13,6 +13,8 @@ use thalweg_controller::ClusterImage;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
+use crate::config::addresses::host;
+
 /// Timeout for looking up the name of a node.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a refusal is kept. It may be a mistake: this node's image may not contain the caller yet, or
@@ -98,11 +100,6 @@ impl AddressRule {
         let members = image.catalog.nodes().filter(|node| node.state != NodeState::Removed);
         members.flat_map(|node| [node.peer_address.clone(), node.public_address.clone()]).collect()
     }
-}
-
-/// `host` of `host:port`, without the brackets of an IPv6 address.
-fn host(address: &str) -> &str {
-    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_start_matches('[').trim_end_matches(']')
 }
 
 async fn resolves_to(address: String, peer: IpAddr) -> bool {
