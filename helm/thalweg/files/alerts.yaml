@@ -21,7 +21,6 @@ groups:
           summary: "{{ $labels.instance }} cannot serve clients"
           description: Read the reason at /readyz on the node's admin port.
           runbook_url: docs/operations.md#thalwegnodenotready
-      # An election takes seconds. Until it ends, the shard can be neither written nor read.
       # Other alerts cover all problems of the excluded topics.
       - alert: ThalwegNodeHasProblem
         expr: thalweg_problems{severity="error",topic!~"encryption_.*|sealing_key_file|issuers|full_streams|compaction"} > 0
@@ -31,6 +30,7 @@ groups:
           summary: "{{ $labels.instance }} reports a problem with the topic {{ $labels.topic }}"
           description: "`thalweg status` shows the cause and the remedy."
           runbook_url: docs/operations.md#thalwegnodehasproblem
+      # An election takes seconds. Until it ends, the shard can be neither written nor read.
       - alert: ThalwegShardsWithoutLeader
         expr: thalweg_shards_without_leader > 0
         for: 2m
