@@ -179,13 +179,13 @@ impl Subscription {
     pub(crate) fn frames(mut self, memory: EventMemory, mut revoked: Revocation) -> BoxStream<'static, Bytes> {
         let (pieces, taken) = mpsc::channel(1);
         let given_up = self.ends + STALL_MAX;
-        let mut stop = self.gateway.long_polls().stop;
+        let long_polls = self.gateway.long_polls();
         tokio::spawn(async move {
             let send_all = async {
                 while let Some(frame) = tokio::select! {
                     frame = self.frame_unless(&mut revoked) => frame,
                     // The consumer subscribes again, at another node.
-                    true = async { stop.wait_for(|stop| *stop).await.is_ok() } => None,
+                    true = long_polls.until_stopped() => None,
                 } {
                     // If there is no room, the subscription ends, and the consumer subscribes again at
                     // the same position.

@@ -193,12 +193,12 @@ impl Target {
             return Exception::new(ErrorKind::AccessDenied, refused.to_string());
         }
         let mut catalogs = self.gateway.catalogs();
-        let mut stop = self.gateway.long_polls().stop;
+        let long_polls = self.gateway.long_polls();
         tokio::select! {
             biased;
             true = async { catalogs.wait_for(|catalog| !serves(catalog, self.stream.id)).await.is_ok() } => deleted(),
             error = revoked => error.into(),
-            true = async { stop.wait_for(|stop| *stop).await.is_ok() } => {
+            true = long_polls.until_stopped() => {
                 Exception::new(ErrorKind::ServiceUnavailable, "This node is stopping or is cut off: continue on another node.")
             }
         }

@@ -53,6 +53,11 @@ impl LongPolls {
     pub(crate) fn new(memory: &Budget) -> LongPolls {
         LongPolls { free: memory.pool("long_polls", LONG_POLLS_MAX), stop: watch::channel(false).1 }
     }
+
+    /// Returns true when long calls have to end, and false if the gateway has no such signal.
+    pub(crate) async fn until_stopped(&self) -> bool {
+        self.stop.clone().wait_for(|stop| *stop).await.is_ok()
+    }
 }
 
 /// Refuses a long poll with a large body.
@@ -93,7 +98,8 @@ async fn wait_for_records(
     queue: &Found,
     input: &Struct,
 ) -> Result<Vec<ReceivedRecord>, ApiError> {
-    let LongPolls { free, mut stop } = gateway.long_polls();
+    let long_polls = gateway.long_polls();
+    let LongPolls { free, stop } = &long_polls;
     // After an empty answer the caller would be back at once; after an error it pauses.
     if *stop.borrow() {
         return Err(ApiError::new(
@@ -102,8 +108,7 @@ async fn wait_for_records(
         ));
     }
     let text = "this node has too many receive calls waiting; try again in a moment or on another node";
-    let _permit =
-        call.share_of(&free).reserve_or_refuse(1).ok_or_else(|| ApiError::new(ErrorKind::Throttling, text))?;
+    let _permit = call.share_of(free).reserve_or_refuse(1).ok_or_else(|| ApiError::new(ErrorKind::Throttling, text))?;
     let limit = input.int("Limit").map_or(LIMIT, |limit| limit as usize);
     let wait = input.int("WaitTimeSeconds").map_or(WAIT, |seconds| Duration::from_secs(seconds as u64));
     let mut records = super::records(gateway, call, queue);
@@ -112,7 +117,7 @@ async fn wait_for_records(
     }
     let mut catalogs = gateway.catalogs();
     let deleted = async { catalogs.wait_for(|catalog| !queue.is_in(catalog)).await.is_ok() };
-    let stopped = async { stop.wait_for(|stop| *stop).await.is_ok() };
+    let stopped = long_polls.until_stopped();
     tokio::select! {
         biased;
         revoked = revocation(gateway, call, input) => Err(revoked),
