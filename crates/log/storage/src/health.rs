@@ -62,6 +62,8 @@ pub struct Stats {
     pub kept_bytes: u64,
     /// Free bytes of the disk, now; 0 if the file system does not report them.
     pub free_bytes: u64,
+    /// The size of the disk; 0 if the file system does not report it.
+    pub disk_bytes: u64,
     /// Free bytes below which new records are refused.
     pub reserve_bytes: u64,
     /// Number of corrupt entries found by reads or by the mover.

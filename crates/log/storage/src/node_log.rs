@@ -127,6 +127,7 @@ impl NodeLog {
             cache_bytes: gauges.cache_bytes.load(Relaxed),
             store_bytes: self.shared.store.bytes_on_disk() + self.shared.counters.kept_bytes.load(Relaxed),
             free_bytes: self.shared.disk.free_bytes(&self.shared.options.dir).unwrap_or(0),
+            disk_bytes: self.shared.disk.total_bytes(&self.shared.options.dir).unwrap_or(0),
             reserve_bytes: self.shared.options.reserve_bytes,
             ..self.shared.counters.stats()
         }

@@ -75,6 +75,11 @@ impl Disk for RealDisk {
         let stat = statvfs(dir)?;
         Ok(stat.f_bavail * stat.f_frsize)
     }
+
+    fn total_bytes(&self, dir: &Path) -> io::Result<u64> {
+        let stat = statvfs(dir)?;
+        Ok((stat.f_blocks.saturating_sub(stat.f_bfree) + stat.f_bavail) * stat.f_frsize)
+    }
 }
 
 impl DiskFile for RealFile {

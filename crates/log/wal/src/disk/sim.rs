@@ -258,4 +258,8 @@ impl Disk for SimDisk {
     fn free_bytes(&self, _dir: &Path) -> io::Result<u64> {
         Ok(self.lock().free_bytes())
     }
+
+    fn total_bytes(&self, _dir: &Path) -> io::Result<u64> {
+        Ok(self.lock().faults.capacity_bytes())
+    }
 }
