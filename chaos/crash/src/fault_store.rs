@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thalweg_storage::store::{AtEntry, Change, Reference};
+use thalweg_storage::store::{AtEntry, Change, Reclaimed, Reference, Room};
 use thalweg_storage::{LogEntry, RecordStore, StoreError};
 use thalweg_types::GroupId;
 
@@ -24,15 +24,6 @@ impl FaultStore {
     fn around(&self, step: Step, run: impl FnOnce() -> Result<(), StoreError>) -> Result<(), StoreError> {
         let run = || run().map_err(std::io::Error::other);
         self.faults.around(step, run).map_err(|error| StoreError::Failed(error.to_string()))
-    }
-
-    /// Frees space. A store ignores errors here, because a failure loses no data.
-    fn give_back(&self, run: impl FnOnce()) {
-        let run = || {
-            run();
-            Ok(())
-        };
-        let _ = self.around(Step::Reclaim, run);
     }
 }
 
@@ -76,16 +67,18 @@ impl RecordStore for FaultStore {
         self.inner.segments()
     }
 
-    fn reclaim(&self) {
-        self.give_back(|| self.inner.reclaim());
+    fn is_reclaim_due(&self) -> bool {
+        self.inner.is_reclaim_due()
     }
 
-    fn is_rewrite_due(&self, room: &dyn Fn() -> u64) -> bool {
-        self.inner.is_rewrite_due(room)
-    }
-
-    fn rewrite_live(&self, room: u64) {
-        self.give_back(|| self.inner.rewrite_live(room));
+    /// A store ignores errors here, because a failure loses no data.
+    fn reclaim(&self, room: Room<'_>) -> Reclaimed {
+        let mut reclaimed = Reclaimed::default();
+        let _ = self.around(Step::Reclaim, || {
+            reclaimed = self.inner.reclaim(room);
+            Ok(())
+        });
+        reclaimed
     }
 
     fn recover(&self) -> Result<(), StoreError> {

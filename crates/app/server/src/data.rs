@@ -51,6 +51,11 @@ pub(crate) fn check_sizes(config: &Config) -> Result<(), StartError> {
     Ok(())
 }
 
+/// The file in which the log preallocates part of its reserve.
+pub(crate) fn reserve_file(config: &Config) -> PathBuf {
+    config.data_dir.join("reserve")
+}
+
 /// Refuses a data directory in which this user cannot write, or cannot make it.
 pub(crate) fn check_writable(config: &Config) -> Result<(), StartError> {
     let dir = &config.data_dir;

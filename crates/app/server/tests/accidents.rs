@@ -39,19 +39,10 @@ struct Started {
 }
 
 async fn start(config: Config) -> Started {
-    let began = tokio::time::Instant::now();
-    let (node, public, peer_address) = loop {
-        let listeners = Listeners::bind(&config).await.unwrap();
-        let (public, peer) = (listeners.public(), listeners.peer());
-        match Node::start(config.clone(), listeners).await {
-            // The previous node ran in this process, and its last tasks may not have dropped the store yet.
-            Err(error) if error.to_string().contains("lock hold by current process") && began.elapsed() < PATIENCE => {
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-            started => break (started.unwrap(), public, peer.to_string()),
-        }
-    };
-    let options = Options { request_timeout: PATIENCE, ..Options::new([public.to_string()]) };
+    let listeners = Listeners::bind(&config).await.unwrap();
+    let options = Options { request_timeout: PATIENCE, ..Options::new([listeners.public().to_string()]) };
+    let peer_address = listeners.peer().to_string();
+    let node = Node::start(config, listeners).await.unwrap();
     timeout(PATIENCE, node.wait_ready()).await.unwrap().unwrap();
     Started { node, client: Client::connect(options).unwrap(), peer_address }
 }

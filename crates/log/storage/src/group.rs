@@ -89,8 +89,6 @@ pub(crate) struct LogState {
     pub(crate) store_has_destroyed: bool,
     /// Entries in the record store, including trimmed ones that it has not dropped yet.
     pub(crate) stored_entries: u64,
-    /// Entries of earlier incarnations in the record store.
-    pub(crate) stored_destroyed_entries: u64,
     /// The next entry to move cannot be read, so that nothing behind it moves.
     pub(crate) is_move_blocked: bool,
     pub(crate) repairs: Vec<Repair>,
@@ -208,6 +206,9 @@ impl LogState {
 
     /// Trims, and takes the checkpoint that stands for the trimmed entries, unless the present one is newer.
     pub(crate) fn trim(&mut self, index: u64, term: u64, checkpoint: Option<(u64, Bytes)>) {
+        // A start may replay a trim although the record store already has a later one.
+        let newest = self.log.trimmed().filter(|(trimmed, _)| *trimmed <= index);
+        let checkpoint = self.unless_superseded(checkpoint, newest);
         self.needed_before_trim = self.needed_before_trim.or(self.log.oldest_segment());
         self.log.trim(index, term);
         self.recent.trim(self.log.first());
@@ -230,7 +231,7 @@ impl LogState {
     }
 
     /// Filters a checkpoint that the mover took when the trim point was `trimmed`. If a later trim has brought a checkpoint
-    /// of the same index, that one is newer: the state of a group that is being loaded changes without an entry.
+    /// of the same index, that one is newer: the state of a loading group or a full follower changes without an entry.
     pub(crate) fn unless_superseded(
         &self,
         checkpoint: Option<(u64, Bytes)>,
@@ -263,7 +264,6 @@ impl LogState {
             refused_destroys: self.refused_destroys,
             pending_truncates: self.pending_truncates,
             store_has_destroyed: self.store_has_destroyed,
-            stored_destroyed_entries: self.stored_destroyed_entries + self.stored_entries,
             refused_through: self.refused_through,
             repairs: std::mem::take(&mut self.repairs),
             ..LogState::after_destroy(self.incarnation, self.vote.take())

@@ -135,7 +135,12 @@ impl GroupLog {
 
     /// Whether this node still accepts records from a leader on another node, although its disk is full.
     pub fn may_follow(&self) -> Result<(), StorageError> {
-        space::require_room_to_follow(&self.shared)
+        space::require_room_to_follow(&self.shared, 3)
+    }
+
+    /// The same for records without which their group can commit nothing, not even a trim. They may use half the reserve.
+    pub fn may_unblock(&self) -> Result<(), StorageError> {
+        space::require_room_to_follow(&self.shared, 2)
     }
 
     /// Like [`append`](Self::append), for a caller that has waited until [`admits`](Self::admits) succeeded. The

@@ -60,7 +60,7 @@ pub struct Stats {
     pub store_bytes: u64,
     /// Bytes of segments that have left the write-ahead log, and to which the record store refers, now.
     pub kept_bytes: u64,
-    /// Free bytes of the disk, now; 0 if the file system does not report them.
+    /// Free bytes of the disk, now, including the reserve file; 0 if the file system does not report them.
     pub free_bytes: u64,
     /// The size of the disk; 0 if the file system does not report it.
     pub disk_bytes: u64,

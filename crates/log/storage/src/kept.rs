@@ -15,14 +15,17 @@
 //! - Whether an entry is dropped follows from committed metadata of its group, never from changes that may be lost.
 
 pub(crate) mod contents;
+pub(crate) mod sparse;
 pub(crate) mod staying;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 use thalweg_types::GroupId;
 
 use self::contents::{Contents, Part};
+use self::sparse::Sparse;
 use self::staying::{Staying, Usage};
 use crate::store::Change;
 
@@ -51,6 +54,7 @@ pub(crate) struct KeptSegments {
     /// Segments with an entry that cannot be read until it is repaired.
     blocked: BTreeMap<u64, Blocked>,
     staying: Staying,
+    pub(crate) sparse: Sparse,
 }
 
 /// How long a segment is not unpacked.
@@ -88,7 +92,8 @@ impl KeptSegments {
     pub(crate) fn keep_groups(&mut self, left: BTreeMap<GroupId, Extent>) {
         let is_left =
             |group: &GroupId, incarnation, last| left.get(group).is_some_and(|it| it.contains(incarnation, last));
-        for contents in self.segments.values_mut() {
+        for (segment, contents) in &mut self.segments {
+            self.sparse.on_changed(*segment);
             contents.parts.retain(|(group, incarnation), part| is_left(group, *incarnation, part.last));
         }
         self.left = left;
@@ -100,6 +105,7 @@ impl KeptSegments {
             for (segment, contents) in &mut self.segments {
                 if contents.drop_outside(group, left) {
                     self.staying.remove(*segment);
+                    self.sparse.on_changed(*segment);
                 }
             }
         }
@@ -116,15 +122,16 @@ impl KeptSegments {
     }
 
     /// Lets a segment that has left the log stay, if it is used so that a copy would gain nothing. Returns whether it stays.
-    pub(crate) fn let_stay(&mut self, segment: u64, usage: Usage, segment_bytes: u64) -> bool {
+    pub(crate) fn let_stay(&mut self, segment: u64, usage: Usage, segment_bytes: u64, segments_max: usize) -> bool {
         let parts = self.segments.get(&segment).map_or(0, |contents| contents.parts.len());
-        usage.is_dense(segment_bytes) && self.staying.insert(segment, parts)
+        usage.is_dense(segment_bytes) && self.staying.insert(segment, parts, segments_max)
     }
 
     /// Adds what a round of the mover has referred to.
     pub(crate) fn add(&mut self, referred: BTreeMap<u64, Contents>) {
         for (segment, contents) in referred {
             self.unsaved.insert(segment);
+            self.sparse.on_changed(segment);
             self.segments.entry(segment).or_default().merge(contents);
         }
     }
@@ -164,6 +171,7 @@ impl KeptSegments {
             self.unsaved.insert(segment);
         }
         self.blocked.remove(&segment);
+        self.sparse.remove(segment);
         self.staying.remove(segment);
     }
 
@@ -184,11 +192,19 @@ impl KeptSegments {
         self.blocked.values_mut().for_each(|blocked| blocked.rounds = blocked.rounds.saturating_sub(1));
     }
 
-    /// The oldest segment that has anything to copy. Those that stay count only if the log is idle.
-    pub(crate) fn oldest_to_unpack(&self, is_idle: bool) -> Option<u64> {
-        let mut filled = self.segments.iter().filter(|(_, contents)| !contents.parts.is_empty());
-        let is_blocked = |segment| self.blocked.get(segment).is_some_and(|blocked| blocked.rounds > 0);
-        let stays = |segment: &u64| !is_idle && self.staying.contains(*segment);
-        filled.find(|(segment, _)| !is_blocked(segment) && !stays(segment)).map(|(segment, _)| *segment)
+    fn can_unpack(&self, segment: u64) -> bool {
+        self.segments.get(&segment).is_some_and(|contents| !contents.parts.is_empty())
+            && self.blocked.get(&segment).is_none_or(|blocked| blocked.rounds == 0)
+    }
+
+    /// The oldest of these segments that has anything to copy. Those that stay count only if the log is idle.
+    pub(crate) fn oldest_to_unpack(&self, segments: Range<u64>, is_idle: bool) -> Option<u64> {
+        let mut segments = self.segments.range(segments).map(|(segment, _)| *segment);
+        segments.find(|segment| (is_idle || !self.staying.contains(*segment)) && self.can_unpack(*segment))
+    }
+
+    /// The emptiest [sparse] segment, if more than `tolerated_bytes` are unused in them.
+    pub(crate) fn emptiest_to_unpack(&self, tolerated_bytes: u64) -> Option<u64> {
+        self.sparse.emptiest(tolerated_bytes, |segment| self.can_unpack(segment))
     }
 }

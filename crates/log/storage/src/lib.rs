@@ -50,6 +50,7 @@ pub use node_log::{NodeLog, WrittenShare};
 pub use options::{Driver, Options};
 pub use recovery::OpenReport;
 pub use sealing::Sealing;
+pub use space::reserve::claim_space_to_start;
 pub use store::{MemoryStore, RecordStore, RocksOptions, RocksStore};
 pub use thalweg_sealing::{SealingKey, Unopened};
 pub use withdrawn::WITHDRAWN_FILE_BYTES_MAX;

@@ -91,7 +91,10 @@ pub(crate) fn request_round_for_trimmed(shared: &Shared) {
     };
     // A full log takes no writes that would make a round due, and may have segments to release by now.
     let is_log_full = shared.counters.wal_bytes.load(Relaxed) > shared.log_bytes_for_records();
-    if is_log_full || reclaim::may_be_due(shared) || shared.all_groups().iter().any(has_trimmed) {
+    // On a full disk, a round deletes spare segments.
+    let has_spares =
+        shared.counters.wal_room.load(Relaxed) / shared.options.segment_bytes > space::spares_on_full_disk(shared);
+    if is_log_full || (has_spares && space::is_disk_full(shared)) || shared.all_groups().iter().any(has_trimmed) {
         shared.mover.is_urgent.store(true, Relaxed);
     }
 }
@@ -123,6 +126,12 @@ pub(crate) fn run(shared: &Shared, trigger: Trigger) -> Result<bool, StorageErro
         refuse_repairs(shared, &failure);
         return Err(failure);
     }
+    let worked = move_or_unpack(shared, &mut backlog, trigger);
+    reclaim::begin_if_due(shared);
+    worked
+}
+
+fn move_or_unpack(shared: &Shared, backlog: &mut Backlog, trigger: Trigger) -> Result<bool, StorageError> {
     if let Err(full) = space::require_room_to_drop(shared) {
         return if trigger == Trigger::WhenDue { Ok(false) } else { Err(full) };
     }
@@ -131,15 +140,15 @@ pub(crate) fn run(shared: &Shared, trigger: Trigger) -> Result<bool, StorageErro
     }
     let is_urgent = shared.mover.is_urgent.swap(false, Relaxed) || shared.store_outage.is_active();
     let worked = if trigger == Trigger::Always || is_urgent || is_due(shared) {
-        let moved = recover_store(shared).and_then(|()| round(shared, &mut backlog));
+        let moved = recover_store(shared).and_then(|()| round(shared, backlog));
         // Rounds may be due all the time, and kept segments must not take the whole disk meanwhile.
         let unpacked = moved.and_then(|()| match trigger {
-            Trigger::WhenDue => unpack::run_if_pressing(shared, &mut backlog),
+            Trigger::WhenDue => unpack::run_if_pressing(shared, backlog),
             Trigger::Always => Ok(false),
         });
         unpacked.map(|_| true)
     } else {
-        unpack::run_if_due(shared, &mut backlog)
+        unpack::run_if_due(shared, backlog)
     };
     match worked {
         Ok(false) => Ok(false),
@@ -159,7 +168,7 @@ pub(crate) fn run(shared: &Shared, trigger: Trigger) -> Result<bool, StorageErro
     }
 }
 
-/// `None` if a reclaim pass keeps the mover from writing, which may take hours, and the log is being closed or a caller
+/// `None` if a reclaim pass keeps the mover from writing, which may take long, and the log is being closed or a caller
 /// has waited for long.
 fn lock_backlog(shared: &Shared, trigger: Trigger) -> Option<MutexGuard<'_, Backlog>> {
     let began = Instant::now();
@@ -180,6 +189,8 @@ fn recover_store(shared: &Shared) -> Result<(), StoreError> {
     if !shared.store_outage.is_active() {
         return Ok(());
     }
+    // After a full disk, RocksDB resumes only when a whole write buffer would fit.
+    shared.reserve.claim(shared.reserve.bytes() / 2);
     shared.store.recover().inspect_err(|error| {
         if let StoreError::Damaged(reason) = error {
             shared.fail(format!("record store: {reason}"));
@@ -214,11 +225,10 @@ fn round(shared: &Shared, backlog: &mut Backlog) -> Result<(), StoreError> {
                 backlog.kept.on_repaired(group.id);
             }
         }
-        backlog.reclaim.dropped_entries += staged.into_iter().map(StagedGroup::on_committed).sum::<u64>();
+        staged.into_iter().for_each(StagedGroup::on_committed);
     }
     release_segments(shared, &groups, floor, backlog);
     discard_lost_segments(shared, &groups, backlog);
-    reclaim::begin_if_due(shared, &groups, &mut backlog.reclaim);
     Ok(())
 }
 
@@ -233,7 +243,7 @@ fn drop_destroyed(shared: &Shared, groups: &[Arc<GroupMemory>], backlog: &mut Ba
             state.store_has_destroyed = false;
             state.dirty = true;
             let meta = state.meta(state.log.moved_end());
-            dropped.push((group, std::mem::take(&mut state.stored_destroyed_entries), meta.extent()));
+            dropped.push((group, meta.extent()));
             let meta = meta.encode();
             changes.extend([Change::DropGroup { group: group.id }, Change::Meta { group: group.id, meta }]);
         }
@@ -242,14 +252,11 @@ fn drop_destroyed(shared: &Shared, groups: &[Arc<GroupMemory>], backlog: &mut Ba
         return Ok(());
     }
     let committed = commit(shared, backlog, changes);
-    for (group, entries, left) in dropped {
+    for (group, left) in dropped {
         if committed.is_ok() {
             backlog.kept.on_committed_group(group.id, left);
-            backlog.reclaim.dropped_entries += entries;
         } else {
-            let mut state = group.lock();
-            state.store_has_destroyed = true;
-            state.stored_destroyed_entries += entries;
+            group.lock().store_has_destroyed = true;
         }
     }
     committed
@@ -263,6 +270,7 @@ fn commit(shared: &Shared, backlog: &mut Backlog, mut changes: Vec<Change>) -> R
     let node = NodeMeta { commit: backlog.node.commit + 1, durable_lsn, ..backlog.node };
     changes.extend(backlog.kept.changes());
     changes.push(Change::Node { meta: node.encode() });
+    space::claim_for_store(shared, 0);
     shared.store.commit(&changes)?;
     backlog.kept.on_committed();
     backlog.node = node;
@@ -321,7 +329,7 @@ pub(crate) fn fence_all(shared: &Shared, damage_mark: u64) -> Result<(), Storage
 
 /// Bytes that may be moved without filling the disk.
 fn room(shared: &Shared) -> u64 {
-    space::bytes_for_store(&*shared.disk, &shared.options).saturating_sub(reclaim::reserved_bytes(shared))
+    space::bytes_for_store(shared).saturating_sub(reclaim::reserved_bytes(shared))
 }
 
 /// Answers all requested repairs with the reason why none is made any more.
@@ -347,6 +355,11 @@ fn release_segments(shared: &Shared, groups: &[Arc<GroupMemory>], floor: u64, ba
                 shared.fail(reason);
             }
             Err(error) => tracing::warn!(%error, "write-ahead log segment not recycled"),
+        }
+        if space::is_disk_full(shared)
+            && let Err(error) = wal.remove_spares(space::spares_on_full_disk(shared) as usize)
+        {
+            tracing::warn!(%error, "cannot delete spare segments of the write-ahead log");
         }
         debug_assert!(
             groups.iter().filter_map(|group| group.lock().log.oldest_segment()).all(|hot| hot >= wal.oldest_segment()),

@@ -112,7 +112,7 @@ impl NodeLog {
         self.shared.store_outage.reason.subscribe()
     }
 
-    /// The damage that the record store has found in its own files, if any. It goes on, but should be rebuilt.
+    /// Damage in its own files that the record store cannot repair, if any. It goes on, but should be rebuilt.
     pub fn store_damage(&self) -> Option<String> {
         self.shared.store.damage()
     }
@@ -126,9 +126,9 @@ impl NodeLog {
             movable_bytes: gauges.movable_bytes.load(Relaxed),
             cache_bytes: gauges.cache_bytes.load(Relaxed),
             store_bytes: self.shared.store.bytes_on_disk() + self.shared.counters.kept_bytes.load(Relaxed),
-            free_bytes: self.shared.disk.free_bytes(&self.shared.options.dir).unwrap_or(0),
+            free_bytes: self.shared.reserve.free_bytes().unwrap_or(0),
             disk_bytes: self.shared.disk.total_bytes(&self.shared.options.dir).unwrap_or(0),
-            reserve_bytes: self.shared.options.reserve_bytes,
+            reserve_bytes: self.shared.reserve.bytes(),
             ..self.shared.counters.stats()
         }
     }
@@ -150,10 +150,17 @@ impl NodeLog {
     }
 
     /// Writes all queued jobs, moves all applied entries, and saves the exact end of the write-ahead log. Later calls
-    /// are refused with [`StorageError::Closed`].
+    /// are refused with [`StorageError::Closed`]. The record store is closed too, even if other handles still exist.
     ///
     /// Do not call it from a `done` callback.
     pub fn close(&self) -> Result<(), StorageError> {
+        let closed = self.close_wal();
+        reclaim::stop(&self.shared);
+        self.shared.store.close();
+        closed
+    }
+
+    fn close_wal(&self) -> Result<(), StorageError> {
         self.shared.queue.close();
         self.threads.join();
         self.finish_write();
@@ -171,7 +178,6 @@ impl NodeLog {
             );
             mover::refuse_repairs(&self.shared, &StorageError::Closed);
         }
-        reclaim::stop(&self.shared);
         self.shared.all_groups().iter().for_each(|group| group.remove_checkpoint_source());
         let wal = self.shared.wal.lock().take();
         match wal {

@@ -37,9 +37,14 @@ pub struct Options {
     /// Size of the write-ahead log above which appends are refused. Default 2 GiB; at least four times
     /// `hot_tail_bytes`.
     pub wal_bytes_max: u64,
+    /// The most bytes of segments to which the record store only refers. At this size, the writer appends only as much as
+    /// the mover copies. Default 1 TiB; at least four segments.
+    pub kept_bytes_max: u64,
     /// Bytes of disk that new records leave free, for votes, for the mover and for entries that make room.
-    /// Default 256 MiB; at least four segments.
+    /// Default 256 MiB; at least four segments. With a `reserve_file`, it grows to 1/256 of the stored bytes.
     pub reserve_bytes: u64,
+    /// A file in which the log preallocates part of the reserve, on the same disk. Default: none.
+    pub reserve_file: Option<PathBuf>,
     /// The most bytes in the writer's queue. Default 512 MiB. An empty queue accepts an append of any size.
     pub queue_bytes_max: u64,
     /// The most bytes of one write and sync. Default 8 MiB: where syncs are slow, each should take what has come since.
@@ -63,7 +68,9 @@ impl Options {
             move_bytes: 64 * MIB,
             hot_tail_bytes: 256 * MIB,
             wal_bytes_max: 2048 * MIB,
+            kept_bytes_max: 1024 * 1024 * MIB,
             reserve_bytes: 256 * MIB,
+            reserve_file: None,
             queue_bytes_max: 512 * MIB,
             batch_bytes_max: 8 * MIB,
             batch_records_max: 4096,
@@ -82,6 +89,7 @@ impl Options {
             hot_tail_bytes,
             move_bytes: self.move_bytes.min(hot_tail_bytes),
             wal_bytes_max: self.wal_bytes_max.max(HOT_TAILS_MAX * hot_tail_bytes),
+            kept_bytes_max: self.kept_bytes_max.max(4 * segment_bytes),
             reserve_bytes: self.reserve_bytes.max(RESERVE_SEGMENTS_MIN * segment_bytes),
             ..self
         }

@@ -6,7 +6,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use thalweg_wal::{ReadError as WalError, RecordKind, WalPosition};
+use thalweg_wal::{ReadError as WalError, RecordKind, WalPosition, WalReader};
 
 use crate::entry::ReadBudget;
 use crate::group::{GroupMemory, LogState};
@@ -174,7 +174,7 @@ fn read_wal(
         if !budget.take(position.len as usize) {
             break;
         }
-        let entry = peer_copy.map_or_else(|| read_frame(shared, group, index, position), Ok);
+        let entry = peer_copy.map_or_else(|| read_frame(&shared.reader, group, index, position), Ok);
         match entry {
             Ok(entry) => entries.push(entry),
             Err(error) if entries.is_empty() => return Err(error),
@@ -185,13 +185,13 @@ fn read_wal(
 }
 
 pub(crate) fn read_frame(
-    shared: &Shared,
+    reader: &WalReader,
     group: &GroupMemory,
     index: u64,
     position: WalPosition,
 ) -> Result<LogEntry, ReadError> {
     let corrupt = || ReadError::Corrupt { group: group.id, index };
-    match shared.reader.read(position) {
+    match reader.read(position) {
         Ok(record) if (record.group, record.kind, record.index) == (group.id, RecordKind::Entry, index) => {
             Ok(LogEntry { index, term: record.term, head: record.head, body: record.body })
         }

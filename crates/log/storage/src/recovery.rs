@@ -239,6 +239,5 @@ fn after_destroy(ended: u64, vote: Option<Bytes>, meta: &GroupMeta) -> LogState 
     if meta.incarnation > ended {
         return LogState::from_meta(meta);
     }
-    let stored_destroyed_entries = meta.moved_end;
-    LogState { store_has_destroyed: true, stored_destroyed_entries, ..LogState::after_destroy(ended, vote) }
+    LogState { store_has_destroyed: true, ..LogState::after_destroy(ended, vote) }
 }

@@ -14,9 +14,10 @@ use tokio::sync::watch;
 use crate::group::{Gauges, GroupMemory, LogState};
 use crate::health::Counters;
 use crate::kept::KeptSegments;
-use crate::mover::state::{Backlog, MoverState, ReclaimSchedule};
+use crate::mover::state::{Backlog, MoverState};
 use crate::mover::store_outage::StoreOutage;
 use crate::recovery::node_meta::NodeMeta;
+use crate::space::Reserve;
 use crate::writer::busy_share::WriteLoad;
 use crate::writer::cache::Cache;
 use crate::writer::cache_bypass::CacheBypass;
@@ -32,6 +33,7 @@ pub(crate) struct Shared {
     pub(crate) driver: Driver,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) store: Arc<dyn RecordStore>,
+    pub(crate) reserve: Arc<Reserve>,
     /// None after the log was closed.
     pub(crate) wal: Mutex<Option<Wal>>,
     pub(crate) reader: WalReader,
@@ -85,11 +87,11 @@ impl Shared {
         counters.measure(&parts.wal);
         let kept = parts.kept.count_before(parts.wal.oldest_segment());
         counters.kept_bytes.store(kept * parts.options.segment_bytes, Relaxed);
-        let reclaim = ReclaimSchedule::new(parts.store.bytes_on_disk());
         let groups: BTreeMap<_, _> = parts.groups.into_iter().map(group).collect();
         let cache = Cache::new(parts.options.cache_bytes, gauges.clone());
         groups.values().for_each(|group| cache.add(group, 0));
         Shared {
+            reserve: Arc::new(Reserve::new(parts.disk.clone(), &parts.options)),
             reader: parts.wal.reader(),
             keeps_segments: AtomicBool::new(false),
             entry_bytes_max: parts.options.wal().block_bytes_max().saturating_sub(FRAME_BYTES_MAX),
@@ -116,7 +118,6 @@ impl Shared {
             health: watch::Sender::new(Health::Ok),
             mover: MoverState {
                 backlog: Arc::new(Mutex::new(Backlog {
-                    reclaim,
                     kept: parts.kept,
                     any_fenced,
                     node: parts.node,

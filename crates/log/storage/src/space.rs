@@ -10,14 +10,15 @@
 //! entries that make room. A leader on another node may have room for a long time, so its records are
 //! accepted only down to three quarters; with less, one of them might have to wait for room inside its
 //! group. The last quarter is for votes, truncations and trims. Reads always go on. When there is space
-//! again, the log accepts everything again by itself.
+//! again, the log accepts everything again by itself. Reclaiming may use nearly all of the reserve, for a moment.
+
+pub(crate) mod reserve;
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use thalweg_wal::Disk;
-
+pub(crate) use self::reserve::Reserve;
 use crate::shared::Shared;
-use crate::{Health, Options, StorageError};
+use crate::{Health, StorageError};
 
 /// Bytes that an append takes in the log besides twice its own: the rest of a page, twice.
 const PADDING_BYTES: u64 = 8 * 1024;
@@ -27,8 +28,8 @@ pub(crate) const PAUSED: &str = "it is reclaiming disk space, which is running l
 
 /// Sets the health by the free space of the disk and the log.
 pub(crate) fn update_health(shared: &Shared) {
-    let Ok(free_bytes) = shared.disk.free_bytes(&shared.options.dir) else { return };
-    let need_bytes = shared.options.reserve_bytes;
+    let Ok(free_bytes) = shared.reserve.free_bytes() else { return };
+    let need_bytes = shared.reserve.bytes();
     let is_log_full = || shared.counters.wal_bytes.load(Relaxed) > shared.log_bytes_for_records();
     let is_paused = shared.mover.is_paused.load(Relaxed);
     let paused = is_paused.then(|| PAUSED.to_owned());
@@ -85,44 +86,74 @@ pub(crate) fn require_room_for_entries(shared: &Shared, queued_bytes: u64) -> Re
     if log_bytes <= shared.counters.wal_room.load(Relaxed) {
         return Ok(());
     }
-    require_free(shared, bytes_for_votes(&shared.options) + log_bytes.next_multiple_of(shared.options.segment_bytes))
+    require_free(shared, bytes_for_votes(&shared.reserve) + log_bytes.next_multiple_of(shared.options.segment_bytes))
 }
 
 /// Refuses records that another node's leader has accepted. Also refuses them when the log has so little room
 /// that one of them might have to wait inside its group.
-pub(crate) fn require_room_to_follow(shared: &Shared) -> Result<(), StorageError> {
+pub(crate) fn require_room_to_follow(shared: &Shared, reserve_quarters: u64) -> Result<(), StorageError> {
     let (wal_bytes, limit_bytes) = (shared.counters.wal_bytes.load(Relaxed), shared.options.wal_bytes_max / 16 * 15);
     let is_released = !shared.store_outage.is_active() && !shared.mover.is_paused.load(Relaxed);
     if !is_released && wal_bytes > limit_bytes {
         return Err(StorageError::LogFull { wal_bytes, limit_bytes });
     }
-    require_free(shared, shared.options.reserve_bytes / 4 * 3)
+    require_free(shared, shared.reserve.bytes() / 4 * reserve_quarters)
 }
 
 /// Refuses a round of the mover on a disk so full that the record store cannot even save what it is to drop.
 pub(crate) fn require_room_to_drop(shared: &Shared) -> Result<(), StorageError> {
-    require_free(shared, bytes_for_votes(&shared.options) / 16)
+    require_free(shared, bytes_to_drop(&shared.reserve))
 }
 
 /// Free bytes of the disk that the record store may take.
-pub(crate) fn bytes_for_store(disk: &dyn Disk, options: &Options) -> u64 {
-    disk.free_bytes(&options.dir).unwrap_or(u64::MAX).saturating_sub(bytes_for_votes(options))
+pub(crate) fn bytes_for_store(shared: &Shared) -> u64 {
+    shared.reserve.free_bytes().unwrap_or(u64::MAX).saturating_sub(bytes_for_votes(&shared.reserve))
+}
+
+/// Claims the space for `bytes` of entries and a commit, and for a segment if the writer may create one meanwhile.
+pub(crate) fn claim_for_store(shared: &Shared, bytes: u64) {
+    let segment_bytes = shared.options.segment_bytes;
+    let for_writer = if shared.counters.wal_room.load(Relaxed) < segment_bytes / 4 { segment_bytes } else { 0 };
+    // Keys and indexes add to the size of small entries.
+    shared.reserve.claim(bytes + bytes / 4 + bytes_to_drop(&shared.reserve) + for_writer);
+}
+
+pub(crate) fn adjust_reserve(shared: &Shared) {
+    // A simulated store is slow to measure, and is not on the disk.
+    if shared.options.reserve_file.is_some() {
+        let log_bytes = shared.counters.kept_bytes.load(Relaxed) + shared.counters.wal_bytes.load(Relaxed);
+        shared.reserve.adjust(&shared.options, shared.store.bytes_on_disk() + log_bytes);
+    }
+}
+
+pub(crate) fn is_disk_full(shared: &Shared) -> bool {
+    matches!(&*shared.health.borrow(), Health::DiskFull { .. })
+}
+
+/// The spare segments to keep on a full disk. The next segment must come from one of them, or from the reserve file.
+pub(crate) fn spares_on_full_disk(shared: &Shared) -> u64 {
+    u64::from(shared.reserve.held_bytes() < shared.options.segment_bytes)
 }
 
 /// The part of the reserve for votes, truncations and trims.
-fn bytes_for_votes(options: &Options) -> u64 {
-    options.reserve_bytes / 4
+fn bytes_for_votes(reserve: &Reserve) -> u64 {
+    reserve.bytes() / 4
+}
+
+/// The part of the reserve for a commit that only drops entries.
+pub(crate) fn bytes_to_drop(reserve: &Reserve) -> u64 {
+    bytes_for_votes(reserve) / 16
 }
 
 fn require_free(shared: &Shared, need_bytes: u64) -> Result<(), StorageError> {
-    let Ok(free_bytes) = shared.disk.free_bytes(&shared.options.dir) else { return Ok(()) };
+    let Ok(free_bytes) = shared.reserve.free_bytes() else { return Ok(()) };
     if free_bytes < need_bytes { Err(StorageError::Full { free_bytes, need_bytes }) } else { Ok(()) }
 }
 
 /// A write failed because the disk is full.
 pub(crate) fn on_disk_full(shared: &Shared) -> StorageError {
-    let free_bytes = shared.disk.free_bytes(&shared.options.dir).unwrap_or(0);
-    let need_bytes = shared.options.reserve_bytes.max(free_bytes + 1);
+    let free_bytes = shared.reserve.free_bytes().unwrap_or(0);
+    let need_bytes = shared.reserve.bytes().max(free_bytes + 1);
     set_health(shared, Health::DiskFull { free_bytes, need_bytes });
     StorageError::Full { free_bytes, need_bytes }
 }

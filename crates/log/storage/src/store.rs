@@ -34,10 +34,10 @@ pub enum Change {
     Meta {
         /// The group.
         group: GroupId,
-        /// Its metadata, which the store does not interpret.
+        /// Its metadata. When the store opens, it reads from this which entries are live.
         meta: Bytes,
     },
-    /// Drops a group's entries below an index.
+    /// Drops a group's entries below an index. The same commit must save this trim point in the group's metadata.
     DropBelow {
         /// The group.
         group: GroupId,
@@ -81,6 +81,34 @@ pub enum AtEntry {
     GoOn,
 }
 
+/// The disk space that [`RecordStore::reclaim`] may use before it frees any.
+#[derive(Clone, Copy)]
+pub struct Room<'a> {
+    /// Bytes that it can use while the log still accepts records.
+    pub spare_bytes: u64,
+    /// Bytes that it can use at most.
+    pub bytes_max: u64,
+    /// The log refuses records, so even a small gain is worth a rewrite.
+    pub is_full: bool,
+    /// Must be called before this many bytes are written. False if they are not free.
+    pub claim: &'a dyn Fn(u64) -> bool,
+}
+
+impl Room<'_> {
+    /// No limit.
+    pub const PLENTY: Room<'static> =
+        Room { spare_bytes: u64::MAX, bytes_max: u64::MAX, is_full: false, claim: &|_| true };
+}
+
+/// The result of [`RecordStore::reclaim`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Reclaimed {
+    /// Another call may achieve more.
+    pub has_progressed: bool,
+    /// Damaged entries, by group and index, that keep space from being freed until they are repaired.
+    pub unreadable: Vec<(GroupId, u64)>,
+}
+
 /// Applied entries and metadata of all groups of a node. Only the mover writes to it.
 pub trait RecordStore: Send + Sync + 'static {
     /// The metadata of all groups.
@@ -97,6 +125,11 @@ pub trait RecordStore: Send + Sync + 'static {
 
     /// Writes the staged entries to the disk already, so that the next commit has less to write.
     fn write_out(&self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    /// Does the same in the background.
+    fn begin_write_out(&self) -> Result<(), StoreError> {
         Ok(())
     }
 
@@ -120,16 +153,12 @@ pub trait RecordStore: Send + Sync + 'static {
     /// The contents of all segments to which entries refer, see [`Change::Segment`].
     fn segments(&self) -> Result<Vec<(u64, Bytes)>, StoreError>;
 
-    /// Frees the disk space of files that contain only dropped entries. Other calls go on meanwhile.
-    fn reclaim(&self);
+    /// Whether [`RecordStore::reclaim`] may have new work since its last call. Cheap.
+    fn is_reclaim_due(&self) -> bool;
 
-    /// Whether [`RecordStore::rewrite_live`] is worth its cost, when it may take `room` bytes of disk space. The
-    /// check may have to read everything, and then asks for `room` again from time to time.
-    fn is_rewrite_due(&self, room: &dyn Fn() -> u64) -> bool;
-
-    /// Also frees the space of dropped entries that share files with live ones, by writing the live entries into new
-    /// files. Takes about `room` bytes of disk space until it is done.
-    fn rewrite_live(&self, room: u64);
+    /// Does a bounded part of the work that frees the space of dropped entries, keeps the files few, and replaces damaged
+    /// ones. Other calls go on meanwhile.
+    fn reclaim(&self, room: Room<'_>) -> Reclaimed;
 
     /// Makes a store that refused a write accept writes again, if that is possible now. Entries that were put since the
     /// last commit may be lost. After [`StoreError::Damaged`] it will never be possible.
@@ -137,15 +166,17 @@ pub trait RecordStore: Send + Sync + 'static {
         Ok(())
     }
 
-    /// The damage that the store has found in its own files, if any. The store goes on, but frees less disk space until
+    /// Damage in its own files that the store cannot repair, if any. The store goes on, but frees less disk space until
     /// it is rebuilt.
     fn damage(&self) -> Option<String> {
         None
     }
 
-    /// Ends running calls of [`reclaim`](Self::reclaim), [`is_rewrite_due`](Self::is_rewrite_due) and
-    /// [`rewrite_live`](Self::rewrite_live) early. The store accepts no more writes; reads go on.
+    /// Ends a running call of [`reclaim`](Self::reclaim) early. The store accepts no more writes; reads go on.
     fn stop(&self);
+
+    /// Closes the files of a stopped store, so that they can be opened again. Reads may fail afterwards.
+    fn close(&self) {}
 
     /// Bytes on disk.
     fn bytes_on_disk(&self) -> u64;

@@ -31,7 +31,7 @@ impl GroupLog {
         if files.iter().any(|file| file == name) {
             return Ok(path);
         }
-        let free_bytes = disk.free_bytes(&dir)?.saturating_sub(shared.options.reserve_bytes);
+        let free_bytes = disk.free_bytes(&dir)?.saturating_sub(shared.reserve.bytes());
         if files.len() >= FILES_MAX || free_bytes < content.len() as u64 {
             return Err(io::Error::new(io::ErrorKind::StorageFull, format!("not enough space in `{}`", dir.display())));
         }

@@ -330,7 +330,12 @@ fn append_blocks(
     for block in blocks {
         let (bytes, file_reads) = (Wal::block_bytes(block), shared.counters.file_reads.load(Relaxed));
         let cache = shared.cache_bypass.lock().decide(Block { bytes, needs_sync, file_reads });
-        match wal.append_with(block, cache) {
+        let mut appended = wal.append_with(block, cache);
+        if matches!(appended, Err(AppendError::DiskFull { .. })) && shared.reserve.release(shared.options.segment_bytes)
+        {
+            appended = wal.append_with(block, cache);
+        }
+        match appended {
             Ok(more) => positions.extend(more),
             Err(AppendError::Exhausted { source }) => {
                 shared.resource_shortage.on_failure(&source);

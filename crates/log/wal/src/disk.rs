@@ -84,10 +84,18 @@ pub trait DiskFile: Send + Sync {
     fn allocate(&self, len: u64) -> io::Result<()>;
     /// Length of the file in bytes.
     fn len(&self) -> io::Result<u64>;
+    /// The disk space that the file takes. Less than its length if the file system cannot reserve space.
+    fn allocated_bytes(&self) -> io::Result<u64> {
+        self.len()
+    }
     /// Truncates or extends the file; new bytes read as zero.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Tells the system that the file will not be read soon, so that it frees the memory with copies of its synced bytes.
     fn drop_cache(&self) -> io::Result<()> {
+        Ok(())
+    }
+    /// Tells the system that the whole file will be read soon, so that it reads the file in order and in the background.
+    fn prefetch(&self) -> io::Result<()> {
         Ok(())
     }
     /// Whether the file has lost its last name since it was opened. Writes and syncs still succeed then.

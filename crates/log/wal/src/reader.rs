@@ -94,6 +94,21 @@ impl WalReader {
         }
     }
 
+    /// A reader for one kept segment, which opens the file only once. The segment must not be given up while it is used.
+    pub fn for_segment(&self, segment: u64) -> WalReader {
+        let segments = Arc::new(OpenSegments::default());
+        // After an error, each read tries again and reports it.
+        if let Ok(Some(file)) = self.open(segment) {
+            segments.insert(segment, file);
+        }
+        WalReader { segments, files: self.files.clone() }
+    }
+
+    /// Begins to read a segment into the system's page cache.
+    pub fn prefetch(&self, segment: u64) -> io::Result<()> {
+        self.open(segment)?.map_or(Ok(()), |file| file.prefetch())
+    }
+
     /// Takes a segment out of the system's page cache. Its records are then read from the disk.
     pub fn drop_cache(&self, segment: u64) -> io::Result<()> {
         self.open(segment)?.map_or(Ok(()), |file| file.drop_cache())

@@ -332,6 +332,12 @@ impl Wal {
         if reuse { self.files.recycle_kept(segment, &mut self.spares) } else { self.files.remove_kept(segment) }
     }
 
+    /// Frees the disk space of the files that wait to be reused, except for `kept` of them.
+    pub fn remove_spares(&mut self, kept: usize) -> io::Result<()> {
+        let extra = self.spares.split_off(self.spares.len().min(kept));
+        self.files.remove_spares(&extra)
+    }
+
     /// Treats a kept segment like one that damage cut off, see [`Wal::discard_lost`]. Durable when it returns.
     pub fn set_kept_aside(&mut self, segment: u64) -> io::Result<()> {
         self.files.set_kept_aside(segment)?;

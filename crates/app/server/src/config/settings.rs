@@ -335,7 +335,7 @@ settings! {
     #[serde(with = "size::setting")]
     cache_bytes: u64 = 128 * MIB;
     /// The disk space to keep free. The node rejects new records when free space falls below this value. The node
-    /// always reserves at least four times `segment_bytes`, even if you set a smaller value.
+    /// always reserves at least four times `segment_bytes` and 0.4% of its data, even if you set a smaller value.
     #[serde(with = "size::setting")]
     reserve_bytes: u64 = 256 * MIB, bound = "less than the disk size minus `segment_bytes`";
     /// The size of each file (segment) of the write-ahead log. The minimum ensures that a segment can hold several
@@ -347,4 +347,8 @@ settings! {
     /// node rejects new records once the log reaches 3.5 times this value or 1.75 GiB, whichever is larger.
     #[serde(with = "size::setting")]
     hot_tail_bytes: u64 = 256 * MIB;
+    /// How much data a busy node may leave in old files of the write-ahead log instead of copying it to the record
+    /// store. At this limit, the node accepts writes only as fast as it copies. Each TiB takes up to 25 MB of memory.
+    #[serde(with = "size::setting")]
+    uncopied_bytes_max: u64 = 1024 * 1024 * MIB;
 }

@@ -102,14 +102,16 @@ pub(super) async fn open_data(
         cache_bytes: memory.cache,
         queue_bytes_max: memory.queue.min(defaults.queue_bytes_max),
         reserve_bytes: config.reserve_bytes,
+        reserve_file: Some(data::reserve_file(config)),
         segment_bytes: config.segment_bytes,
+        kept_bytes_max: config.uncopied_bytes_max,
         hot_tail_bytes: config.hot_tail_bytes,
         ..defaults
     };
     let dir = config.data_dir.clone();
     let rebuild = Rebuild::of(config);
-    let buffer_bytes = memory.store.min(thalweg_storage::RocksStore::BUFFER_BYTES as u64) as usize;
-    let store_options = RocksOptions { buffer_bytes, direct_io: config.direct_io };
+    let memory_bytes = memory.store.min(thalweg_storage::RocksStore::MEMORY_BYTES as u64) as usize;
+    let store_options = RocksOptions { memory_bytes, direct_io: config.direct_io };
     let store = move |identity: &Identity| data::open_store(store_options, identity, &rebuild);
     let settings = config.clone();
     let sealing = move |identity: &Identity| sealing::at_start(&settings, identity, &data_key);
@@ -147,6 +149,7 @@ fn controller_options(config: &Config, listeners: &Listeners) -> thalweg_control
     options.node_dead_after = config.node_dead_after;
     options.rollback_window = config.rollback_window;
     options.client_demands = client_demands::of(config);
+    options.is_kafka_off = !config.kafka;
     options.memory_bytes = config.memory_bytes.map(|bytes| bytes.max(thalweg_memory::MEMORY_BYTES_MIN));
     options.confirm_move = config.confirm_move;
     options.outgoing = OutgoingSettings {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
-use thalweg_storage::store::{AtEntry, Change, Reference};
+use thalweg_storage::store::{AtEntry, Change, Reclaimed, Reference, Room};
 use thalweg_storage::{LogEntry, MemoryStore, RecordStore, StoreError};
 use thalweg_types::GroupId;
 
@@ -93,16 +93,12 @@ impl RecordStore for Gated {
         self.store.segments()
     }
 
-    fn reclaim(&self) {
-        self.store.reclaim();
+    fn is_reclaim_due(&self) -> bool {
+        self.store.is_reclaim_due()
     }
 
-    fn is_rewrite_due(&self, room: &dyn Fn() -> u64) -> bool {
-        self.store.is_rewrite_due(room)
-    }
-
-    fn rewrite_live(&self, room: u64) {
-        self.store.rewrite_live(room);
+    fn reclaim(&self, room: Room<'_>) -> Reclaimed {
+        self.store.reclaim(room)
     }
 
     fn stop(&self) {

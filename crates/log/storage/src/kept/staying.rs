@@ -8,10 +8,8 @@
 
 use std::collections::BTreeMap;
 
-/// The most segments that stay: a terabyte, with the default size.
-const SEGMENTS_MAX: usize = 16 * 1024;
-/// The most parts in them, which take about 25 MB of memory.
-const PARTS_MAX: usize = 512 * 1024;
+/// The list has room for this many parts per segment, on average. That is about 25 MB of memory per terabyte.
+const PARTS_PER_SEGMENT: usize = 32;
 /// A segment stays only if at most one in so many of its bytes is unused, ...
 const UNUSED_PART_MAX: u64 = 4;
 /// ... and if its entries have a page on average. Each is read from the disk by itself.
@@ -41,9 +39,9 @@ pub(super) struct Staying {
 
 impl Staying {
     /// Adds a segment with so many parts. False if the list has no room for it.
-    pub(super) fn insert(&mut self, segment: u64, parts: usize) -> bool {
+    pub(super) fn insert(&mut self, segment: u64, parts: usize, segments_max: usize) -> bool {
         self.remove(segment);
-        let has_room = self.segments.len() < SEGMENTS_MAX && self.parts + parts <= PARTS_MAX;
+        let has_room = self.segments.len() < segments_max && self.parts + parts <= segments_max * PARTS_PER_SEGMENT;
         if has_room {
             self.segments.insert(segment, parts);
             self.parts += parts;
@@ -77,12 +75,12 @@ mod tests {
 
     #[test]
     fn a_full_list_takes_a_segment_again_when_another_has_left() {
-        for (parts, most) in [(1, SEGMENTS_MAX as u64), (1024, 512)] {
+        for (parts, most) in [(1, 1024), (1024, 32)] {
             let mut staying = Staying::default();
-            assert!((0..most).all(|segment| staying.insert(segment, parts)));
-            assert!(!staying.insert(most, parts) && !staying.contains(most));
+            assert!((0..most).all(|segment| staying.insert(segment, parts, 1024)));
+            assert!(!staying.insert(most, parts, 1024) && !staying.contains(most));
             staying.remove(0);
-            assert!(staying.insert(most, parts));
+            assert!(staying.insert(most, parts, 1024));
             assert_eq!(staying.count(), most);
         }
     }

@@ -11,10 +11,12 @@ use crate::group::GroupMemory;
 use crate::kept::contents::Contents;
 use crate::shared::Shared;
 use crate::store::Reference;
-use crate::{Driver, Health, LogEntry, ReadError, StoreError, read};
+use crate::{Driver, Health, LogEntry, ReadError, StoreError, read, space};
 
 /// Bytes put into the record store at once.
 const CHUNK_BYTES: usize = 4 * 1024 * 1024;
+/// A round without time for pauses lets the record store write this much at least, while it reads the next entries.
+const BACKGROUND_BYTES_MIN: u64 = 16 * 1024 * 1024;
 /// A smaller entry is copied, because its reference would take about as much.
 const REFERRED_BYTES_MIN: u32 = 1024;
 /// The most entries that are looked at under a group's lock.
@@ -45,6 +47,8 @@ pub(super) struct RoundBytes {
     pub(super) put: u64,
     /// Written since the record store was last told to write.
     unwritten: u64,
+    /// The part of them that the record store is writing in the background.
+    writing: u64,
     /// After this many, the record store is told to write.
     slice: u64,
     /// What this round refers to, by segment.
@@ -69,6 +73,7 @@ impl RoundBytes {
             room: 0,
             put: 0,
             unwritten: 0,
+            writing: 0,
             slice: 0,
             referred: BTreeMap::new(),
         };
@@ -84,6 +89,7 @@ impl RoundBytes {
     fn begin_slice(&mut self, shared: &Shared) {
         self.slice = pace::slice_bytes(self.store_bytes_per_second, shared.store.bytes_on_disk());
         (self.room, self.unwritten) = (room(shared), 0);
+        self.writing = 0;
     }
 
     fn progress(&self, shared: &Shared) -> pace::Progress {
@@ -103,8 +109,13 @@ impl RoundBytes {
     fn has_room(&self, shared: &Shared, bytes: u64) -> bool {
         if self.room < bytes {
             shared.mover.missing_disk_bytes.store(bytes, Relaxed);
+            return false;
         }
-        self.room >= bytes
+        // A claim queries the file system, which is unnecessary far from the reserve.
+        if self.room - bytes < 2 * shared.reserve.bytes() {
+            space::claim_for_store(shared, self.unwritten + bytes);
+        }
+        true
     }
 
     /// Counts entries of `payload` bytes that take `written` bytes in the record store.
@@ -118,13 +129,21 @@ impl RoundBytes {
 /// Has the record store write what was put, if that is a slice, and then leaves the disk to the write-ahead log for a
 /// while.
 fn write_slice(shared: &Shared, bytes: &mut RoundBytes) -> Result<(), StoreError> {
-    if bytes.unwritten < bytes.slice || shared.mover.is_hurried() || !pace::may_pause(bytes.progress(shared)) {
+    let buffered = bytes.unwritten - bytes.writing;
+    if buffered < bytes.slice {
+        return Ok(());
+    }
+    if shared.mover.is_hurried() || !pace::may_pause(bytes.progress(shared)) {
+        if buffered >= BACKGROUND_BYTES_MIN {
+            bytes.writing = bytes.unwritten;
+            shared.store.begin_write_out()?;
+        }
         return Ok(());
     }
     let began = Instant::now();
     shared.store.write_out()?;
     let took = began.elapsed();
-    bytes.store_bytes_per_second = (bytes.unwritten as f64 / took.as_secs_f64().max(1e-3)) as u64;
+    bytes.store_bytes_per_second = (buffered as f64 / took.as_secs_f64().max(1e-3)) as u64;
     // A full disk takes no records, so there is little to yield to.
     if shared.driver == Driver::Threads && *shared.health.borrow() == Health::Ok {
         shared.mover.pause(pace::pause(bytes.progress(shared), took));

@@ -15,11 +15,9 @@ const MIB: u64 = 1024 * 1024;
 const SLICE_SECONDS: f64 = 0.02;
 /// Each slice becomes a file. So it has this many bytes at least, ...
 const SLICE_BYTES_MIN: u64 = 2 * MIB;
-/// ... up to this many if the store consists of many files already, ...
-const SLICE_BYTES_MIN_IN_LARGE_STORES: u64 = 8 * MIB;
-const MANY_SLICES: u64 = 1 << 14;
-/// ... and more in a store that would consist of too many.
-const SLICES_MAX: u64 = 1 << 16;
+/// ... and this fraction of the store, so that the number of files grows only slowly. The record store also writes
+/// whenever its buffer is full.
+const SLICES_MAX: u64 = 1 << 13;
 /// The longest pause, in units of the time that the slice before it took.
 const PAUSES_MAX: f64 = 6.0;
 /// The longest pause. Without it, one write that hangs would stop the mover for much longer.
@@ -91,8 +89,12 @@ impl Progress {
 /// Bytes after which a round has the record store write. `bytes_per_second` is how fast it wrote the last slice; 0 if
 /// that is not known.
 pub(crate) fn slice_bytes(bytes_per_second: u64, store_bytes: u64) -> u64 {
-    let least = (store_bytes / MANY_SLICES).clamp(SLICE_BYTES_MIN, SLICE_BYTES_MIN_IN_LARGE_STORES);
-    ((bytes_per_second as f64 * SLICE_SECONDS) as u64).max(least).max(store_bytes / SLICES_MAX)
+    ((bytes_per_second as f64 * SLICE_SECONDS) as u64).max(SLICE_BYTES_MIN).max(file_bytes_min(store_bytes))
+}
+
+/// The size that new files should have in a store of `store_bytes`.
+pub(crate) fn file_bytes_min(store_bytes: u64) -> u64 {
+    store_bytes / SLICES_MAX
 }
 
 /// Whether a round can lose time.
@@ -156,7 +158,7 @@ mod tests {
     #[test]
     fn a_slice_takes_a_fiftieth_of_a_second_unless_the_store_would_consist_of_too_many() {
         assert_eq!([0, 1_000_000, 500_000_000].map(|speed| slice_bytes(speed, 0)), [2 * MIB, 2 * MIB, 10_000_000]);
-        assert_eq!([36, 37, 40].map(|bits| slice_bytes(0, 1 << bits)), [4 * MIB, 8 * MIB, 16 * MIB]);
+        assert_eq!([34, 36, 39].map(|bits| slice_bytes(0, 1 << bits)), [2 * MIB, 8 * MIB, 64 * MIB]);
     }
 
     #[test]

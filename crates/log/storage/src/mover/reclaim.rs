@@ -1,131 +1,183 @@
-//! Gives the disk space of dropped entries back.
+//! Runs the record store's compactions, which give the disk space of dropped entries back.
 //!
-//! A pass over the record store may take minutes, and longer where it has to read everything first. Holds:
-//! it runs on its own thread beside the mover. The mover waits for it only where disk space is short, and
-//! only while the pass writes. One pass runs at a time, and it ends before the log does.
+//! A *pass* calls [`RecordStore::reclaim`] until that makes no more progress. Holds: a pass runs on its own thread beside
+//! the mover. The mover waits for it only where disk space is short, and then only for one call at a time. One pass
+//! runs at a time, and it ends before the log does.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Instant;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::entry::ReadBudget;
 use crate::group::GroupMemory;
-use crate::mover::state::{Backlog, KeptBrake, MoverState, ReclaimPass, ReclaimResult, ReclaimSchedule};
+use crate::group::repair::Repair;
+use crate::mover::state::{Backlog, KeptBrake};
 use crate::shared::Shared;
-use crate::{Driver, Health, RecordStore, space};
+use crate::space::Reserve;
+use crate::store::Room;
+use crate::{Driver, RecordStore, space};
 
-/// Disk space that a pass may take for a while. With less to spare nothing else writes to the record store
-/// meanwhile, because the store fails when a flush finds no space.
-const PASS_BYTES: u64 = 4 << 30;
+/// With less free space nothing else writes to the record store during a call, because the store fails when a flush
+/// finds no space.
+const SHORT_BYTES: u64 = 4 << 30;
+/// A pass begins at least this often, to retry what has failed or lacked space. On a full disk it does not wait.
+const RETRY_INTERVAL: Duration = Duration::from_secs(15);
+/// The next pass waits this many times as long as the store took to find that nothing is left to do.
+const IDLE_FACTOR: u32 = 8;
 
-/// Whether a round may have to begin a pass although nothing was dropped or written: a pass has ended since the
-/// last round, or the disk is full.
-pub(crate) fn may_be_due(shared: &Shared) -> bool {
-    let has_ended = shared.mover.reclaim_pass.lock().as_ref().is_some_and(|pass| pass.thread.is_finished());
-    // A pass that keeps the mover from writing holds the backlog.
-    let has_dropped = || shared.mover.backlog.try_lock().is_some_and(|backlog| backlog.reclaim.dropped_entries > 0);
-    has_ended || (is_disk_full(shared) && has_dropped())
+/// The running pass, or when the last one ended.
+#[derive(Default)]
+pub(crate) struct Passes {
+    /// The thread returns the value for `not_before`.
+    running: Option<JoinHandle<Instant>>,
+    /// Disk space that the running pass may take while the mover writes.
+    reserved_bytes: u64,
+    not_before: Option<Instant>,
 }
 
 /// Disk space that the running pass may take while the mover writes. A pass may last for hours, so half of what is free
 /// now is always left to the mover.
 pub(crate) fn reserved_bytes(shared: &Shared) -> u64 {
-    let running = shared.mover.reclaim_pass.lock();
-    let reserved = running.as_ref().filter(|pass| !pass.thread.is_finished()).map_or(0, |pass| pass.reserved_bytes);
-    reserved.min(space::bytes_for_store(&*shared.disk, &shared.options) / 2)
+    let passes = shared.mover.reclaim.lock();
+    let is_running = passes.running.as_ref().is_some_and(|thread| !thread.is_finished());
+    if is_running { passes.reserved_bytes.min(space::bytes_for_store(shared) / 2) } else { 0 }
 }
 
-/// Begins a pass if it is worth its cost.
-pub(crate) fn begin_if_due(shared: &Shared, groups: &[Arc<GroupMemory>], schedule: &mut ReclaimSchedule) {
-    let mut running = shared.mover.reclaim_pass.lock();
-    // A panic on the thread has harmed nothing but the pass.
-    if let Some(Ok(result)) = running.take_if(|pass| pass.thread.is_finished()).map(|pass| pass.thread.join()) {
-        schedule.on_finished(&result);
+/// Begins a pass if there may be work. The caller holds the backlog.
+pub(super) fn begin_if_due(shared: &Shared) {
+    let mut passes = shared.mover.reclaim.lock();
+    if let Some(thread) = passes.running.take_if(|thread| thread.is_finished()) {
+        // A panic on the thread has harmed nothing but the pass.
+        passes.not_before = Some(thread.join().unwrap_or_else(|_| Instant::now() + RETRY_INTERVAL));
     }
-    if schedule.dropped_entries == 0 || running.is_some() {
+    if passes.running.is_some() || shared.store_outage.is_active() {
         return;
     }
-    let live_entries = groups.iter().map(|group| group.lock().stored_entries).sum();
-    if !schedule.is_due(live_entries, shared.store.bytes_on_disk(), is_disk_full(shared)) {
+    space::adjust_reserve(shared);
+    let is_due = shared.store.is_reclaim_due() || space::is_disk_full(shared);
+    let wait = if is_due { Duration::ZERO } else { RETRY_INTERVAL };
+    if !passes.not_before.map_or(is_due, |time| Instant::now() >= time + wait) {
         return;
     }
-    schedule.dropped_entries = 0;
-    let (store, disk, options) = (shared.store.clone(), shared.disk.clone(), shared.options.clone());
-    // The other half is for the mover.
-    let half = space::bytes_for_store(&*disk, &options) / 2;
-    let room = move || half.min(space::bytes_for_store(&*disk, &options) / 2);
+    let pass = Pass::new(shared);
     if shared.driver == Driver::Manual {
-        schedule.store_bytes = run_pass(&*store, room, || ()).store_bytes;
+        while pass.call(u64::MAX) {}
         return;
     }
-    let (is_short, pauser) = (half < PASS_BYTES / 2, MoverPauser::new(&shared.mover));
-    let run = move || run_pass(&*store, room, || is_short.then(|| pauser.pause()));
-    match std::thread::Builder::new().name("storage-reclaim".into()).spawn(run) {
-        Ok(thread) => *running = Some(ReclaimPass { thread, reserved_bytes: if is_short { 0 } else { half } }),
+    let free_bytes = pass.free_bytes();
+    let reserved_bytes = if free_bytes < SHORT_BYTES { 0 } else { free_bytes / 2 };
+    passes.reserved_bytes = reserved_bytes;
+    match std::thread::Builder::new().name("storage-reclaim".into()).spawn(move || pass.run(reserved_bytes)) {
+        Ok(thread) => passes.running = Some(thread),
         Err(error) => tracing::warn!(%error, "cannot start the thread that reclaims disk space from dropped entries"),
     }
 }
 
-/// Keeps the mover from writing.
-struct MoverPauser {
+struct Pass {
+    store: Arc<dyn RecordStore>,
+    reserve: Arc<Reserve>,
+    groups: Vec<Arc<GroupMemory>>,
     backlog: Arc<Mutex<Backlog>>,
     is_paused: Arc<AtomicBool>,
+    is_urgent: Arc<AtomicBool>,
     brake: Arc<Mutex<KeptBrake>>,
+}
+
+impl Pass {
+    fn new(shared: &Shared) -> Pass {
+        Pass {
+            store: shared.store.clone(),
+            reserve: shared.reserve.clone(),
+            groups: shared.all_groups(),
+            backlog: shared.mover.backlog.clone(),
+            is_paused: shared.mover.is_paused.clone(),
+            is_urgent: shared.mover.is_urgent.clone(),
+            brake: shared.mover.kept_brake.clone(),
+        }
+    }
+
+    /// Returns the earliest time for the next pass.
+    fn run(&self, reserved_bytes: u64) -> Instant {
+        loop {
+            let share_bytes = reserved_bytes.min(self.free_bytes() / 2);
+            let paused = (share_bytes < SHORT_BYTES / 2).then(|| self.pause_mover());
+            let began = Instant::now();
+            if !self.call(if paused.is_some() { u64::MAX } else { share_bytes }) {
+                return Instant::now() + RETRY_INTERVAL.min(began.elapsed() * IDLE_FACTOR);
+            }
+        }
+    }
+
+    /// Lets the store use up to `bytes_max` of the free space. Returns whether it has made progress.
+    fn call(&self, bytes_max: u64) -> bool {
+        let margin_bytes = space::bytes_to_drop(&self.reserve);
+        let usable_bytes = || self.free_bytes().saturating_sub(margin_bytes).min(bytes_max);
+        let claim = |bytes: u64| {
+            let fits = bytes <= usable_bytes();
+            if fits {
+                self.reserve.claim(bytes + margin_bytes);
+            }
+            fits
+        };
+        let spare_bytes = self.free_bytes().saturating_sub(self.reserve.bytes()).min(bytes_max);
+        let room = Room { spare_bytes, bytes_max: usable_bytes(), is_full: spare_bytes == 0, claim: &claim };
+        let reclaimed = self.store.reclaim(room);
+        for (id, index) in reclaimed.unreadable {
+            if let Some(group) = self.groups.iter().find(|group| group.id == id) {
+                self.request_repair(group, index);
+            }
+        }
+        reclaimed.has_progressed
+    }
+
+    /// Repairs an entry from memory, or else asks the group's owner for a peer's copy.
+    fn request_repair(&self, group: &GroupMemory, index: u64) {
+        let mut state = group.lock();
+        match state.recent.read(index, index + 1, &mut ReadBudget::new(1)).pop() {
+            Some(entry) => {
+                state.repairs.push(Repair::new(entry, Box::new(|_| {})));
+                state.dirty = true;
+                self.is_urgent.store(true, Relaxed);
+            }
+            None => drop(group.unreadable.send_replace(Some(index))),
+        }
+    }
+
+    fn free_bytes(&self) -> u64 {
+        self.reserve.free_bytes().unwrap_or(u64::MAX)
+    }
+
+    fn pause_mover(&self) -> PausedMover<'_> {
+        let backlog = Some(self.backlog.lock());
+        self.is_paused.store(true, Relaxed);
+        PausedMover { backlog, pass: self }
+    }
 }
 
 /// The mover does not write as long as this exists, and the writer does not wait for it.
 struct PausedMover<'a> {
-    _backlog: MutexGuard<'a, Backlog>,
-    pauser: &'a MoverPauser,
-}
-
-impl MoverPauser {
-    fn new(mover: &MoverState) -> MoverPauser {
-        MoverPauser {
-            backlog: mover.backlog.clone(),
-            is_paused: mover.is_paused.clone(),
-            brake: mover.kept_brake.clone(),
-        }
-    }
-
-    fn pause(&self) -> PausedMover<'_> {
-        let backlog = self.backlog.lock();
-        self.is_paused.store(true, Relaxed);
-        PausedMover { _backlog: backlog, pauser: self }
-    }
+    backlog: Option<MutexGuard<'a, Backlog>>,
+    pass: &'a Pass,
 }
 
 impl Drop for PausedMover<'_> {
     fn drop(&mut self) {
         // The mover did not copy what was appended meanwhile, and the writer must not wait until it has.
-        self.pauser.brake.lock().release();
-        self.pauser.is_paused.store(false, Relaxed);
+        self.pass.brake.lock().release();
+        self.pass.is_paused.store(false, Relaxed);
+        if let Some(backlog) = self.backlog.take() {
+            // A waiting mover gets its turn before the next call.
+            MutexGuard::unlock_fair(backlog);
+        }
     }
-}
-
-/// One pass, which may take about `room` bytes before it gives any back. `pause_mover` returns a guard that
-/// keeps the mover from writing, if disk space is short.
-fn run_pass<T>(store: &dyn RecordStore, room: impl Fn() -> u64, pause_mover: impl Fn() -> T) -> ReclaimResult {
-    let paused = pause_mover();
-    let began = Instant::now();
-    store.reclaim();
-    let drop_time = began.elapsed();
-    drop(paused);
-    if store.is_rewrite_due(&room) {
-        let _paused = pause_mover();
-        store.rewrite_live(room());
-    }
-    ReclaimResult { store_bytes: store.bytes_on_disk(), drop_time }
-}
-
-fn is_disk_full(shared: &Shared) -> bool {
-    matches!(&*shared.health.borrow(), Health::DiskFull { .. })
 }
 
 /// Ends the running pass and waits for it. The record store accepts no writes afterwards.
 pub(crate) fn stop(shared: &Shared) {
     shared.store.stop();
-    let pass = shared.mover.reclaim_pass.lock().take();
-    let _ = pass.map(|pass| pass.thread.join());
+    let running = shared.mover.reclaim.lock().running.take();
+    let _ = running.map(JoinHandle::join);
 }

@@ -51,25 +51,22 @@ impl StagedGroup {
         obsolete.into_iter().for_each(|repair| repair.answer(Ok(())));
     }
 
-    /// The commit is durable: updates the group's state. Returns how many entries the store dropped.
-    pub(super) fn on_committed(self) -> u64 {
+    /// The commit is durable: updates the group's state.
+    pub(super) fn on_committed(self) {
         let StagedGroup { group, meta, drop_below, repaired, .. } = self;
-        let dropped = group.update(|state| {
+        group.update(|state| {
             if state.incarnation != meta.incarnation {
-                return 0;
+                return;
             }
             let moved = meta.moved_end.saturating_sub(state.log.moved_end());
             state.log.set_moved_end(meta.moved_end);
             // Not earlier: a trim must not rely on a checkpoint that is not durable.
             let checkpoint = state.unless_superseded(meta.checkpoint, meta.trimmed);
             state.raise_checkpoint(checkpoint);
-            state.stored_entries += moved;
-            let Some(first) = drop_below else { return 0 };
-            let live = meta.moved_end.saturating_sub(first);
-            std::mem::replace(&mut state.stored_entries, live).saturating_sub(live)
+            state.stored_entries =
+                drop_below.map_or(state.stored_entries + moved, |first| meta.moved_end.saturating_sub(first));
         });
         repaired.into_iter().for_each(|repair| repair.answer(Ok(())));
-        dropped
     }
 }
 

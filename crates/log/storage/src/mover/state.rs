@@ -2,36 +2,28 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
 use super::pace::LogSpeed;
+use super::reclaim::Passes;
 use crate::kept::KeptSegments;
 use crate::mover::page_cache::PageCache;
 use crate::recovery::node_meta::NodeMeta;
-
-/// A reclaim pass is worth its cost when this fraction of the live entries was dropped, or when the record
-/// store has grown by this fraction since the last pass: a few dropped entries may be most of its bytes.
-const FRACTION: u64 = 8;
-/// On a full disk one dropped entry is enough for a pass. The next one then waits this many times as long as
-/// the last one took.
-const FULL_DISK_WAIT: u32 = 8;
 
 /// The mover's state, shared with the log's other threads.
 #[derive(Default)]
 pub(crate) struct MoverState {
     /// Locked during a round.
     pub(crate) backlog: Arc<Mutex<Backlog>>,
-    /// The reclaim pass that runs beside the rounds, if there is one.
-    pub(crate) reclaim_pass: Mutex<Option<ReclaimPass>>,
+    pub(crate) reclaim: Mutex<Passes>,
     /// Bytes of write-ahead log that the last round could not release.
     pub(crate) unreleased_wal_bytes: AtomicU64,
     /// Bytes of one group for which the last round had no disk space; 0 if there was enough.
     pub(crate) missing_disk_bytes: AtomicU64,
     /// The next round is due whatever the thresholds say: there is metadata to save.
-    pub(crate) is_urgent: AtomicBool,
+    pub(crate) is_urgent: Arc<AtomicBool>,
     /// Callers that wait for a round.
     pub(crate) callers: AtomicUsize,
     pub(crate) log_speed: Mutex<LogSpeed>,
@@ -130,7 +122,6 @@ fn lead(appended_bytes: u64, copied_bytes: u64) -> i64 {
 /// What one round leaves to the next.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
-    pub(crate) reclaim: ReclaimSchedule,
     pub(crate) kept: KeptSegments,
     pub(crate) page_cache: PageCache,
     /// Disk space without which no kept segment is unpacked, because the last attempt had too little.
@@ -141,49 +132,6 @@ pub(crate) struct Backlog {
     pub(crate) has_lost_segments: bool,
     /// The node's metadata in the last commit.
     pub(crate) node: NodeMeta,
-}
-
-/// When the next reclaim pass is due.
-#[derive(Debug, Default)]
-pub(crate) struct ReclaimSchedule {
-    /// Entries that the record store dropped since the last pass began.
-    pub(crate) dropped_entries: u64,
-    /// Bytes of the record store after the last pass, or when the log was opened.
-    pub(crate) store_bytes: u64,
-    /// A full disk alone makes no pass due before.
-    full_disk_wait_until: Option<Instant>,
-}
-
-/// A reclaim pass on its own thread.
-pub(crate) struct ReclaimPass {
-    pub(crate) thread: JoinHandle<ReclaimResult>,
-    /// Disk space that the pass may take while the mover writes.
-    pub(crate) reserved_bytes: u64,
-}
-
-/// What the mover learns from a finished pass.
-pub(crate) struct ReclaimResult {
-    pub(crate) store_bytes: u64,
-    /// How long the first part took, which only drops files.
-    pub(crate) drop_time: Duration,
-}
-
-impl ReclaimSchedule {
-    /// The schedule for a record store of `store_bytes`.
-    pub(crate) fn new(store_bytes: u64) -> ReclaimSchedule {
-        ReclaimSchedule { store_bytes, ..ReclaimSchedule::default() }
-    }
-
-    pub(crate) fn is_due(&self, live_entries: u64, store_bytes: u64, is_disk_full: bool) -> bool {
-        let has_grown = store_bytes > self.store_bytes + self.store_bytes / FRACTION;
-        let needs_space = is_disk_full && self.full_disk_wait_until.is_none_or(|until| Instant::now() >= until);
-        self.dropped_entries > 0 && (self.dropped_entries >= live_entries / FRACTION || has_grown || needs_space)
-    }
-
-    pub(crate) fn on_finished(&mut self, result: &ReclaimResult) {
-        self.store_bytes = result.store_bytes;
-        self.full_disk_wait_until = Some(Instant::now() + result.drop_time * FULL_DISK_WAIT);
-    }
 }
 
 #[cfg(test)]
@@ -224,24 +172,5 @@ mod tests {
         brake.set(true, 111, 700, 10);
         brake.set(false, 111, 700, 10);
         assert!(!brake.holds(9_999, 700));
-    }
-
-    #[test]
-    fn a_pass_is_due_for_many_entries_for_many_bytes_or_for_any_on_a_full_disk() {
-        let after = |dropped_entries| ReclaimSchedule { dropped_entries, ..ReclaimSchedule::new(1000) };
-        assert!(after(10).is_due(80, 1000, false));
-        assert!(!after(9).is_due(80, 1000, false));
-        assert!(after(1).is_due(80, 1126, false) && !after(1).is_due(80, 1125, false));
-        assert!(after(1).is_due(80, 1000, true));
-        assert!(!after(0).is_due(0, 9000, true), "nothing was dropped");
-    }
-
-    #[test]
-    fn on_a_full_disk_passes_wait_in_proportion_to_their_duration() {
-        let mut schedule = ReclaimSchedule { dropped_entries: 1, ..ReclaimSchedule::default() };
-        schedule.on_finished(&ReclaimResult { store_bytes: 1000, drop_time: Duration::from_secs(60) });
-        assert!(!schedule.is_due(80, 1000, true));
-        schedule.on_finished(&ReclaimResult { store_bytes: 1000, drop_time: Duration::ZERO });
-        assert!(schedule.is_due(80, 1000, true));
     }
 }

@@ -9,24 +9,30 @@
 //! | light | unless it [stays](crate::kept::staying), and so counts as part of the record store |
 //! | heavy | the same, but only when the kept segments take half of the disk space that they may |
 //!
+//! [Sparse](crate::kept::sparse) segments come first, at any load.
+//!
 //! Holds: a segment's file is given up only after a commit that leaves no reference to it.
 
+use std::cell::LazyCell;
 use std::io::ErrorKind;
+use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use thalweg_wal::Wal;
+use thalweg_types::GroupId;
+use thalweg_wal::{Wal, WalReader};
 
 use super::copy::{RoundBytes, copy};
-use super::{commit, room};
+use super::{commit, pace, room};
 use crate::entry::ReadBudget;
 use crate::group::GroupMemory;
 use crate::kept::contents::Part;
+use crate::kept::sparse::TOLERATED;
 use crate::kept::staying::Usage;
 use crate::mover::state::Backlog;
 use crate::shared::Shared;
 use crate::store::{AtEntry, Reference};
-use crate::{Driver, Health, LogEntry, ReadError, StoreError, read, space};
+use crate::{Driver, LogEntry, ReadError, StoreError, read, space};
 
 /// The most segments that are kept, besides those that stay.
 const SEGMENTS_MAX: u64 = 512;
@@ -34,13 +40,17 @@ const SEGMENTS_MAX: u64 = 512;
 const SHARE_OF_DISK: u64 = 2;
 /// While kept segments take all that they may, the writer is ahead of the mover by this part of a segment at most.
 const SLACK: u64 = 16;
-/// Payload bytes that one call copies. Between the calls, the mover does what is more urgent.
-const CALL_BYTES: u64 = 16 * 1024 * 1024;
+/// Payload bytes that one call copies at most. Between the calls, the mover does what is more urgent.
+const CALL_BYTES: u64 = 256 * 1024 * 1024;
+/// A call ends with a small file, so it continues with further segments until it has filled this many others ...
+const FILES_PER_CALL: u64 = 4;
+/// ... or has read this many segments.
+const SEGMENTS_PER_CALL: usize = 16;
 /// Payload bytes put into the record store at once.
 const CHUNK_BYTES: usize = 1024 * 1024;
 const REFERENCES_MAX: usize = 1024;
 /// Segments that one call measures.
-const MEASURED_MAX: usize = 8;
+const MEASURED_MAX: usize = 16;
 /// The log is idle if it grows more slowly.
 const IDLE_BYTES_PER_SECOND: f64 = 16.0 * 1024.0;
 /// Its load is light if it grows more slowly.
@@ -84,15 +94,17 @@ struct Pressure {
 impl Pressure {
     fn of(shared: &Shared, backlog: &Backlog, load: Load, free_bytes: u64) -> Pressure {
         let kept_bytes = bytes_to_unpack(shared, backlog, load);
-        Pressure { kept_bytes, limit_bytes: limit_bytes(shared.options.segment_bytes, free_bytes, kept_bytes), load }
+        let limit_bytes = limit_bytes(shared.options.segment_bytes, free_bytes, kept_bytes);
+        Pressure { kept_bytes, limit_bytes: limit_bytes.min(shared.options.kept_bytes_max), load }
     }
 
     fn fullness(self) -> f64 {
         self.kept_bytes as f64 / self.limit_bytes.max(1) as f64
     }
 
-    fn is_due(self) -> bool {
-        self.kept_bytes > 0 && (self.load != Load::Heavy || self.kept_bytes > self.limit_bytes / 2)
+    /// Without pressure, segments wait until they can fill a call of `batch_bytes`.
+    fn is_due(self, batch_bytes: u64) -> bool {
+        self.kept_bytes > self.limit_bytes / 2 || (self.load != Load::Heavy && self.kept_bytes > batch_bytes)
     }
 }
 
@@ -115,7 +127,7 @@ pub(super) fn give_up_emptied(shared: &Shared, backlog: &mut Backlog) {
         return;
     }
     // A file that is kept for reuse takes as much space as before.
-    let reuse = !matches!(&*shared.health.borrow(), Health::DiskFull { .. });
+    let reuse = !space::is_disk_full(shared);
     for segment in emptied {
         // The writer may go on between two files.
         let given_up = shared.wal.lock().as_mut().map(|wal| wal.give_up_kept(segment, reuse));
@@ -155,7 +167,7 @@ pub(super) fn run_if_pressing(shared: &Shared, backlog: &mut Backlog) -> Result<
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Work {
     None,
-    /// It has let as many segments stay as one call may.
+    /// It has measured as many segments as one call may.
     Measured,
     /// It has copied entries.
     Copied {
@@ -178,12 +190,19 @@ fn unpack_oldest(shared: &Shared, backlog: &mut Backlog, load: Load) -> Result<W
         return Ok(Work::None);
     }
     let in_log = shared.wal.lock().as_ref().map_or(0, Wal::oldest_segment);
-    let free_bytes = space::bytes_for_store(&*shared.disk, &shared.options);
+    let free_bytes = space::bytes_for_store(shared);
+    let is_measured = measure_changed(shared, backlog, in_log);
+    // The store is measured only when that can change the decision.
+    let batch_bytes =
+        LazyCell::new(|| CALL_BYTES.min(FILES_PER_CALL * pace::file_bytes_min(shared.store.bytes_on_disk())));
     let mut measured = 0;
     while measured < MEASURED_MAX {
         let pressure = Pressure::of(shared, backlog, load, free_bytes);
-        let oldest = pressure.is_due().then(|| backlog.kept.oldest_to_unpack(load == Load::Idle)).flatten();
-        let Some(segment) = oldest.filter(|segment| *segment < in_log) else { return Ok(Work::None) };
+        let is_due = pressure.is_due(0) && pressure.is_due(*batch_bytes);
+        let oldest = || backlog.kept.oldest_to_unpack(0..in_log, load == Load::Idle).filter(|_| is_due);
+        let Some(segment) = backlog.kept.emptiest_to_unpack(tolerated_bytes(shared)).or_else(oldest) else {
+            return Ok(if is_measured { Work::None } else { Work::Measured });
+        };
         if load != Load::Idle && let_stay(shared, backlog, segment) {
             measured += 1;
             continue;
@@ -191,8 +210,10 @@ fn unpack_oldest(shared: &Shared, backlog: &mut Backlog, load: Load) -> Result<W
         if room(shared) < backlog.unpacking_needs {
             return Ok(Work::None);
         }
-        let mut bytes = RoundBytes::unpacking(shared, CALL_BYTES, pressure.fullness());
-        let (has_copied, obstacle) = unpack(shared, backlog, segment, &mut bytes)?;
+        let expected_bytes = shared.options.segment_bytes.clamp(*batch_bytes, CALL_BYTES);
+        let mut bytes = RoundBytes::unpacking(shared, expected_bytes, pressure.fullness());
+        let call = Call { segments: segment..in_log, batch_bytes: *batch_bytes, load, is_due };
+        let (has_copied, obstacle) = unpack(shared, backlog, &call, &mut bytes)?;
         // The copies of a failed attempt still take disk space. What is left then is for votes.
         let lacks_room = !has_copied && obstacle == Some(Obstacle::DiskIsFull);
         backlog.unpacking_needs = if lacks_room { shared.options.segment_bytes } else { 0 };
@@ -207,11 +228,29 @@ fn unpack_oldest(shared: &Shared, backlog: &mut Backlog, load: Load) -> Result<W
     Ok(Work::Measured)
 }
 
+/// The unused bytes that sparse segments may contain.
+fn tolerated_bytes(shared: &Shared) -> u64 {
+    let usual = (shared.counters.kept_bytes.load(Relaxed) / TOLERATED).max(TOLERATED * shared.options.segment_bytes);
+    if space::is_disk_full(shared) { 0 } else { usual }
+}
+
+/// Finds the sparse ones among the segments that have changed. False if some are left for the next call.
+fn measure_changed(shared: &Shared, backlog: &mut Backlog, in_log: u64) -> bool {
+    let segment_bytes = shared.options.segment_bytes;
+    for _ in 0..MEASURED_MAX {
+        let Some(segment) = backlog.kept.sparse.unmeasured_before(in_log) else { return true };
+        let live_bytes = usage(shared, backlog, segment).map_or(segment_bytes, |usage| usage.bytes);
+        backlog.kept.sparse.on_measured(segment, live_bytes, segment_bytes);
+    }
+    false
+}
+
 /// Measures a segment. True if it stays.
 fn let_stay(shared: &Shared, backlog: &mut Backlog, segment: u64) -> bool {
     // Unpacking reports references that cannot be read.
     let usage = usage(shared, backlog, segment).unwrap_or_default();
-    backlog.kept.let_stay(segment, usage, shared.options.segment_bytes)
+    let segments_max = (shared.options.kept_bytes_max / shared.options.segment_bytes).saturating_sub(SEGMENTS_MAX);
+    backlog.kept.let_stay(segment, usage, shared.options.segment_bytes, segments_max as usize)
 }
 
 /// Counts the references of the record store to a segment.
@@ -241,42 +280,91 @@ enum Obstacle {
     DiskIsFull,
 }
 
-/// Copies entries of a segment. Returns whether it has copied any, and the last obstacle.
+/// What one call unpacks.
+struct Call {
+    /// It begins with the first of these, and continues with later ones until it has copied `batch_bytes`.
+    segments: Range<u64>,
+    batch_bytes: u64,
+    load: Load,
+    /// Whether segments are due even if they are not sparse.
+    is_due: bool,
+}
+
+/// A part of a segment that is copied, up to `rest` or completely.
+struct Copied {
+    segment: u64,
+    key: (GroupId, u64),
+    rest: Option<u64>,
+}
+
+/// Copies entries and commits them. Returns whether it has copied any, and the last obstacle.
 fn unpack(
     shared: &Shared,
     backlog: &mut Backlog,
-    segment: u64,
+    call: &Call,
     bytes: &mut RoundBytes,
 ) -> Result<(bool, Option<Obstacle>), StoreError> {
-    let (mut copied, mut last_obstacle) = (Vec::new(), None);
+    let mut copied = Vec::new();
+    let mut obstacle = None;
+    let mut segment = call.segments.start;
+    for _ in 0..SEGMENTS_PER_CALL {
+        let is_idle = call.load == Load::Idle;
+        let next = backlog.kept.oldest_to_unpack(segment + 1..call.segments.end, is_idle);
+        let next = next.filter(|next| is_idle || !let_stay(shared, backlog, *next));
+        if call.is_due {
+            // The disk reads whole files in order, while the entries are copied group by group.
+            for wanted in [segment].into_iter().chain(next) {
+                let _ = shared.reader.prefetch(wanted);
+            }
+        }
+        obstacle = copy_segment(shared, backlog, segment, bytes, &mut copied)?;
+        match next {
+            Some(next) if obstacle.is_none() && bytes.put < call.batch_bytes => segment = next,
+            _ => break,
+        }
+    }
+    if !copied.is_empty() {
+        commit(shared, backlog, Vec::new())?;
+        for Copied { segment, key, rest } in &copied {
+            backlog.kept.copied_until(*segment, *key, *rest);
+        }
+        give_up_emptied(shared, backlog);
+    }
+    Ok((!copied.is_empty(), obstacle))
+}
+
+/// Returns the last obstacle.
+fn copy_segment(
+    shared: &Shared,
+    backlog: &Backlog,
+    segment: u64,
+    bytes: &mut RoundBytes,
+    copied: &mut Vec<Copied>,
+) -> Result<Option<Obstacle>, StoreError> {
+    let reader = shared.reader.for_segment(segment);
+    let mut last_obstacle = None;
     for (key, part) in backlog.kept.parts(segment) {
         let group = shared.groups.read().get(&key.0).cloned();
         let (next, obstacle) = match group {
-            Some(group) => copy_part(shared, &group, segment, part, bytes)?,
+            Some(group) => copy_part(shared, &reader, &group, segment, part, bytes)?,
             None => (part.last, None),
         };
         if obstacle.is_none() || next > part.first {
-            copied.push((key, obstacle.map(|_| next)));
+            copied.push(Copied { segment, key, rest: obstacle.map(|_| next) });
         }
         last_obstacle = obstacle.or(last_obstacle);
         if matches!(obstacle, Some(Obstacle::CallIsFull | Obstacle::DiskIsFull)) {
             break;
         }
     }
-    if !copied.is_empty() {
-        commit(shared, backlog, Vec::new())?;
-        for (key, rest) in &copied {
-            backlog.kept.copied_until(segment, *key, *rest);
-        }
-        give_up_emptied(shared, backlog);
-    }
-    Ok((!copied.is_empty(), last_obstacle))
+    Ok(last_obstacle)
 }
 
 /// Copies the entries of a group to which the record store refers in this segment. Returns the first one that is not
 /// copied, and why.
 fn copy_part(
     shared: &Shared,
+    reader: &WalReader,
     group: &GroupMemory,
     segment: u64,
     part: Part,
@@ -302,7 +390,7 @@ fn copy_part(
         };
         let Some(last) = references.last() else { return Ok((to, None)) };
         let here = references.iter().filter(|reference| reference.position.segment == segment);
-        if let Some(obstacle) = copy_referred(shared, group, here, bytes)? {
+        if let Some(obstacle) = copy_referred(shared, reader, group, here, bytes)? {
             return Ok((next, Some(obstacle)));
         }
         next = last.index + 1;
@@ -312,6 +400,7 @@ fn copy_part(
 
 fn copy_referred<'a>(
     shared: &Shared,
+    reader: &WalReader,
     group: &GroupMemory,
     references: impl Iterator<Item = &'a Reference>,
     bytes: &mut RoundBytes,
@@ -319,7 +408,7 @@ fn copy_referred<'a>(
     let (mut entries, mut chunk): (Vec<LogEntry>, usize) = (Vec::new(), 0);
     for Reference { index, position } in references {
         let in_memory = || group.lock().recent.read(*index, index + 1, &mut ReadBudget::new(1)).pop();
-        match read::read_frame(shared, group, *index, *position).or_else(|error| in_memory().ok_or(error)) {
+        match read::read_frame(reader, group, *index, *position).or_else(|error| in_memory().ok_or(error)) {
             Ok(entry) => {
                 chunk += entry.byte_count();
                 entries.push(entry);
@@ -361,7 +450,7 @@ mod tests {
 
     #[test]
     fn under_heavy_load_segments_are_unpacked_only_when_their_space_is_half_full() {
-        let due = |load| [0, 1, 5, 6].map(|kept_bytes| Pressure { kept_bytes, limit_bytes: 10, load }.is_due());
+        let due = |load| [0, 1, 5, 6].map(|kept_bytes| Pressure { kept_bytes, limit_bytes: 10, load }.is_due(0));
         assert_eq!(due(Load::Heavy), [false, false, false, true]);
         assert_eq!([due(Load::Idle), due(Load::Light)], [[false, true, true, true]; 2]);
     }

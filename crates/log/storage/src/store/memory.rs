@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use thalweg_types::GroupId;
 
 use super::value::Stored;
-use super::{AtEntry, Change, RecordStore, Reference, value};
+use super::{AtEntry, Change, Reclaimed, RecordStore, Reference, Room, value};
 use crate::entry::ReadBudget;
 use crate::{LogEntry, StoreError};
 
@@ -35,6 +35,7 @@ struct Inner {
     needs_recovery: bool,
     /// How long each put takes.
     put_time: Duration,
+    is_reclaim_due: bool,
     reclaim_barrier: Option<Arc<Barrier>>,
 }
 
@@ -168,6 +169,7 @@ impl Inner {
 
     fn drop_range(&mut self, group: GroupId, end: u64) {
         let dropped: Vec<u64> = self.log.range((group, 0)..(group, end)).map(|((_, index), _)| *index).collect();
+        self.is_reclaim_due |= !dropped.is_empty();
         for index in dropped {
             let before = self.log.remove(&(group, index));
             self.undo.push(Undo::Log((group, index), before));
@@ -274,19 +276,19 @@ impl RecordStore for MemoryStore {
         inner.check()
     }
 
-    fn reclaim(&self) {
+    fn is_reclaim_due(&self) -> bool {
+        self.0.lock().is_reclaim_due
+    }
+
+    fn reclaim(&self, _room: Room<'_>) -> Reclaimed {
+        self.0.lock().is_reclaim_due = false;
         let barrier = self.0.lock().reclaim_barrier.take();
         if let Some(barrier) = barrier {
             barrier.wait();
             barrier.wait();
         }
+        Reclaimed::default()
     }
-
-    fn is_rewrite_due(&self, _room: &dyn Fn() -> u64) -> bool {
-        false
-    }
-
-    fn rewrite_live(&self, _room: u64) {}
 
     fn stop(&self) {}
 

@@ -1,9 +1,8 @@
 //! The record store on disk: RocksDB.
 //!
 //! RocksDB's own write-ahead log is off. `commit` flushes both column families atomically, and until then the node's
-//! log still has all entries. Payloads go to blob files, so that the tree contains only keys and references and
-//! compactions rewrite little. RocksDB deletes a blob file when nothing refers to it any more. When half the bytes of
-//! all blob files are dropped, the live entries are written into new ones: `rocks/blob_rewrite.rs`.
+//! log still has all entries. Entries of 1 KiB or more go to blob files, and smaller ones stay in the tables. The store
+//! chooses its compactions itself: `rocks/reclaim.rs`.
 //!
 //! After an error from which RocksDB does not recover, the database is opened again: `rocks/background.rs`.
 //!
@@ -18,14 +17,22 @@ mod database;
 mod direct_io;
 #[cfg(test)]
 mod flipped_bit_test;
+mod layout;
+mod live;
 mod manifest;
 mod options;
+mod plan;
+mod reclaim;
+#[cfg(test)]
+mod reclaim_test;
+mod salvage;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -34,21 +41,21 @@ use thalweg_types::GroupId;
 
 use self::background::Background;
 use self::database::Database;
-use super::{AtEntry, Change, RecordStore, Reference};
+use super::{AtEntry, Change, Reclaimed, RecordStore, Reference, Room};
 use crate::{LogEntry, StoreError};
 
 /// How a record store uses memory and the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RocksOptions {
-    /// Most bytes in memory that are yet to be written out. Default [`RocksStore::BUFFER_BYTES`].
-    pub buffer_bytes: usize,
+    /// Memory for write buffers, table indexes and open tables. Default [`RocksStore::MEMORY_BYTES`].
+    pub memory_bytes: usize,
     /// Whether to write past the page cache where the file system can do it. Default yes.
     pub direct_io: bool,
 }
 
 impl Default for RocksOptions {
     fn default() -> Self {
-        RocksOptions { buffer_bytes: RocksStore::BUFFER_BYTES, direct_io: true }
+        RocksOptions { memory_bytes: RocksStore::MEMORY_BYTES, direct_io: true }
     }
 }
 
@@ -57,7 +64,7 @@ pub struct RocksStore {
     dir: PathBuf,
     options: RocksOptions,
     background: Arc<Background>,
-    /// None after the database could not be opened again.
+    /// None after the database was closed, or could not be opened again.
     database: RwLock<Option<Database>>,
     /// The size as last seen, for callers that must not wait while the database is opened again.
     bytes_seen: AtomicU64,
@@ -70,8 +77,8 @@ impl fmt::Debug for RocksStore {
 }
 
 impl RocksStore {
-    /// The default number of bytes in memory that are yet to be written out.
-    pub const BUFFER_BYTES: usize = 256 * 1024 * 1024;
+    /// The default memory. More is of little use.
+    pub const MEMORY_BYTES: usize = 256 * 1024 * 1024;
 
     /// Opens the store in `dir`. Creates it if it is missing.
     pub fn open(dir: &Path) -> Result<RocksStore, StoreError> {
@@ -113,8 +120,24 @@ impl RocksStore {
     fn with<T>(&self, call: impl FnOnce(&Database) -> Result<T, StoreError>) -> Result<T, StoreError> {
         match &*self.database.read() {
             Some(database) => call(database),
-            None => Err(StoreError::Failed("the record store has not been reopened yet".into())),
+            None => Err(StoreError::Failed("the record store is not open".into())),
         }
+    }
+
+    /// Removes the salvaged table. Other calls wait while the database is closed for that, and lose nothing.
+    fn remove_salvaged(&self) -> Result<(), StoreError> {
+        let mut slot = self.database.write();
+        let Some(database) = slot.as_ref() else { return Ok(()) };
+        let Some(table) = database.progress.lock().salvaged.take() else { return Ok(()) };
+        database.flush_all()?;
+        // The metadata does not include what the mover has put since its last commit.
+        let live = database.live.lock().clone();
+        *slot = None;
+        let removed = manifest::remove_table(&self.dir, &table);
+        *slot.insert(Database::open(&self.dir, self.options, self.background.clone())?).live.get_mut() = live;
+        removed.map_err(|error| StoreError::Failed(error.to_string()))?;
+        tracing::info!(table.number, "a damaged table of the record store was replaced");
+        Ok(())
     }
 
     /// Checks that the disk accepts writes, so that the database is not closed in vain: while it is open, it serves
@@ -145,7 +168,11 @@ impl RecordStore for RocksStore {
     }
 
     fn write_out(&self) -> Result<(), StoreError> {
-        self.with(Database::write_out)
+        self.with(|database| database.write_out(true))
+    }
+
+    fn begin_write_out(&self) -> Result<(), StoreError> {
+        self.with(|database| database.write_out(false))
     }
 
     fn commit(&self, changes: &[Change]) -> Result<(), StoreError> {
@@ -171,27 +198,34 @@ impl RecordStore for RocksStore {
         self.with(Database::segments)
     }
 
-    fn reclaim(&self) {
-        let _ = self.with(|database| {
-            database.reclaim();
-            Ok(())
-        });
+    fn is_reclaim_due(&self) -> bool {
+        self.background.is_reclaim_due.load(Relaxed)
     }
 
-    fn is_rewrite_due(&self, room: &dyn Fn() -> u64) -> bool {
-        self.with(|database| Ok(database.is_rewrite_due(room))).unwrap_or(false)
-    }
-
-    fn rewrite_live(&self, room: u64) {
-        let _ = self.with(|database| {
-            database.rewrite_live(room);
-            Ok(())
-        });
+    fn reclaim(&self, room: Room<'_>) -> Reclaimed {
+        self.background.is_reclaim_due.store(false, Relaxed);
+        let was_damaged = self.damage().is_some();
+        let cycle = |database: &Database| Ok((reclaim::run_cycle(database, room), database.progress.lock().salvaged));
+        let (mut reclaimed, salvaged) = self.with(cycle).unwrap_or_default();
+        if salvaged.is_some() && (room.claim)(2 * manifest::bytes(&self.dir)) {
+            match self.remove_salvaged() {
+                Ok(()) => reclaimed.has_progressed = true,
+                Err(error) => tracing::warn!(%error, "cannot remove a damaged table of the record store yet"),
+            }
+        }
+        if was_damaged && self.damage().is_none() {
+            aside::unmark(&self.dir);
+        }
+        reclaimed.has_progressed &= !self.background.is_stopping();
+        reclaimed
     }
 
     /// RocksDB recovers from a full disk by itself. After any other error the database has to be closed and opened
     /// again, which loses the entries that were put since the last commit.
     fn recover(&self) -> Result<(), StoreError> {
+        if self.background.is_stopping() {
+            return Err(StoreError::Failed("the record store has been stopped".into()));
+        }
         if let Some(database) = &*self.database.read() {
             if self.background.lacked_space() {
                 match database.resume() {
@@ -215,7 +249,11 @@ impl RecordStore for RocksStore {
     }
 
     fn damage(&self) -> Option<String> {
-        self.background.damage()
+        let damage = self.background.damage(Instant::now())?;
+        if aside::marked(&self.dir).is_none() {
+            aside::mark(&self.dir, &damage);
+        }
+        Some(damage)
     }
 
     fn stop(&self) {
@@ -224,6 +262,10 @@ impl RecordStore for RocksStore {
             database.cancel();
             Ok(())
         });
+    }
+
+    fn close(&self) {
+        *self.database.write() = None;
     }
 
     fn bytes_on_disk(&self) -> u64 {

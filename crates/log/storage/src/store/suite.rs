@@ -1,13 +1,12 @@
 //! The tests of [`RecordStore`], which run on every implementation.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use thalweg_types::GroupId;
 use thalweg_wal::WalPosition;
 
 use super::{AtEntry, Change, MemoryStore, RecordStore, Reference, RocksStore};
 use crate::LogEntry;
+use crate::group::meta::GroupMeta;
 
 const A: GroupId = GroupId(7);
 const B: GroupId = GroupId(8);
@@ -172,81 +171,11 @@ fn rocks_keeps_what_was_committed_across_a_reopen() {
     let dir = tempfile::tempdir().unwrap();
     let store = RocksStore::open(dir.path()).unwrap();
     store.put(A, &entries(1..30, 3000)).unwrap();
-    store.commit(&[meta(A, "a"), Change::DropBelow { group: A, first: 10 }]).unwrap();
+    let meta = GroupMeta { trimmed: Some((9, 1)), moved_end: 30, ..GroupMeta::default() }.encode();
+    store.commit(&[Change::Meta { group: A, meta: meta.clone() }, Change::DropBelow { group: A, first: 10 }]).unwrap();
     drop(store);
     let store = RocksStore::open(dir.path()).unwrap();
     assert_eq!(store.read(A, 10, 99, usize::MAX).unwrap(), entries(10..30, 3000));
     assert_eq!(store.read(A, 9, 99, usize::MAX).unwrap(), []);
-    assert_eq!(store.metas().unwrap(), [(A, Bytes::from_static(b"a"))]);
-}
-
-#[test]
-fn rocks_gives_the_space_of_dropped_entries_back() {
-    let dir = tempfile::tempdir().unwrap();
-    let store: Arc<dyn RecordStore> = Arc::new(RocksStore::open(dir.path()).unwrap());
-    for round in 0..4 {
-        for group in 1..5 {
-            store.put(GroupId(group), &entries(round * 50..(round + 1) * 50, 20_000)).unwrap();
-        }
-        store.commit(&[meta(A, "a")]).unwrap();
-    }
-    let full = store.bytes_on_disk();
-    assert!(full > 15_000_000, "{full}");
-    let mut changes: Vec<Change> = (2..5).map(|group| Change::DropGroup { group: GroupId(group) }).collect();
-    changes.push(Change::DropBelow { group: GroupId(1), first: 195 });
-    store.commit(&changes).unwrap();
-    store.reclaim();
-    // The files of the last round may stay, because they contain live entries.
-    assert!(store.bytes_on_disk() < full / 3, "{} of {full}", store.bytes_on_disk());
-    assert_eq!(store.read(GroupId(1), 195, 999, usize::MAX).unwrap(), entries(195..200, 20_000));
-}
-
-#[test]
-fn a_group_that_keeps_its_entries_does_not_keep_those_of_its_neighbours_on_the_disk() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = RocksStore::open(dir.path()).unwrap();
-    for round in 0..4 {
-        for group in 1..5 {
-            store.put(GroupId(group), &entries(round * 50..(round + 1) * 50, 20_000)).unwrap();
-        }
-        store.commit(&[meta(GroupId(1), "kept")]).unwrap();
-    }
-    let full = store.bytes_on_disk();
-    let others: Vec<Change> = (2..5).map(|group| Change::DropGroup { group: GroupId(group) }).collect();
-    store.commit(&others).unwrap();
-    store.reclaim();
-    assert!(!store.is_rewrite_due(&|| 0), "a rewrite needs room");
-    assert!(store.bytes_on_disk() > full / 2 && store.is_rewrite_due(&|| u64::MAX));
-    store.rewrite_live(u64::MAX);
-    assert!(store.bytes_on_disk() < full / 3, "{} of {full}", store.bytes_on_disk());
-    assert_eq!(store.read(GroupId(1), 0, 999, usize::MAX).unwrap(), entries(0..200, 20_000));
-}
-
-#[test]
-fn a_damaged_value_does_not_end_the_store_when_space_is_given_back() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = RocksStore::open(dir.path()).unwrap();
-    for group in 1..5 {
-        store.put(GroupId(group), &entries(0..100, 20_000)).unwrap();
-    }
-    store.commit(&[meta(GroupId(1), "kept")]).unwrap();
-    let full = store.bytes_on_disk();
-    let mut blobs: Vec<_> = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
-    blobs.retain(|path| path.extension().is_some_and(|extension| extension == "blob"));
-    // In the first body of the first group.
-    let blob = std::fs::OpenOptions::new().write(true).open(blobs.iter().min().unwrap()).unwrap();
-    std::os::unix::fs::FileExt::write_all_at(&blob, &[255], 5000).unwrap();
-
-    let others: Vec<Change> = (2..5).map(|group| Change::DropGroup { group: GroupId(group) }).collect();
-    store.commit(&others).unwrap();
-    store.reclaim();
-    assert!(!store.is_rewrite_due(&|| u64::MAX), "the rewrite would read it");
-    let damaged = store.read(GroupId(1), 0, 1, 1);
-    assert_eq!(damaged, Err(crate::StoreError::Corrupt { group: GroupId(1), index: 0 }));
-    store.put(GroupId(1), &entries(0..1, 20_000)).unwrap();
-    store.commit(&[meta(GroupId(1), "healed")]).unwrap();
-    assert!(store.is_rewrite_due(&|| u64::MAX));
-    store.rewrite_live(u64::MAX);
-    assert!(store.bytes_on_disk() < full / 2, "{} of {full}", store.bytes_on_disk());
-    assert_eq!(store.read(GroupId(1), 0, 999, usize::MAX).unwrap(), entries(0..100, 20_000));
+    assert_eq!(store.metas().unwrap(), [(A, meta)]);
 }

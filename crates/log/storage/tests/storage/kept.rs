@@ -162,6 +162,41 @@ fn under_constant_load_a_segment_stays_only_until_much_of_it_is_dropped() {
     assert_eq!(read_all(&node.log.group(B), 0, 100_000), entries(0..440, LARGE_BYTES));
 }
 
+#[test]
+fn under_constant_load_a_small_stream_does_not_keep_the_segments_of_a_trimmed_one() {
+    let node = Node::start();
+    node.log.keep_segments();
+    for round in 0..100 {
+        node.put(B, entries(round..round + 1, 1500));
+        node.log.group(B).set_applied(round);
+        write_constantly(&node, round * 10..round * 10 + 10);
+        node.log.group(A).trim((round * 10).saturating_sub(30), 1, ignored());
+        assert!(node.log.stats().kept_bytes <= 12 * node.options.segment_bytes, "{:?}", node.log.stats());
+    }
+    assert_eq!(read_all(&node.log.group(B), 0, 100_000), entries(0..100, 1500));
+}
+
+#[test]
+fn the_reserve_file_lets_a_log_restart_and_free_space_on_a_disk_that_something_else_has_filled() {
+    let file = small_options().dir.with_file_name("reserve");
+    let node = Node::with(Options { reserve_file: Some(file.clone()), segment_bytes: 8 * MIB, ..small_options() });
+    node.log.keep_segments();
+    for next in 0..60 {
+        node.put(A, entries(next..next + 1, MIB as usize));
+        node.log.group(A).set_applied(next);
+        node.log.flush().unwrap();
+    }
+    let stats = node.log.stats();
+    node.disk.set_capacity(Some(stats.disk_bytes - node.disk.free_bytes(&node.options.dir).unwrap()));
+    thalweg_storage::claim_space_to_start(Arc::new(node.disk.clone()), &file, 8 * MIB);
+    let node = node.restart();
+    assert!(node.log.stats().free_bytes < stats.reserve_bytes);
+    node.log.group(A).trim(59, 1, ignored());
+    node.write();
+    node.log.flush().unwrap();
+    node.put(A, entries(60..61, BYTES));
+}
+
 /// Otherwise its syncs would wait for the copies.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the pauses set the speed of the load")]

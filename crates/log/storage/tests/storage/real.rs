@@ -339,14 +339,50 @@ fn a_peers_copies_of_entries_in_a_damaged_table_are_read_instead_of_them() {
 }
 
 #[test]
-fn a_store_that_met_damage_while_it_ran_is_set_aside_where_others_have_its_records() {
+fn the_log_requests_the_entries_of_a_damaged_table_and_then_frees_space_again() {
     let dir = tempfile::tempdir().unwrap();
     closed_with_small_entries(dir.path());
     damage_table(dir.path(), |page| page[700] ^= 2);
+    let log = open_uncached(dir.path(), 1 << 20);
+    let (group, whole) = (log.group(A), entries(0..400, 200));
+    assert!(group.read(0, 400, usize::MAX).unwrap().len() < 400);
+    let mut unreadable = group.unreadable();
+    log.flush().unwrap();
+    while let Some(index) = { *unreadable.borrow_and_update() } {
+        group.repair(whole[index as usize].clone(), ignored());
+        log.flush().unwrap();
+    }
+    assert_eq!((read_all(&group, 0, 100_000), log.store_damage()), (whole, None));
+    group.append(entries(400..2400, 200), true, ignored());
+    while log.run_writer_once() {}
+    group.set_applied(2399);
+    log.flush().unwrap();
+    group.destroy(ignored());
+    while log.run_writer_once() {}
+    log.flush().unwrap();
+    assert!(log.stats().store_bytes < 40_000, "{:?}", log.stats());
+}
+
+#[test]
+fn a_closed_log_can_be_opened_again_while_a_handle_of_it_still_exists() {
+    let dir = tempfile::tempdir().unwrap();
+    let (log, _) = open(dir.path());
+    log.close().unwrap();
+    assert_eq!(open(dir.path()).1.damaged, None);
+}
+
+#[test]
+fn a_store_that_met_damage_while_it_ran_is_set_aside_where_others_have_its_records() {
+    let dir = tempfile::tempdir().unwrap();
     let records = dir.path().join("records");
     let store = RocksStore::open(&records).unwrap();
-    store.reclaim();
-    assert!(store.damage().is_some_and(|damage| damage.contains("Corruption")), "{:?}", store.damage());
+    store.commit(&[Change::Meta { group: A, meta: vec![1; 10_000].into() }]).unwrap();
+    damage_table(dir.path(), |page| page[700] ^= 2);
+    // Peers have no copy of the metadata. RocksDB compacts it after some commits.
+    eventually(|| {
+        store.commit(&[Change::Meta { group: A, meta: Bytes::new() }]).unwrap();
+        store.damage().is_some_and(|damage| damage.contains("Corruption"))
+    });
     store.commit(&[Change::Meta { group: B, meta: Bytes::new() }]).expect("a damaged table costs space, not writes");
     drop(store);
     let refused = RocksStore::open_or_put_aside(&records, RocksOptions::default(), || 10).err().unwrap().to_string();
@@ -355,7 +391,7 @@ fn a_store_that_met_damage_while_it_ran_is_set_aside_where_others_have_its_recor
     assert_eq!(store.metas(), Ok(Vec::new()));
     drop(store);
     drop(RocksStore::open_or_put_aside(&records, RocksOptions::default(), || 0).expect("the new one is whole"));
-    assert!(!RocksStore::open(&dir.path().join("records.damaged")).unwrap().metas().unwrap().is_empty());
+    assert!(dir.path().join("records.damaged/CURRENT").exists());
 }
 
 #[test]

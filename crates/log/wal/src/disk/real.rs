@@ -4,7 +4,8 @@ mod direct;
 
 use std::fs::{self, File};
 use std::io::{self, IoSlice};
-use std::os::unix::fs::FileExt;
+use std::num::NonZeroU64;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,6 +18,8 @@ use super::{Disk, DiskFile, OpenMode};
 
 /// Maximum number of parts that one `pwritev` takes (`IOV_MAX` on Linux).
 const PARTS_MAX: usize = 1024;
+/// Linux shortens a larger request to the disk's read-ahead, which is this much by default.
+const PREFETCH_BYTES: u64 = 128 * 1024;
 
 /// The machine's file system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -140,12 +143,23 @@ impl DiskFile for RealFile {
         Ok(self.file.metadata()?.len())
     }
 
+    fn allocated_bytes(&self) -> io::Result<u64> {
+        Ok(self.file.metadata()?.blocks() * 512)
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.file.set_len(len)
     }
 
     fn is_deleted(&self) -> bool {
         self.counts_links && links(&self.file) == Some(0)
+    }
+
+    fn prefetch(&self) -> io::Result<()> {
+        for offset in (0..self.len()?).step_by(PREFETCH_BYTES as usize) {
+            fadvise(&self.file, offset, NonZeroU64::new(PREFETCH_BYTES), Advice::WillNeed)?;
+        }
+        Ok(())
     }
 
     fn drop_cache(&self) -> io::Result<()> {

@@ -1,15 +1,19 @@
-//! Errors of RocksDB's background work.
+//! Errors of RocksDB's background work, and damage in its files.
 //!
 //! RocksDB accepts no writes after a failed compaction, although a compaction only frees disk space. So the listener
 //! here hides the error from RocksDB and records it. Holds: a store whose compactions fail still accepts writes.
-//! Compactions are then tried again with each reclaim pass, and not all the time.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use rocksdb::event_listener::{DBBackgroundErrorReason, EventListener, MutableStatus};
 use rocksdb::{Error, ErrorKind};
+
+/// A damaged table counts as damage of the store if its [salvage](super::salvage) makes no progress for this long.
+const SALVAGE_STALL_MAX: Duration = Duration::from_secs(120);
 
 /// State that stays when the database is closed and opened again.
 #[derive(Debug, Default)]
@@ -19,8 +23,19 @@ pub(super) struct Background {
     /// The database is about to be closed and opened again.
     reopening: AtomicBool,
     lacks_space: AtomicBool,
-    compaction_failed: AtomicBool,
+    /// A compaction is running whose caller handles its error.
+    has_own_compaction: AtomicBool,
+    /// Something has changed since the last cycle of reclaiming began.
+    pub(super) is_reclaim_due: AtomicBool,
+    /// The first damage that the store cannot repair.
     damage: Mutex<Option<String>>,
+    damaged_tables: Mutex<BTreeMap<u64, DamagedTable>>,
+}
+
+#[derive(Debug)]
+pub(super) struct DamagedTable {
+    reason: String,
+    last_progress: Instant,
 }
 
 impl Background {
@@ -40,7 +55,9 @@ impl Background {
     /// RocksDB refused a write.
     pub(super) fn on_refusal(&self, error: &Error) {
         self.lacks_space.store(error.as_ref().contains("No space left"), Relaxed);
-        self.record_damage(error);
+        if error.kind() == ErrorKind::Corruption {
+            self.record_damage(error.as_ref());
+        }
     }
 
     /// Whether the last refused write lacked disk space.
@@ -48,20 +65,43 @@ impl Background {
         self.lacks_space.load(Relaxed)
     }
 
-    /// Whether a compaction has failed since the last call.
-    pub(super) fn take_failed_compaction(&self) -> bool {
-        self.compaction_failed.swap(false, Relaxed)
+    pub(super) fn with_own_compaction<T>(&self, compact: impl FnOnce() -> T) -> T {
+        self.has_own_compaction.store(true, Relaxed);
+        let result = compact();
+        self.has_own_compaction.store(false, Relaxed);
+        result
     }
 
-    /// The first damage that was found.
-    pub(super) fn damage(&self) -> Option<String> {
-        self.damage.lock().clone()
+    /// Damage that does not heal.
+    pub(super) fn damage(&self, now: Instant) -> Option<String> {
+        let tables = self.damaged_tables();
+        let stalled = tables.values().find(|table| now >= table.last_progress + SALVAGE_STALL_MAX);
+        self.damage.lock().clone().or_else(|| stalled.map(|table| table.reason.clone()))
     }
 
-    fn record_damage(&self, error: &Error) {
-        if error.kind() == ErrorKind::Corruption {
-            self.damage.lock().get_or_insert_with(|| error.to_string());
-        }
+    pub(super) fn record_damage(&self, reason: &str) {
+        self.damage.lock().get_or_insert_with(|| reason.to_owned());
+    }
+
+    /// The damaged tables of entries, by number.
+    pub(super) fn damaged_tables(&self) -> MutexGuard<'_, BTreeMap<u64, DamagedTable>> {
+        self.damaged_tables.lock()
+    }
+
+    /// Notes the table that an error reports as damaged. False if it reports something else.
+    pub(super) fn note_damaged_table(&self, error: &Error) -> bool {
+        let path = error.as_ref().rsplit_once(".sst").filter(|_| error.kind() == ErrorKind::Corruption);
+        let Some(number) = path.and_then(|(path, _)| path.rsplit('/').next()?.parse().ok()) else { return false };
+        self.damaged_tables().entry(number).or_insert_with(|| {
+            tracing::warn!(%error, "a table of the record store is damaged, and will be replaced");
+            self.is_reclaim_due.store(true, Relaxed);
+            DamagedTable { reason: error.to_string(), last_progress: Instant::now() }
+        });
+        true
+    }
+
+    pub(super) fn on_salvage_progress(&self, number: u64) {
+        self.damaged_tables().entry(number).and_modify(|table| table.last_progress = Instant::now());
     }
 }
 
@@ -73,14 +113,15 @@ impl EventListener for Listener {
         if reason != DBBackgroundErrorReason::KCompaction {
             return;
         }
-        if let Err(error) = status.result() {
-            tracing::warn!(
-                %error,
-                "a compaction failed; some disk space cannot be reclaimed until a compaction succeeds"
-            );
-            self.0.record_damage(error);
+        // RocksDB repeats a failed compaction of the metadata, so an error that is skipped here is seen later.
+        if let Err(error) = status.result()
+            && !self.0.has_own_compaction.load(Relaxed)
+        {
+            tracing::warn!(%error, "a compaction of the record store's metadata failed");
+            if error.kind() == ErrorKind::Corruption {
+                self.0.record_damage(error.as_ref());
+            }
         }
-        self.0.compaction_failed.store(true, Relaxed);
         status.reset();
     }
 }

@@ -5,6 +5,7 @@ use thalweg_types::GroupId;
 
 use super::database::LOG;
 use super::*;
+use crate::store::keys::log_key;
 
 /// Entries whose bodies lie in blob files.
 const LARGE: usize = 3_000;
@@ -16,17 +17,20 @@ fn put(store: &RocksStore, group: u64, indexes: std::ops::Range<u64>, bytes: usi
     store.put(GroupId(group), &indexes.map(entry).collect::<Vec<_>>()).unwrap();
 }
 
-fn set_options(store: &RocksStore, options: &[(&str, &str)]) {
-    store
-        .with(|database| {
-            database.db.set_options_cf(&database.family(LOG), options).unwrap();
-            Ok(())
-        })
-        .unwrap();
+fn with_database<T>(store: &RocksStore, call: impl FnOnce(&Database) -> T) -> T {
+    store.with(|database| Ok(call(database))).unwrap()
 }
 
-fn trim(group: u64, first: u64) -> Change {
-    Change::DropBelow { group: GroupId(group), first }
+/// Earlier releases left such tombstones.
+fn trim(store: &RocksStore, group: u64, first: u64) {
+    with_database(store, |database| {
+        let key = |index| log_key(GroupId(group), index);
+        database.db.delete_range_cf_opt(&database.family(LOG), key(0), key(first), &options::write()).unwrap();
+    });
+}
+
+fn compact(database: &Database) {
+    database.db.compact_range_cf(&database.family(LOG), None::<&[u8]>, None::<&[u8]>);
 }
 
 /// RocksDB 11.1 to 11.8 give a finished blob file the path of the table that was opened last. If that
@@ -37,28 +41,22 @@ fn a_compaction_that_drops_trims_and_collects_blobs_leaves_the_store_writable() 
     for small in 1..=8 {
         let dir = tempfile::tempdir().unwrap();
         let store = RocksStore::open(dir.path()).unwrap();
-        set_options(&store, &[("disable_auto_compactions", "true")]);
         put(&store, 1, 0..20, SMALL);
         put(&store, 2, 0..20, SMALL);
         store.commit(&[]).unwrap();
-        store.reclaim();
+        with_database(&store, compact);
         put(&store, 1, 20..40, LARGE);
         put(&store, 2, 20..20 + small, SMALL);
         put(&store, 3, 0..4, LARGE);
         store.commit(&[]).unwrap();
-        store.commit(&[trim(1, 5), trim(3, 4)]).unwrap();
+        trim(&store, 1, 5);
+        trim(&store, 3, 4);
+        store.commit(&[]).unwrap();
         // Several levels with several tables each, as in a store of many gigabytes.
         let levels = [("max_bytes_for_level_base", "1024"), ("target_file_size_base", "1")];
-        set_options(&store, &levels);
-        let with_database = |call: fn(&Database)| {
-            let called = store.with(|database| {
-                call(database);
-                Ok(())
-            });
-            called.unwrap();
-        };
-        with_database(|database| database.set_rewritten_share(Some(1.0)));
-        with_database(Database::compact);
+        with_database(&store, |database| database.db.set_options_cf(&database.family(LOG), &levels)).unwrap();
+        with_database(&store, |database| database.set_rewritten_share(Some(1.0)));
+        with_database(&store, compact);
         put(&store, 4, 0..1, SMALL);
         store.commit(&[]).unwrap();
         assert_eq!(store.read(GroupId(1), 5, 40, usize::MAX).unwrap().len(), 35);

@@ -3,14 +3,18 @@
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rocksdb::{BoundColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, ErrorKind, FlushOptions, WriteBatch};
 use thalweg_types::GroupId;
 
 use super::background::{Background, Listener};
-use super::blob_rewrite::{self, BlobFiles};
+use super::layout::Key;
+use super::live::Live;
+use super::plan::LEVEL_0_TABLES_MAX;
+use super::reclaim::Progress;
 use super::{RocksOptions, aside, manifest, options};
 use crate::entry::ReadBudget;
 use crate::store::keys::{NODE_KEY, log_key, meta_key, parse_log_key, parse_meta_key, parse_segment_key, segment_key};
@@ -19,43 +23,43 @@ use crate::store::{AtEntry, Change, Reference};
 use crate::{LogEntry, StoreError};
 
 pub(super) const LOG: &str = "log";
-const META: &str = "meta";
-/// RocksDB's properties for the bytes of all blob files, and for those of them that nothing refers to.
-const BLOB_BYTES: &str = "rocksdb.live-blob-file-size";
-const BLOB_BYTES_DROPPED: &str = "rocksdb.live-blob-file-garbage-size";
+pub(super) const META: &str = "meta";
 /// Approximate bytes of one write batch. It stays in the CPU's cache, and below the size at which the allocator asks
 /// the kernel for each one.
 const BATCH_BYTES: usize = 64 * 1024;
-/// Bytes that one iterator reads during a check. An iterator keeps all files that exist when it begins.
-const CHECK_BYTES: usize = 256 * 1024 * 1024;
 
 /// An open database.
 pub(super) struct Database {
     pub(super) db: DB,
-    background: Arc<Background>,
-    /// RocksDB begins no compactions by itself, because the last one failed.
-    compacts_on_request: AtomicBool,
+    pub(super) background: Arc<Background>,
+    pub(super) live: Mutex<Live>,
+    /// Held while entries are put or removed, so that no key is reused between the check of `live` and its removal.
+    pub(super) writing: Mutex<()>,
+    pub(super) progress: Mutex<Progress>,
 }
 
 impl Database {
     /// Opens the database in `dir`. Creates it if it is missing.
     pub(super) fn open(
         dir: &Path,
-        RocksOptions { buffer_bytes, direct_io }: RocksOptions,
+        settings: RocksOptions,
         background: Arc<Background>,
     ) -> Result<Database, StoreError> {
         std::fs::create_dir_all(dir).map_err(|error| StoreError::Failed(error.to_string()))?;
+        let cache = options::cache(settings.memory_bytes);
         let column_families = [
-            ColumnFamilyDescriptor::new("default", options::meta()),
-            ColumnFamilyDescriptor::new(LOG, options::log(buffer_bytes)),
-            ColumnFamilyDescriptor::new(META, options::meta()),
+            ColumnFamilyDescriptor::new("default", options::meta(&cache)),
+            ColumnFamilyDescriptor::new(LOG, options::log(settings.memory_bytes, &cache)),
+            ColumnFamilyDescriptor::new(META, options::meta(&cache)),
         ];
         manifest::check(dir)?;
-        let mut options = options::database(dir, direct_io);
+        let mut options = options::database(dir, settings);
         options.add_event_listener(Listener(background.clone()));
         let db = DB::open_cf_descriptors(&options, dir, column_families).map_err(failed)?;
-        let database = Database { db, background, compacts_on_request: AtomicBool::new(false) };
-        database.drop_orphans()?;
+        background.is_reclaim_due.store(true, Relaxed);
+        let database =
+            Database { db, background, live: Mutex::default(), writing: Mutex::default(), progress: Mutex::default() };
+        *database.live.lock() = Live::from_metas(database.metas()?);
         Ok(database)
     }
 
@@ -63,39 +67,23 @@ impl Database {
         self.db.cf_handle(name).expect("the column family was opened with the database")
     }
 
-    /// Drops entries of groups without metadata, which a crash between `put` and `commit` leaves.
-    fn drop_orphans(&self) -> Result<(), StoreError> {
-        let known: std::collections::BTreeSet<GroupId> = self.metas()?.into_iter().map(|(group, _)| group).collect();
-        let orphans: Vec<Change> = self
-            .groups_with_entries()?
-            .into_iter()
-            .filter(|group| !known.contains(group))
-            .map(|group| Change::DropGroup { group })
-            .collect();
-        if orphans.is_empty() { Ok(()) } else { self.commit(&orphans) }
-    }
-
-    /// All groups that have an entry. Needs one seek a group.
-    fn groups_with_entries(&self) -> Result<Vec<GroupId>, StoreError> {
-        let log = self.family(LOG);
-        let mut iterator = self.db.raw_iterator_cf_opt(&log, options::read());
-        let mut groups = Vec::new();
-        iterator.seek_to_first();
-        while let Some((group, _)) = iterator.key().and_then(parse_log_key) {
-            groups.push(group);
-            iterator.seek(log_key(group, u64::MAX));
-        }
-        iterator.status().map_err(failed)?;
-        Ok(groups)
+    /// Calls `remove` if the group's entries up to `last` are still dropped. Returns whether they were.
+    pub(super) fn if_dropped(
+        &self,
+        last: Key,
+        remove: impl FnOnce() -> Result<(), rocksdb::Error>,
+    ) -> Result<bool, rocksdb::Error> {
+        let _writing = self.writing.lock();
+        let is_dropped = self.live.lock().is_dropped(last);
+        if is_dropped { remove().map(|()| true) } else { Ok(false) }
     }
 
     fn apply(&self, change: &Change, batch: &mut WriteBatch) {
         let (log, meta) = (self.family(LOG), self.family(META));
         match change {
             Change::Meta { group, meta: bytes } => batch.put_cf(&meta, meta_key(*group), bytes),
-            Change::DropBelow { group, first } => {
-                batch.delete_range_cf(&log, log_key(*group, 0), log_key(*group, *first));
-            }
+            Change::DropBelow { .. } => {}
+            // The next incarnation uses the same keys, so this drop needs a tombstone at once.
             Change::DropGroup { group } => {
                 batch.delete_range_cf(&log, log_key(*group, 0), log_key(*group, u64::MAX));
                 batch.delete_cf(&meta, meta_key(*group));
@@ -136,6 +124,9 @@ impl Database {
             let index = from + entries.len() as u64;
             let mut read = read_one(iterator, group, index);
             let is_damaged = matches!(read, Err(StoreError::Corrupt { .. }));
+            if is_damaged && let Err(error) = iterator.status() {
+                self.background.note_damaged_table(&error);
+            }
             if is_damaged && let Some(copy) = self.read_copy(group, index) {
                 read = Ok(Some(copy));
             }
@@ -169,72 +160,18 @@ impl Database {
         value::decode(group, index, Bytes::copy_from_slice(&bytes))
     }
 
-    pub(super) fn compact(&self) {
-        self.background.take_failed_compaction();
-        self.db.compact_range_cf_opt(&self.family(LOG), None::<&[u8]>, None::<&[u8]>, &options::reclaim());
-        self.compact_on_request(self.background.take_failed_compaction());
-    }
-
-    /// Keeps RocksDB from beginning compactions by itself, or allows it again. It would repeat a failing compaction all
-    /// the time, and read all its files each time.
-    fn compact_on_request(&self, only: bool) {
-        if self.compacts_on_request.swap(only, Relaxed) == only {
-            return;
-        }
-        if let Some(reason) = self.background.damage() {
-            aside::mark(self.db.path(), &reason);
-        }
-        if let Err(error) =
-            self.db.set_options_cf(&self.family(LOG), &[("disable_auto_compactions", &only.to_string())])
-        {
-            tracing::warn!(%error, "cannot change the record store's automatic compaction setting");
-        }
-    }
-
-    /// Whether every entry can be read. A compaction that reads a damaged value frees nothing, so it has to wait
-    /// until a peer has repaired the value. Also false as soon as `go_on` returns false.
-    fn is_intact(&self, go_on: impl Fn() -> bool) -> bool {
-        let mut next = Some(Vec::new());
-        while let Some(from) = next {
-            if !go_on() {
-                return false;
-            }
-            let mut iterator = self.db.raw_iterator_cf_opt(&self.family(LOG), options::read());
-            iterator.seek(from);
-            let mut bytes = 0;
-            while let Some(value) = iterator.value().filter(|_| bytes < CHECK_BYTES) {
-                bytes += value.len();
-                iterator.next();
-            }
-            if let Err(error) = iterator.status() {
-                tracing::warn!(
-                    %error,
-                    "a stored entry is damaged; some disk space cannot be reclaimed until it is repaired or dropped"
-                );
-                return false;
-            }
-            next = iterator.key().map(<[u8]>::to_vec);
-        }
-        true
-    }
-
-    fn share_to_rewrite(&self, files: BlobFiles, room: u64) -> Option<f64> {
-        let (bytes, dropped) = (self.number(LOG, BLOB_BYTES), self.number(LOG, BLOB_BYTES_DROPPED));
-        blob_rewrite::share_to_rewrite(files, bytes, dropped, room)
-    }
-
-    /// Sets the share of the blob files, the oldest first, whose live values compactions write into new files.
-    pub(super) fn set_rewritten_share(&self, share: Option<f64>) {
+    /// Sets the share of the blob files, the oldest first, whose live values compactions write into new files. False if
+    /// that failed.
+    pub(super) fn set_rewritten_share(&self, share: Option<f64>) -> bool {
         let (rewrites, share) = (share.is_some().to_string(), share.unwrap_or(0.0).to_string());
         let options = [("enable_blob_garbage_collection", &*rewrites), ("blob_garbage_collection_age_cutoff", &*share)];
-        if let Err(error) = self.db.set_options_cf(&self.family(LOG), &options) {
-            tracing::warn!(%error, "cannot change which files the record store rewrites");
-        }
+        let set = self.db.set_options_cf(&self.family(LOG), &options);
+        set.inspect_err(|error| tracing::warn!(%error, "cannot change which files the record store rewrites")).is_ok()
     }
 
     fn number(&self, family: &str, property: &str) -> u64 {
         let family = self.family(family);
-        self.db.property_int_value_cf(&family, property).ok().flatten().unwrap_or(0)
+        self.db.property_value_cf(&family, property).ok().flatten().and_then(|text| text.parse().ok()).unwrap_or(0)
     }
 }
 
@@ -285,8 +222,10 @@ impl Database {
         let log = self.family(LOG);
         let mut batch = WriteBatch::default();
         let mut value = Vec::new();
+        let _writing = self.writing.lock();
         for item in items {
             let index = encode(item, &mut value);
+            self.live.lock().on_put(group, index..index.saturating_add(1), value.len() as u64);
             batch.put_cf(&log, log_key(group, index), &value);
             if batch.size_in_bytes() >= BATCH_BYTES {
                 self.write(&std::mem::take(&mut batch))?;
@@ -299,21 +238,29 @@ impl Database {
         let mut batch = WriteBatch::default();
         changes.iter().for_each(|change| self.apply(change, &mut batch));
         if !batch.is_empty() {
+            let _writing = self.writing.lock();
             self.write(&batch)?;
         }
-        if self.background.take_failed_compaction() {
-            self.compact_on_request(true);
+        self.flush_all()?;
+        let has_dropped = self.live.lock().on_committed(changes);
+        let level_0 = self.number(LOG, "rocksdb.num-files-at-level0");
+        if has_dropped || level_0 >= LEVEL_0_TABLES_MAX as u64 || !self.background.damaged_tables().is_empty() {
+            self.background.is_reclaim_due.store(true, Relaxed);
         }
-        self.flush(&[LOG, META])
+        Ok(())
     }
 
-    pub(super) fn write_out(&self) -> Result<(), StoreError> {
-        self.flush(&[LOG])
+    pub(super) fn write_out(&self, waits: bool) -> Result<(), StoreError> {
+        self.flush(&[LOG], waits)
     }
 
-    fn flush(&self, families: &[&str]) -> Result<(), StoreError> {
+    pub(super) fn flush_all(&self) -> Result<(), StoreError> {
+        self.flush(&[LOG, META], true)
+    }
+
+    fn flush(&self, families: &[&str], waits: bool) -> Result<(), StoreError> {
         let mut wait = FlushOptions::default();
-        wait.set_wait(true);
+        wait.set_wait(waits);
         let families: Vec<_> = families.iter().map(|name| self.family(name)).collect();
         let families: Vec<_> = families.iter().collect();
         self.db.flush_cfs_opt(&families, &wait).map_err(|error| self.on_refusal(error))
@@ -326,14 +273,14 @@ impl Database {
         to: u64,
         max_bytes: usize,
     ) -> Result<Vec<LogEntry>, StoreError> {
-        if from >= to {
+        if from >= to || from < self.live.lock().first(group) {
             return Ok(Vec::new());
         }
         self.collect(&mut self.iterator(group, from, to), group, from, max_bytes)
     }
 
     /// An iterator over the entries of a group from `from` up to `to`.
-    fn iterator(&self, group: GroupId, from: u64, to: u64) -> DBRawIterator<'_> {
+    pub(super) fn iterator(&self, group: GroupId, from: u64, to: u64) -> DBRawIterator<'_> {
         let mut read = options::read();
         read.set_iterate_upper_bound(log_key(group, to).to_vec());
         let mut iterator = self.db.raw_iterator_cf_opt(&self.family(LOG), read);
@@ -348,7 +295,8 @@ impl Database {
         max: usize,
         at_entry: AtEntry,
     ) -> Result<Vec<Reference>, StoreError> {
-        let Range { start: mut next, end: to } = indexes;
+        let mut next = indexes.start.max(self.live.lock().first(group));
+        let to = indexes.end;
         let mut references = Vec::new();
         while next < to {
             let mut iterator = self.iterator(group, next, to);
@@ -367,6 +315,7 @@ impl Database {
             }
             match iterator.status() {
                 Err(error) if references.is_empty() && error.kind() == ErrorKind::Corruption => {
+                    self.background.note_damaged_table(&error);
                     // As for entries: the damaged block may be that of an older table.
                     match self.read_copy(group, next) {
                         Some(Stored::Reference(position)) => return Ok(vec![Reference { index: next, position }]),
@@ -394,29 +343,6 @@ impl Database {
         }
         iterator.status().map_err(failed)?;
         Ok(segments)
-    }
-
-    pub(super) fn reclaim(&self) {
-        // The tree contains only keys and references, so a full compaction costs little. It drops the last references
-        // to blob files, and so the files.
-        self.compact();
-    }
-
-    pub(super) fn is_rewrite_due(&self, room: &dyn Fn() -> u64) -> bool {
-        let is_worth_it =
-            || !self.background.is_stopping() && self.share_to_rewrite(BlobFiles::Oldest, room()).is_some();
-        is_worth_it() && self.is_intact(is_worth_it)
-    }
-
-    pub(super) fn rewrite_live(&self, room: u64) {
-        for files in [BlobFiles::Oldest, BlobFiles::All] {
-            let Some(share) = self.share_to_rewrite(files, room).filter(|_| !self.background.is_stopping()) else {
-                return;
-            };
-            self.set_rewritten_share(Some(share));
-            self.compact();
-            self.set_rewritten_share(None);
-        }
     }
 
     /// Makes RocksDB recover from a full disk. The error says whether it is still busy with that.
