@@ -1,6 +1,7 @@
 //! Promises of the whole system, one module a subject. One program, because each that is linked with the server costs
 //! seconds and 200 MB: `.ci/cargo test -p thalweg-system-tests groups::` runs the tests of one module.
 
+mod ageing;
 mod backlog;
 mod backup;
 mod backup_azure;
@@ -35,6 +36,7 @@ mod many_shards;
 mod membership;
 mod on_demand;
 mod open_files;
+mod placement;
 mod plain;
 mod queues;
 mod readiness;

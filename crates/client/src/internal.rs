@@ -7,6 +7,7 @@
 //! Holds: any release may change this module. No signature outside it mentions its types, which `tests/released` checks.
 
 mod at_rest;
+pub mod balancing;
 mod cluster_source;
 mod cluster_view;
 mod commit_search;
@@ -36,3 +37,4 @@ pub use rows::rows_json;
 pub use uncompacted::UncompactedTail;
 
 pub use crate::shard::tail::paging::{limit_paging, while_delivering};
+pub use crate::transport::outdated::on_outdated_view;

@@ -19,7 +19,7 @@ use thalweg_access::Access;
 use thalweg_catalog::{Catalog, FeatureLevel, ReplicaReports};
 use thalweg_controller::{ClusterImage, Controller, ControllerHandle, Membership, Parts};
 use thalweg_encryption::Keyring;
-use thalweg_raft::{AgreedClock, Connector, RaftGroups, ReportedClock};
+use thalweg_raft::{AgreedClock, Connector, Group, RaftGroups, ReportedClock};
 use thalweg_shard::ShardHost;
 use thalweg_storage::{Driver, Health, NodeLog};
 use thalweg_types::{Clock, GroupId, NodeId};
@@ -148,6 +148,7 @@ impl Core {
                 following.await;
             }),
             tokio::spawn(wiring::report(host.observe(), groups.clone(), following_leaders, reports)),
+            tokio::spawn(wiring::report_usage(host.clone(), groups.clone(), controller.usage_reports())),
             tokio::spawn(checks.clone().watch()),
             tokio::spawn(keep_segments_once_understood(log.clone(), controller.image())),
         ];
@@ -369,13 +370,19 @@ impl Core {
         self.groups.announce_stop();
         let observed = self.host.observe().borrow().clone();
         let led = observed.iter().filter(|(_, replica)| replica.is_leading());
-        let moving = led.filter_map(|(group, _)| self.groups.get(*group)).map(|group| async move {
+        let (closed, open): (Vec<_>, Vec<_>) =
+            led.filter_map(|(group, _)| self.groups.get(*group)).partition(Group::is_background);
+        let hand_over = |group: Group| async move {
             let mut status = group.status();
             if group.hand_over().await.is_some() {
                 let _ = status.wait_for(|status| !status.leading).await.is_ok();
             }
-        });
-        let all = join_all(moving);
+        };
+        // Thousands of closed shards must not delay those that writers wait for.
+        let all = async {
+            join_all(open.into_iter().map(hand_over)).await;
+            join_all(closed.into_iter().map(hand_over)).await;
+        };
         if tokio::time::timeout(HAND_OVER_TIMEOUT, all).await.is_err() {
             tracing::warn!(
                 "not all leadership transfers finished in time; the remaining groups will elect new leaders"

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::{Catalog, NodeState, ReplicaReport, ReplicaReports, changed, desired_changes, desired_replicas};
-use thalweg_controller::ClusterImage;
+use thalweg_controller::{ClusterImage, UsageReports};
+use thalweg_proto::peer::{DiskUsage, ReplicaUsage};
 use thalweg_raft::{AgreedClock, RaftGroups};
 use thalweg_shard::ShardHost;
 use thalweg_types::{GroupId, NodeId};
@@ -130,5 +131,29 @@ pub(crate) async fn report(
             changed = observations.changed() => if changed.is_err() { return },
             () = tokio::time::sleep_until(check_at) => {}
         }
+    }
+}
+
+/// Measures the disk and the replicas, by which the controller places shards and follows the progress of moves.
+pub(crate) async fn report_usage(host: ShardHost, groups: RaftGroups, reports: UsageReports) {
+    let measure = |group: &GroupId| {
+        let replica = host.replica_of(*group)?;
+        let applied = *groups.get(*group)?.applied().borrow();
+        Some(ReplicaUsage { group: group.0, bytes: replica.size().bytes, applied })
+    };
+    loop {
+        let began = Instant::now();
+        let observed = host.observe().borrow().clone();
+        let replicas = Vec::from_iter(observed.keys().filter_map(measure));
+        let stats = groups.node_log().stats();
+        let disk = DiskUsage {
+            total_bytes: stats.disk_bytes,
+            free_bytes: stats.free_bytes,
+            reserve_bytes: stats.reserve_bytes,
+            store_bytes: stats.store_bytes,
+            replica_bytes: replicas.iter().map(|replica| replica.bytes).sum(),
+        };
+        reports.set((disk.total_bytes > 0).then_some(disk), &replicas);
+        tokio::time::sleep(CHECK_INTERVAL + rest_after(began.elapsed())).await;
     }
 }

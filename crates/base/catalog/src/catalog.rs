@@ -21,8 +21,9 @@ use crate::settings::fan_out::Retired;
 use crate::settings::key_files::KeyFiles;
 use crate::streams::index::Streams;
 use crate::{
-    AccessKey, AccountSettings, BackupSchedule, Demands, FeatureLevel, FormerSecret, Function, Node, Ownership, Place,
-    Quota, Reshard, ReshardId, Rollback, Shard, Standby, StandbyStream, StorageAddress, Stream, TableSchema, Tiering,
+    AccessKey, AccountSettings, BackupSchedule, Demands, FeatureLevel, FormerSecret, Function, Movement, Node,
+    Ownership, Place, Quota, Reshard, ReshardId, Rollback, Shard, Standby, StandbyStream, StorageAddress, Stream,
+    TableSchema, Tiering,
 };
 
 /// Default limit of open shards in all streams together.
@@ -77,6 +78,8 @@ pub struct Catalog {
     pub(crate) ownership: Arc<Ownership>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rollback: Option<Rollback>,
+    #[serde(default, skip_serializing_if = "Movement::is_default")]
+    pub(crate) movement: Movement,
     /// Derived from the other fields, never stored.
     #[serde(skip)]
     pub(crate) summary: Summary,
@@ -147,6 +150,7 @@ impl Default for Catalog {
             standby_streams: OrdMap::new(),
             ownership: Arc::default(),
             rollback: None,
+            movement: Movement::default(),
             summary: Summary::default(),
         }
     }

@@ -18,9 +18,9 @@ use thalweg_types::{NodeId, Partitions, SequenceNumber, ShardId, StreamId, Strea
 use crate::groups::{GroupTrouble, HandledRecords};
 use crate::{
     AccessKey, AccountPatch, ConsumerPatch, ConsumerRef, Demands, EncryptionChange, FeatureLevel, Function, GroupStart,
-    Incident, JobChange, KeyChange, NodeChange, NodeRegistration, OwnershipChange, Place, QuotaChange, ReshardId,
-    Rules, ScheduleChange, Secret, SizeLimit, StandbyChange, StreamDefinition, StreamNote, StreamPatch, TableSchema,
-    TieringChange,
+    Incident, JobChange, KeyChange, MovementPatch, NodeChange, NodeRegistration, OwnershipChange, Place, QuotaChange,
+    ReshardId, Rules, ScheduleChange, Secret, SizeLimit, StandbyChange, StreamDefinition, StreamNote, StreamPatch,
+    TableSchema, TieringChange,
 };
 pub use new_stream::NewStream;
 pub use reshard_kind::{ReshardCause, ReshardKind};
@@ -360,6 +360,8 @@ pub enum Command {
     },
     /// Sets or deletes a quota.
     ChangeQuota(QuotaChange),
+    /// Pauses or resumes balancing, or sets the catch-up rate.
+    UpdateMovement(MovementPatch),
     /// Changes the keys for encryption at rest, or which streams use them.
     ChangeEncryption(EncryptionChange),
     /// Changes the storage for tiered records, or the cluster's claim to it.

@@ -8,7 +8,7 @@
 //! ```text
 //!  user's operation ─┐
 //!                    ├─► pure planners ──► Command ──► Raft ──► Catalog::apply ──► image, revision n
-//!  controller loops ─┘   placement, repair,                                         │
+//!  controller loops ─┘   placement,                                                 │
 //!  (observations)        reshard, scale, on_demand, create   Stream::shard_for  ◄───┤ routing
 //!                                                            Stream::list_shards ◄──┤ listing
 //!                                                            desired_replicas  ◄────┘ what a node runs
@@ -82,10 +82,11 @@ pub use jobs::{
 pub use nodes::demands::{ClientDemands, Demand, Demands, Stance};
 pub use nodes::feature_level::FeatureLevel;
 pub use nodes::job_terms::{JOBS_HELD, JobTerms, OutgoingSettings};
+pub use nodes::movement::{Movement, MovementPatch};
 pub use nodes::node::{Node, NodeChange, NodeRegistration, NodeState};
 pub use nodes::observed::{Observations, Observed, Step};
+pub use nodes::placement;
 pub use nodes::replica_report::{ReplicaReport, ReplicaReports};
-pub use nodes::{placement, repair};
 pub use operation::CatalogOperation;
 pub use queues::{MAX_RECEIVES_MAX, QueueDefinition, VISIBILITY_MS_MAX};
 pub use refusal::{Missing, NodesProblem, Refusal, RefusalKind};

@@ -11,9 +11,10 @@ use thalweg_types::{HashKey, NodeId, Partitions, SequenceNumber, ShardId, Stream
 
 use crate::{
     AccessKey, AccountPatch, Catalog, Command, ConsumerPatch, ConsumerRef, EncryptionChange, Function, GroupStart,
-    GroupTrouble, HandledRecords, Incident, JobChange, KeyChange, NewStream, NodeChange, OwnershipChange, Place,
-    QuotaChange, Refusal, ReshardCause, ReshardKind, RetentionChange, Rules, ScheduleChange, Secret, SizeLimit,
-    StandbyChange, StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange, placement, scale,
+    GroupTrouble, HandledRecords, Incident, JobChange, KeyChange, MovementPatch, NewStream, NodeChange,
+    OwnershipChange, Place, QuotaChange, Refusal, ReshardCause, ReshardKind, RetentionChange, Rules, ScheduleChange,
+    Secret, SizeLimit, StandbyChange, StreamDefinition, StreamNote, StreamPatch, TableSchema, TieringChange, placement,
+    scale,
 };
 
 /// A user's request, without time and placement.
@@ -134,6 +135,8 @@ pub enum CatalogOperation {
     DeleteFunction { name: String },
     /// Sets or deletes a quota.
     ChangeQuota(QuotaChange),
+    /// Pauses or resumes balancing, or sets the catch-up rate.
+    UpdateMovement(MovementPatch),
     /// Changes the keys for encryption at rest, or which streams use them.
     ChangeEncryption(EncryptionChange),
     /// Changes the storage for tiered records, or the cluster's claim to it.
@@ -223,6 +226,7 @@ impl CatalogOperation {
             | CatalogOperation::PutFunction { .. }
             | CatalogOperation::DeleteFunction { .. }
             | CatalogOperation::ChangeQuota(_)
+            | CatalogOperation::UpdateMovement(_)
             | CatalogOperation::ChangeEncryption(_)
             | CatalogOperation::ChangeTiering { .. }
             | CatalogOperation::CreateAccessKey { .. }
@@ -368,6 +372,7 @@ impl CatalogOperation {
             }
             CatalogOperation::DeleteFunction { name } => Command::DeleteFunction { name },
             CatalogOperation::ChangeQuota(change) => Command::ChangeQuota(change),
+            CatalogOperation::UpdateMovement(patch) => Command::UpdateMovement(patch),
             CatalogOperation::ChangeEncryption(change) => Command::ChangeEncryption(change),
             CatalogOperation::ChangeTiering { change } => Command::ChangeTiering { change, now },
             CatalogOperation::NoteGroup { stream, group, trouble } => Command::NoteGroup { stream, group, trouble },

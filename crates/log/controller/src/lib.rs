@@ -22,7 +22,7 @@
 //!
 //! Read in this order: [`Identity`] and `membership` (becoming a member), `machine` and `controller_replica` (the
 //! catalog in Raft), `agent` and `leader::hub` (what nodes and leader send each other), `leader::round`
-//! (what is decided), `services` (the API).
+//! (what is decided), `planner` (where replicas go), `services` (the API).
 
 mod agent;
 mod answer;
@@ -42,7 +42,9 @@ mod membership;
 mod node;
 mod options;
 mod peer_addresses;
+mod planner;
 mod problems;
+mod profiles;
 mod random;
 mod replicas;
 mod report;
@@ -50,6 +52,7 @@ mod services;
 mod start;
 #[cfg(test)]
 mod testing;
+mod usage;
 
 pub use identity::{Belonging, Identity, IdentityStore, KnownPeer, Member, MemoryIdentity, PendingRecovery, SaveError};
 pub use image::{ClusterImage, Followers, Leader, NodeProblems};
@@ -61,6 +64,7 @@ pub use membership::moves::Moves;
 pub use membership::past::OwnRun;
 pub use options::{Advertised, Options};
 pub use problems::{Problem, Problems, Severity, Topic};
+pub use profiles::NodeProfile;
 pub use replicas::{Presence, ReplicaCounts};
 pub use services::backup::{BackupApi, EarlierBackupCheck};
 pub use services::cluster::ClusterApi;
@@ -69,3 +73,4 @@ pub use services::refusals::wire_error as refusal_error;
 pub use services::stream::BeforeDeletion;
 pub use services::stream::StreamApi;
 pub use start::{Controller, ControllerHandle, Filling, Parts};
+pub use usage::UsageReports;

@@ -18,7 +18,7 @@ use crate::membership::place::Place;
 use crate::membership::recovery::election::ElectionWatch;
 use crate::membership::swap::Sightings;
 use crate::random::Random;
-use crate::{ClusterImage, KeyReports, Options};
+use crate::{ClusterImage, KeyReports, Options, UsageReports};
 
 /// One node, as the tasks and services of this crate use it.
 pub(crate) struct Node {
@@ -29,6 +29,7 @@ pub(crate) struct Node {
     pub(crate) place: Mutex<Place>,
     pub(crate) terms: Terms,
     pub(crate) key_reports: KeyReports,
+    pub(crate) usage_reports: UsageReports,
     /// Where nodes answer whose addresses are swapped.
     pub(crate) sightings: watch::Sender<Sightings>,
     pub(crate) clock: Arc<dyn Clock>,

@@ -26,6 +26,7 @@ use crate::dialer::Dialer;
 use crate::identity::{IdentityStore, Keeper};
 use crate::job_terms::{self, Terms};
 use crate::leader::hub::Hub;
+use crate::leader::placement::status::PlacementStatus;
 use crate::leader::propose::Proposer;
 use crate::membership::introduction::{SavedRuns, introduce, save_records, save_records_now, settle_missing_runs};
 use crate::membership::past::{self, OwnRun};
@@ -38,7 +39,7 @@ use crate::services::routing::{self, Watchers};
 use crate::services::{backup, cluster, peer, stream, wait};
 use crate::{
     BackupApi, ClusterApi, ClusterImage, KeyReports, Leaderless, Membership, Options, PeerService, Problems, StreamApi,
-    agent, controller_replica, incidents, leader, leaderless, peer_addresses,
+    UsageReports, agent, controller_replica, incidents, leader, leaderless, peer_addresses,
 };
 
 /// If the successor has not taken over within this time, an election follows.
@@ -95,6 +96,7 @@ impl Controller {
             election_watch: Default::default(),
             terms,
             key_reports: KeyReports::default(),
+            usage_reports: UsageReports::default(),
             sightings: watch::Sender::default(),
             clock: parts.clock,
             random,
@@ -111,6 +113,7 @@ impl Controller {
         let proposer = Arc::new(Proposer {
             catalog_budget: CatalogBudget::new(node.options.catalog_bytes_max),
             hub: Hub::new(),
+            placement_status: PlacementStatus::new(problems.clone()),
             steady_clock: parts.steady_clock,
             node: node.clone(),
         });
@@ -228,6 +231,11 @@ impl ControllerHandle {
     /// Where this node reports the fingerprints of its encryption keys.
     pub fn key_reports(&self) -> KeyReports {
         self.node.key_reports.clone()
+    }
+
+    /// Where this node reports its disk and the sizes of its replicas.
+    pub fn usage_reports(&self) -> UsageReports {
+        self.node.usage_reports.clone()
     }
 
     /// Why the controller has no leader; `None` while it has one.

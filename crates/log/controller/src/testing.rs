@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use thalweg_catalog::{Catalog, CatalogOperation, Command, NewStream, NodeRegistration, Observed, ShardState};
-use thalweg_types::{Incarnation, NodeId, UnixMillis};
+use thalweg_raft::Fitness;
+use thalweg_types::{GroupId, Incarnation, NodeId, UnixMillis};
 
 use crate::Followers;
 use crate::leader::hub::ClusterView;
@@ -46,6 +47,11 @@ pub(crate) fn with_orders(nodes: u64, shards: u32) -> Catalog {
     let stream = catalog.streams().next().unwrap().clone();
     catalog.apply(&Command::ShardsOpened { stream: stream.name.clone(), id: stream.id }).unwrap();
     catalog
+}
+
+/// Every replica is fit to lead.
+pub(crate) fn all_fit(_: NodeId, _: GroupId) -> Fitness {
+    Fitness::Fit
 }
 
 /// The followers when every replica follows its leader.

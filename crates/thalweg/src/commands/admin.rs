@@ -3,6 +3,7 @@
 //! Access keys are in [`access_key`], drains in [`drain`], and the events of the cluster in [`events`]. [`recover`]
 //! continues a cluster after the loss of most nodes, and [`rolled_back`] after a rollback of all disks.
 
+mod balancing;
 mod drain;
 pub(crate) mod encryption;
 mod events;
@@ -13,8 +14,10 @@ pub(crate) mod take_over;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use thalweg_client::internal::ClusterView;
+use thalweg_client::internal::balancing::{Balancing, describe_if_available, used_share};
 use thalweg_client::{ClusterDescription, NodeDescription, NodeId, NodeState, ShardId};
-use thalweg_input::duration;
+use thalweg_definitions::ADMINISTER;
+use thalweg_input::{duration, size};
 use thalweg_server::OPERATOR_FILE;
 
 use super::{access_key, connection, schema};
@@ -32,8 +35,11 @@ const EVENTS_COMMAND: &str = "thalweg admin events";
 /// What to do with nodes, leaders and access keys.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AdminCommand {
-    /// List the nodes with their state, leaders and replicas
+    /// List the nodes with their state, leaders, replicas and disk use, and the progress of moves
     Nodes(NodesArgs),
+    /// Show, pause or slow down the movement of replicas between nodes
+    #[command(subcommand, aliases = ["balance", "rebalance"])]
+    Balancing(balancing::BalancingCommand),
     /// Move all leaders and replicas off nodes without failed writes, and wait until that is done
     Drain(drain::DrainArgs),
     /// Remove a node permanently; its replicas are rebuilt on other nodes
@@ -139,6 +145,7 @@ pub(crate) struct ReplaceSecretArgs {
 pub(crate) async fn run(command: AdminCommand) -> anyhow::Result<()> {
     match command {
         AdminCommand::Nodes(args) => nodes(args).await,
+        AdminCommand::Balancing(command) => balancing::run(command).await,
         AdminCommand::Drain(args) => drain::run(args).await,
         AdminCommand::Remove(args) => remove(args).await,
         AdminCommand::Recover(args) => recover::run(args).await,
@@ -157,15 +164,34 @@ pub(crate) async fn run(command: AdminCommand) -> anyhow::Result<()> {
 
 async fn nodes(args: NodesArgs) -> anyhow::Result<()> {
     let connection = args.connect.open()?;
-    let cluster = connection.wait("listing the nodes", ClusterView::read(&connection.client())).await?.cluster;
-    let mut listing =
-        Listing::new(&["NODE", "STATE", "ZONE", "LEADERS", "REPLICAS", "CONTROLLER", "PUBLIC", "PEER", "ADMIN"]);
+    let client = connection.client();
+    let cluster = connection.wait("listing the nodes", ClusterView::read(&client)).await?.cluster;
+    // Asking first keeps a denial out of the audit log.
+    let is_available = cluster.controller_leader.is_some()
+        && matches!(client.cluster().would_deny(&[ADMINISTER], None).await, Ok(false));
+    let usage = if is_available { describe_if_available(&client).await } else { Balancing::default() };
+    let mut listing = Listing::new(&[
+        "NODE",
+        "STATE",
+        "ZONE",
+        "LEADERS",
+        "REPLICAS",
+        "CONTROLLER",
+        "DATA",
+        "DISK USED",
+        "PUBLIC",
+        "PEER",
+        "ADMIN",
+    ]);
     // Programs get removed nodes too, as their ids are never free again.
     let is_shown = |node: &&NodeDescription| node.state != NodeState::Removed || args.output.format() == Format::Json;
     for node in cluster.nodes.iter().filter(is_shown) {
-        listing.push(cells(node, &cluster), object(node, &cluster));
+        listing.push(cells(node, &cluster, &usage), object(node, &cluster, &usage));
     }
     listing.print(args.output.format())?;
+    if args.output.format() == Format::Table {
+        usage.moves.iter().for_each(|moving| tell(&format!("moving {}", balancing::move_text(moving))));
+    }
     match &*cluster.no_leader {
         [] => lost_majority(&cluster).iter().for_each(|text| eprintln!("{text}")),
         texts => texts.iter().for_each(|text| eprintln!("no leader: {text}")),
@@ -193,7 +219,8 @@ fn lost_majority(cluster: &ClusterDescription) -> Option<String> {
     })
 }
 
-fn cells(node: &NodeDescription, cluster: &ClusterDescription) -> Vec<String> {
+fn cells(node: &NodeDescription, cluster: &ClusterDescription, usage: &Balancing) -> Vec<String> {
+    let disk = usage.disks.iter().find(|disk| disk.node_id == node.id.0);
     let state = if node.connected { state(node.state).to_owned() } else { format!("{}, silent", state(node.state)) };
     vec![
         node.id.to_string(),
@@ -202,13 +229,18 @@ fn cells(node: &NodeDescription, cluster: &ClusterDescription) -> Vec<String> {
         node.leader_count.to_string(),
         human::part(node.present_replica_count.unwrap_or(node.replica_count), node.replica_count),
         controller_role(node, cluster).unwrap_or("").to_owned(),
+        disk.map(|disk| size::format(disk.replica_bytes)).unwrap_or_default(),
+        disk.map(|disk| format!("{:.0}% of {}", used_share(disk) * 100.0, size::format(disk.total_bytes)))
+            .unwrap_or_default(),
         node.public_address.clone(),
         node.peer_address.clone(),
         node.admin_address.clone(),
     ]
 }
 
-fn object(node: &NodeDescription, cluster: &ClusterDescription) -> serde_json::Value {
+fn object(node: &NodeDescription, cluster: &ClusterDescription, usage: &Balancing) -> serde_json::Value {
+    let disk = usage.disks.iter().find(|disk| disk.node_id == node.id.0);
+    let incoming = usage.moves.iter().filter(|moving| moving.to_node_id == node.id.0);
     json!({
         "node": node.id.0,
         "state": state(node.state),
@@ -222,6 +254,10 @@ fn object(node: &NodeDescription, cluster: &ClusterDescription) -> serde_json::V
         "peer_address": node.peer_address,
         "admin_address": node.admin_address,
         "problems": node.problems,
+        "replica_bytes": disk.map(|disk| disk.replica_bytes),
+        "disk_bytes": disk.map(|disk| disk.total_bytes),
+        "disk_free_bytes": disk.map(|disk| disk.free_bytes),
+        "incoming_moves": Vec::from_iter(incoming.map(balancing::move_object)),
     })
 }
 
@@ -324,7 +360,8 @@ mod tests {
             under_replicated_shards: Some(8),
             no_leader: Vec::new(),
         };
-        let rows: Vec<String> = cluster.nodes.iter().map(|node| cells(node, &cluster)[..6].join("|")).collect();
+        let rows: Vec<String> =
+            cluster.nodes.iter().map(|node| cells(node, &cluster, &Balancing::default())[..6].join("|")).collect();
         assert_eq!(rows, ["1|active|a|3|8|leader", "2|active|a|3|5 of 8|voter", "3|active, silent|a|3|0 of 8|voter"]);
         assert_eq!(lost_majority(&cluster), None);
         cluster.nodes[1].connected = false;

@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use thalweg_access::ADMINISTER;
 use thalweg_client::history::HistoryOf;
 use thalweg_client::internal::ClusterView;
+use thalweg_client::internal::balancing::{self, Balancing};
 use thalweg_client::{ClusterDescription, NodeDescription, NodeId, NodeState};
 
 use super::{charts, encryption, events, quotas};
@@ -39,9 +40,14 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         tokio::join!(ClusterView::read(&visit.client), events::latest(visit), quotas::section(visit));
     let view = view?;
     let cluster = &view.cluster;
-    let headings = ["Node", "State", "Address", "Zone", "#Leads", "#Replicas", "Controller", "Change"];
+    let headings =
+        ["Node", "State", "Address", "Zone", "#Leads", "#Replicas", "#Data", "#Disk used", "Controller", "Change"];
     let problems = view.problems();
-    let rows = html! { @for node in nodes(cluster) { (row(visit, cluster, node)) } };
+    let balancing = match visit.may(ADMINISTER, None) && cluster.controller_leader.is_some() {
+        true => balancing::describe_if_available(&visit.client).await,
+        false => Balancing::default(),
+    };
+    let rows = html! { @for node in nodes(cluster) { (row(visit, cluster, node, &balancing)) } };
     let (disk, notices) = tokio::join!(disk(visit, cluster), encryption::notices(visit, None));
     let disk = disk?;
     let content = html! {
@@ -50,6 +56,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         @for warning in &view.warnings { (Tone::Warn.note(html! { (text::message(warning)) "." })) }
         (parts::table("Nodes", &headings, rows))
         p.caption { "Choose a node to see its disk. Cluster " code { (cluster.cluster_id) } }
+        @if !balancing.moves.is_empty() { (moves(&balancing)) }
         (notices)
         (disk)
         (quotas)
@@ -57,6 +64,23 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         (parts::commands(&[visit.command("admin nodes"), visit.command("stream check")]))
     };
     Ok(Frame::new("cluster", "Cluster").refreshed(3).around(visit, content))
+}
+
+fn moves(balancing: &Balancing) -> Markup {
+    let rows = html! {
+        @for moving in &balancing.moves {
+            tr {
+                th scope="row" { (text::line(&moving.stream_name)) }
+                td { (text::line(&moving.shard_id)) }
+                td { @if let Some(from) = moving.from_node_id { "Node " (from) } }
+                td { "Node " (moving.to_node_id) }
+                td { (text::line(&moving.reason)) }
+                td.n { (units::bytes(moving.copied_bytes)) " of " (units::bytes(moving.total_bytes)) }
+            }
+        }
+    };
+    let headings = ["Stream", "Shard", "From", "To", "Reason", "#Copied"];
+    html! { section { h2 { "Moving replicas" } (parts::table("Moving replicas", &headings, rows)) } }
 }
 
 /// The charts of the node in the field `node`, or of the first one.
@@ -71,7 +95,8 @@ async fn disk(visit: &Visit, cluster: &ClusterDescription) -> Result<Markup, Pag
     })
 }
 
-fn row(visit: &Visit, cluster: &ClusterDescription, node: &NodeDescription) -> Markup {
+fn row(visit: &Visit, cluster: &ClusterDescription, node: &NodeDescription, balancing: &Balancing) -> Markup {
+    let disk = balancing.disks.iter().find(|disk| disk.node_id == node.id.0);
     let state = match (node.state, node.connected) {
         _ if cluster.controller_leader.is_none() => Tone::Warn.label("unknown"),
         _ if node.is_retired() => Tone::Plain.label("drained and stopped"),
@@ -93,6 +118,8 @@ fn row(visit: &Visit, cluster: &ClusterDescription, node: &NodeDescription) -> M
                 @if let Some(present) = node.present_replica_count.filter(|present| *present < node.replica_count) { (units::number(present.into())) " of " }
                 (units::number(node.replica_count.into()))
             }
+            td.n { @if let Some(disk) = disk { (units::bytes(disk.replica_bytes)) } }
+            td.n { @if let Some(disk) = disk { (units::percent(balancing::used_share(disk))) " of " (units::bytes(disk.total_bytes)) } }
             td { @if cluster.controller_leader == Some(node.id) { "leads" } @else if node.controller_voter { "votes" } }
             td { (changes::button(visit, action, None, |link| link.with("node", node.id))) }
         }

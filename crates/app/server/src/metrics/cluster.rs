@@ -16,10 +16,19 @@ impl Sources {
         self.encode_peers(to)?;
         self.encode_repairs(to)?;
         self.encode_health(to)?;
+        self.encode_balancing(to)?;
         let joined = i64::from(*self.membership.borrow() == Membership::Joined);
         gauge(to, "joined", "1 once this node has joined its cluster", None, joined)?;
         let revision = self.image.borrow().catalog.revision() as i64;
         gauge(to, "catalog_revision", "Revision of the catalog on this node", None, revision)
+    }
+
+    fn encode_balancing(&self, to: &mut DescriptorEncoder<'_>) -> Encoded {
+        let catalog = self.image.borrow().catalog.clone();
+        let paused = i64::from(catalog.movement().balancing_paused);
+        gauge(to, "balancing_paused", "1 while an operator has paused balancing", None, paused)?;
+        let moving = catalog.unsettled_shards().count() as i64;
+        gauge(to, "shards_moving", "Shards in the cluster whose replicas are being moved or rebuilt", None, moving)
     }
 
     fn encode_replicas(&self, to: &mut DescriptorEncoder<'_>) -> Encoded {
@@ -76,6 +85,11 @@ impl Sources {
         )?;
         let help = "Peer connections rejected because of an unexpected cluster or node identity";
         counter(to, "peer_refusals", help, None, self.groups.peer_refusals())?;
+        let catch_up = self.groups.catch_up_counts();
+        let help = "Lagging replicas on other nodes to which this node sends a paced backlog";
+        gauge(to, "catch_up_replicas", help, None, catch_up.replicas as i64)?;
+        let help = "Paced backlog that this node has sent to lagging replicas";
+        counter(to, "catch_up_sent", help, Some(&Unit::Bytes), catch_up.sent_bytes)?;
         let help = "How far the clock of this node is ahead of the median of all nodes' clocks";
         gauge(to, "clock_offset", help, Some(&Unit::Seconds), self.agreed_clock.offset_ms() as f64 / 1e3)
     }

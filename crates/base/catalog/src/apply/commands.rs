@@ -162,6 +162,7 @@ impl Command {
             Command::SetPartitions { stream, .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Partitions(stream)),
             Command::FinishPartitions { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
             Command::EndScaling { .. } => (FIRST, CatalogGrowth::Nothing),
+            Command::UpdateMovement(_) => (FeatureLevel::BALANCING, CatalogGrowth::Nothing),
             Command::SetReplicas { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::ReplicasSettled { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::NoteGroup { .. } => (NAMED_PEERS, CatalogGrowth::Nothing),
@@ -210,6 +211,9 @@ impl Command {
             ) => None,
             (Command::PlanReshard { cause: ReshardCause::Rollback, .. }, _) => None,
             (Command::CreateStream { wanted, .. }, _) if wanted.name.is_internal() => None,
+            (Command::PlanReshard { cause: ReshardCause::OnDemand(_), .. }, CatalogGrowth::Shards(1)) => {
+                Some(ShardDemand::AutomaticMerge)
+            }
             (Command::PlanReshard { .. }, CatalogGrowth::Shards(1)) | (_, CatalogGrowth::Restore(_)) => {
                 Some(ShardDemand::Replacing)
             }
@@ -307,6 +311,7 @@ impl Command {
             Command::RetireSecret { .. } => Some(EventKind::SecretRetired),
             Command::UpdateAccount { .. } | Command::SetShardLimit { .. } => Some(EventKind::AccountChanged),
             Command::ChangeTiering { change, .. } => change.event(after),
+            Command::UpdateMovement(_) => Some(EventKind::BalancingChanged { movement: after.movement() }),
             Command::ChangeQuota(change) => Some(change.event()),
             Command::ChangeEncryption(change) => change.event(),
             Command::BeginRollback { offset_gap, .. } => {
@@ -462,6 +467,7 @@ impl Catalog {
             Command::PutPlace { place } => self.put_place(place),
             Command::DeletePlace { name } => self.delete_place(name),
             Command::PutSchema { schema } => self.put_schema(schema),
+            Command::UpdateMovement(patch) => Ok(self.update_movement(patch)),
             Command::ChangeQuota(change) => self.change_quota(change),
             Command::ChangeEncryption(change) => self.change_encryption(change),
             Command::DeleteSchema { name } => Ok(self.delete_schema(name)),

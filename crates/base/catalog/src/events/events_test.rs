@@ -183,9 +183,10 @@ fn a_dead_node_is_told_and_when_it_is_rebuilt() {
     );
     while world.catalog.replicas_on(NodeId(2)) > 0 {
         assert!(!world.last_line().starts_with("node_emptied"));
-        for command in crate::repair::repair(&world.catalog, &world.observed(), 2, |_, _| true) {
-            world.apply(&command);
-        }
+        let (_, shard) = world.catalog.shards().find(|(_, shard)| shard.replicas.contains(&NodeId(2))).unwrap();
+        let replicas = world.catalog.active_nodes().map(|node| node.id).take(3).collect();
+        let repair = Command::SetReplicas { stream: stream(), shard: shard.id, replicas };
+        world.apply(&repair);
         let moving: Vec<Command> = world.catalog.shards().filter(|(_, shard)| !shard.settled).map(settled).collect();
         moving.iter().for_each(|command| world.apply(command));
     }

@@ -88,6 +88,8 @@ pub enum EventKind {
     SecretRetired,
     /// Settings of all streams together changed.
     AccountChanged,
+    /// An operator changed the settings for data movement.
+    BalancingChanged { movement: crate::Movement },
     /// A quota was created or changed.
     QuotaSet { name: String },
     /// A quota was deleted.
@@ -159,6 +161,7 @@ impl EventKind {
             EventKind::SecretReplaced => "secret_replaced",
             EventKind::SecretRetired => "secret_retired",
             EventKind::AccountChanged => "account_changed",
+            EventKind::BalancingChanged { .. } => "balancing_changed",
             EventKind::QuotaSet { .. } => "quota_set",
             EventKind::QuotaDeleted { .. } => "quota_deleted",
             EventKind::EncryptionChanged { .. } => "encryption_changed",
@@ -303,6 +306,14 @@ impl EventKind {
             }
             EventKind::SecretRetired => "the previous cluster secret is no longer valid".to_owned(),
             EventKind::AccountChanged => "account settings changed".to_owned(),
+            EventKind::BalancingChanged { movement } => {
+                let state = if movement.balancing_paused { "paused" } else { "on" };
+                let rate = match movement.catch_up_bytes_per_s {
+                    None => "unlimited".to_owned(),
+                    Some(rate) => format!("{rate} bytes per second"),
+                };
+                format!("balancing is {state}, and the catch-up rate is {rate}")
+            }
             EventKind::QuotaSet { name } => format!("quota {name} set"),
             EventKind::QuotaDeleted { name } => format!("quota {name} deleted"),
             EventKind::EncryptionChanged { what } => what.clone(),

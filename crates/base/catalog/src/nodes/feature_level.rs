@@ -43,6 +43,12 @@ impl FeatureLevel {
     /// the clock. This level is released.
     pub const OWNERSHIP: FeatureLevel = FeatureLevel(5);
 
+    /// The catalog has [settings for data movement](crate::Movement), and all nodes report their disks.
+    pub const BALANCING: FeatureLevel = FeatureLevel(6);
+
+    /// Shards pack and expire what they remember of producers, and a closed replica takes less of a node's capacity.
+    pub const AGEING: FeatureLevel = FeatureLevel(6);
+
     /// The level of this version. It is not released yet.
     pub const CURRENT: FeatureLevel = FeatureLevel(6);
 

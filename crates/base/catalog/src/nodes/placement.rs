@@ -3,12 +3,12 @@
 //! Holds: a set contains no node twice. It consists of active nodes. If there are too few of them,
 //! draining nodes take part but never lead, because a set of two would not survive the loss of one. A
 //! set spans as many zones as possible. Equal catalogs and seeds give equal results. The first node of a
-//! set is the preferred leader, and the leaders of new shards are balanced as far as their sets allow.
+//! set is the preferred leader.
 //!
-//! Existing replicas are moved by [`crate::repair`].
+//! This uses the catalog alone, as a recovery must. Before the controller's leader proposes a command, its planner replaces
+//! the members of each set, because it also knows the disks and the connections.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use thalweg_types::NodeId;
 
@@ -39,20 +39,12 @@ impl NodeLoads {
         self.leaders.get(&node).copied().unwrap_or(0)
     }
 
-    pub(crate) fn add_replica(&mut self, node: NodeId) {
+    fn add_replica(&mut self, node: NodeId) {
         *self.replicas.entry(node).or_default() += 1;
     }
 
-    pub(crate) fn remove_replica(&mut self, node: NodeId) {
-        self.replicas.entry(node).and_modify(|count| *count = count.saturating_sub(1));
-    }
-
-    pub(crate) fn add_leader(&mut self, node: NodeId) {
+    fn add_leader(&mut self, node: NodeId) {
         *self.leaders.entry(node).or_default() += 1;
-    }
-
-    pub(crate) fn remove_leader(&mut self, node: NodeId) {
-        self.leaders.entry(node).and_modify(|count| *count = count.saturating_sub(1));
     }
 }
 
@@ -60,63 +52,7 @@ impl NodeLoads {
 pub fn place(catalog: &Catalog, shards: usize, replication: u32, seed: u64) -> Vec<Vec<NodeId>> {
     let wanted = catalog.replicas_of_new_shards(replication);
     let mut load = NodeLoads::of(catalog);
-    let mut sets: Vec<_> =
-        (0..shards as u64).map(|shard| place_one(catalog, wanted, &mut load, mix(seed ^ mix(shard)))).collect();
-    while let Some(chain) = find_leader_moves(catalog, &sets, &load) {
-        pass_on(&mut sets, &mut load, chain);
-    }
-    sets
-}
-
-/// The index of a set, and in it the index of the node that becomes the leader instead of the first one.
-type Step = (usize, usize);
-
-/// Finds a way to relieve one of the nodes that lead the most shards. It hands one shard on, perhaps
-/// through other nodes that hand one on in turn, to a node that leads at least two fewer. Choosing the
-/// leader of each set separately leaves such imbalances.
-fn find_leader_moves(catalog: &Catalog, sets: &[Vec<NodeId>], load: &NodeLoads) -> Option<Vec<Step>> {
-    let mut led: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
-    for (at, set) in sets.iter().enumerate().filter(|(_, set)| !set.is_empty()) {
-        led.entry(set[0]).or_default().push(at);
-    }
-    let mut busiest: Vec<NodeId> = led.keys().copied().collect();
-    busiest.sort_by_key(|node| (Reverse(load.leaders(*node)), *node));
-    busiest.into_iter().find_map(|from| chain_from(from, catalog, sets, &led, load))
-}
-
-/// The shortest such chain from one node, by breadth-first search over the possible handovers.
-fn chain_from(
-    from: NodeId,
-    catalog: &Catalog,
-    sets: &[Vec<NodeId>],
-    led: &BTreeMap<NodeId, Vec<usize>>,
-    load: &NodeLoads,
-) -> Option<Vec<Step>> {
-    let mut reached: BTreeMap<NodeId, Option<(NodeId, Step)>> = BTreeMap::from([(from, None)]);
-    let mut waiting = VecDeque::from([from]);
-    while let Some(node) = waiting.pop_front() {
-        if load.leaders(node) + 2 <= load.leaders(from) {
-            let back = |(before, _): &(NodeId, Step)| reached[before];
-            return Some(std::iter::successors(reached[&node], back).map(|(_, step)| step).collect());
-        }
-        for set in led.get(&node).into_iter().flatten() {
-            for (place, member) in sets[*set].iter().enumerate().skip(1) {
-                if !reached.contains_key(member) && !should_be_left(catalog, *member) {
-                    reached.insert(*member, Some((node, (*set, place))));
-                    waiting.push_back(*member);
-                }
-            }
-        }
-    }
-    None
-}
-
-fn pass_on(sets: &mut [Vec<NodeId>], load: &mut NodeLoads, chain: Vec<Step>) {
-    for (set, place) in chain {
-        load.remove_leader(sets[set][0]);
-        sets[set].swap(0, place);
-        load.add_leader(sets[set][0]);
-    }
+    (0..shards as u64).map(|shard| place_one(catalog, wanted, &mut load, mix(seed ^ mix(shard)))).collect()
 }
 
 fn place_one(catalog: &Catalog, wanted: usize, load: &mut NodeLoads, seed: u64) -> Vec<NodeId> {
@@ -135,7 +71,7 @@ fn place_one(catalog: &Catalog, wanted: usize, load: &mut NodeLoads, seed: u64) 
 
 /// The active node that suits `members` best: from the zone with the fewest of them, then with the
 /// fewest replicas, then by the seed.
-pub(crate) fn best_addition(catalog: &Catalog, members: &[NodeId], load: &NodeLoads, seed: u64) -> Option<NodeId> {
+fn best_addition(catalog: &Catalog, members: &[NodeId], load: &NodeLoads, seed: u64) -> Option<NodeId> {
     best_of(catalog.active_nodes(), catalog, members, load, seed)
 }
 
@@ -146,7 +82,7 @@ fn best_or_draining(catalog: &Catalog, members: &[NodeId], load: &NodeLoads, see
 }
 
 /// The one of `nodes` that suits `members` best, by the rule of [`best_addition`].
-pub(crate) fn best_of<'a>(
+fn best_of<'a>(
     nodes: impl Iterator<Item = &'a Node>,
     catalog: &Catalog,
     members: &[NodeId],
@@ -159,12 +95,12 @@ pub(crate) fn best_of<'a>(
 }
 
 /// Whether replicas on a node should move to other nodes, and none should lead there.
-pub(crate) fn should_be_left(catalog: &Catalog, id: NodeId) -> bool {
+fn should_be_left(catalog: &Catalog, id: NodeId) -> bool {
     catalog.node(id).is_none_or(Node::should_be_left)
 }
 
 /// Number of members in a zone.
-pub(crate) fn zone_use(catalog: &Catalog, members: &[NodeId], zone: &str) -> usize {
+fn zone_use(catalog: &Catalog, members: &[NodeId], zone: &str) -> usize {
     members.iter().filter_map(|id| catalog.node(*id)).filter(|node| node.zone == zone).count()
 }
 
@@ -190,7 +126,7 @@ pub fn controller_voters(catalog: &Catalog, wanted: usize, may_join: impl Fn(Nod
 }
 
 /// Mixes the bits of a number (splitmix64). So ties are broken evenly, and in the same way on every node.
-pub(crate) fn mix(seed: u64) -> u64 {
+pub fn mix(seed: u64) -> u64 {
     let z = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -7,8 +7,7 @@ use proptest::sample::Index;
 use proptest::strategy::ValueTree;
 use thalweg_catalog::{
     Applied, Catalog, CatalogOperation, Changes, Command, NewStream, NodeChange, ReplicaSpec, RetentionChange, Rules,
-    ShardFilter, Step, Stream, StreamStatus, create, desired_changes, desired_replicas, placement, repair, reshard,
-    scale,
+    ShardFilter, Step, Stream, StreamStatus, create, desired_changes, desired_replicas, placement, reshard, scale,
 };
 use thalweg_types::{GroupId, HashKey, NodeId, Partitions, ShardId, StreamId, StreamName, UnixMillis};
 
@@ -69,7 +68,7 @@ enum Event {
     Remove {
         node: u64,
     },
-    Repair(Index),
+    Move(Index),
     Settle(Index),
     Replay(Index),
     /// A request about settings, consumers, keys or the account.
@@ -111,7 +110,7 @@ fn event() -> impl Strategy<Value = Event> {
         2 => (0u64..8).prop_map(|node| Event::Register { node }),
         3 => (0u64..8, change).prop_map(|(node, change)| Event::Change { node, change }),
         1 => (0u64..8).prop_map(|node| Event::Remove { node }),
-        4 => any::<Index>().prop_map(Event::Repair),
+        4 => any::<Index>().prop_map(Event::Move),
         4 => any::<Index>().prop_map(Event::Settle),
         2 => any::<Index>().prop_map(Event::Replay),
         16 => wishes::wish().prop_map(Event::Wish),
@@ -233,12 +232,13 @@ fn command(event: &Event, catalog: &Catalog, past: &[Command], now: UnixMillis) 
         Event::Register { node } => Some(Command::RegisterNode { node: node_registration(*node, "d"), now }),
         Event::Change { node, change } => Some(Command::ChangeNode { node: NodeId(*node), change: *change, now }),
         Event::Remove { node } => Some(Command::RemoveNode { node: NodeId(*node) }),
-        Event::Repair(index) => {
-            let observed = all_ready(catalog);
-            let mut moves = repair::repair(catalog, &observed, 4, |_, _| true);
-            moves.extend(repair::spread(catalog, &observed, 4, |_, _| true));
-            moves.extend(repair::balance_leaders(catalog, 4));
-            pick(index, &moves)
+        Event::Move(index) => {
+            let moves = catalog.shards().map(|(stream, shard)| Command::SetReplicas {
+                stream: stream.name.clone(),
+                shard: shard.id,
+                replicas: placement::place(catalog, 1, stream.replication, catalog.revision()).remove(0),
+            });
+            pick(index, &Vec::from_iter(moves))
         }
         Event::Settle(index) => pick(index, &unsettled(catalog)),
         Event::Replay(index) => pick(index, past),

@@ -48,12 +48,11 @@ proptest! {
     }
 
     #[test]
-    fn replicas_and_leaders_are_even_in_even_zones(per_zone in 1usize..5, shards in 1usize..100, seed: u64) {
+    fn replicas_are_even_in_even_zones(per_zone in 1usize..5, shards in 1usize..100, seed: u64) {
         let zones: Vec<&str> = ["a", "b", "c"].repeat(per_zone);
         let catalog = cluster(&zones);
         let sets = placement::place(&catalog, shards, 3, seed);
         prop_assert!(imbalance(&catalog, sets.iter().flatten().copied()) <= 1);
-        prop_assert!(imbalance(&catalog, sets.iter().map(|set| set[0])) <= 1);
     }
 
     #[test]
@@ -61,14 +60,6 @@ proptest! {
         let (one, other) = (cluster(&["a", "b", "c", "a"]), cluster(&["a", "b", "c", "a"]));
         prop_assert_eq!(placement::place(&one, shards, 3, seed), placement::place(&other, shards, 3, seed));
     }
-}
-
-/// Choosing the least busy leader for each set separately led to a difference of 3 here.
-#[test]
-fn leaders_are_even_where_choosing_set_by_set_is_not() {
-    let catalog = cluster(&["a", "b", "c"].repeat(4));
-    let sets = placement::place(&catalog, 17, 3, 383_990_347_742_318_415);
-    assert!(imbalance(&catalog, sets.iter().map(|set| set[0])) <= 1);
 }
 
 /// With two replicas, the loss of one node would stop the shard.

@@ -313,6 +313,20 @@ impl ClusterService for Node {
         Ok(Response::new(v1::DeleteAccessKeyResponse::default()))
     }
 
+    async fn describe_balancing(
+        &self,
+        _: Request<v1::DescribeBalancingRequest>,
+    ) -> Result<Response<v1::DescribeBalancingResponse>, Status> {
+        unimplemented()
+    }
+
+    async fn update_balancing(
+        &self,
+        _: Request<v1::UpdateBalancingRequest>,
+    ) -> Result<Response<v1::UpdateBalancingResponse>, Status> {
+        unimplemented()
+    }
+
     async fn confirm_move(
         &self,
         _: Request<v1::ConfirmMoveRequest>,

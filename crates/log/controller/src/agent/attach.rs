@@ -18,6 +18,7 @@ use super::merge::{merge, read};
 use super::trust::Trust;
 use crate::membership::Membership;
 use crate::node::Node;
+use crate::usage::{Usage, UsageReports};
 use crate::{ClusterImage, Moves, Problems, job_terms, key_reports, report};
 
 /// Changes within this time are sent in one report.
@@ -162,12 +163,15 @@ struct Reporter {
     sent: Arc<ReplicaReports>,
     trust: watch::Receiver<Trust>,
     client_demands: ClientDemands,
+    is_kafka_off: bool,
     problems: Problems,
     moves: watch::Receiver<Moves>,
     outgoing: OutgoingSettings,
     memory_bytes: u64,
     keys: watch::Receiver<Arc<KeyLines>>,
     sent_keys: Arc<KeyLines>,
+    usage: UsageReports,
+    sent_usage: Usage,
 }
 
 impl Reporter {
@@ -187,11 +191,14 @@ impl Reporter {
             sent,
             trust,
             client_demands,
+            is_kafka_off: node.options.is_kafka_off,
             problems,
             moves,
             outgoing,
             keys: node.key_reports.watch(),
             sent_keys: Arc::default(),
+            usage: node.usage_reports.clone(),
+            sent_usage: Usage::default(),
         }
     }
 
@@ -205,6 +212,7 @@ impl Reporter {
         let keys = self.keys.borrow_and_update().clone();
         let key_file = (keys != self.sent_keys).then(|| key_reports::to_wire(NodeId(node_id), &keys));
         self.sent_keys = keys;
+        let usage_before = std::mem::replace(&mut self.sent_usage, self.usage.get());
         Report {
             node_id,
             incarnation,
@@ -212,6 +220,7 @@ impl Reporter {
             takes_changes,
             feature_level: FeatureLevel::CURRENT.0,
             client_demands: Some(report::demands_to_wire(&self.client_demands)),
+            is_kafka_off: self.is_kafka_off,
             problems: reported.problems,
             tenant_problems: reported.tenant_problems,
             typed_problems: reported.typed_problems,
@@ -219,6 +228,8 @@ impl Reporter {
             outgoing: Some(self.outgoing.clone()),
             memory_bytes: self.memory_bytes,
             key_file,
+            disk: self.sent_usage.disk,
+            replica_usage: self.sent_usage.changes_since(&usage_before),
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use thalweg_catalog::on_demand::{self, MeasuredTraffic, NextStep, ScalingParameters};
-use thalweg_catalog::{Catalog, Command};
+use thalweg_catalog::{Catalog, Command, FeatureLevel};
 use thalweg_raft::Group;
 use thalweg_types::NodeId;
 use tokio::time::Instant;
@@ -15,11 +15,13 @@ use tracing::{debug, info, warn};
 use super::former_secret::FormerSecretEnd;
 use super::hub::ClusterView;
 use super::missing_replicas::MissingReplicas;
+use super::placement::history::MoveHistory;
+use super::placement::status::Findings;
 use super::propose::{Proposer, propose};
 use super::round::{self, RoundInput};
 use super::scope::{Rounds, Scope};
 use super::upgrade::Upgrade;
-use super::{client_demands, connected_nodes, key_rotation};
+use super::{client_demands, key_rotation};
 use crate::controller_replica::ControllerReplica;
 use crate::node::Node;
 
@@ -59,6 +61,7 @@ pub(crate) async fn run(proposer: Arc<Proposer>) {
             _ = rounds(&proposer) => {}
             _ = follow_voters(&node.replica, &group) => {}
         }
+        proposer.placement_status.set(Findings::default(), false);
     }
 }
 
@@ -69,6 +72,7 @@ async fn rounds(proposer: &Proposer) {
     let mut state = ControlLoopState {
         rounds: Rounds::default(),
         balanced_at: Instant::now(),
+        moves: MoveHistory::new(),
         traffic: Traffic::new(),
         upgrade: Upgrade::default(),
         former_secret: FormerSecretEnd::default(),
@@ -99,6 +103,7 @@ async fn rounds(proposer: &Proposer) {
 struct ControlLoopState {
     rounds: Rounds,
     balanced_at: Instant,
+    moves: MoveHistory,
     traffic: Traffic,
     upgrade: Upgrade,
     former_secret: FormerSecretEnd,
@@ -113,15 +118,20 @@ impl ControlLoopState {
         }
         let (view, began) = (proposer.hub.view(), Instant::now());
         let scope = self.rounds.next(catalog, &view);
-        let balance = scope == Scope::Everything && self.balanced_at.elapsed() >= BALANCE_INTERVAL;
-        if balance {
-            self.balanced_at = began;
+        let balance = self.balanced_at.elapsed() >= BALANCE_INTERVAL;
+        let fitness = |id, group| node.groups.fitness(id, group);
+        if scope == Scope::Everything {
+            self.moves.observe(catalog, &view, &fitness);
+        }
+        if catalog.feature_level() < FeatureLevel::BALANCING && self.upgrade.is_in_rollback_window() {
+            self.moves.note_upgrading(node.options.rollback_window);
         }
         let on_demand = self.traffic.due(&node.options.on_demand, catalog, &view);
-        let mut commands = round::plan(&RoundInput {
+        let (mut commands, findings) = round::plan(&RoundInput {
             catalog,
             view: &view,
-            targets: &connected_nodes::with_usable_disks(&node.groups, &view.connected),
+            fitness: &fitness,
+            moves: &self.moves,
             scope: &scope,
             now: node.now(),
             agreed_time: proposer.steady_clock.now().ok(),
@@ -130,6 +140,13 @@ impl ControlLoopState {
             balance,
             on_demand: &on_demand,
         });
+        if let Some(findings) = findings {
+            if balance {
+                self.balanced_at = began;
+            }
+            self.moves.note_failed(&findings.failed);
+            proposer.placement_status.set(findings, catalog.movement().balancing_paused);
+        }
         self.rounds.end(&scope, began, catalog, &commands);
         commands.extend(self.upgrade.due(catalog, &view, node.options.rollback_window, node.now()));
         commands.extend(self.former_secret.due(catalog, node.now()));

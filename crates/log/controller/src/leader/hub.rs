@@ -13,12 +13,15 @@ use std::time::Duration;
 use imbl::{OrdMap, OrdSet};
 use parking_lot::Mutex;
 use thalweg_catalog::{
-    ClientDemands, FeatureLevel, KeyLines, NodeKeyFiles, Observations, Observed, OutgoingSettings, ReplicaReport,
+    ClientDemands, FeatureLevel, KeyLines, NodeKeyFiles, Observations, Observed, OutgoingSettings, ReplicaReport, Shard,
 };
+use thalweg_proto::peer::{DiskUsage, ReplicaUsage};
 use thalweg_types::{GroupId, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::profiles::{NodeProfile, Profiles};
+use crate::usage::Usage;
 use crate::{Followers, Leader, NodeProblems, Problem, key_reports};
 
 /// The soft state that the leader sends to all nodes.
@@ -30,6 +33,7 @@ pub(crate) struct SoftState {
     pub(crate) problems: Arc<NodeProblems>,
     pub(crate) outgoing: Arc<BTreeMap<NodeId, OutgoingSettings>>,
     pub(crate) key_files: NodeKeyFiles,
+    pub(crate) profiles: Arc<Profiles>,
 }
 
 /// Identifies one Attach stream. A node that attaches again gets a new one.
@@ -55,6 +59,7 @@ struct State {
     left: BTreeMap<NodeId, Instant>,
     /// Outlasts the session, because a node that restarts still receives replicas.
     memory_bytes: BTreeMap<NodeId, u64>,
+    usage: OrdMap<NodeId, Usage>,
     key_files: NodeKeyFiles,
     groups: BTreeMap<GroupId, BTreeMap<NodeId, ReplicaReport>>,
     // Derived from the reports of each group.
@@ -80,6 +85,7 @@ struct Live {
 pub(crate) struct AboutNode {
     /// What its settings demand of clients. `None` if its version does not report it.
     pub(crate) client_demands: Option<ClientDemands>,
+    pub(crate) is_kafka_off: bool,
     pub(crate) problems: Vec<Problem>,
     /// `None` if its version does not report them.
     pub(crate) outgoing: Option<OutgoingSettings>,
@@ -155,6 +161,14 @@ impl Hub {
         }
     }
 
+    /// Stores a node's disk, and the changed sizes of its replicas.
+    pub(crate) fn note_usage(&self, session: Session, disk: Option<DiskUsage>, changes: &[ReplicaUsage]) {
+        let mut state = self.state.lock();
+        if state.sessions.get(&session.node).is_some_and(|live| live.session == session) {
+            state.usage.entry(session.node).or_default().apply(disk, changes);
+        }
+    }
+
     /// Takes the memory budget that a node reports; 0 stands for none.
     pub(crate) fn note_memory(&self, node: NodeId, bytes: u64) {
         self.state.lock().memory_bytes.insert(node, bytes);
@@ -208,6 +222,8 @@ impl Hub {
             followers: state.followers.clone(),
             feature_levels: state.sessions.iter().map(|(node, live)| (*node, live.feature_level)).collect(),
             client_demands: state.client_demands(),
+            usage: state.usage.clone(),
+            memory_bytes: state.memory_bytes.clone(),
         }
     }
 
@@ -220,6 +236,7 @@ impl Hub {
             connected,
             problems,
             outgoing: Arc::new(state.outgoing()),
+            profiles: Arc::new(state.profiles()),
             key_files: state.key_files.clone(),
         };
         self.soft.send_if_modified(|soft| {
@@ -243,6 +260,10 @@ pub(crate) struct ClusterView {
     pub(crate) feature_levels: BTreeMap<NodeId, FeatureLevel>,
     /// What the settings of each attached node demand of clients, if its version reports it.
     pub(crate) client_demands: BTreeMap<NodeId, ClientDemands>,
+    /// The disk and the replica sizes of each attached node.
+    pub(crate) usage: OrdMap<NodeId, Usage>,
+    /// The memory budget of each node; 0 stands for none.
+    pub(crate) memory_bytes: BTreeMap<NodeId, u64>,
     /// Groups whose leader reports that all their records are past retention.
     pub(crate) expired: OrdSet<GroupId>,
     /// Nodes whose first report has arrived.
@@ -254,6 +275,26 @@ pub(crate) struct ClusterView {
 }
 
 impl ClusterView {
+    /// What a node has reported about its replica of a group; zeros if nothing.
+    pub(crate) fn replica_usage(&self, node: NodeId, group: GroupId) -> ReplicaUsage {
+        self.usage.get(&node).and_then(|usage| usage.replicas.get(&group)).copied().unwrap_or_default()
+    }
+
+    /// A node's disk, if the node is attached and reports it.
+    pub(crate) fn disk(&self, node: NodeId) -> Option<DiskUsage> {
+        self.usage.get(&node)?.disk
+    }
+
+    /// The observation of a shard, if a majority of its voters is connected. A leader that lost its majority may
+    /// still report that it leads, but a change of voters that it starts would never be committed. During
+    /// such a change its voters are the old and the new set together, and each set needs a majority, so the
+    /// smaller set decides.
+    pub(crate) fn with_majority(&self, shard: &Shard) -> Option<&Observed> {
+        let observed = self.observed.get(&shard.group)?;
+        let away = observed.voters.iter().filter(|voter| !self.connected.contains(voter)).count();
+        (away * 2 < observed.voters.len().min(shard.replicas.len())).then_some(observed)
+    }
+
     /// How long a node has been out of contact.
     pub(crate) fn absence(&self, node: NodeId) -> Duration {
         match self.connected.contains(&node) {
@@ -281,6 +322,7 @@ impl State {
     fn drop_session(&mut self, node: NodeId) {
         self.sessions.remove(&node);
         self.key_files.remove(&node);
+        self.usage.remove(&node);
         self.left.insert(node, Instant::now());
         self.forget_reports(node);
     }
@@ -333,6 +375,15 @@ impl State {
 
     fn client_demands(&self) -> BTreeMap<NodeId, ClientDemands> {
         self.sessions.iter().filter_map(|(node, live)| Some((*node, live.about.client_demands?))).collect()
+    }
+
+    fn profiles(&self) -> Profiles {
+        let profile = |live: &Live| NodeProfile {
+            feature_level: live.feature_level,
+            client_demands: live.about.client_demands.unwrap_or_default(),
+            is_kafka_off: live.about.is_kafka_off,
+        };
+        self.sessions.iter().filter(|(_, live)| live.complete).map(|(node, live)| (*node, profile(live))).collect()
     }
 
     fn outgoing(&self) -> BTreeMap<NodeId, OutgoingSettings> {

@@ -11,17 +11,17 @@
 //! streams only. Sweeps over all streams run from time to time ([`scope`]). A new leader needs no
 //! handover: unfinished work is in the catalog, and the nodes report their observations to it again.
 //!
-//! Order of reading: [`hub`], [`scope`], [`round`], [`drive`], [`propose`], [`connected_nodes`], [`missing_replicas`],
+//! Order of reading: [`hub`], [`scope`], [`round`], [`drive`], [`propose`], [`placement`], [`missing_replicas`],
 //! [`upgrade`], [`former_secret`], [`client_demands`], [`key_rotation`].
 
 pub(crate) mod client_demands;
-pub(crate) mod connected_nodes;
 pub(crate) mod drive;
 pub(crate) mod former_secret;
 mod founders;
 pub(crate) mod hub;
 mod key_rotation;
 pub(crate) mod missing_replicas;
+pub(crate) mod placement;
 pub(crate) mod propose;
 pub(crate) mod round;
 pub(crate) mod scope;

@@ -13,7 +13,10 @@ use thalweg_raft::{Group, Payload, ProposeError, SteadyClock};
 use thalweg_types::{NodeId, UnixMillis};
 
 use super::hub::Hub;
-use super::{connected_nodes, founders, key_rotation};
+use super::placement::Snapshot;
+use super::placement::new_groups::creates_groups;
+use super::placement::status::PlacementStatus;
+use super::{founders, key_rotation};
 use crate::answer::Answer;
 use crate::catalog_budget::CatalogBudget;
 use crate::controller_replica::ControllerReplica;
@@ -74,6 +77,7 @@ pub(crate) struct Proposer {
     pub(crate) node: Arc<Node>,
     /// The reports of all nodes.
     pub(crate) hub: Hub,
+    pub(crate) placement_status: PlacementStatus,
     pub(crate) catalog_budget: CatalogBudget,
     pub(crate) steady_clock: Arc<SteadyClock>,
 }
@@ -186,7 +190,7 @@ async fn plan_and_propose(proposer: &Proposer, operation: &CatalogOperation) -> 
     }
     let mut catalog = replica.applied.borrow().clone();
     let mut planned = plan(proposer, &catalog, operation);
-    if !founders::have_registered(&catalog) && planned.as_mut().is_ok_and(connected_nodes::creates_groups) {
+    if !founders::have_registered(&catalog) && planned.as_mut().is_ok_and(creates_groups) {
         founders::await_registration(&replica.applied).await;
         catalog = replica.applied.borrow().clone();
         planned = plan(proposer, &catalog, operation);
@@ -201,12 +205,13 @@ fn plan(proposer: &Proposer, catalog: &Catalog, operation: &CatalogOperation) ->
     let node = &proposer.node;
     let now = if operation.gives_up_by_time() { proposer.agreed_time() } else { node.now() };
     let seed = node.random.seed();
-    let command = operation.command(catalog, now, seed)?;
+    let mut command = operation.command(catalog, now, seed)?;
     key_rotation::check(catalog, &proposer.hub, &command)?;
-    let on = |catalog: &Catalog| operation.command(catalog, now, seed).into_iter().collect();
-    let connected = proposer.hub.soft().borrow().connected.clone();
-    let targets = connected_nodes::with_usable_disks(&node.groups, &connected);
-    Ok(connected_nodes::place(catalog, &targets, on).pop().unwrap_or(command))
+    if creates_groups(&mut command) {
+        let fitness = |id, group| node.groups.fitness(id, group);
+        Snapshot::new(catalog, &proposer.hub.view(), &fitness).place(std::slice::from_mut(&mut command), seed);
+    }
+    Ok(command)
 }
 
 /// If a node that is to be removed is out of contact, marks it dead at once. The operator has decided

@@ -9,23 +9,22 @@ use std::time::Duration;
 
 use thalweg_catalog::on_demand::NextStep;
 use thalweg_catalog::{
-    Catalog, Command, Node, NodeChange, NodeState, Observed, Reshard, ReshardPhase, Shard, Step, Stream, StreamStatus,
-    create, placement, repair, reshard, rollback, scale,
+    Catalog, Command, Node, NodeChange, NodeState, Reshard, ReshardPhase, Shard, Step, Stream, StreamStatus, create,
+    placement, reshard, rollback, scale,
 };
-use thalweg_types::{GroupId, NodeId, UnixMillis};
+use thalweg_types::{NodeId, UnixMillis};
 
-use super::connected_nodes;
 use super::hub::ClusterView;
+use super::placement::history::MoveHistory;
+use super::placement::new_groups::creates_groups;
+use super::placement::status::Findings;
+use super::placement::{FitnessOf, Snapshot};
 use super::scope::Scope;
 
 /// Most commands of one round. The rest follows in the next round.
 pub(super) const COMMANDS_MAX: usize = 256;
 /// Most reshards of one scaling that run at the same time.
 const SCALING_STEPS_MAX: usize = 8;
-/// Most shards whose replicas move at the same time.
-const MOVES_MAX: usize = 8;
-/// Most shards whose preferred leader changes in one round to balance the load.
-const HANDOVERS_MAX: usize = 16;
 /// How long a new leader waits for the reports of all nodes before it moves replicas or records that some are missing.
 pub(super) const FIRST_REPORTS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node must have been out of contact before it counts as replaced by one at the same address. Two nodes
@@ -38,8 +37,8 @@ const LARGE_CLUSTER: usize = 7;
 pub(crate) struct RoundInput<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) view: &'a ClusterView,
-    /// The connected nodes that may get new replicas.
-    pub(crate) targets: &'a BTreeSet<NodeId>,
+    pub(crate) fitness: FitnessOf<'a>,
+    pub(crate) moves: &'a MoveHistory,
     pub(crate) scope: &'a Scope,
     pub(crate) now: UnixMillis,
     /// The time by which expired shards are deleted, and with them all older records of the stream.
@@ -53,8 +52,8 @@ pub(crate) struct RoundInput<'a> {
     pub(crate) on_demand: &'a [NextStep],
 }
 
-/// Returns the commands that are due.
-pub(crate) fn plan(input: &RoundInput<'_>) -> Vec<Command> {
+/// Returns the commands that are due, and the findings of placement if the round has planned it.
+pub(crate) fn plan(input: &RoundInput<'_>) -> (Vec<Command>, Option<Findings>) {
     let catalog = input.catalog;
     let mut commands = liveness(input);
     match input.scope {
@@ -67,16 +66,24 @@ pub(crate) fn plan(input: &RoundInput<'_>) -> Vec<Command> {
     commands.extend(reshard_steps(input));
     commands.extend(rollback_steps(input));
     commands.extend(on_demand_steps(input));
+    let snapshot = || Snapshot::new(catalog, input.view, input.fitness);
+    if commands.iter_mut().any(creates_groups) {
+        snapshot().place(&mut commands, input.seed);
+    }
     let settled = settled(input);
-    if settled.is_empty() && *input.scope == Scope::Everything {
-        commands.extend(placement_steps(input));
+    let has_reports = input.view.listening >= FIRST_REPORTS_TIMEOUT.min(input.node_dead_after);
+    let mut findings = None;
+    if settled.is_empty() && *input.scope == Scope::Everything && has_reports {
+        let (moves, found) = snapshot().plan(input.moves, input.balance, input.seed);
+        commands.extend(moves);
+        findings = Some(found);
     }
     // A round that releases replicas plans no placement. Otherwise the plan could assign a shard to a node
     // whose replica of it has just been released, and which therefore deletes it.
     commands.extend(settled);
     commands.extend(controller_voters(input));
     commands.truncate(COMMANDS_MAX);
-    commands
+    (commands, findings)
 }
 
 /// Marks nodes dead that have been out of contact for too long or were replaced, and alive again when they have
@@ -144,8 +151,7 @@ fn scaling_steps(input: &RoundInput<'_>, stream: &Stream) -> Vec<Command> {
     if stream.scaling.is_none() {
         return Vec::new();
     }
-    let plan = |on: &Catalog| scale::next_commands(on, &stream.name, SCALING_STEPS_MAX, input.seed, input.now);
-    connected_nodes::place(input.catalog, input.targets, plan)
+    scale::next_commands(input.catalog, &stream.name, SCALING_STEPS_MAX, input.seed, input.now)
 }
 
 /// Removes a deleted stream from the catalog. This waits until every live node that may hold a replica
@@ -183,20 +189,12 @@ fn rollback_steps(input: &RoundInput<'_>) -> Vec<Command> {
     if input.catalog.rollback().is_none_or(|rollback| rollback.is_complete) {
         return Vec::new();
     }
-    let plan = |on: &Catalog| rollback::next_commands(on, input.seed, input.now);
-    connected_nodes::place(input.catalog, input.targets, plan)
+    rollback::next_commands(input.catalog, input.seed, input.now)
 }
 
 /// Starts the splits and merges that the traffic of on-demand streams requires.
 fn on_demand_steps(input: &RoundInput<'_>) -> Vec<Command> {
-    if input.on_demand.is_empty() {
-        return Vec::new();
-    }
-    let plan = |on: &Catalog| {
-        let seeded = input.on_demand.iter().zip(input.seed..);
-        seeded.map(|(step, seed)| step.command(on, seed, input.now)).collect()
-    };
-    connected_nodes::place(input.catalog, input.targets, plan)
+    input.on_demand.iter().map(|step| step.command(input.catalog, input.seed, input.now)).collect()
 }
 
 /// The next steps of running reshards. While a reshard can still be aborted, it continues only if its
@@ -208,7 +206,7 @@ fn reshard_steps(input: &RoundInput<'_>) -> Vec<Command> {
             ReshardPhase::Opening => {
                 let shards = running.parents.iter().chain(&running.children);
                 let shards = shards.filter_map(|shard| input.catalog.shard(&running.stream, *shard));
-                shards.filter_map(|shard| with_majority(input, shard)).collect()
+                shards.filter_map(|shard| Some((shard.group, input.view.with_majority(shard)?.clone()))).collect()
             }
             ReshardPhase::Sealing => input.view.observed.clone(),
         };
@@ -238,52 +236,6 @@ fn settled(input: &RoundInput<'_>) -> Vec<Command> {
         })
     };
     input.catalog.unsettled_shards().filter_map(command).collect()
-}
-
-/// Moves replicas off nodes that are dead or draining. If there is nothing to repair, balances the load.
-fn placement_steps(input: &RoundInput<'_>) -> Vec<Command> {
-    let catalog = input.catalog;
-    if input.view.listening < FIRST_REPORTS_TIMEOUT.min(input.node_dead_after) {
-        return Vec::new();
-    }
-    let observed = catalog.shards().filter_map(|(_, shard)| with_majority(input, shard)).collect();
-    let fit = |shard: &Shard, node: NodeId| may_receive(input, shard, node);
-    let repairs = repair::repair(catalog, &observed, MOVES_MAX, fit);
-    if !repairs.is_empty() {
-        return repairs;
-    }
-    let all_here = catalog.nodes().filter(|node| node.is_alive()).all(|node| input.view.connected.contains(&node.id));
-    if !all_here {
-        return Vec::new();
-    }
-    let moves = repair::spread(catalog, &observed, MOVES_MAX, fit);
-    if !moves.is_empty() || !input.balance {
-        return moves;
-    }
-    repair::balance_leaders(catalog, HANDOVERS_MAX)
-}
-
-/// The observation of a shard, if a majority of its voters is connected. A leader that lost its majority may
-/// still report that it leads, but a change of voters that it starts would never be committed. During
-/// such a change its voters are the old and the new set together, and each set needs a majority, so the
-/// smaller set decides.
-fn with_majority(input: &RoundInput<'_>, shard: &Shard) -> Option<(GroupId, Observed)> {
-    let observed = input.view.observed.get(&shard.group)?;
-    let away = observed.voters.iter().filter(|voter| !input.view.connected.contains(voter)).count();
-    let smaller = observed.voters.len().min(shard.replicas.len());
-    (away * 2 < smaller).then(|| (shard.group, observed.clone()))
-}
-
-/// Whether a node may receive a replica of the shard. It must be connected, and it must either be a host
-/// of the shard, or have a usable disk and hold no replica of it.
-/// A node that was released and has not processed that yet would
-/// count as up to date at once, and would then delete its replica although it is a voter.
-fn may_receive(input: &RoundInput<'_>, shard: &Shard, node: NodeId) -> bool {
-    let holds = input.view.holders.get(&shard.group).is_some_and(|holders| holders.contains(&node));
-    match shard.hosts().any(|host| host == node) {
-        true => input.view.connected.contains(&node),
-        false => input.targets.contains(&node) && !holds,
-    }
 }
 
 /// Adds only connected nodes to the controller's voters: a voter that is out of contact delays every

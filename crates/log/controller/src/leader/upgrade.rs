@@ -18,6 +18,11 @@ pub(crate) struct Upgrade {
 }
 
 impl Upgrade {
+    /// Whether all nodes are upgraded, and the leader leaves the operator time to return to the older version.
+    pub(crate) fn is_in_rollback_window(&self) -> bool {
+        self.complete_since.is_some()
+    }
+
     /// The command that raises the level, once it is due.
     pub(crate) fn due(
         &mut self,
@@ -31,10 +36,10 @@ impl Upgrade {
             self.complete_since = None;
             return None;
         };
-        let since = *self.complete_since.get_or_insert_with(Instant::now);
         let formed_at = catalog.cluster()?.formed_at;
         let is_new = now.0.saturating_sub(formed_at.0) < rollback_window.as_millis() as u64;
-        (is_new || since.elapsed() >= rollback_window).then_some(Command::RaiseFeatureLevel { to })
+        let is_due = is_new || self.complete_since.get_or_insert_with(Instant::now).elapsed() >= rollback_window;
+        is_due.then_some(Command::RaiseFeatureLevel { to })
     }
 }
 

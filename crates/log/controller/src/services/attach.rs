@@ -108,8 +108,9 @@ fn note(proposer: &Proposer, session: Session, report: &Report) -> bool {
     let outgoing = report.outgoing.as_ref().map(job_terms::outgoing_from_wire);
     let client_demands = report.client_demands.as_ref().map(report::demands_from_wire);
     let problems = crate::problems::from_wire(&report.typed_problems, &report.problems, &report.tenant_problems);
-    hub.note_node(session, AboutNode { client_demands, problems, outgoing });
+    hub.note_node(session, AboutNode { client_demands, is_kafka_off: report.is_kafka_off, problems, outgoing });
     hub.note_memory(session.node, report.memory_bytes);
+    hub.note_usage(session, report.disk, &report.replica_usage);
     if let Some(file) = &report.key_file {
         hub.note_keys(session, key_reports::from_wire(file));
     }
@@ -218,6 +219,7 @@ fn difference(
         tells_followers: true,
         problems: now.problems.iter().map(|(node, problems)| crate::problems::to_wire(*node, problems)).collect(),
         moves: None,
+        profiles: crate::profiles::to_wire(&now.profiles),
         key_files: key_reports::changes(&before.key_files, &now.key_files),
         outgoing: now.outgoing.iter().map(|(node, settings)| job_terms::outgoing_to_wire(*node, settings)).collect(),
     }

@@ -144,7 +144,9 @@ impl ClusterService for ClusterApi {
         if self.mutator.node.image.borrow().catalog.stream(&name).is_none() {
             return Err(routing::not_found(&name).into());
         }
-        Ok(Response::new(ReceiverStream::new(routing::watch(self.mutator.node.clone(), self.watchers.clone(), name))))
+        let accepts_partial = request.get_ref().accepts_partial;
+        let responses = routing::watch(self.mutator.node.clone(), self.watchers.clone(), name, accepts_partial);
+        Ok(Response::new(ReceiverStream::new(responses)))
     }
 
     async fn drain_node(&self, request: Request<DrainNodeRequest>) -> Result<Response<DrainNodeResponse>, Status> {
@@ -154,6 +156,21 @@ impl ClusterService for ClusterApi {
         this.mutator.mutate(CatalogOperation::DrainNode { node, cancel }, this.mutator.deadline()).await?;
         let (replicas_left, leaders_left) = present::load(&self.mutator.node.image.borrow(), node);
         Ok(Response::new(DrainNodeResponse { replicas_left, leaders_left }))
+    }
+
+    async fn describe_balancing(
+        &self,
+        _: Request<DescribeBalancingRequest>,
+    ) -> Result<Response<DescribeBalancingResponse>, Status> {
+        Ok(Response::new(self.balancing().await?))
+    }
+
+    async fn update_balancing(
+        &self,
+        request: Request<UpdateBalancingRequest>,
+    ) -> Result<Response<UpdateBalancingResponse>, Status> {
+        self.with_timeout_of(&request).change_balancing(request.into_inner()).await?;
+        Ok(Response::new(UpdateBalancingResponse {}))
     }
 
     async fn remove_node(&self, request: Request<RemoveNodeRequest>) -> Result<Response<RemoveNodeResponse>, Status> {

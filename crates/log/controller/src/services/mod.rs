@@ -7,6 +7,7 @@
 mod account;
 pub(crate) mod attach;
 pub(crate) mod backup;
+mod balancing;
 pub(crate) mod cluster;
 mod consumers;
 mod events;

@@ -8,16 +8,16 @@ use thalweg_proto::peer::controller_peer_service_server::{ControllerPeerService,
 use thalweg_proto::peer::{
     AdoptRequest, AdoptResponse, CatalogUpdate, ExecuteRequest, ExecuteResponse, FormRequest, FormResponse,
     IdentifyRequest, IdentifyResponse, IntroduceRequest, IntroduceResponse, JoinRequest, JoinResponse,
-    ReadEventsRequest, ReadEventsResponse, RefoundRequest, RefoundResponse, Report, SurveyRequest, SurveyResponse,
-    execute_response,
+    ReadBalancingRequest, ReadBalancingResponse, ReadEventsRequest, ReadEventsResponse, RefoundRequest,
+    RefoundResponse, Report, SurveyRequest, SurveyResponse, execute_response,
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::{Instrument, Span};
 
 use super::attach::{self, Encoded};
-use super::events;
 use super::forward::Forwarder;
+use super::{balancing, events};
 use crate::dialer::MESSAGE_BYTES_MAX;
 use crate::leader::propose::{Unanswered, execute};
 use crate::membership::introduction::Introducing;
@@ -104,6 +104,16 @@ impl ControllerPeerService for PeerService {
     async fn read_events(&self, request: Request<ReadEventsRequest>) -> Result<Response<ReadEventsResponse>, Status> {
         self.node.groups.verify_caller(request.metadata()).await?;
         Ok(Response::new(events::answer(&self.node, request.into_inner()).await?))
+    }
+
+    async fn read_balancing(
+        &self,
+        request: Request<ReadBalancingRequest>,
+    ) -> Result<Response<ReadBalancingResponse>, Status> {
+        self.node.groups.verify_caller(request.metadata()).await?;
+        let description = balancing::describe_as_leader(&self.forwarder.proposer);
+        let description = description.ok_or_else(|| attach::not_leader(&self.node))?;
+        Ok(Response::new(ReadBalancingResponse { description: thalweg_proto::encode(&description).into() }))
     }
 
     // A recovery has to reach each disk, also if this node and the caller have refused each other as copies.

@@ -1,9 +1,10 @@
 //! `thalweg admin drain`: moves leaders and replicas off nodes, so that these can be stopped.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 use clap::Args;
 use serde_json::json;
+use thalweg_client::internal::balancing;
 use thalweg_client::{Client, DrainProgress, NodeDescription, NodeId, NodeState};
 use thalweg_input::duration;
 use tokio::time::{Duration, sleep, timeout};
@@ -55,7 +56,7 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<()> {
         for node in nodes {
             let doing = format!("returning node {node} to service");
             let left = connection.change(doing, NODES_COMMAND, connection.cluster().cancel_drain(node)).await?;
-            show(&args, node, "in service", left)?;
+            show(&args, node, "in service", left, &[])?;
         }
         return Ok(());
     }
@@ -73,7 +74,7 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<()> {
         if !args.no_wait {
             left = wait_until_drained(&connection, &args, (node, left), replicas_fit).await?;
         }
-        if !replicas_fit && left.replicas_left > 0 {
+        if !replicas_fit && left.replicas_left > 0 && left.leaders_left == 0 {
             tell(&format!(
                 "too few other nodes to hold every replica: node {node} keeps its replicas, but is no longer the \
                  leader of any shard"
@@ -84,7 +85,8 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<()> {
             (0, _) if !replicas_fit => "leads nothing",
             _ => "draining",
         };
-        show(&args, node, state, left)?;
+        let blocked = if state == "draining" { obstacles(&connection.client(), node).await } else { Vec::new() };
+        show(&args, node, state, left, &blocked)?;
     }
     Ok(())
 }
@@ -112,16 +114,23 @@ async fn find(connection: &Connection, args: &DrainArgs) -> anyhow::Result<Vec<N
     Ok(found)
 }
 
-fn show(args: &DrainArgs, node: NodeId, state: &str, left: DrainProgress) -> anyhow::Result<()> {
-    let facts = [
+/// Why the drain of a node cannot proceed.
+async fn obstacles(client: &Client, node: NodeId) -> Vec<String> {
+    let all = balancing::describe_if_available(client).await.obstacles;
+    all.into_iter().filter(|obstacle| obstacle.node_id == Some(node.0)).map(|obstacle| obstacle.text).collect()
+}
+
+fn show(args: &DrainArgs, node: NodeId, state: &str, left: DrainProgress, blocked: &[String]) -> anyhow::Result<()> {
+    let mut facts = vec![
         ("node", node.to_string()),
         ("state", state.to_owned()),
         ("replicas left", left.replicas_left.to_string()),
         ("leaders left", left.leaders_left.to_string()),
     ];
+    facts.extend(blocked.iter().map(|text| ("blocked", text.clone())));
     let object = json!({
         "node": node.0, "state": state,
-        "replicas_left": left.replicas_left, "leaders_left": left.leaders_left,
+        "replicas_left": left.replicas_left, "leaders_left": left.leaders_left, "obstacles": blocked,
     });
     Ok(print_facts(args.output.format(), &facts, &object)?)
 }
@@ -165,6 +174,7 @@ async fn wait_until_drained(
     replicas_fit: bool,
 ) -> anyhow::Result<DrainProgress> {
     let left = Cell::new(begun);
+    let blocked = RefCell::new(String::new());
     let is_drained = |left: DrainProgress| left.leaders_left == 0 && (left.replicas_left == 0 || !replicas_fit);
     let votes = async || -> anyhow::Result<bool> {
         let nodes = connection.watcher().cluster().describe().await?.nodes;
@@ -174,6 +184,8 @@ async fn wait_until_drained(
         while !is_drained(left.get()) || (args.entirely && votes().await?) {
             sleep(DRAIN_POLL).await;
             left.set(connection.watcher().cluster().drain(node).await?);
+            let found = obstacles(&connection.client(), node).await;
+            blocked.replace(found.iter().flat_map(|text| ["; ", text.as_str()]).collect());
         }
         anyhow::Ok(left.get())
     };
@@ -182,11 +194,15 @@ async fn wait_until_drained(
         format!("node {node} has {replicas_left} replicas and {leaders_left} leaders left")
     };
     let patience = args.connect.patience(args.wait, DRAIN_WAIT_DEFAULT);
-    match timeout(patience, connection.watch(|| format!("draining: {}", now()), drained)).await {
+    match timeout(patience, connection.watch(|| format!("draining: {}{}", now(), blocked.borrow()), drained)).await {
         Ok(drained) => drained,
         Err(_) => {
             let waited = duration::format(patience);
-            let text = format!("{} after {waited}; the drain continues, `{NODES_COMMAND}` shows its progress", now());
+            let text = format!(
+                "{} after {waited}; the drain continues, `{NODES_COMMAND}` shows its progress{}",
+                now(),
+                blocked.borrow()
+            );
             Err(Failure::new(Exit::Unavailable, text).into())
         }
     }

@@ -234,6 +234,8 @@ const METHODS: &[Method] = &[
     question("thalweg.v1.ClusterService/DescribeCluster", Rule::Message(|_| Ok(RequiredPermission::default()))),
     question("thalweg.v1.ClusterService/WatchRouting", of_stream!(WatchRoutingRequest, stream_name, ROUTING)),
     change("thalweg.v1.ClusterService/DrainNode", ADMINISTERS),
+    question("thalweg.v1.ClusterService/DescribeBalancing", ADMINISTERS),
+    change("thalweg.v1.ClusterService/UpdateBalancing", ADMINISTERS),
     change("thalweg.v1.ClusterService/RemoveNode", ADMINISTERS),
     change("thalweg.v1.ClusterService/RecoverCluster", ADMINISTERS),
     change("thalweg.v1.ClusterService/TransferLeader", ADMINISTERS),

@@ -5,12 +5,14 @@ use thalweg_catalog::{
     CatalogOperation, NodeRegistration, ReshardCause, ReshardKind, Rules, ShardState, StreamMode, StreamPatch,
     WriteRate,
 };
+use thalweg_raft::Fitness;
 use thalweg_types::{GroupId, Incarnation, ShardId, StreamName};
 
 use super::*;
-use crate::testing::{all_sealed, all_well, cluster, create, register};
+use crate::testing::{all_fit, all_sealed, all_well, cluster, create, register};
 
 const DEAD_AFTER: Duration = Duration::from_secs(30);
+static NO_MOVES: MoveHistory = MoveHistory::new();
 
 fn with_stream(nodes: u64, shards: u32) -> Catalog {
     let mut catalog = cluster(nodes);
@@ -22,7 +24,8 @@ fn input<'a>(catalog: &'a Catalog, view: &'a ClusterView) -> RoundInput<'a> {
     RoundInput {
         catalog,
         view,
-        targets: &view.connected,
+        fitness: &all_fit,
+        moves: &NO_MOVES,
         scope: &Scope::Everything,
         now: UnixMillis(10_000),
         agreed_time: Some(UnixMillis(10_000)),
@@ -33,13 +36,8 @@ fn input<'a>(catalog: &'a Catalog, view: &'a ClusterView) -> RoundInput<'a> {
     }
 }
 
-fn those_with_majority(catalog: &Catalog, view: &ClusterView) -> thalweg_catalog::Observations {
-    let input = input(catalog, view);
-    catalog.shards().filter_map(|(_, shard)| with_majority(&input, shard)).collect()
-}
-
 fn planned(catalog: &Catalog, view: &ClusterView) -> Vec<Command> {
-    plan(&input(catalog, view))
+    plan(&input(catalog, view)).0
 }
 
 /// Runs rounds until no command is due, and checks the catalog after each.
@@ -82,12 +80,12 @@ fn a_node_is_given_up_after_its_time_and_not_by_a_new_leader() {
 
 #[test]
 fn a_dead_nodes_replicas_move_a_few_at_a_time_until_none_is_left() {
-    let mut catalog = with_stream(5, 24);
+    let mut catalog = with_stream(5, 120);
     settle(&mut catalog, all_well);
     let without_two = |catalog: &Catalog| {
         let mut view = all_well(catalog);
         view.connected.remove(&NodeId(2));
-        assert!(repair::moving(catalog, &view.observed) <= MOVES_MAX);
+        assert!(catalog.unsettled_shards().count() <= 4 * 8);
         view
     };
     settle(&mut catalog, without_two);
@@ -105,8 +103,8 @@ fn a_node_with_an_unusable_disk_receives_no_replica_of_a_dead_one() {
     view.connected.remove(&dead);
     catalog.apply(&Command::ChangeNode { node: dead, change: NodeChange::MarkDead, now: UnixMillis(9_000) }).unwrap();
     let before = [dead, full].map(|node| catalog.shards().filter(|(_, shard)| shard.replicas.contains(&node)).count());
-    let targets = [1, 3, 4].map(NodeId).into();
-    for command in plan(&RoundInput { targets: &targets, ..input(&catalog, &view) }) {
+    let fitness = |node: NodeId, _: GroupId| if node == full { Fitness::DiskFull } else { Fitness::Fit };
+    for command in plan(&RoundInput { fitness: &fitness, ..input(&catalog, &view) }).0 {
         catalog.apply(&command).unwrap();
     }
     let after = [dead, full].map(|node| catalog.shards().filter(|(_, shard)| shard.replicas.contains(&node)).count());
@@ -144,9 +142,10 @@ fn a_move_that_needs_the_lost_node_it_leaves_holds_up_no_other() {
     catalog.apply(&Command::SetReplicas { stream, shard: id, replicas: moved.clone() }).unwrap();
     let mut view = all_well(&catalog);
     view.observed.get_mut(&group).unwrap().voters = vec![pair[0], pair[1], third];
-    assert_eq!(repair::moving(&catalog, &those_with_majority(&catalog, &view)), 1);
+    let (_, shard) = catalog.shards().next().unwrap();
+    assert!(view.with_majority(shard).is_some());
     view.connected.remove(&pair[1]);
-    assert_eq!(repair::moving(&catalog, &those_with_majority(&catalog, &view)), 0);
+    assert!(view.with_majority(shard).is_none());
 }
 
 /// A leader that lost its majority still reports that it leads.
@@ -287,7 +286,7 @@ fn a_hot_shard_of_an_on_demand_stream_is_split_on_nodes_that_answer_and_by_the_u
     measured.look(&catalog, &view.observed, parameters.split_after, &parameters);
     let steps = on_demand::due(&catalog, &measured, parameters.split_after, &parameters);
     let input = RoundInput { on_demand: &steps, ..input(&catalog, &view) };
-    let commands = plan(&input);
+    let commands = plan(&input).0;
     let [Command::PlanReshard { kind, placement, cause: ReshardCause::OnDemand(_), .. }] = &commands[..] else {
         panic!("one split, not {commands:?}");
     };
@@ -313,10 +312,10 @@ fn shards_are_forgotten_only_by_a_time_that_is_sure() {
     view.expired.insert(catalog.shard(&stream, ShardId(0)).unwrap().group);
     let ahead = UnixMillis(10_000 + 2 * DAY_MS);
     for agreed_time in [None, Some(UnixMillis(10_000)), Some(UnixMillis(10_000 + DAY_MS - 1))] {
-        assert_eq!(plan(&RoundInput { now: ahead, agreed_time, ..input(&catalog, &view) }), [], "{agreed_time:?}");
+        assert_eq!(plan(&RoundInput { now: ahead, agreed_time, ..input(&catalog, &view) }).0, [], "{agreed_time:?}");
     }
     let sure = RoundInput { now: ahead, agreed_time: Some(ahead), ..input(&catalog, &view) };
-    assert_eq!(plan(&sure), [Command::ExpireShards { stream, shards: vec![ShardId(0)], now: ahead }]);
+    assert_eq!(plan(&sure).0, [Command::ExpireShards { stream, shards: vec![ShardId(0)], now: ahead }]);
 }
 
 /// Readers would take its children for shards without parents, and read them beside the records of their grandparent.
@@ -332,7 +331,7 @@ fn a_shard_is_not_forgotten_before_its_parent() {
     let (mut view, now) = (all_well(&catalog), UnixMillis(48 * 3_600_000));
     let mut expire = |shard| {
         view.expired.insert(catalog.shard(&stream, shard).unwrap().group);
-        plan(&RoundInput { now, agreed_time: Some(now), ..input(&catalog, &view) })
+        plan(&RoundInput { now, agreed_time: Some(now), ..input(&catalog, &view) }).0
     };
     assert_eq!(expire(ShardId(1)), []);
     let both = Command::ExpireShards { stream: stream.clone(), shards: vec![ShardId(0), ShardId(1)], now };
@@ -364,7 +363,7 @@ fn a_node_is_removed_when_another_one_with_a_new_disk_has_taken_its_address_and_
     for _ in 0..200 {
         let view = seen(&catalog, away);
         let input = RoundInput { now: UnixMillis(now), node_dead_after: away * 100, ..input(&catalog, &view) };
-        plan(&input).iter().for_each(|command| drop(catalog.apply(command)));
+        plan(&input).0.iter().for_each(|command| drop(catalog.apply(command)));
         now += 1_000;
     }
     assert_eq!(catalog.node(lost).unwrap().state, NodeState::Removed);

@@ -6,8 +6,9 @@ use thalweg_catalog::{CatalogOperation, NewStream, Rules, StreamStatus, WriteRat
 use thalweg_types::{NodeId, ShardId, UnixMillis};
 
 use super::*;
+use crate::leader::placement::history::MoveHistory;
 use crate::leader::round::{RoundInput, plan};
-use crate::testing::{NOW, all_sealed, cluster, create, register};
+use crate::testing::{NOW, all_fit, all_sealed, cluster, create, register};
 
 fn names(streams: &[&str]) -> Scope {
     Scope::Streams(streams.iter().map(|name| name.parse().unwrap()).collect())
@@ -172,7 +173,8 @@ impl World {
         plan(&RoundInput {
             catalog: &self.catalog,
             view: &self.view,
-            targets: &self.view.connected,
+            fitness: &all_fit,
+            moves: &MoveHistory::new(),
             scope,
             now: UnixMillis(10_000),
             agreed_time: None,
@@ -181,6 +183,7 @@ impl World {
             balance: false,
             on_demand: &[],
         })
+        .0
     }
 
     /// Runs rounds until no command is due, and compares each with a round that checks all streams.

@@ -1,0 +1,63 @@
+//! Shows and controls balancing through any node. Only the controller's leader knows the disks and the moves.
+
+use std::time::Duration;
+
+use thalweg_catalog::{CatalogOperation, Edit, MovementPatch};
+use thalweg_proto::errors::{Reason, WireError, is_unknown_method, not_upgraded};
+use thalweg_proto::peer::ReadBalancingRequest;
+use thalweg_proto::v1::{DescribeBalancingResponse, UpdateBalancingRequest};
+
+use super::cluster::ClusterApi;
+use super::forward::{find_leader, must_be_member};
+use crate::leader::placement::Snapshot;
+use crate::leader::propose::Proposer;
+
+/// How long the leader has to answer. The client repeats the request.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// With a lower rate, a replica would receive nothing for minutes.
+const CATCH_UP_BYTES_PER_S_MIN: u64 = 100_000;
+
+/// `None` unless this node leads the controller.
+pub(super) fn describe_as_leader(proposer: &Proposer) -> Option<DescribeBalancingResponse> {
+    let node = &proposer.node;
+    let catalog = node.replica.applied.borrow().clone();
+    let fitness = |id, group| node.groups.fitness(id, group);
+    node.replica
+        .leads()
+        .then(|| Snapshot::new(&catalog, &proposer.hub.view(), &fitness).describe(&proposer.placement_status))
+}
+
+impl ClusterApi {
+    pub(super) async fn balancing(&self) -> Result<DescribeBalancingResponse, WireError> {
+        must_be_member(&self.mutator.forwarder.membership)?;
+        if let Some(description) = describe_as_leader(&self.mutator.forwarder.proposer) {
+            return Ok(description);
+        }
+        let unavailable =
+            |why: &str| WireError::new(Reason::Unavailable, format!("cannot query the controller: {why}"));
+        let address = find_leader(self.node()).await.ok_or_else(|| unavailable("it has no leader"))?;
+        let mut peer = self.node().dialer.peer(&address).map_err(|error| unavailable(&error.to_string()))?;
+        match tokio::time::timeout(ANSWER_TIMEOUT, peer.read_balancing(ReadBalancingRequest {})).await {
+            Ok(Ok(answer)) => thalweg_proto::decode(&answer.into_inner().description),
+            Ok(Err(status)) if is_unknown_method(&status) => Err(not_upgraded(Reason::InUse, "reports on balancing")),
+            Ok(Err(status)) => Err(unavailable(status.message())),
+            Err(_) => Err(unavailable("its leader does not respond")),
+        }
+    }
+
+    pub(super) async fn change_balancing(&self, request: UpdateBalancingRequest) -> Result<(), WireError> {
+        let catch_up_bytes_per_s = match request.catch_up_bytes_per_s {
+            None => Edit::Keep,
+            Some(0) => Edit::Clear,
+            Some(rate @ CATCH_UP_BYTES_PER_S_MIN..) => Edit::Set(rate),
+            Some(rate) => {
+                let text = format!(
+                    "a catch-up rate of {rate} bytes per second is below the minimum of {CATCH_UP_BYTES_PER_S_MIN}"
+                );
+                return Err(WireError::new(Reason::InvalidArgument, text));
+            }
+        };
+        let patch = MovementPatch { balancing_paused: request.paused, catch_up_bytes_per_s };
+        self.mutator.mutate(CatalogOperation::UpdateMovement(patch), self.mutator.deadline()).await.map(drop)
+    }
+}
