@@ -72,12 +72,12 @@ async fn an_idle_call_is_answered_after_its_wait_also_if_the_cluster_is_silent()
 
 #[tokio::test]
 async fn a_call_that_waits_ends_when_its_node_stops() {
-    let (stop, stopping) = watch::channel(false);
+    let (stop, stopping) = watch::channel(None);
     let front = gateway().with_long_polls_max(1).with_stop(stopping);
     let (queue, _) = served(&Queue::with_stream("q-stop", 1).await, front).await;
     let begun = Instant::now();
     let mut calls = waiting(&queue).await;
-    stop.send_replace(true);
+    stop.send_replace(Some("is shutting down"));
     assert_eq!(outcome(&mut calls).await, Ok(json!({ "QueueRecords": [] })));
     assert!(begun.elapsed() < LONGEST);
     assert_eq!(queue.call(RECEIVE, json!({})).await.unwrap_err().kind, "ServiceUnavailableException");

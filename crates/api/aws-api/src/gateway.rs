@@ -162,7 +162,7 @@ impl Gateway {
     /// The same gateway with the signal that its node stops or is cut off, at which long polls, subscriptions and requests
     /// for video end.
     #[must_use]
-    pub fn with_stop(self, stop: watch::Receiver<bool>) -> Gateway {
+    pub fn with_stop(self, stop: watch::Receiver<Option<&'static str>>) -> Gateway {
         Gateway { long_polls: LongPolls { stop, ..self.long_polls }, ..self }
     }
 

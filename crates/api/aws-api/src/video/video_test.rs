@@ -104,11 +104,11 @@ async fn a_silent_upload_is_told_so_and_ends() {
 
 #[tokio::test(start_paused = true)]
 async fn trouble_of_the_node_makes_producers_send_again() {
-    let stop = watch::Sender::new(false);
+    let stop = watch::Sender::new(None);
     let gateway = gateway().with_stop(stop.subscribe());
     let answer = gateway.serve(silent_upload()).await;
     assert_eq!(gateway.video_counts().uploads, 1);
-    stop.send_replace(true);
+    stop.send_replace(Some("is shutting down"));
     assert_eq!(text(answer).await, ack::error(ErrorId::Archival, None));
     let counts = gateway.video_counts();
     assert_eq!((counts.uploads, counts.upload_errors().last()), (0, Some((5001, 1))));

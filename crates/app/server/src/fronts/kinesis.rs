@@ -5,7 +5,6 @@ use std::sync::Arc;
 use thalweg_aws_api::{Gateway, GatewayConfig, GatewayParts};
 use thalweg_console::ConsoleMode;
 use thalweg_consumer_groups::kcl_service;
-use tokio::sync::watch;
 
 use super::{Front, FrontParts, HttpParts};
 use crate::Config;
@@ -32,22 +31,14 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let taken = reports.clone();
     let gateway = gateway.with_kcl_reports(Arc::new(move |more| taken.take(&more))).with_reset(dev.map(DevLink::reset));
     let shards = KinesisMetrics { gateway: gateway.clone(), image: parts.core.image(), shown: config.shard_metrics };
-    let (ends_calls, stop) = watch::channel(false);
     Front::default()
-        .http(gateway.clone().with_stop(stop).router())
-        .task(without_reason(parts.node.calls_end.clone(), ends_calls))
+        .http(gateway.clone().with_stop(parts.node.calls_end.clone()).router())
         .metrics(None, CallMetrics::of_kinesis(gateway.calls()))
         .metrics(Some("kinesis"), shards)
         .service(kcl_service(parts.consumer_groups.clone(), reports.clone()))
         .metrics(Some("kcl"), KclMetrics { reports: reports.clone(), shown: config.shard_metrics })
         .metrics(Some("video"), VideoMetrics(gateway))
         .task(reports.share(parts.core.id(), parts.consumer_groups.clone()))
-}
-
-async fn without_reason(mut calls_end: watch::Receiver<Option<&'static str>>, ends_calls: watch::Sender<bool>) {
-    while calls_end.changed().await.is_ok() {
-        ends_calls.send_replace(calls_end.borrow().is_some());
-    }
 }
 
 fn gateway_config(config: &Config, parts: &FrontParts<'_>) -> GatewayConfig {

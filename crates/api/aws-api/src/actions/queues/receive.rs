@@ -45,18 +45,18 @@ const LONG_POLLS_MAX: usize = 2_000;
 pub(crate) struct LongPolls {
     /// A permit for each call that may begin.
     pub(crate) free: Share,
-    /// Whether the node stops.
-    pub(crate) stop: watch::Receiver<bool>,
+    /// Why the node ends long calls, while it does.
+    pub(crate) stop: watch::Receiver<Option<&'static str>>,
 }
 
 impl LongPolls {
     pub(crate) fn new(memory: &Budget) -> LongPolls {
-        LongPolls { free: memory.pool("long_polls", LONG_POLLS_MAX), stop: watch::channel(false).1 }
+        LongPolls { free: memory.pool("long_polls", LONG_POLLS_MAX), stop: watch::channel(None).1 }
     }
 
     /// Returns true when long calls have to end, and false if the gateway has no such signal.
     pub(crate) async fn until_stopped(&self) -> bool {
-        self.stop.clone().wait_for(|stop| *stop).await.is_ok()
+        self.stop.clone().wait_for(Option::is_some).await.is_ok()
     }
 }
 
@@ -101,7 +101,7 @@ async fn wait_for_records(
     let long_polls = gateway.long_polls();
     let LongPolls { free, stop } = &long_polls;
     // After an empty answer the caller would be back at once; after an error it pauses.
-    if *stop.borrow() {
+    if stop.borrow().is_some() {
         return Err(ApiError::new(
             ErrorKind::ServiceUnavailable,
             "this node is stopping or is cut off; try again later or on another node",
