@@ -83,6 +83,8 @@ async fn reread(world: Arc<World>, machine: Arc<Machine>, keyring: Keyring, inte
     let mut counted = 0;
     loop {
         sleep(interval).await;
+        // A real node would keep the needed keys until it restarts. Dropping them here reaches the paths for missing keys
+        // at any moment, and not only after a start.
         keyring.set_file_keys(read(&world, &machine));
         let missing = failures(FailureKind::Missing);
         (counted..missing).for_each(|_| world.cover("encryption: read or write without the key"));
