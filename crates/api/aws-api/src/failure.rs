@@ -191,8 +191,8 @@ pub(crate) fn of_produce(catalog: &Catalog, call: &Call, stream: &Stream, error:
 /// has made room.
 fn disk_full(stream: &Stream) -> ApiError {
     let text = format!(
-        "The record was not written: a disk with the shard's data in stream {} is full. Free space on it or enlarge it; \
-         reads still work.",
+        "The record was not written: a disk with the shard's data in stream {} is full. Enlarge it, or free space \
+         with `thalweg stream trim` or `thalweg stream delete`; reads still work.",
         stream.name.local()
     );
     ApiError::new(ErrorKind::ServiceUnavailable, text)

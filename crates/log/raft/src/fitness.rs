@@ -45,12 +45,21 @@ pub(crate) struct OwnFitness {
     declared: Mutex<Declared>,
 }
 
-/// The facts that only the layers above Raft can know.
+/// The facts that the monitor does not measure itself.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Declared {
     is_stopping: bool,
+    rejects_clients: bool,
     closed_ports: BTreeSet<NodeId>,
     unfit_replicas: BTreeMap<GroupId, Fitness>,
+    room_bytes: Option<u64>,
+}
+
+impl OwnFitness {
+    /// Sets the free space to publish. The monitor must not ask the disk itself, because the disk may be stalled.
+    pub(crate) fn set_room(&self, bytes: Option<u64>) {
+        self.declared.lock().room_bytes = bytes;
+    }
 }
 
 impl NodeContext {
@@ -133,6 +142,11 @@ impl RaftGroups {
     /// Sets the peers whose port for clients this node cannot reach.
     pub fn set_closed_ports(&self, nodes: BTreeSet<NodeId>) {
         self.node().fitness.declared.lock().closed_ports = nodes;
+    }
+
+    /// Sets whether this node's settings reject clients that most nodes accept.
+    pub fn set_rejects_clients(&self, rejects_clients: bool) {
+        self.node().fitness.declared.lock().rejects_clients = rejects_clients;
     }
 
     /// Announces that this node is about to stop. Its replicas get no more leadership, and have

@@ -12,9 +12,11 @@ mod peer_service;
 pub(crate) mod recover;
 mod registry;
 mod request_stream;
+mod space;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -40,7 +42,7 @@ use crate::group::replica::{GroupReplica, ReplicaParts};
 use crate::group::{Group, tasks};
 use crate::recovery::repair::{RepairCounts, Repairer};
 use crate::recovery::scrub;
-use crate::transport::{Connector, PeerRecord, Run, RunKeeper};
+use crate::transport::{CatchUpCounts, Connector, PeerRecord, Run, RunKeeper};
 use crate::{DamagedEntry, Fitness, GroupOptions, OpenError, Options, StateMachine};
 use crate::{fitness, log_io};
 use node::NodeContext;
@@ -59,6 +61,7 @@ impl RaftGroups {
         let groups = RaftGroups(Arc::new(Registry::new(NodeContext::new(id, options, log, connector))));
         tokio::spawn(failover::watch_peers(Arc::downgrade(&groups.0), groups.0.node.peers.events()));
         tokio::spawn(hibernate::run(Arc::downgrade(&groups.0)));
+        tokio::spawn(space::run(Arc::downgrade(&groups.0)));
         tokio::spawn(scrub::run(Arc::downgrade(&groups.0)));
         tokio::spawn(fitness::tasks::publish_condition(Arc::downgrade(&groups.0)));
         tokio::spawn(fitness::tasks::hand_over_while_unfit(Arc::downgrade(&groups.0)));
@@ -147,7 +150,8 @@ impl RaftGroups {
         store.raise_vote_to_log_term(node.id).await?;
         let opening = store.opening();
         let (peers, metrics, log) = (node.peers.clone(), RaftMetricsCell::default(), node.log.group(id));
-        let network = GroupNetwork { group: id, log, peers, metrics: metrics.clone(), ballots };
+        let appended_bytes = store.appended_bytes.clone();
+        let network = GroupNetwork { group: id, log, peers, metrics: metrics.clone(), ballots, appended_bytes };
         let vote = store.vote();
         let machine = PagedApplier { applier, store: store.clone() };
         let raft = Raft::new(node.id.0, raft_config(), network, store, machine).await;
@@ -292,6 +296,17 @@ impl RaftGroups {
     /// A channel to a node's peer port, for other services there.
     pub fn peer_channel(&self, node: NodeId) -> Option<Channel> {
         self.0.node.peers.channel(node)
+    }
+
+    /// Limits the backlog that this node sends to lagging replicas, beyond the write rates of their groups. With or without
+    /// a limit, a backlog yields to live traffic.
+    pub fn set_catch_up_limit(&self, bytes_per_s: Option<NonZeroU64>) {
+        self.0.node.peers.catch_up_limit.set(bytes_per_s);
+    }
+
+    /// What this node sends to lagging replicas.
+    pub fn catch_up_counts(&self) -> CatchUpCounts {
+        self.0.node.peers.catch_up_counts()
     }
 
     /// The number of groups that are awake. Only these send heartbeats.

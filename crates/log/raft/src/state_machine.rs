@@ -57,6 +57,15 @@ pub trait StateMachine: Send + 'static {
     /// Replaces the state with a snapshot that was made at `index`.
     fn install(&mut self, index: u64, snapshot: &[u8]) -> Result<(), RestoreError>;
 
+    /// Moves the snapshot index forward to `index` before the command that does so is applied. `snapshot` is that of
+    /// a replica which has applied the command, and the commands up to `index` are applied here.
+    ///
+    /// The result must be as if the snapshot had been installed, and the applied commands after it applied again. The
+    /// default changes nothing, so that the log stays until the command arrives.
+    fn trim_early(&mut self, _index: u64, _snapshot: &[u8]) -> Result<(), RestoreError> {
+        Ok(())
+    }
+
     /// The content of a command as lines of JSON, for an operator who looks for what a replica had to withdraw.
     fn describe(&self, index: u64, payload: &Payload) -> String {
         let (head, body) = (hex(&payload.head), hex(&payload.body));

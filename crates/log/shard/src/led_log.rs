@@ -47,8 +47,14 @@ impl ShardHost {
 
     /// The logs that this node leads or loads.
     pub async fn led_logs(&self) -> Vec<LedLog> {
-        let leading = self.host().replicas().into_iter().filter(|replica| replica.is_leading());
-        let mut logs: Vec<LedLog> = leading.map(|replica| LedLog(Kind::Replica(replica))).collect();
+        let mut logs = self.logs().await;
+        logs.retain(|log| log.replica().is_none_or(|replica| replica.is_leading()));
+        logs
+    }
+
+    /// All logs on this node. Those that it only follows refuse changes.
+    pub async fn logs(&self) -> Vec<LedLog> {
+        let mut logs = Vec::from_iter(self.host().replicas().into_iter().map(|replica| LedLog(Kind::Replica(replica))));
         for spec in self.host().loading_specs() {
             logs.extend(LoadingLog::open(self.shared(), spec).await.ok().map(|log| LedLog(Kind::Loading(log))));
         }

@@ -22,11 +22,14 @@
 
 mod bases;
 mod codec;
+mod early_trim;
+mod expiry;
 mod invariants;
 mod key_fences;
 mod outcome;
 mod producers;
 mod tiered;
+mod window;
 
 use std::collections::BTreeSet;
 
@@ -42,6 +45,7 @@ use crate::topic::starts::StartOffsets;
 pub(crate) use bases::last_batch;
 pub use bases::{Base, Bases, ClosedBase};
 pub use codec::StateCodecError;
+use expiry::Expired;
 pub(crate) use key_fences::KeyFences;
 pub use outcome::ApplyOutcome;
 pub use producers::{PRODUCERS_MAX, ProducerWindows, SequenceCheck, WINDOW_BATCHES};
@@ -75,6 +79,7 @@ pub struct ReplicatedState {
     sealed: Option<ShardSeal>,
     rejected_entries: BTreeSet<u64>,
     producers: ProducerWindows,
+    expired: Expired,
     placement: u64,
     cursors: CursorTable,
     queues: QueueTable,
@@ -148,6 +153,10 @@ impl ReplicatedState {
                 self.tier(index, *change).map_or(ApplyOutcome::Superseded, |()| ApplyOutcome::Done)
             }
             ShardCommand::Place { placement, .. } => self.place(*placement),
+            ShardCommand::ExpireProducers { through, .. } => {
+                self.expire_producers(index.min(*through));
+                ApplyOutcome::Done
+            }
             ShardCommand::KeyFence { epoch, .. } => {
                 self.key_fences.add(*epoch, self.last_stored_index());
                 ApplyOutcome::Done
@@ -202,7 +211,7 @@ impl ReplicatedState {
         }
         match tags {
             Tags::Untagged => ApplyOutcome::Done,
-            Tags::One(tag) => ApplyOutcome::of(self.producers.check_sequence(tag)),
+            Tags::One(tag) => ApplyOutcome::of(self.check_sequence(tag)),
             Tags::Merged(batches) if self.producers.are_all_new(batches) => ApplyOutcome::Done,
             Tags::Merged(_) => ApplyOutcome::Superseded,
         }
@@ -243,11 +252,6 @@ impl ReplicatedState {
         before_the_end && !self.rejected_entries.contains(&index)
     }
 
-    /// What becomes of a batch with this tag, as far as the applied entries show.
-    pub fn check_sequence(&self, tag: ProducerTag) -> SequenceCheck {
-        self.producers.check_sequence(tag)
-    }
-
     /// The producers' recent batches.
     pub fn producers(&self) -> &ProducerWindows {
         &self.producers
@@ -270,7 +274,8 @@ impl ReplicatedState {
 
     /// The time until which batches of producers may have been forgotten.
     pub(crate) fn producers_forgotten_until(&self) -> Option<UnixMillis> {
-        self.producers.evicted_until().max(self.trim.map(|trim| trim.arrived))
+        let dropped = self.last.filter(|_| !self.expired.fingerprints.is_empty()).map(|last| last.arrived);
+        self.producers.evicted_until().max(dropped).max(self.trim.map(|trim| trim.arrived))
     }
 
     /// The first index that may be read.
@@ -359,6 +364,7 @@ impl ReplicatedState {
             bases: Bases { cut: self.bases.cut, ..Bases::default() },
             sealed: None,
             producers,
+            expired: self.expired.clone(),
             producers_until,
             rejected_entries,
             placement: self.placement,

@@ -269,6 +269,22 @@ impl Applier {
         Ok(())
     }
 
+    /// Trims as far as another replica's snapshot, if the entries that it covers are applied here.
+    pub(crate) fn trim_early(&self, snapshot: &Snapshot) -> Result<(), RestoreError> {
+        let Some(last) = snapshot.meta.last_log_id else { return Ok(()) };
+        let is_in_log = self.shared.log.read_term(last.index) == Some(codec::term_of(&last));
+        let is_applied = is_in_log && last.index <= self.last_applied();
+        let mut state = self.shared.state.lock();
+        if is_applied && state.machine.snapshot_index() < Some(last.index) {
+            state.machine.trim_early(last.index, &snapshot.snapshot)?;
+        }
+        // This also repeats a trim of the log that a restart or a timeout has interrupted.
+        if let Some(index) = state.machine.snapshot_index().filter(|index| *index == last.index && is_applied) {
+            self.shared.snapshot_due.send_replace(index);
+        }
+        Ok(())
+    }
+
     /// Applies entries that were committed without openraft, because this node is the only voter of a group that is
     /// not open.
     pub(crate) fn apply_loaded(&self, entries: Vec<Entry>) {

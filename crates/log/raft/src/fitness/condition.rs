@@ -19,6 +19,8 @@ pub enum Fitness {
     Slow = 20,
     /// The replica lacks an encryption key of older records.
     OldKeyMissing = 30,
+    /// The node's settings reject clients that other nodes accept.
+    RejectsClients = 35,
     /// Some nodes or clients cannot reach the node.
     PartlyUnreachable = 40,
     /// The replica lacks the encryption key for new records.
@@ -48,6 +50,7 @@ impl fmt::Display for Fitness {
             Fitness::Recovering => "has only just recovered from a fault",
             Fitness::Slow => "has a much slower disk or network than its peers",
             Fitness::OldKeyMissing => "lacks an encryption key of older records",
+            Fitness::RejectsClients => "rejects clients that other nodes accept",
             Fitness::PartlyUnreachable => "cannot be reached by all nodes",
             Fitness::KeyMissing => "lacks the current encryption key",
             Fitness::DiskFull => "has a full disk",
@@ -81,6 +84,9 @@ pub(crate) struct Condition {
     /// The median of the recent writes.
     #[prost(uint64, optional, tag = "7")]
     pub(crate) typical_write_ms: Option<u64>,
+    /// The free disk space above the reserve.
+    #[prost(uint64, optional, tag = "12")]
+    pub(crate) room_bytes: Option<u64>,
 }
 
 impl Condition {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::Declared;
 use super::condition::{Condition, Fitness};
-use super::recent::{Delays, Streaks, lower_median};
+use super::recent::{Delays, SUSTAINED_FOR, Streaks, lower_median};
 
 /// The time between two samples.
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
@@ -37,6 +37,8 @@ const FORGIVEN_AFTER: Duration = Duration::from_secs(10 * 60);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerLink {
     pub(crate) round_trip: Duration,
+    /// The time since the answered ping was sent.
+    pub(crate) age: Duration,
     /// `None` for a node of an earlier release.
     pub(crate) condition: Option<Arc<Condition>>,
 }
@@ -104,6 +106,7 @@ impl Monitor {
         let is_port_closed = sample.conditions().any(|(_, peer)| peer.closed_ports.contains(&self.me.0));
         let faults = [
             (found.is_disk_slow || found.is_distant, Fitness::Slow),
+            (sample.declared.rejects_clients, Fitness::RejectsClients),
             (!found.broken_links.is_empty() || is_port_closed, Fitness::PartlyUnreachable),
             (sample.is_full, Fitness::DiskFull),
             (sample.declared.is_stopping, Fitness::Stopping),
@@ -116,9 +119,10 @@ impl Monitor {
             unfit_replicas: unfit_replicas.iter().map(|(group, fitness)| (group.0, i32::from(*fitness))).collect(),
             reached: sample.peers.keys().map(|node| node.0).collect(),
             closed_ports: closed_ports.iter().map(|node| node.0).collect(),
+            room_bytes: sample.declared.room_bytes,
             slowest_write_ms: self.writes.peak().map(|delay| delay.as_millis() as u64),
             typical_write_ms: self.writes.typical().map(|delay| delay.as_millis() as u64),
-            round_trip_ms: self.round_trips.typical().map(|delay| delay.as_millis() as u64),
+            round_trip_ms: self.round_trips.typical().max(sample.nearest_peer()).map(|delay| delay.as_millis() as u64),
         }
     }
 
@@ -140,10 +144,15 @@ impl Monitor {
             exceeds_peak && is_slow(&self.writes, sample.of_peers(|peer| peer.typical_write_ms), found.is_disk_slow);
     }
 
+    /// When all nodes become busy, their reports arrive late. An old report may date from before the delay, and each node
+    /// would find that it alone is distant. So only recent reports can start that finding, and they show a rise at once.
     fn examine_links(&mut self, sample: &Sample, now: Instant) {
-        self.round_trips.record(sample.peers.values().map(|peer| peer.round_trip).min(), now);
+        self.round_trips.record(sample.nearest_peer(), now);
         let found = &mut self.findings;
-        found.is_distant = is_slow(&self.round_trips, sample.of_peers(|peer| peer.round_trip_ms), found.is_distant);
+        let usable = sample.peers.values().filter(|peer| found.is_distant || peer.age < SUSTAINED_FOR / 2);
+        let reported = usable.filter_map(|peer| peer.condition.as_ref()?.round_trip_ms);
+        let of_peers = lower_median(reported.map(Duration::from_millis));
+        found.is_distant = is_slow(&self.round_trips, of_peers, found.is_distant);
         found.broken_links = self.broken_links.lasting(sample.broken_links(self.me), BROKEN_LINK_SAMPLES);
         let one_way = sample.conditions().filter(|(_, peer)| !peer.reaches(self.me)).map(|(node, _)| node);
         found.one_way_peers = self.one_way_peers.lasting(one_way, BROKEN_LINK_SAMPLES);
@@ -170,6 +179,10 @@ fn is_slow(own: &Delays, of_peers: Option<Duration>, was_slow: bool) -> bool {
 impl Sample {
     fn conditions(&self) -> impl Iterator<Item = (NodeId, &Condition)> {
         self.peers.iter().filter_map(|(node, peer)| Some((*node, peer.condition.as_deref()?)))
+    }
+
+    fn nearest_peer(&self) -> Option<Duration> {
+        self.peers.values().map(|peer| peer.round_trip).min()
     }
 
     fn of_peers(&self, delay_ms: impl Fn(&Condition) -> Option<u64>) -> Option<Duration> {

@@ -29,6 +29,8 @@ pub(crate) struct RaftCore {
     pub(crate) status: watch::Sender<GroupStatus>,
     /// When this replica last sent heartbeats as a leader.
     pub(crate) heartbeat_at: Mutex<Instant>,
+    /// See [`Group::set_background`](crate::Group::set_background).
+    pub(crate) is_background: AtomicBool,
     raft: Raft,
     /// Whether the group's core has ended. After a panic, openraft's metrics stay as they were.
     stopped: AtomicBool,
@@ -41,6 +43,7 @@ impl RaftCore {
             node,
             status: watch::Sender::new(GroupStatus { fenced, ..GroupStatus::default() }),
             heartbeat_at: Mutex::new(Instant::now()),
+            is_background: AtomicBool::new(false),
             raft,
             stopped: AtomicBool::new(false),
         }
@@ -84,6 +87,20 @@ impl RaftCore {
     pub(crate) fn lacks_majority(&self, voters: &BTreeSet<NodeId>) -> bool {
         let up = |voter: &&NodeId| **voter == self.node.id || self.node.peers.is_up(**voter);
         voters.iter().filter(up).count() * 2 <= voters.len()
+    }
+
+    /// Whether full disks leave no majority that stores records. A leader then accepts none, because they would precede
+    /// the trims that free those disks.
+    pub(super) fn is_blocked_by_full_disks(&self) -> bool {
+        let status = self.status.borrow();
+        let NodeContext { id, peers, .. } = &*self.node;
+        let is_full = |voter: &NodeId| if voter == id { self.node.is_full() } else { peers.is_full(*voter) };
+        // Fast path: this runs for every batch, and a disk is rarely full.
+        if !status.voters.iter().any(is_full) {
+            return false;
+        }
+        let has_space = |voter: &&NodeId| (*voter == id || peers.is_up(**voter)) && !is_full(voter);
+        status.voters.iter().filter(has_space).count() * 2 <= status.voters.len()
     }
 
     /// Whether a command of this group contains records of clients.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendError};
-use thalweg_storage::{GroupLog, Health};
+use thalweg_storage::{GroupLog, Health, StorageError};
 
 use super::activity::Activity;
 use super::apply_lag::ApplyLag;
@@ -15,7 +15,7 @@ use super::fencing::ReplicaFence;
 use super::leader_contact::LeaderContact;
 use super::requests::refused;
 use crate::adapter::applier::Applier;
-use crate::adapter::codec::{Entry, TypeConfig};
+use crate::adapter::codec::{Entry, TypeConfig, term_of};
 use crate::recovery::repair::Repairer;
 use crate::transport::{AppendResult, Reply};
 
@@ -39,6 +39,22 @@ impl Follower {
         if let Err(why) = self.check_append(&append) {
             return Reply::Refused(why);
         }
+        if let Err(full) = self.check_room(&append) {
+            return Box::pin(self.refuse_entries(append, full)).await;
+        }
+        self.append(append).await
+    }
+
+    /// Refuses entries for lack of space, but still reports a conflict. A new leader would otherwise never learn where this
+    /// log ends, and never send the snapshot that frees it.
+    async fn refuse_entries(&self, append: AppendEntriesRequest<TypeConfig>, full: StorageError) -> Reply {
+        match self.append(AppendEntriesRequest { entries: Vec::new(), ..append }).await {
+            Reply::Append(AppendResult::Matched(_)) => refused(full),
+            reply => reply,
+        }
+    }
+
+    async fn append(&self, append: AppendEntriesRequest<TypeConfig>) -> Reply {
         let leader_term = append.vote.leader_id.term;
         let commit = append.leader_commit;
         let response = match self.core.raft().append_entries(append).await {
@@ -57,10 +73,7 @@ impl Follower {
         })
     }
 
-    /// Whether to accept an append from a leader. A full disk takes entries as long as they fit into its
-    /// reserve, because the trims that free space follow records that were already in the leader's log.
-    /// Beyond the reserve the replica lags until the leader has trimmed the entries that are missing
-    /// here, and then gets a snapshot.
+    /// Whether to accept an append from a leader.
     fn check_append(&self, append: &AppendEntriesRequest<TypeConfig>) -> Result<(), String> {
         if append.vote.leader_id.voted_for == self.core.node.id.0 {
             return Err("the append names its receiver as the leader".to_owned());
@@ -74,17 +87,28 @@ impl Follower {
         if self.repairer.missing().borrow().blocks_applying() {
             return Err("this replica cannot apply entries, because one cannot be read".to_owned());
         }
-        // Cloned, because the log reads its health as well.
-        let health = self.core.node.health.borrow().clone();
-        match health {
-            Health::Ok => Ok(()),
-            Health::DiskFull { .. } | Health::LogFull { .. } => {
-                let records = append.entries.iter().any(|entry| self.entry_contains_records(entry));
-                let room = if records { self.log.may_follow() } else { self.log.admits(&[]) };
-                room.map_err(|full| full.to_string())
-            }
-            Health::Failed(why) => Err(format!("storage failed: {why}")),
+        let health = self.core.node.health.borrow();
+        if let Health::Failed(why) = &*health { Err(format!("storage failed: {why}")) } else { Ok(()) }
+    }
+
+    /// A full disk takes entries as long as they fit into its reserve, because the trims that free space follow records that
+    /// were already in the leader's log. Beyond the reserve the replica lags, and `groups/space.rs` trims its log.
+    fn check_room(&self, append: &AppendEntriesRequest<TypeConfig>) -> Result<(), StorageError> {
+        if append.entries.is_empty() || !self.core.node.is_full() {
+            return Ok(());
         }
+        let is_new = |entry: &Entry| self.log.read_term(entry.log_id.index) != Some(term_of(&entry.log_id));
+        match append.entries.iter().any(|entry| self.entry_contains_records(entry) && is_new(entry)) {
+            true if self.blocks_trims(append) => self.log.may_unblock(),
+            true => self.log.may_follow(),
+            false => self.log.admits(&[]),
+        }
+    }
+
+    /// Whether the group can commit nothing without these entries. They are few, because they are not committed yet, and the
+    /// leader accepts no further records.
+    fn blocks_trims(&self, append: &AppendEntriesRequest<TypeConfig>) -> bool {
+        append.entries.last().map(|entry| entry.log_id) > append.leader_commit && self.core.is_blocked_by_full_disks()
     }
 
     /// Committed entries that are not applied here yet; `None` if no leader of `term` has reported any.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use openraft::impls::ProgressResponder;
 use thalweg_storage::GroupLog;
-use thalweg_types::NodeId;
 
 use super::activity::Activity;
 use super::core::RaftCore;
@@ -69,19 +68,6 @@ impl Proposer {
         if self.core.node.is_full() {
             return !contains_records && self.log.admits(&[]).is_ok();
         }
-        !contains_records || (self.log.takes_records() && !self.is_blocked_by_full_disks())
-    }
-
-    /// Whether the disks of other voters are so full that records could not be committed. Records that
-    /// this log took anyway would precede the trims that free space on those disks.
-    fn is_blocked_by_full_disks(&self) -> bool {
-        let (status, peers) = (self.core.status.borrow(), &self.core.node.peers);
-        // Fast path: this runs for every batch, and a disk is rarely full.
-        if !status.voters.iter().any(|voter| peers.is_full(*voter)) {
-            return false;
-        }
-        let has_space =
-            |voter: &&NodeId| **voter == self.core.node.id || (peers.is_up(**voter) && !peers.is_full(**voter));
-        status.voters.iter().filter(has_space).count() * 2 <= status.voters.len()
+        !contains_records || (self.log.takes_records() && !self.core.is_blocked_by_full_disks())
     }
 }

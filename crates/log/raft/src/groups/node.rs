@@ -74,6 +74,12 @@ impl NodeContext {
         Some(PingAnswer { now, disk_full: self.is_full(), durable_block })
     }
 
+    /// Free bytes above the reserve; `None` if the file system does not report its space.
+    pub(crate) fn room_bytes(&self) -> Option<u64> {
+        let stats = self.log.stats();
+        (stats.free_bytes > 0).then(|| stats.free_bytes.saturating_sub(stats.reserve_bytes))
+    }
+
     /// Whether this node's disk has no room for records.
     pub(crate) fn is_full(&self) -> bool {
         matches!(*self.health.borrow(), Health::DiskFull { .. } | Health::LogFull { .. })

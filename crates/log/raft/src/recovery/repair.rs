@@ -321,6 +321,16 @@ impl Repairer {
         members.into_iter().filter(|node| *node != self.peers.node()).chain(others).collect()
     }
 
+    /// The snapshot of `node`, if that node has trimmed more of the log than this one.
+    pub(crate) async fn fetch_later_snapshot(&self, node: NodeId) -> Option<Box<Snapshot>> {
+        let first = self.log.state().trimmed.map_or(1, |(index, _)| index + 1);
+        // No entry has this term, so the node sends none.
+        match self.fetch(node, first, u64::MAX, true).await.ok()? {
+            PeerCopy::Snapshot(snapshot) => Some(snapshot),
+            PeerCopy::Entry(_) => None,
+        }
+    }
+
     /// Fetches the entry; or a snapshot that covers it, if `or_snapshot`.
     async fn fetch(&self, node: NodeId, index: u64, term: u64, or_snapshot: bool) -> Result<PeerCopy, String> {
         let exchange = async {

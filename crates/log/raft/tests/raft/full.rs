@@ -9,7 +9,7 @@ use thalweg_storage::{Driver, Health, MemoryStore, NodeLog};
 use thalweg_types::{GroupId, NodeId};
 use thalweg_wal::SimDisk;
 
-use crate::support::{Cluster, Node, PATIENCE, Recorder, command, leader_of, put, trim};
+use crate::support::{Cluster, Node, PATIENCE, Recorder, bodies, command, leader_of, put, trim};
 
 const ALL: [u64; 3] = [1, 2, 3];
 
@@ -77,6 +77,66 @@ async fn a_replica_with_a_full_disk_lags_and_comes_back_by_what_the_others_trim(
     let last = put(&leader, "another").await;
     assert_eq!(lagging.log().state().last.map(|(index, _)| index), Some(before), "it keeps the rest for trims");
     in_time(trim(&groups, last)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_follower_trims_within_and_beyond_its_log_under_a_new_leader() {
+    let cluster = Cluster::start(3).await;
+    let groups = cluster.open_all(1, &ALL).await;
+    let leader = leader_of(&groups).await;
+    let old = put(&leader, "old").await;
+    let kept = put(&leader, "kept").await;
+    let others = Vec::from_iter(ALL.into_iter().filter(|id| leader.status().borrow().leader != Some(NodeId(*id))));
+    let [lagging, successor] = [0, 1].map(|place| &groups[others[place] as usize - 1]);
+    in_time(bodies(lagging, kept)).await;
+    fill(cluster.node(others[0])).await;
+    cluster.node(others[0]).disk.leave(thalweg_storage::Options::new("").reserve_bytes / 2);
+    let missed = put(&leader, "missed").await;
+    for _ in 0..40 {
+        put(&leader, "later").await;
+    }
+    leader.transfer_leader(NodeId(others[1])).await.unwrap();
+    leader_of([successor]).await;
+    in_time(trim(&groups, old)).await;
+    assert_eq!(in_time(bodies(lagging, kept)).await, ["kept"]);
+    in_time(trim(&groups, missed)).await;
+    cluster.node(others[0]).disk.leave(1 << 40);
+    let last = put(&leader_of(&groups).await, "last").await;
+    assert_eq!(in_time(bodies(lagging, last)).await, in_time(bodies(successor, last)).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_that_a_full_majority_has_not_stored_do_not_block_a_trim() {
+    let cluster = Cluster::start(3).await;
+    let groups = cluster.open_all(1, &ALL).await;
+    let leader = leader_of(&groups).await;
+    let old = put(&leader, "old").await;
+    let followers = ALL.into_iter().filter(|id| leader.status().borrow().leader != Some(NodeId(*id)));
+    let followers = Vec::from_iter(followers.map(|id| cluster.node(id)));
+    followers.iter().for_each(|node| node.disk.leave(thalweg_storage::Options::new("").reserve_bytes / 8 * 5));
+    let write_until_refused = async {
+        while leader.propose(command("in flight")).await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    in_time(write_until_refused).await;
+    in_time(trim(&groups, old)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_knows_the_follower_with_the_least_room_until_that_one_is_full() {
+    let cluster = Cluster::start(3).await;
+    let leader = leader_of(&cluster.open_all(1, &ALL).await).await;
+    let short = ALL.into_iter().find(|id| leader.status().borrow().leader != Some(NodeId(*id))).unwrap();
+    let until_named = async |is_named| {
+        while leader.least_room().is_some_and(|(node, room)| node.0 == short && room <= 1_000) != is_named {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    cluster.node(short).disk.leave(thalweg_storage::Options::new("").reserve_bytes + 1_000);
+    in_time(until_named(true)).await;
+    fill(cluster.node(short)).await;
+    in_time(until_named(false)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

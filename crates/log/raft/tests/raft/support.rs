@@ -39,7 +39,7 @@ impl Recorder {
 impl StateMachine for Recorder {
     fn apply(&mut self, index: u64, payload: &Payload) -> Result<Bytes, UnknownCommand> {
         if payload.head.starts_with(b"trim:") {
-            self.trimmed = std::str::from_utf8(&payload.head[5..]).unwrap().parse().unwrap();
+            self.trimmed = self.trimmed.max(std::str::from_utf8(&payload.head[5..]).unwrap().parse().unwrap());
             self.seen.retain(|(index, _)| *index > self.trimmed);
         } else {
             self.seen.push((index, payload.body.clone()));
@@ -71,6 +71,12 @@ impl StateMachine for Recorder {
 
     fn install(&mut self, _index: u64, snapshot: &[u8]) -> Result<(), RestoreError> {
         self.restore(snapshot)
+    }
+
+    fn trim_early(&mut self, index: u64, _snapshot: &[u8]) -> Result<(), RestoreError> {
+        self.trimmed = index;
+        self.seen.retain(|(seen, _)| *seen > index);
+        Ok(())
     }
 }
 

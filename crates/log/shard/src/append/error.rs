@@ -112,7 +112,7 @@ pub enum AppendError {
     #[error(transparent)]
     Key(#[from] KeyError),
     /// The disk has no room.
-    #[error("the disk is full")]
+    #[error("the disk is full: enlarge it, or free space with `thalweg stream trim` or `thalweg stream delete`")]
     DiskFull,
     /// The replica cannot take writes now.
     #[error("the shard cannot accept writes now: {reason}")]

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_catalog::ConsumerGroup;
-use thalweg_types::{Partition, UnixMillis};
+use thalweg_types::{NodeId, Partition, UnixMillis};
 
 use super::{Kind, LedLog};
 use crate::append::AppendError;
@@ -36,6 +36,11 @@ impl Replica {
             return Ok(None);
         }
         Ok(self.oldest().await?.map(|oldest| oldest.arrived))
+    }
+
+    /// See [`thalweg_raft::Group::least_room`].
+    pub fn least_room(&self) -> Option<(NodeId, u64)> {
+        self.group().least_room()
     }
 
     /// The offsets below which the records of its partitions are deleted.

@@ -111,13 +111,18 @@ impl SharedState {
         Ok(outcome)
     }
 
-    /// An estimate of the memory of its queues, commits, bases and lease tables.
+    /// An estimate of the memory of its producers, queues, commits, bases and lease tables.
     pub(crate) fn memory_bytes(&self) -> usize {
         let open_records = self.with(|state| state.queues().open_records());
         let commits = self.with(|state| state.cursors().commits_size(|_| true));
         let bases_bytes = self.with(|state| state.bases().memory_bytes());
         let copied_bytes = self.tables.lock().tables().bytes() + commits.metadata_bytes + bases_bytes;
-        open_records * OPEN_RECORD_BYTES + commits.count * COMMIT_BYTES + copied_bytes * SAVED_COPIES
+        let producers_bytes = self.with(ReplicatedState::producers_memory_bytes);
+        producers_bytes + open_records * OPEN_RECORD_BYTES + commits.count * COMMIT_BYTES + copied_bytes * SAVED_COPIES
+    }
+
+    fn feature_level(&self) -> FeatureLevel {
+        FeatureLevel(self.feature_level.load(Ordering::Acquire))
     }
 
     /// The saved state of the shard together with its lease tables, if it has any.
@@ -139,6 +144,14 @@ impl SharedState {
 fn decode(saved: &[u8]) -> Result<(ReplicatedState, TablesState), RestoreError> {
     let (tables, state) = TablesState::split(saved).map_err(RestoreError)?;
     Ok((ReplicatedState::decode(state).map_err(|error| RestoreError(error.to_string()))?, tables))
+}
+
+fn decode_snapshot(index: u64, snapshot: &[u8]) -> Result<(ReplicatedState, TablesState), RestoreError> {
+    let (state, tables) = decode(snapshot)?;
+    if trim_point(&state, &tables) != Some(index) {
+        return Err(RestoreError(format!("the snapshot at index {index} has a different trim point")));
+    }
+    Ok((state, tables))
 }
 
 /// A shard has records or lease tables, never both.
@@ -199,9 +212,9 @@ impl StateMachine for ShardMachine {
     }
 
     fn checkpoint(&self) -> Bytes {
-        let saved = self.0.with_tables(self.0.with(ReplicatedState::encode));
+        let level = self.0.feature_level();
+        let saved = self.0.with_tables(self.0.with(|state| state.encode_at(level)));
         // Below this level an earlier version may be installed again, which could not read the ledger.
-        let level = FeatureLevel(self.0.feature_level.load(Ordering::Acquire));
         if level >= FeatureLevel::MANAGED_JOBS { self.0.ledger().save_with(saved) } else { saved }
     }
 
@@ -215,15 +228,22 @@ impl StateMachine for ShardMachine {
     }
 
     fn snapshot(&self) -> Bytes {
-        self.0.with_tables(self.0.with(|state| state.as_of_trim().encode()))
+        self.0.with_tables(self.0.with(|state| state.as_of_trim().encode_at(self.0.feature_level())))
     }
 
     fn install(&mut self, index: u64, snapshot: &[u8]) -> Result<(), RestoreError> {
-        let (state, tables) = decode(snapshot)?;
-        if trim_point(&state, &tables) != Some(index) {
-            return Err(RestoreError(format!("the snapshot at index {index} has a different trim point")));
+        decode_snapshot(index, snapshot).map(|saved| self.0.replace(saved, None))
+    }
+
+    fn trim_early(&mut self, index: u64, snapshot: &[u8]) -> Result<(), RestoreError> {
+        let (snapshot, tables) = decode_snapshot(index, snapshot)?;
+        let mut state = self.0.with(ReplicatedState::clone);
+        state.trim_early(snapshot);
+        let mut ledger = self.0.ledger().clone();
+        if let Some(trimmed) = state.extent().before_local() {
+            ledger.trim(trimmed);
         }
-        self.0.replace((state, tables), None);
+        self.0.replace((state, tables), Some(ledger));
         Ok(())
     }
 

@@ -207,7 +207,11 @@ mod tests {
                 AppendError::Throttled { scope: "the shard", limit_bytes: 16 },
                 "THROTTLED | the shard has reached its limit of 16 uncommitted bytes: try again shortly | ",
             ),
-            (AppendError::DiskFull, "DISK_FULL | the disk is full | "),
+            (
+                AppendError::DiskFull,
+                "DISK_FULL | the disk is full: enlarge it, or free space with `thalweg stream trim` or \
+                 `thalweg stream delete` | ",
+            ),
             (AppendError::Timeout { waited: Duration::from_secs(10) }, "TIMEOUT | no commit within 10s | "),
         ];
         for (error, expected) in cases {

@@ -36,6 +36,7 @@ enum Step {
     Trim { place: prop::sample::Index },
     Cut { place: prop::sample::Index, is_outdated: bool },
     Seal,
+    ExpireProducers { idle_entries: u64 },
     Place { placement: u64 },
     Cursors { changes: Vec<CursorChange> },
     DeleteRecords { partition: u16, offset: u64 },
@@ -51,6 +52,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         3 => (any::<prop::sample::Index>(), prop::bool::weighted(0.2))
             .prop_map(|(place, is_outdated)| Step::Cut { place, is_outdated }),
         1 => Just(Step::Seal),
+        2 => (1u64..20).prop_map(|idle_entries| Step::ExpireProducers { idle_entries }),
         2 => (0u64..9).prop_map(|placement| Step::Place { placement }),
         3 => vec(any_change(), 0..3).prop_map(|changes| Step::Cursors { changes }),
         1 => (0u16..3, 1u64..9).prop_map(|(partition, offset)| Step::DeleteRecords { partition, offset }),
@@ -110,6 +112,9 @@ fn log_of(steps: &[Step]) -> Vec<(u64, ShardCommand)> {
                     at: arrived,
                 }
             }
+            Step::ExpireProducers { idle_entries } => {
+                ShardCommand::ExpireProducers { through: index.saturating_sub(*idle_entries), at: arrived }
+            }
             Step::Seal => ShardCommand::Seal { reshard: 1, at: arrived },
             Step::Place { placement } => ShardCommand::Place { placement: *placement, at: arrived },
             Step::Cursors { changes } => ShardCommand::Cursors { changes: changes.clone(), at: arrived },
@@ -145,6 +150,7 @@ impl Model {
             ShardCommand::Cursors { .. }
             | ShardCommand::Queues { .. }
             | ShardCommand::Tables { .. }
+            | ShardCommand::ExpireProducers { .. }
             | ShardCommand::KeyFence { .. }
             | ShardCommand::DeleteRecords { .. } => ApplyOutcome::Done,
             ShardCommand::Tier { change: TierChange::Cut { from, last, .. }, .. }
@@ -242,6 +248,7 @@ impl Model {
 /// Steps in which no producer is forgotten because others wrote later, so that the simple model is exact.
 fn few_producers() -> impl Strategy<Value = Vec<Step>> {
     vec(any_step(), 0..80).prop_map(|mut steps| {
+        steps.retain(|step| !matches!(step, Step::ExpireProducers { .. }));
         for step in &mut steps {
             if let Step::Append { producer: Some(producer), .. } = step {
                 *producer %= PRODUCERS as u128;
@@ -296,6 +303,26 @@ proptest! {
         log.iter().filter(|(index, _)| *index >= from).for_each(|(index, command)| { started.apply(*index, command); });
         log[at..].iter().for_each(|(index, command)| { whole.apply(*index, command); });
         prop_assert_eq!(whole, started);
+    }
+
+    #[test]
+    fn a_follower_that_trims_early_agrees(steps in vec(any_step(), 0..80)) {
+        let log = log_of(&steps);
+        let mut leader = small();
+        log.iter().for_each(|(index, command)| { leader.apply(*index, command); });
+        let first = leader.extent().local_first();
+        let mut follower = small();
+        for (place, (applied, command)) in log.iter().enumerate() {
+            follower.apply(*applied, command);
+            if follower.extent().local_first() < first && first <= applied + 1 {
+                let mut early = follower.clone();
+                early.trim_early(reread(&leader.as_of_trim()));
+                early = reread(&early);
+                prop_assert!((first..=*applied).all(|index| early.is_data(index) == leader.is_data(index)));
+                log[place + 1..].iter().for_each(|(index, command)| { early.apply(*index, command); });
+                prop_assert_eq!(&early, &leader);
+            }
+        }
     }
 
     #[test]

@@ -241,10 +241,15 @@ mod tests {
                 if let ShardCommand::Tier { change: TierChange::Cut { generation, .. }, .. } = command {
                     prop_assert!(generation >= before.generation || after == before, "the object is at the old location");
                 }
-                log.push((index, command));
+                log.push((index, command, state.clone()));
                 let mut copy = ReplicatedState::decode(&state.as_of_trim().encode()).unwrap();
-                for (index, command) in log.iter().filter(|(index, _)| *index >= after.local_first()) {
+                for (index, command, applied) in log.iter().filter(|(index, ..)| *index >= after.local_first()) {
                     copy.apply(*index, command);
+                    if applied.extent().local_first() < after.local_first() {
+                        let mut follower = applied.clone();
+                        follower.trim_early(state.as_of_trim());
+                        prop_assert_eq!(&follower, &copy, "after an early trim");
+                    }
                 }
                 prop_assert_eq!(&copy, &state);
             }

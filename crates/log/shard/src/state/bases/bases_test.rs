@@ -120,6 +120,11 @@ proptest! {
             prop_assert_eq!(&ReplicatedState::decode(&replica.encode()).unwrap(), &replica);
             prop_assert_eq!(replica.awaits_base(), index <= closing_index);
             apply(&mut replica, index, entry);
+            let mut follower = history.states[index as usize - 1].clone();
+            if follower.horizon() < source.horizon() {
+                follower.trim_early(source.as_of_trim());
+                prop_assert_eq!(&follower, &replica, "after an early trim");
+            }
         }
         prop_assert_eq!(replica, history.state());
     }
