@@ -1,4 +1,4 @@
-//! When a shard needs a round, and which records the round may include. Pure.
+//! When a shard needs a round, and which records the round may include.
 //!
 //! Holds: `now` is a time that has certainly been reached, so a clock that jumps ahead makes nothing due early.
 
@@ -6,6 +6,7 @@ use thalweg_catalog::{CompactionPolicy, ReplicaSpec};
 use thalweg_types::{TombstoneMark, UnixMillis};
 
 use crate::Options;
+use crate::sightings::Sightings;
 
 pub(crate) const HOUR_MS: u64 = 3_600_000;
 /// A record of this age starts a round, however little was written.
@@ -23,6 +24,7 @@ pub(crate) struct Terms {
     pub(crate) now: UnixMillis,
     /// Records that arrived earlier are removed, even the last one of a key.
     pub(crate) expired_until: UnixMillis,
+    pub(crate) seen: Sightings,
     retention_ms: u64,
 }
 
@@ -53,18 +55,19 @@ pub(crate) struct BaseContents {
 
 impl Terms {
     /// `None` unless the shard belongs to a compacted topic and accepts writes.
-    pub(crate) fn of(spec: &ReplicaSpec, options: Options, now: UnixMillis) -> Option<Terms> {
+    pub(crate) fn of(spec: &ReplicaSpec, options: Options, now: UnixMillis, seen: Sightings) -> Option<Terms> {
         Some(Terms {
             options,
             policy: spec.compaction.filter(|_| spec.writable && spec.seal.is_none() && spec.topic.is_some())?,
             now,
+            seen,
             expired_until: spec.expired_until(now).max(spec.dropped_until.unwrap_or_default()),
             retention_ms: u64::from(spec.retention_hours) * HOUR_MS,
         })
     }
 
     pub(crate) fn has_passed(&self, ms: u64, since: UnixMillis) -> bool {
-        since.0.saturating_add(ms) <= self.now.0
+        since.0.saturating_add(ms) <= self.now.0 || self.seen.has_aged(ms, since)
     }
 
     /// A round includes the records that arrived before this time, unless a reader holds them.
@@ -127,7 +130,15 @@ mod tests {
     fn terms(policy: CompactionPolicy, minutes: u64) -> Terms {
         let now = UnixMillis(START.0 + minutes * MINUTE_MS);
         let retention_ms = if policy.deletes { 24 * HOUR_MS } else { u64::MAX };
-        Terms { options: Options::default(), policy, now, expired_until: now.minus_ms(retention_ms), retention_ms }
+        let seen = Sightings::default();
+        Terms {
+            options: Options::default(),
+            policy,
+            now,
+            seen,
+            expired_until: now.minus_ms(retention_ms),
+            retention_ms,
+        }
     }
 
     /// The first minute at which a round is due, within a week.
@@ -168,6 +179,22 @@ mod tests {
         let marked = Contents { base: Some(BaseContents { mark, ..base(1) }), ..idle };
         assert_eq!(due_after(usual, marked), Some(1_440));
         assert_eq!(due_after(usual, Contents { has_topic_parent: true, ..marked }), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_base_from_a_clock_that_was_ahead_delays_neither_rounds_nor_tombstones() {
+        let ahead = UnixMillis(START.0 + 9 * QUIET_MS);
+        let mark = Some(TombstoneMark { arrived: START, set_at: ahead });
+        let shard = Contents { base: Some(BaseContents { closed_at: ahead, mark, ..base(1) }), ..written(100, 1) };
+        let closing = thalweg_types::BaseClosing { at: ahead, mark, ..Default::default() };
+        let mut seen = Sightings::default();
+        for minute in 0..=1_440 {
+            seen = seen.with(&closing);
+            let terms = Terms { seen, ..terms(CompactionPolicy::default(), 60 + minute) };
+            assert_eq!(terms.is_due(&shard, terms.cutoff()), minute >= 15);
+            assert_eq!(terms.is_mark_due(&shard), minute == 1_440);
+            tokio::time::advance(std::time::Duration::from_secs(60)).await;
+        }
     }
 
     proptest! {

@@ -7,7 +7,7 @@ use thalweg_proto::errors::WireError;
 use thalweg_shard::read::ReadError;
 use thalweg_shard::{AdoptError, BaseError};
 use thalweg_types::limits::BASE_BATCHES_MAX;
-use thalweg_types::{BatchError, ShardId};
+use thalweg_types::{BatchError, NodeId, ShardId};
 
 /// How long a call to another shard is retried. The other shards of the node wait for their turn meanwhile.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,8 +41,8 @@ pub(crate) enum CompactionError {
     Overtaken,
     #[error("a step did not finish within {STEP_TIMEOUT:?}: check the disks and the replicas of the shard")]
     Timeout,
-    #[error("compaction needs {} MiB of free disk space above the reserve: add space or delete data", .0.div_ceil(1 << 20))]
-    DiskSpace(u64),
+    #[error("compaction needs {mib} MiB of free disk space above the reserve on node {node}: add space or delete data")]
+    DiskSpace { node: NodeId, mib: u64 },
     #[error(
         "the shard's live records exceed the maximum of {BASE_BATCHES_MAX} batches (about 32 GiB): split the shard with \
          `thalweg stream scale`, or, if it has one partition, copy the records to a topic with more partitions"

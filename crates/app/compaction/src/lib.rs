@@ -21,6 +21,7 @@ mod report;
 mod round;
 mod scheduler;
 mod shard_log;
+mod sightings;
 mod superseded;
 mod survival;
 mod turn;
@@ -72,8 +73,6 @@ pub struct Compaction {
     pub node: NodeHandles,
     /// The settings.
     pub options: Options,
-    /// How many bytes the disk accepts before the node refuses writes.
-    pub free_disk_bytes: Box<dyn Fn() -> u64 + Send + Sync>,
     /// Replaces the problems that the node reports about compaction.
     pub set_problems: Box<dyn Fn(Vec<String>) + Send + Sync>,
     /// Receives the figures.

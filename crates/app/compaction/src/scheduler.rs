@@ -15,6 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::Compaction;
 use crate::error::CompactionError;
+use crate::sightings::Sightings;
 use crate::turn::{LedShard, Outcome, Reached, StartedRound};
 
 /// The shards are checked this often per window, within the bounds below.
@@ -54,6 +55,7 @@ struct Scheduler {
     running: JoinSet<Result<Outcome, CompactionError>>,
     running_key: Option<Key>,
     reached: Reached,
+    seen: BTreeMap<GroupId, Sightings>,
 }
 
 fn has_compacted_topic(catalog: &Arc<Catalog>) -> bool {
@@ -70,8 +72,14 @@ pub(crate) async fn run(compaction: Arc<Compaction>) {
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let reached = Reached(UnixMillis(0), Instant::now());
-    let mut scheduler =
-        Scheduler { compaction, tasks: BTreeMap::new(), running: JoinSet::new(), running_key: None, reached };
+    let mut scheduler = Scheduler {
+        compaction,
+        tasks: BTreeMap::new(),
+        running: JoinSet::new(),
+        running_key: None,
+        reached,
+        seen: BTreeMap::new(),
+    };
     loop {
         tokio::select! {
             biased;
@@ -97,9 +105,12 @@ impl Scheduler {
     async fn check(&mut self) {
         let catalog = self.compaction.node.catalog.borrow().clone();
         let mut earlier = std::mem::take(&mut self.tasks);
+        let seen = std::mem::take(&mut self.seen);
         for log in self.compaction.host.led_compacted_logs() {
             let group = log.spec().group;
-            let Some(shard) = LedShard::of(&self.compaction, &catalog, log) else { continue };
+            let seen = seen.get(&group).copied().unwrap_or_default();
+            let Some(shard) = LedShard::of(&self.compaction, &catalog, log, seen) else { continue };
+            self.seen.insert(group, shard.terms.seen);
             if shard.terms.now > self.reached.now() {
                 self.reached = Reached(shard.terms.now, Instant::now());
             }

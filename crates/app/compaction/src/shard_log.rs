@@ -93,9 +93,11 @@ impl ShardLog {
 }
 
 impl Compaction {
-    pub(crate) fn check_disk_space(&self, bytes: u64) -> Result<(), CompactionError> {
+    /// Fails if `bytes` would fill the disk of a replica. A follower that is already full needs the round to free its space.
+    pub(crate) fn check_disk_space(&self, replica: &Replica, bytes: u64) -> Result<(), CompactionError> {
         let needed = bytes + SPARE_BATCHES * self.options.batch_bytes as u64;
-        if (self.free_disk_bytes)() >= needed { Ok(()) } else { Err(CompactionError::DiskSpace(needed)) }
+        let short = replica.least_room().filter(|(_, room)| *room < needed);
+        short.map_or(Ok(()), |(node, _)| Err(CompactionError::DiskSpace { node, mib: needed.div_ceil(1 << 20) }))
     }
 }
 
@@ -138,7 +140,7 @@ impl RoundLog for ShardLog {
 
     async fn append(&self, batch: Bytes) -> Result<(), CompactionError> {
         let bytes = batch.len() as u64;
-        self.compaction.check_disk_space(bytes)?;
+        self.compaction.check_disk_space(&self.replica, bytes)?;
         in_time(self.replica.append_base(batch)).await?;
         self.compaction.report.written_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(())

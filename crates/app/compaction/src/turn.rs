@@ -18,6 +18,7 @@ use crate::error::{CALL_TIMEOUT, CompactionError, in_time};
 use crate::key_map::KeyMap;
 use crate::round::{Allowance, Round};
 use crate::shard_log::{Cursor, ShardLog};
+use crate::sightings::Sightings;
 use crate::survival::{Offsets, Survival};
 use crate::{Compaction, ancestors};
 
@@ -70,11 +71,17 @@ impl Reached {
 }
 
 impl LedShard {
-    pub(crate) fn of(compaction: &Arc<Compaction>, catalog: &Catalog, log: LedLog) -> Option<LedShard> {
+    pub(crate) fn of(
+        compaction: &Arc<Compaction>,
+        catalog: &Catalog,
+        log: LedLog,
+        seen: Sightings,
+    ) -> Option<LedShard> {
         let replica = log.replica()?.clone();
         let stream = catalog.stream_by_id(log.spec().stream_id)?.clone();
         let spec = ReplicaSpec::of(catalog, &stream, stream.shards.get(log.spec().shard)?);
-        let terms = Terms::of(&spec, compaction.options, (compaction.node.time_lower_bound)())?;
+        let seen = replica.bases().current.map_or(seen, |closed| seen.with(&closed.closing));
+        let terms = Terms::of(&spec, compaction.options, (compaction.node.time_lower_bound)(), seen)?;
         stream.serves().then(|| LedShard { compaction: compaction.clone(), log, replica, stream, terms })
     }
 
@@ -153,9 +160,11 @@ impl LedShard {
         // The size of the new base is not known yet. The uncompacted bytes would overstate it when space matters most.
         let expected_bytes = bases.current.as_ref().map_or(0, |closed| closed.base.bytes);
         let written_bytes = bases.growing.as_ref().map_or(0, |base| base.bytes);
-        self.compaction.check_disk_space(expected_bytes.saturating_sub(written_bytes))?;
+        self.compaction.check_disk_space(&self.replica, expected_bytes.saturating_sub(written_bytes))?;
         let catalog = in_time(self.compaction.node.confirmed_catalog()).await?;
-        let Some(confirmed) = LedShard::of(&self.compaction, &catalog, self.log.clone()) else { return Ok(None) };
+        let Some(confirmed) = LedShard::of(&self.compaction, &catalog, self.log.clone(), self.terms.seen) else {
+            return Ok(None);
+        };
         let Some(cut) = confirmed.cut(bases).await? else { return Ok(None) };
         Ok(Some(Box::new(confirmed.prepare(bases, cut).await?)))
     }

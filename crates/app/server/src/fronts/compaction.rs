@@ -11,16 +11,10 @@ use crate::metrics::compaction::CompactionMetrics;
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let report = Arc::new(Report::default());
     let problems = parts.core.controller().problems();
-    let log = parts.core.log().clone();
     let compaction = Compaction {
         host: parts.core.host().clone(),
         node: parts.node.clone(),
         options: parts.calling.compaction,
-        free_disk_bytes: Box::new(move || {
-            let stats = log.stats();
-            // 0 means that the file system does not report its space. The log itself refuses writes to a full disk.
-            if stats.free_bytes == 0 { u64::MAX } else { stats.free_bytes.saturating_sub(stats.reserve_bytes) }
-        }),
         set_problems: Box::new(move |texts: Vec<String>| problems.set(Topic::Compaction, texts)),
         report: report.clone(),
     };
