@@ -65,13 +65,21 @@ groups:
           summary: "The disk of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}"
           description: Grow the disk, add nodes, or shorten the retention of large streams.
           runbook_url: docs/operations.md#thalwegdiskfullsoon
+      - alert: ThalwegNodeNearCapacity
+        expr: thalweg_problems{severity="warning",topic=~"disk_space|disk_forecast|replicas"} > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is running out of capacity ({{ $labels.topic }})"
+          description: "`thalweg status` shows the forecast and the remedy."
+          runbook_url: docs/operations.md#thalwegnodenearcapacity
       - alert: ThalwegLogTakesNoWrites
         expr: thalweg_disk_takes_writes == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} is full or has failed"
-          description: Grow the disk, or shorten the retention of large streams.
+          description: Grow the disk, or trim or delete large streams.
           runbook_url: docs/operations.md#thalweglogtakesnowrites
       # The store is tried again by itself. The log goes on until it is full.
       - alert: ThalwegStoreTakesNoWrites
@@ -344,8 +352,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Queues and lease tables use more than a quarter of the memory of {{ $labels.instance }}"
-          description: Drop dead letters and unused tables, or give the node more memory.
+          summary: "The replicated state uses more than a quarter of the memory of {{ $labels.instance }}"
+          description: Drop dead letters and unused tables, reuse producers, or add memory.
           runbook_url: docs/operations.md#thalwegmemorytakenbystate
       - alert: ThalwegConnectionsRefused
         expr: increase(thalweg_connections_refused_total[5m]) > 0

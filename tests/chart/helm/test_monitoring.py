@@ -80,7 +80,7 @@ HEALTHY = {
     "thalweg_video_stopped": "0x90",
     'thalweg_encryption_problems reason="key_missing"': "0x90",
     'thalweg_problems topic="withdrawn",severity="error"': "0x90",
-    # A warning raises no alert, and a topic with an alert of its own raises no second one.
+    # Most warnings raise no alert, and a topic with an alert of its own raises no second one.
     'thalweg_problems topic="shared_pools",severity="warning"': "1x90",
     'thalweg_problems topic="encryption_keys",severity="error"': "1x90",
 }
@@ -109,6 +109,7 @@ TROUBLE = {
     "ThalwegControllerWithoutLeader": ("thalweg_controller_leader", "0x90", 5),
     "ThalwegShardsUnderReplicated": ("thalweg_shards_under_replicated", "4x90", 15),
     "ThalwegDiskFullSoon": ("thalweg_disk_full_in_seconds", "80000x90", 30),
+    "ThalwegNodeNearCapacity": ('thalweg_problems topic="disk_forecast",severity="warning"', "1x90", 30),
     "ThalwegLogTakesNoWrites": ("thalweg_disk_takes_writes", "0x90", 1),
     "ThalwegStoreTakesNoWrites": ("thalweg_store_takes_writes", "0x90", 5),
     "ThalwegSealingKeyLost": ("thalweg_sealing_key_lost", "1x90", 1),

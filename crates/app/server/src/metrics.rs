@@ -43,7 +43,6 @@ use tokio::sync::watch;
 
 use crate::descriptors::Refusals;
 use crate::health::checks::Checks;
-use crate::health::disk_forecast::DiskForecast;
 use crate::health::fitness::is_disk_stalled;
 use crate::ports::public::Connections;
 use crate::tls::Tls;
@@ -66,7 +65,7 @@ pub(crate) struct Sources {
     pub(crate) tls: Option<Tls>,
     pub(crate) problems: Problems,
     pub(crate) agreed_clock: AgreedClock,
-    pub(crate) disk_forecast: DiskForecast,
+    pub(crate) disk_seconds_left: watch::Receiver<f64>,
     pub(crate) connections: Connections,
 }
 
@@ -151,9 +150,9 @@ impl Sources {
         for (name, help, value) in gauges {
             gauge(to, name, help, bytes, value as i64)?;
         }
-        let help = "Estimated time until free space drops to the reserve, at the last hour's rate; +Inf if usage is \
-                    not growing";
-        gauge(to, "disk_full_in", help, Some(&Unit::Seconds), self.disk_forecast.seconds_left())?;
+        let help = "Estimated time until free space drops to the reserve, by write rates and retention; +Inf if \
+                    usage levels off first";
+        gauge(to, "disk_full_in", help, Some(&Unit::Seconds), *self.disk_seconds_left.borrow())?;
         let is_fit = self.groups.fitness(self.node, GroupId::CONTROLLER) == Fitness::Fit && !self.checks.is_cut_off();
         let help = "0 while this node avoids leadership because of a current or recent fault of its disk or links, otherwise 1";
         gauge(to, "fit_to_lead", help, None, i64::from(is_fit))?;

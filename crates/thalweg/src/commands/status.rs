@@ -1,6 +1,7 @@
 //! `thalweg status`: the cluster and all that needs attention, on one screen.
 //!
-//! Holds: the exit code is 0 only if everything that the access key may see was measured, and is well.
+//! Holds: the exit code is 0 only if everything that the access key may see was measured, and is well. The checks run
+//! concurrently and share one deadline, so a faulty node costs the timeout only once.
 
 use std::time::Duration;
 
@@ -12,9 +13,10 @@ use thalweg_client::ownership::OwnershipDescription;
 use thalweg_client::quotas::QuotaUsage;
 use thalweg_client::readers::{ReaderHealth, ReaderState};
 use thalweg_client::standby::{BackupScheduleDescription, StandbyDescription, StandbyState};
-use thalweg_client::{CallError, NodeDescription, NodeState, Reason};
+use thalweg_client::{CallError, Client, NodeDescription, NodeState, Reason};
 use thalweg_definitions::ADMINISTER;
 use thalweg_types::{Clock, SystemClock, visible};
+use tokio::time::{Instant, timeout_at};
 
 use super::access_key::health::KeyHealth;
 use super::admin::encryption::overview::Overview;
@@ -23,6 +25,7 @@ use super::backup::schedule;
 use super::video::sources::Sources;
 use super::{quota, standby};
 use crate::cli::{ConnectArgs, Format, OutputArgs};
+use crate::connection::TIMEOUT_DEFAULT;
 use crate::exit::{Exit, Failure};
 use crate::output::{Listing, print_facts, print_text};
 
@@ -34,6 +37,8 @@ const QUOTAS_SHOWN: usize = 10;
 const NOTICES_SHOWN: usize = 10;
 /// How long to wait for the schedule, the standby and the ownership. No node answers while the controller has no leader.
 const SITES_TIMEOUT: Duration = Duration::from_secs(2);
+/// Lets a call that ends at its own timeout report the cause.
+const ERROR_GRACE: Duration = Duration::from_millis(250);
 
 /// Arguments of `thalweg status`.
 #[derive(Args, Debug)]
@@ -54,67 +59,86 @@ pub(crate) struct StatusArgs {
 
 /// Runs the command.
 pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
-    let connection = args.connect.open()?;
+    let limit = args.connect.timeout.unwrap_or(TIMEOUT_DEFAULT);
+    let deadline = Instant::now() + limit + ERROR_GRACE;
+    let connection = ConnectArgs { timeout: Some(limit), ..args.connect }.open()?;
     let view = connection.wait("querying the nodes", ClusterView::read(&connection.client())).await?;
+    let client = connection.client();
+    let checks = async {
+        tokio::join!(
+            until(deadline, KeyHealth::read(client.clone(), SystemClock.now())),
+            until(deadline, async { client.readers().health().await }),
+            until(deadline, async { client.quotas().list().await }),
+            until(deadline, Overview::read(&client)),
+            async {
+                let sites = timeout_at(deadline, Sites::read(&client)).await.unwrap_or_default();
+                (Sources::survey(&client, sites.is_restricted, deadline).await, sites)
+            },
+        )
+    };
+    let (keys, report, quotas, encryption, (mut video, sites)) = connection.wait("checking the cluster", checks).await;
     let mut problems = view.problems();
-    let keys =
-        connection.wait("checking the access keys", KeyHealth::read(connection.client(), SystemClock.now())).await;
     let keys = keys.inspect_err(|error| problems.push(format!("cannot check the access keys: {error}")));
     let KeyHealth { mut warnings, problems: of_keys } = keys.ok().flatten().unwrap_or_default();
     problems.extend(of_keys);
     warnings.extend_from_slice(&view.warnings);
-    let report = connection.wait("checking the readers", connection.client().readers().health()).await;
     let report =
         report.inspect_err(|error| problems.push(format!("cannot list the readers: {error}"))).unwrap_or_default();
     problems.extend(report.problems);
-    let quotas = connection.wait("checking the quotas", connection.client().quotas().list()).await;
     let mut quotas =
         quotas.inspect_err(|error| problems.push(format!("cannot list the quotas: {error}"))).unwrap_or_default();
     quotas.sort_by_key(|usage| usage.problems().is_empty());
     problems.extend(quotas.iter().flat_map(QuotaUsage::problems));
     warnings.extend(quotas.iter().flat_map(QuotaUsage::excesses));
-    let encryption = connection.wait("checking the encryption", Overview::read(&connection.advisory_client())).await;
     let encryption =
         encryption.inspect_err(|error| warnings.push(format!("cannot check the encryption: {error}"))).ok();
     let mut readers = report.readers;
     readers.sort_by_key(|reader| (is_well(reader), is_only_warned(reader), std::cmp::Reverse(reader.state)));
-    // Only administrators may ask. The problems of all three are among those of the cluster.
-    let (sites, owner) = (connection.client().standby(), connection.client().ownership());
-    let asking = async { connection.cluster().would_deny(&[ADMINISTER], None).await.map(Some) };
-    let mut is_restricted = optional(asking).await == Some(true);
-    let (schedule, standby, ownership) = if is_restricted {
-        (None, None, None)
-    } else {
-        // A node of an earlier version reveals the restriction only by refusing.
-        let standby = async {
-            let described = sites.describe().await;
-            is_restricted = matches!(&described, Err(error) if error.reason() == Some(Reason::PermissionDenied));
-            described
-        };
-        tokio::join!(optional(sites.schedule()), optional(standby), optional(owner.describe()))
-    };
-    let standby = standby.filter(|standby| standby.state() != StandbyState::Open);
-    let mut video = connection.wait("checking the cameras", Sources::survey(connection.watcher(), is_restricted)).await;
     problems.append(&mut video.problems);
-    let status = Status {
-        view,
-        video,
-        problems,
-        warnings,
-        readers,
-        quotas,
-        is_restricted,
-        schedule,
-        standby,
-        ownership,
-        encryption,
-    };
+    let status = Status { view, video, problems, warnings, readers, quotas, sites, encryption };
     status.print(args.all, args.output.format())?;
     match status.problems.len() + status.troubled().len() {
         0 => Ok(()),
         1 => Err(Failure::new(Exit::Generic, "1 thing needs attention").into()),
         things => Err(Failure::new(Exit::Generic, format!("{things} things need attention")).into()),
     }
+}
+
+/// What only administrators may query. Its problems are among those of the cluster.
+#[derive(Default)]
+struct Sites {
+    /// Whether the caller is not an administrator, and so may not see all readers.
+    is_restricted: bool,
+    schedule: Option<BackupScheduleDescription>,
+    standby: Option<StandbyDescription>,
+    ownership: Option<OwnershipDescription>,
+}
+
+impl Sites {
+    async fn read(client: &Client) -> Sites {
+        let asking = async { client.cluster().would_deny(&[ADMINISTER], None).await.map(Some) };
+        let mut is_restricted = optional(asking).await == Some(true);
+        if is_restricted {
+            return Sites { is_restricted, ..Sites::default() };
+        }
+        let (sites, owner) = (client.standby(), client.ownership());
+        // A node of an earlier version reveals the restriction only by refusing.
+        let standby = async {
+            let described = sites.describe().await;
+            is_restricted = matches!(&described, Err(error) if error.reason() == Some(Reason::PermissionDenied));
+            described
+        };
+        let (schedule, standby, ownership) =
+            tokio::join!(optional(sites.schedule()), optional(standby), optional(owner.describe()));
+        let standby = standby.filter(|standby| standby.state() != StandbyState::Open);
+        Sites { is_restricted, schedule, standby, ownership }
+    }
+}
+
+/// Bounds a check that makes several calls, each of which has the whole timeout.
+async fn until<T>(deadline: Instant, check: impl Future<Output = Result<T, CallError>>) -> Result<T, String> {
+    let checked = timeout_at(deadline, check).await.map_err(|_| "no response within --timeout".to_owned())?;
+    checked.map_err(|error| error.to_string())
 }
 
 async fn optional<T>(question: impl Future<Output = Result<Option<T>, CallError>>) -> Option<T> {
@@ -140,11 +164,7 @@ struct Status {
     readers: Vec<ReaderHealth>,
     /// Those with problems first.
     quotas: Vec<QuotaUsage>,
-    /// Whether the caller is not an administrator, and so may not see all readers.
-    is_restricted: bool,
-    schedule: Option<BackupScheduleDescription>,
-    standby: Option<StandbyDescription>,
-    ownership: Option<OwnershipDescription>,
+    sites: Sites,
     encryption: Option<Overview>,
 }
 
@@ -177,12 +197,13 @@ impl Status {
             "readers": listed.iter().map(reader).collect::<Value>(),
         });
         let readers = match self.readers.len() {
-            0 if self.is_restricted => "none visible to this access key".to_owned(),
+            0 if self.sites.is_restricted => "none visible to this access key".to_owned(),
             0 => "none".to_owned(),
             all => format!("{active} of {all} active"),
         };
         let verdict = match is_ok {
             true if self.view.is_degraded() => "working, but degraded",
+            true if !self.warnings.is_empty() => "working, with warnings",
             true => "all is well",
             false => "needs attention",
         };
@@ -200,16 +221,16 @@ impl Status {
             facts.extend(overview.is_used().then(|| ("encryption", overview.summary())));
             object["encryption"] = overview.object();
         }
-        if let Some(described) = &self.ownership {
+        if let Some(described) = &self.sites.ownership {
             facts.push(("ownership", take_over::summary(described)));
             object["ownership"] = take_over::object(described);
         }
-        if let Some(described) = &self.schedule {
+        if let Some(described) = &self.sites.schedule {
             facts.push(("last backup", schedule::summary(described)));
             facts.extend(standby::stale_facts(described.stale.as_ref()));
             object["backup_schedule"] = schedule::object(described);
         }
-        if let Some(described) = &self.standby {
+        if let Some(described) = &self.sites.standby {
             facts.push(("standby", standby::summary(described)));
             facts.extend(standby::stale_facts(described.stale.as_ref()));
             object["standby"] = standby::object(described);

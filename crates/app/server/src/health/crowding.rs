@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::capacity;
-use thalweg_controller::{ClusterImage, Problems, Topic};
+use thalweg_controller::{ClusterImage, Problems, Severity, Topic};
 use thalweg_memory::{Budget, Purpose, TenantUse};
 use thalweg_proto::peer::TenantProblem;
 use thalweg_shard::ShardHost;
@@ -25,33 +25,44 @@ const QUIET: Duration = Duration::from_secs(10);
 const HARMLESS: Duration = Duration::from_secs(20);
 /// Most tenants that one node reports.
 const REPORTED_MAX: usize = 5;
+/// The share of the replica capacity from which a node warns.
+const NEARLY_USED_PERCENT: u64 = 90;
 
 /// Keeps the problems up to date while the node runs.
 pub(crate) async fn watch(host: ShardHost, image: watch::Receiver<Arc<ClusterImage>>, problems: Problems) {
     let mut crowding = Crowding::default();
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
-        let replicas = image.borrow().catalog.replicas_on(host.node_id()).into();
-        problems.set(Topic::Replicas, replica_problem(host.memory().limit_bytes(), replicas, host.deferred_replicas()));
+        let replicas = capacity::replicas_counted(&image.borrow().catalog, host.node_id());
+        let problem = replica_problem(host.memory().limit_bytes(), replicas, host.deferred_replicas());
+        problems.set_with_severity(Topic::Replicas, problem);
         problems.set_of_tenants(Topic::SharedPools, crowding.sample(host.memory(), Instant::now()));
     }
 }
 
-fn replica_problem(memory_bytes: u64, replicas: u64, deferred: usize) -> Option<String> {
+fn replica_problem(memory_bytes: u64, replicas: u64, deferred: usize) -> Option<(Severity, String)> {
     let limit = capacity::replicas_max(memory_bytes);
     // A split needs two more replicas, and no caller sees the refusal of an automatic one.
     let wanted = replicas + 2;
+    if deferred == 0 && wanted <= limit {
+        let text = format!(
+            "this node holds {replicas} of the {limit} shard replicas that its memory allows (a closed one counts as a \
+             quarter). At the limit, new shards and splits will be refused. Delete streams, add nodes, or raise \
+             `memory_bytes`"
+        );
+        return (replicas * 100 / limit >= NEARLY_USED_PERCENT).then_some((Severity::Warning, text));
+    }
     let effect = match deferred {
-        0 if wanted <= limit => return None,
         0 => "new shards and splits are refused".to_owned(),
         _ => format!("{deferred} replicas of the largest streams stay closed (their records are kept)"),
     };
-    Some(format!(
+    let text = format!(
         "this node holds {replicas} shard replicas, and its {} MiB of memory allow {limit}, so {effect}. Delete \
          streams (see `thalweg stream ls`), add nodes, or give the node at least {} MiB (`memory_bytes`)",
         memory_bytes >> 20,
         capacity::needed_mib(wanted)
-    ))
+    );
+    Some((Severity::Error, text))
 }
 
 /// For each tenant and pool: the number of samples in which the tenant was held back, and the time of the last one.
@@ -106,9 +117,11 @@ mod tests {
 
     #[test]
     fn too_many_replicas_are_named_with_the_memory_that_they_need() {
-        assert_eq!(replica_problem(256 << 20, 510, 0), None);
-        assert!(replica_problem(256 << 20, 511, 0).unwrap().contains("splits are refused"));
-        let text = replica_problem(256 << 20, 5_000, 3_976).unwrap();
+        assert_eq!(replica_problem(256 << 20, 460, 0), None);
+        let (severity, text) = replica_problem(256 << 20, 510, 0).unwrap();
+        assert!(severity == Severity::Warning && text.contains("510 of the 512"), "{text}");
+        assert!(replica_problem(256 << 20, 511, 0).unwrap().1.contains("splits are refused"));
+        let text = replica_problem(256 << 20, 5_000, 3_976).unwrap().1;
         assert!(text.contains("3976 replicas") && text.contains("at least 2501 MiB"), "{text}");
     }
 

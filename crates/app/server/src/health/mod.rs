@@ -1,16 +1,18 @@
 //! Whether this node is well.
 //!
 //! [`checks`] collects the facts, and [`readiness`] judges by them whether the node can serve clients. [`reachability`]
-//! and [`disk_forecast`] notice problems before clients do, and [`outages`] reports why records are refused.
+//! and [`disk`] notice problems before clients do, and [`outages`] reports why records are refused.
 //! [`crowding`] reports too many replicas, and clients that fill a shared pool. [`fitness`] reports slow disks and broken
-//! links, and [`isolation`] decides when clients are sent to other nodes.
+//! links, and [`isolation`] decides when clients are sent to other nodes. [`withdrawn`] reports lost records.
 
 pub(crate) mod checks;
 pub(crate) mod crowding;
-pub(crate) mod disk_forecast;
+pub(crate) mod disk;
+mod disk_forecast;
 pub(crate) mod fitness;
 pub(crate) mod isolation;
 pub(crate) mod outages;
 pub(crate) mod reachability;
 pub(crate) mod readiness;
 mod start_keys;
+pub(crate) mod withdrawn;

@@ -80,7 +80,8 @@ fn refusal(health: &Health) -> Option<String> {
         Health::Ok => None,
         Health::DiskFull { need_bytes, .. } => Some(format!(
             "the disk is full, so this node accepts no records: free space is below the reserve of {}. Enlarge the \
-             disk, or delete records with `thalweg stream trim`",
+             disk, or free space with `thalweg stream trim` or `thalweg stream delete`. `thalweg stream ls` shows \
+             the sizes",
             size::format(*need_bytes)
         )),
         Health::LogFull { reason } => Some(format!(

@@ -10,12 +10,12 @@ use tokio::sync::watch;
 use crate::access::grpc_access::{GrpcAccess, NodeKeyCheck};
 use crate::core::Core;
 use crate::descriptors::{DescriptorShare, Port, Refusals};
-use crate::health::disk_forecast::DiskForecast;
+use crate::health::disk;
 use crate::metrics::calls::CallMetrics;
 use crate::metrics::{self, Sources};
 use crate::ports::connection_memory::{ConnectionMemory, grpc_answers};
 use crate::ports::public::Connections;
-use crate::ports::{admin, grpc, public};
+use crate::ports::{admin, grpc, outdated_view, public};
 use crate::tls::{Tls, peer_sockets};
 use crate::{Calling, InProcessPort, Listeners, PublicServices, node_calls};
 
@@ -41,7 +41,8 @@ pub(super) fn start(
     let memory = ConnectionMemory::new(core.host().memory());
     core.add_task(tokio::spawn(grpc_answers::close_stalled(memory.clone())));
     let connections = Connections::new(memory.clone()).closed_during(core.checks().isolation());
-    let (refusals, disk_forecast) = (Refusals::default(), DiskForecast::default());
+    let refusals = Refusals::default();
+    let disk_seconds_left = tokio::sync::watch::Sender::new(f64::INFINITY);
     let port = |listener, share| Port::new(listener, share, refusals.clone());
     let (public, left_for_nodes) = port(listeners.public, DescriptorShare::Clients).with_reserve(connections.clone());
     let peers = port(listeners.peer, DescriptorShare::Nodes);
@@ -65,7 +66,7 @@ pub(super) fn start(
         tls: tls.clone(),
         problems: core.controller().problems(),
         agreed_clock: core.agreed_clock(),
-        disk_forecast: disk_forecast.clone(),
+        disk_seconds_left: disk_seconds_left.subscribe(),
         connections: connections.clone(),
     };
     collectors.push((None, Box::new(CallMetrics::of_grpc(grpc_access.calls()))));
@@ -79,7 +80,8 @@ pub(super) fn start(
         metrics_token,
         core.ending(),
     );
-    let router = public::by_content_type(routes.into_axum_router(), http, grpc_access);
+    let services = outdated_view::marked(routes.into_axum_router(), core.checks().isolation());
+    let router = public::by_content_type(services, http, grpc_access);
     if let Some(tls) = &tls {
         let reloading = tls.clone().keep_current(calling.address.clone(), core.clock(), core.controller().problems());
         core.add_task(tokio::spawn(reloading));
@@ -95,7 +97,7 @@ pub(super) fn start(
     core.serve_clients(tokio::spawn(in_process.serve_with(sockets, core.stopping())));
     core.add_task(tokio::spawn(grpc::serve(peer_sockets(peers, tls), core.peer_routes(), core.ending())));
     core.add_task(tokio::spawn(admin));
-    core.add_task(tokio::spawn(disk_forecast.watch(core.log().clone())));
+    core.add_task(tokio::spawn(disk::watch(core, disk_seconds_left)));
     core.add_task(tokio::spawn(jobs));
     for task in tasks {
         core.add_task(tokio::spawn(task));
