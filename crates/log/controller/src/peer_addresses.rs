@@ -1,7 +1,8 @@
-//! Tells the transport at which addresses this node reaches the others.
+//! Tells the transport at which addresses this node reaches the others, and its limit for catch-up.
 //!
 //! It waits for nothing else, so that shards find each other also while the controller's replica cannot be opened.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use thalweg_catalog::NodeState;
@@ -20,6 +21,7 @@ pub(crate) async fn follow(node: Arc<Node>) {
         let (saved, newest) = (identity.borrow_and_update().clone(), image.borrow_and_update().clone());
         from_identity(&node, &saved, &newest);
         from_image(&node, &newest);
+        node.groups.set_catch_up_limit(newest.catalog.movement().catch_up_bytes_per_s.and_then(NonZeroU64::new));
         tokio::select! {
             changed = identity.changed() => if changed.is_err() { return },
             changed = sightings.changed() => if changed.is_err() { return },

@@ -20,6 +20,7 @@
 //! | counts on the leader lease of a dead leader | `election.rs` ends it, as if the leader had handed over | `crates/log/raft/tests/raft/group.rs`: `survivors_elect_a_new_leader_at_once_when_the_leader_dies` | none known |
 //! | grants a pre-vote although a leader lives, if the group sleeps and has no leader lease | `group/requests.rs` refuses it first | `election.rs`: `a_replica_that_was_just_opened_deposes_no_leader_that_sleeps` | none known |
 //! | repeats appends and snapshots that only wait for a slow connection | [`network`] waits for the reply as long as the connection is open | `entries_that_wait_behind_those_of_others_are_sent_once` | none known |
+//! | sends a page with each probe, and postpones a purge while a follower is sent the entries | [`backlog`] empties the probes, and fails the session | `crates/log/raft/tests/raft/catch_up.rs`: `a_trim_does_not_wait_for_a_paced_replica` | none known |
 //! | names a leader that it only knows from a vote before a restart | `group/status.rs` waits for a message of that leader | planted defect `OldVoteNamesLeader` | none known |
 //! | does not initialise a replica that has voted, even if the candidate is lost | `election/founding.rs` writes the first entry itself | `crates/log/raft/tests/raft/group.rs`: `a_group_whose_founder_is_gone_for_good_begins_without_it` | none known |
 //! | sends a new leader's entries to learners at once, which cannot campaign with them | `adapter/learner_gate.rs` holds them back until one is committed | `election/change_of_voters_test.rs`: `a_learner_does_not_get_ahead_of_all_voters_that_outlive_a_new_leader` | none known |
@@ -35,6 +36,7 @@
 //! | grants the former leader a lease when a replica opens | `election.rs` ends it | `election/change_of_voters_test.rs`: `reopened_replicas_do_not_wait_for_the_lease_of_their_former_leader` | by design |
 //! | cancels neither requests nor their log reads | [`network`] ends them | `recovery/failing_read.rs`: `a_deposed_leader_stops_reading_for_its_followers` | by design |
 //! | expects a vote request to name the leader that hands over, for which the frame has no field | `group/requests.rs` fills in the receiver's vote | `election/hand_over.rs`: `a_hand_over_goes_on_until_a_replica_has_taken_over` | by design |
+//! | has six channels with large messages in each group | [`runtime`] boxes the messages | none | none known |
 //! | publishes a follower's role with every append | `group/tasks.rs` skips what has not changed | none | none known |
 //!
 //! [#285]: https://github.com/databendlabs/openraft/issues/285
@@ -45,6 +47,7 @@
 //! [#2088]: https://github.com/databendlabs/openraft/issues/2088
 
 pub(crate) mod applier;
+pub(crate) mod backlog;
 pub(crate) mod codec;
 mod commit_coalescing;
 pub(crate) mod config;
@@ -52,6 +55,7 @@ mod learner_gate;
 pub(crate) mod log_store;
 pub(crate) mod network;
 pub(crate) mod paged_applier;
+mod runtime;
 
 /// openraft's handle of one group.
 pub(crate) type Raft = openraft::Raft<codec::TypeConfig, paged_applier::PagedApplier>;

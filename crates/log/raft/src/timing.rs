@@ -15,5 +15,7 @@ pub(crate) const RPC_TIMEOUT: Duration = Duration::from_millis(1_500);
 pub(crate) const TAKEOVER_STAGGER: Duration = Duration::from_millis(250);
 /// If a timer of this node is this late, the node was halted, or is too busy to handle everything in time.
 pub(crate) const BUSY_TIMER_DELAY: Duration = Duration::from_millis(50);
+/// Maximum bytes of one AppendEntries message, or *page*; a message has at least one entry.
+pub(crate) const APPEND_BYTES_MAX: usize = 1024 * 1024;
 /// A replica that lacks no more entries than this has caught up. Under load it is never exactly level.
 pub(crate) const CAUGHT_UP_ENTRIES: u64 = 64;

@@ -5,6 +5,7 @@
 //! them, and each reply names the number of its request. A stream begins with the names of both nodes, see
 //! [`identity`]. Nodes detect each other's failure on the control
 //! stream: a ping stays unanswered, or the stream breaks. Large bodies of entries are sent without a copy.
+//! A third connection opens when a replica on the peer has to [catch up](catch_up).
 //!
 //! ```text
 //! network ─► PeerStream (data)    ══► service ─► request_stream ─► group ─► openraft
@@ -13,6 +14,7 @@
 
 #[cfg(test)]
 mod callee;
+mod catch_up;
 mod commit_news;
 mod connect;
 mod frame;
@@ -26,6 +28,8 @@ mod ping_timeout;
 
 #[cfg(test)]
 pub(crate) use callee::Callee;
+pub use catch_up::CatchUpCounts;
+pub(crate) use catch_up::{CatchUpLink, GAIN, LinkUser, Turn};
 pub use connect::{Connector, TcpConnector, look_up};
 pub(crate) use frame::Frame;
 pub(crate) use frame_reader::FrameReader;
@@ -37,11 +41,13 @@ pub(crate) use peer_stream::EXCHANGE;
 pub use peers::PeerRecord;
 pub(crate) use peers::{CallError, PeerEvent, Peers};
 
-/// The two streams to a node.
+/// The streams to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum StreamKind {
     /// Entries and snapshots.
     Data,
     /// Votes, heartbeats, pings and hibernation.
     Control,
+    /// Old entries for replicas that lag.
+    CatchUp,
 }

@@ -25,12 +25,14 @@ use parking_lot::Mutex;
 use thalweg_storage::{Done, GroupLog, LogEntry, StorageError};
 use thalweg_types::NodeId;
 
+use crate::adapter::backlog::byte_count;
 use crate::adapter::codec::{self, Entry, LogId, TypeConfig, Vote};
 use crate::log_io::{durable, read_entries};
 use crate::recovery::failing_read::{FailingRead, LogProgress};
 use crate::recovery::fence;
 use crate::recovery::repair::{self, Need, Repairer};
 use crate::recovery::withdrawal;
+use crate::timing::APPEND_BYTES_MAX;
 
 /// Writes and reads one group's log.
 #[derive(Clone)]
@@ -40,6 +42,8 @@ pub(crate) struct LogStore {
     vote: Arc<Mutex<Option<Vote>>>,
     repairer: Arc<Repairer>,
     opening: Arc<Opening>,
+    /// Bytes appended since the group was opened.
+    pub(crate) appended_bytes: Arc<AtomicU64>,
 }
 
 /// What the log store needs only while its group opens.
@@ -70,7 +74,7 @@ impl LogStore {
         let stored = log.state().vote;
         let vote = stored.map(|mut bytes| codec::get_vote(&mut bytes)).transpose().map_err(io::Error::other)?;
         let vote = Arc::new(Mutex::new(vote));
-        Ok(LogStore { log, sync, vote, repairer, opening: Arc::default() })
+        Ok(LogStore { log, sync, vote, repairer, opening: Arc::default(), appended_bytes: Arc::default() })
     }
 
     /// If the stored vote may be lost, saves an [assumed one](fence::assumed_vote) before the group takes
@@ -214,8 +218,6 @@ impl LogStore {
     }
 }
 
-/// Maximum bytes of one AppendEntries message; a message has at least one entry.
-const APPEND_BYTES_MAX: usize = 1024 * 1024;
 /// An entry that is damaged again after so many repairs is given up. The first one may have found the entry readable: a
 /// sector that fails now and then does so.
 const REPAIRS_MAX: u32 = 4;
@@ -315,7 +317,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries: Vec<LogEntry> = entries.into_iter().map(codec::to_log_entry).collect();
+        let count = |entry: &Entry| {
+            self.appended_bytes.fetch_add(byte_count(entry) as u64, Ordering::Relaxed);
+        };
+        let entries: Vec<LogEntry> = entries.into_iter().inspect(count).map(codec::to_log_entry).collect();
         debug_assert!(self.keeps_terms_in_order(&entries), "terms never fall within a log, nor exceed the vote");
         self.wait_for_space(&entries).await?;
         let done: Done = Box::new(move |result| callback.io_completed(result.map_err(io::Error::other)));

@@ -2,7 +2,9 @@
 //! groups share the streams.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,7 +22,9 @@ use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{AnyError, OptionalSend, RaftNetworkV2, ServerState};
 use thalweg_storage::GroupLog;
 use thalweg_types::{GroupId, NodeId};
+use tokio::sync::oneshot;
 
+use crate::adapter::backlog::{Backlog, CatchUp, Interruption};
 use crate::adapter::codec::{Snapshot, TypeConfig, Vote};
 use crate::adapter::commit_coalescing::divert_commits;
 use crate::adapter::learner_gate;
@@ -31,6 +35,7 @@ use crate::recovery::peer_log_probe::{LogProbe, warn_of_doubt};
 use crate::transport::{AppendResult, CallError, Peers, Reply, Request, StreamKind};
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
+type Appends = BoxStream<'static, AppendEntriesRequest<TypeConfig>>;
 type AppendOutcome = openraft::raft::AppendResult<TypeConfig>;
 
 /// openraft's metrics of one group.
@@ -54,6 +59,9 @@ const WITNESS_TIMEOUT: Duration = Duration::from_millis(300);
 /// would stay full. A broken connection ends much sooner, by its keep-alive.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The same for a paced page. A full window takes a minute at the lowest pace.
+const PACED_APPEND_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// Unanswered appends to one follower of one group.
 const APPEND_WINDOW: usize = 8;
 
@@ -64,13 +72,23 @@ pub(crate) struct GroupNetwork {
     pub(crate) peers: Arc<Peers>,
     pub(crate) metrics: RaftMetricsCell,
     pub(crate) ballots: Ballots,
+    pub(crate) appended_bytes: Arc<AtomicU64>,
 }
 
 impl GroupNetwork {
     fn to(&self, target: u64, kind: StreamKind) -> PeerNetwork {
         let (peers, metrics, ballots) = (self.peers.clone(), self.metrics.clone(), self.ballots.clone());
         let (group, log) = (self.group, self.log.clone());
-        PeerNetwork { group, log, peers, target: NodeId(target), kind, metrics, ballots }
+        let target = NodeId(target);
+        let backlog = Backlog {
+            group,
+            target,
+            peers: peers.clone(),
+            metrics: metrics.clone(),
+            appended_bytes: self.appended_bytes.clone(),
+            state: Default::default(),
+        };
+        PeerNetwork { group, log, peers, target, kind, metrics, ballots, backlog }
     }
 }
 
@@ -95,6 +113,7 @@ pub(crate) struct PeerNetwork {
     kind: StreamKind,
     metrics: RaftMetricsCell,
     ballots: Ballots,
+    backlog: Backlog,
 }
 
 fn failed(error: CallError) -> RPCError<TypeConfig> {
@@ -121,7 +140,58 @@ fn append_outcome(reply: Reply) -> RpcResult<AppendOutcome> {
     }
 }
 
+async fn outcome_within(
+    timeout: Duration,
+    sent: Result<oneshot::Receiver<Reply>, CallError>,
+) -> RpcResult<AppendOutcome> {
+    let reply = tokio::time::timeout(timeout, sent.map_err(failed)?).await;
+    append_outcome(reply.map_err(|_| failed(CallError::NoReply))?.map_err(|_| failed(CallError::NoReply))?)
+}
+
 impl PeerNetwork {
+    async fn send_append(
+        &self,
+        kind: StreamKind,
+        append: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<oneshot::Receiver<Reply>, CallError> {
+        learner_gate::pass(&self.metrics, self.target, &append).await?;
+        self.peers.send(self.target, kind, Request::Append(self.group, append)).await
+    }
+
+    fn live_session(&self, input: Appends, option: RPCOption) -> BoxStream<'_, RpcResult<AppendOutcome>> {
+        let reply_timeout = if self.kind == StreamKind::Data { APPEND_TIMEOUT } else { option.soft_ttl() };
+        let send_later = move |commit| self.peers.send_commit(self.target, self.group, commit);
+        let sent = divert_commits(self.backlog.live_appends(input), send_later).then(move |append| async move {
+            let send = self.send_append(self.kind, append);
+            if self.kind == StreamKind::Data {
+                return send.await;
+            }
+            // An outdated heartbeat must not wait for room ahead of votes and pings.
+            tokio::time::timeout(reply_timeout, send).await.unwrap_or(Err(CallError::NoReply))
+        });
+        Box::pin(sent.map(move |sent| outcome_within(reply_timeout, sent)).buffered(APPEND_WINDOW))
+    }
+
+    /// An interruption does not wait for the pages under way. They arrive later as duplicates, which Raft ignores.
+    fn paced_session(&self, catch_up: Arc<CatchUp>, input: Appends) -> BoxStream<'_, RpcResult<AppendOutcome>> {
+        let pages = self.backlog.paced_appends(catch_up.clone(), input);
+        let sent = pages
+            .then(move |(append, turn)| async move { (self.send_append(StreamKind::CatchUp, append).await, turn) });
+        let replies = sent.map(|(sent, turn)| async move {
+            let _until_answered = turn;
+            outcome_within(PACED_APPEND_TIMEOUT, sent).await
+        });
+        let mut results =
+            replies.buffered(APPEND_WINDOW).boxed().take_until(Box::pin(self.backlog.supervise(catch_up)));
+        Box::pin(futures::stream::poll_fn(move |context| match results.poll_next_unpin(context) {
+            Poll::Ready(None) if results.take_result() == Some(Interruption::Trimmed) => {
+                let why = AnyError::error("the entries that the follower lacks were trimmed");
+                Poll::Ready(Some(Err(RPCError::Network(NetworkError::new(&why)))))
+            }
+            polled => polled,
+        }))
+    }
+
     async fn ask(&self, request: Request) -> RpcResult<Reply> {
         self.peers.ask(self.target, request).await.map_err(failed)
     }
@@ -256,24 +326,16 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let (group, target, kind, peers) = (self.group, self.target, self.kind, &*self.peers);
-        let reply_timeout = if kind == StreamKind::Data { APPEND_TIMEOUT } else { option.soft_ttl() };
-        let appends = divert_commits(input, move |commit| peers.send_commit(target, group, commit));
-        let metrics = &self.metrics;
-        let sent = appends.then(move |append| async move {
-            learner_gate::pass(metrics, target, &append).await?;
-            let send = peers.send(target, kind, Request::Append(group, append));
-            if kind == StreamKind::Data {
-                return send.await;
-            }
-            // An outdated heartbeat must not wait for room ahead of votes and pings.
-            tokio::time::timeout(reply_timeout, send).await.unwrap_or(Err(CallError::NoReply))
+        let this = &*self;
+        let results = match this.backlog.catch_up() {
+            Some(catch_up) => this.paced_session(catch_up, input.boxed()),
+            None => this.live_session(input.boxed(), option),
+        };
+        let results = results.inspect(move |result| match result {
+            Ok(Ok(matched)) => this.backlog.note_match(*matched),
+            _ => this.backlog.forget(),
         });
-        let replies = sent.map(move |sent| async move {
-            let reply = tokio::time::timeout(reply_timeout, sent.map_err(failed)?).await;
-            append_outcome(reply.map_err(|_| failed(CallError::NoReply))?.map_err(|_| failed(CallError::NoReply))?)
-        });
-        let results: BoxStream<'s, _> = Box::pin(replies.buffered(APPEND_WINDOW).take_until(self.replication_ended()));
+        let results: BoxStream<'s, _> = Box::pin(results.take_until(this.replication_ended()));
         Box::pin(async move { Ok(results) })
     }
 
@@ -298,6 +360,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        self.backlog.forget();
         let meta = snapshot.meta;
         let request = Request::Snapshot(self.group, vote, meta.last_log_id, meta.last_membership, snapshot.snapshot);
         let exchange = async {
@@ -343,7 +406,7 @@ mod tests {
         let options = thalweg_storage::Options::new("wal");
         let log = NodeLog::open(options, Arc::new(SimDisk::new(1)), store, Driver::Manual).unwrap().0;
         let (group, log) = (GroupId(7), log.group(GroupId(7)));
-        GroupNetwork { group, log, peers, metrics, ballots }.to(2, StreamKind::Data)
+        GroupNetwork { group, log, peers, metrics, ballots, appended_bytes: Arc::default() }.to(2, StreamKind::Data)
     }
 
     #[tokio::test(start_paused = true)]

@@ -168,7 +168,9 @@ fn voter_behind(core: &RaftCore, wanted: &BTreeSet<u64>) -> Result<Option<NodeId
         // If the log is so short that all of it may be missing, a node that never answered has nothing.
         let matched = replication.get(node).and_then(|id| id.as_ref().map(|id| id.index));
         let has_most = matched.is_some_and(|matched| matched + CAUGHT_UP_ENTRIES >= last);
-        *node != metrics.id && !(has_most && core.node.peers.is_up(NodeId(*node)))
+        // A few entries may be many megabytes.
+        let is_paced = core.node.peers.catch_up_link(NodeId(*node)).is_some_and(|link| link.is_used_by(core.id));
+        *node != metrics.id && !(has_most && !is_paced && core.node.peers.is_up(NodeId(*node)))
     };
     let voters: BTreeSet<u64> = metrics.membership_config.membership().voter_ids().collect();
     let behind: Vec<u64> = wanted.iter().copied().filter(is_behind).collect();

@@ -19,6 +19,7 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::transport::Channel;
 
+use super::catch_up::Pacer;
 use super::commit_news::CommitNews;
 use super::frame_reader::FrameReader;
 use super::frame_writer::FrameWriter;
@@ -74,6 +75,7 @@ pub(crate) struct PeerStream {
     budget: Arc<Semaphore>,
     budget_bytes: usize,
     closed: Notify,
+    pacer: Option<Arc<Pacer>>,
 }
 
 /// A change of the stream, reported to the code that watches the node.
@@ -86,12 +88,17 @@ pub(super) enum StreamEvent {
 
 impl PeerStream {
     pub(super) fn new(budget_bytes: usize) -> Arc<PeerStream> {
+        PeerStream::with_pacer(budget_bytes, None)
+    }
+
+    pub(super) fn with_pacer(budget_bytes: usize, pacer: Option<Arc<Pacer>>) -> Arc<PeerStream> {
         Arc::new(PeerStream {
             next_number: AtomicU64::new(1),
             stream: Mutex::new(None),
             budget: Arc::new(Semaphore::new(budget_bytes)),
             budget_bytes,
             closed: Notify::new(),
+            pacer,
         })
     }
 
@@ -200,11 +207,16 @@ impl PeerStream {
         events: &impl Fn(StreamEvent),
     ) -> StreamEnd {
         let (sender, receiver) = mpsc::channel(QUEUE_FRAMES);
+        let frames = FrameWriter::new(ReceiverStream::new(receiver));
+        let body = match self.pacer.clone() {
+            Some(pacer) => Body::new(pacer.pace(frames)),
+            None => Body::new(frames),
+        };
         let mut request = http::Request::post(EXCHANGE)
             .version(http::Version::HTTP_2)
             .header(http::header::TE, "trailers")
             .header(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE)
-            .body(Body::new(FrameWriter::new(ReceiverStream::new(receiver))))
+            .body(body)
             .expect("path and headers are well formed");
         let named_cluster = identities.write_request(request.headers_mut(), Some(to));
         if std::future::poll_fn(|context| channel.poll_ready(context)).await.is_err() {

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use openraft::raft::AppendEntriesRequest;
@@ -17,9 +18,13 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
+use super::catch_up::CatchUpLimit;
 use super::peer_stream::StreamEvent;
 use super::ping_timeout::PingTimeout;
-use super::{Connector, Identities, PingAnswer, Reply, Request, Run, StreamKind, peer_stream::PeerStream};
+use super::{
+    CatchUpCounts, CatchUpLink, Connector, Identities, PingAnswer, Reply, Request, Run, StreamKind,
+    peer_stream::PeerStream,
+};
 use crate::Options;
 use crate::adapter::codec::TypeConfig;
 use crate::fitness::condition::{Condition, Fitness};
@@ -59,6 +64,7 @@ struct Peer {
     channel: Channel,
     data: Arc<PeerStream>,
     control: Arc<PeerStream>,
+    catch_up: Arc<CatchUpLink>,
     /// When this peer last pinged this node.
     pinged_at: Mutex<Option<Instant>>,
     tasks: Vec<JoinHandle<()>>,
@@ -68,6 +74,7 @@ impl Drop for Peer {
     fn drop(&mut self) {
         self.data.close();
         self.control.close();
+        self.catch_up.close();
         self.tasks.iter().for_each(JoinHandle::abort);
     }
 }
@@ -83,10 +90,11 @@ pub(crate) struct Peers {
     up: watch::Sender<BTreeSet<NodeId>>,
     events: broadcast::Sender<PeerEvent>,
     reports: RwLock<HashMap<NodeId, PingReport>>,
-    /// The peers that answer pings.
-    links: RwLock<BTreeMap<NodeId, PeerLink>>,
+    /// The peers that answer pings, and when they last did.
+    links: RwLock<BTreeMap<NodeId, (PeerLink, Instant)>>,
     /// The nodes that could not prove their logs, for each group that continues from a log of this node.
     doubts: Mutex<BTreeMap<GroupId, BTreeSet<NodeId>>>,
+    pub(crate) catch_up_limit: Arc<CatchUpLimit>,
 }
 
 /// What a peer reported in its last answer to a ping.
@@ -124,6 +132,7 @@ impl Peers {
             reports: RwLock::default(),
             links: RwLock::default(),
             doubts: Mutex::default(),
+            catch_up_limit: Arc::default(),
         })
     }
 
@@ -183,12 +192,13 @@ impl Peers {
 
     /// The peers that answer pings, including those with a stalled disk.
     pub(crate) fn links(&self) -> BTreeMap<NodeId, PeerLink> {
-        self.links.read().clone()
+        let aged = |(link, at): &(PeerLink, Instant)| PeerLink { age: link.age + at.elapsed(), ..link.clone() };
+        self.links.read().iter().map(|(node, link)| (*node, aged(link))).collect()
     }
 
     /// The condition of a peer that answers pings, unless its release reports none.
     pub(crate) fn condition(&self, node: NodeId) -> Option<Arc<Condition>> {
-        self.links.read().get(&node)?.condition.clone()
+        self.links.read().get(&node)?.0.condition.clone()
     }
 
     fn is_stalled(&self, node: NodeId) -> bool {
@@ -228,6 +238,15 @@ impl Peers {
     /// A channel for other services of that node.
     pub(crate) fn channel(&self, node: NodeId) -> Option<Channel> {
         self.peers.read().get(&node).map(|peer| peer.channel.clone())
+    }
+
+    pub(crate) fn catch_up_link(&self, node: NodeId) -> Option<Arc<CatchUpLink>> {
+        self.peers.read().get(&node).map(|peer| peer.catch_up.clone())
+    }
+
+    pub(crate) fn catch_up_counts(&self) -> CatchUpCounts {
+        let replicas = self.peers.read().values().map(|peer| peer.catch_up.user_count()).sum();
+        CatchUpCounts { replicas, sent_bytes: self.catch_up_limit.sent_bytes.load(Relaxed) }
     }
 
     /// Sets a peer's address and keeps a connection to it. A peer that is up at another address stays
@@ -283,10 +302,13 @@ impl Peers {
                     this.reconnect_if_moved(node);
                 }
             });
-        let pings = self.clone().ping(node, control.clone(), data.clone(), up_receiver);
-        let tasks = vec![tokio::spawn(run_data), tokio::spawn(run_control), tokio::spawn(pings)];
+        let catch_up = CatchUpLink::new(self.catch_up_limit.clone());
+        let run_catch_up = catch_up.clone().run(self.identities.clone(), node, self.connector.channel(address)?);
+        let pings = self.clone().ping(node, control.clone(), [data.clone(), catch_up.probes.clone()], up_receiver);
+        let tasks =
+            vec![tokio::spawn(run_data), tokio::spawn(run_control), tokio::spawn(pings), tokio::spawn(run_catch_up)];
         let (address, channel, pinged_at) = (address.to_owned(), self.connector.channel(address)?, Mutex::default());
-        Ok(Peer { address, channel, data, control, pinged_at, tasks })
+        Ok(Peer { address, channel, data, control, catch_up, pinged_at, tasks })
     }
 
     /// Adds a peer that is up. The test holds the callee's ends of its data and control stream.
@@ -295,8 +317,9 @@ impl Peers {
         let (data, control) = (PeerStream::new(PEER_BYTES_MAX), PeerStream::new(PEER_BYTES_MAX));
         let callees = (super::Callee::connect(&data, 256), super::Callee::connect(&control, 256));
         let channel = self.connector.channel("127.0.0.1:9").expect("an address");
+        let catch_up = CatchUpLink::new(self.catch_up_limit.clone());
         let (address, pinged_at, tasks) = Default::default();
-        self.peers.write().insert(node, Peer { address, channel, data, control, pinged_at, tasks });
+        self.peers.write().insert(node, Peer { address, channel, data, control, catch_up, pinged_at, tasks });
         self.mark_up(node);
         callees
     }
@@ -309,7 +332,7 @@ impl Peers {
         self: Arc<Self>,
         node: NodeId,
         control: Arc<PeerStream>,
-        data: Arc<PeerStream>,
+        behind_entries: [Arc<PeerStream>; 2],
         mut connected: watch::Receiver<bool>,
     ) {
         let timing = &self.options.timing;
@@ -319,12 +342,13 @@ impl Peers {
         let mut peers_up = 0;
         while connected.wait_for(|connected| *connected).await.is_ok() {
             let were_up = std::mem::replace(&mut peers_up, self.up.borrow().len());
-            if peers_up < were_up || data.is_unanswered_since(asked) {
+            if peers_up < were_up || behind_entries.iter().any(|stream| stream.is_unanswered_since(asked)) {
                 padding = PING_PADDING_BYTES;
             }
             asked = Instant::now();
             match answer_in_time(&control, Request::Checkup { padding }, ping_timeout.current()).await {
-                Ok(Some(reply)) => {
+                // A busy node may read an answer after the stream has broken. That must not revive the peer.
+                Ok(Some(reply)) if *connected.borrow() => {
                     padding = 0;
                     ping_timeout.on_answer(asked, Instant::now());
                     self.on_ping_answer(node, reply, asked.elapsed());
@@ -350,7 +374,7 @@ impl Peers {
             Reply::Alive(answer) => (None, Some(answer)),
             _ => (None, None),
         };
-        self.links.write().insert(node, PeerLink { round_trip, condition });
+        self.links.write().insert(node, (PeerLink { round_trip, age: round_trip, condition }, Instant::now()));
         if let Some(PingAnswer { now, disk_full, durable_block }) = answer {
             let mut reports = self.reports.write();
             // A node that has just started does not report the block yet.
@@ -395,6 +419,7 @@ impl Peers {
         let peer_stream = self.peers.read().get(&to).map(|peer| match kind {
             StreamKind::Data => peer.data.clone(),
             StreamKind::Control => peer.control.clone(),
+            StreamKind::CatchUp => peer.catch_up.pages.clone(),
         });
         peer_stream.ok_or(CallError::NotConnected)?.call(request).await.ok_or(CallError::NotConnected)
     }

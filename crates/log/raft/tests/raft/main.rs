@@ -1,5 +1,6 @@
 //! Raft groups of real nodes in one process.
 
+mod catch_up;
 mod cramped;
 mod crowd;
 mod fence;
@@ -12,4 +13,5 @@ mod group;
 mod notice;
 mod recover;
 mod repair;
+mod shaped;
 mod support;
