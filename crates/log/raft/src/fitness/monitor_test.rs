@@ -25,7 +25,11 @@ impl Cluster {
         while self.now < began + Duration::from_secs(seconds) {
             self.now += SAMPLE_INTERVAL;
             for (id, monitor) in (0..).zip(&mut self.monitors) {
-                let link = |condition: &Arc<_>| PeerLink { round_trip: ms(1), condition: Some(Arc::clone(condition)) };
+                let link = |condition: &Arc<_>| PeerLink {
+                    round_trip: ms(1),
+                    age: ms(1),
+                    condition: Some(Arc::clone(condition)),
+                };
                 let peers = (0..).map(NodeId).zip(self.conditions.iter().map(link)).filter(|(peer, _)| peer.0 != id);
                 let mut sample = Sample { peers: peers.collect(), ..Sample::default() };
                 sample.pace.slowest = Some(ms(3));
@@ -71,6 +75,18 @@ fn only_the_node_with_the_slow_disk_or_the_long_distance_is_slow() {
         far.for_each(|(_, link)| link.round_trip = ms(200));
     };
     assert_eq!(Cluster::of(3).run(6, distant), [Slow, Fit, Fit]);
+}
+
+#[test]
+fn reports_from_before_a_common_delay_make_no_node_distant() {
+    let mut cluster = Cluster::of(3);
+    let before = cluster.conditions.clone();
+    let busy = |_, sample: &mut Sample, age| {
+        for (peer, link) in &mut sample.peers {
+            *link = PeerLink { round_trip: ms(900), age, condition: Some(before[peer.0 as usize].clone()) };
+        }
+    };
+    assert_eq!(cluster.run(8, busy), [Fit; 3]);
 }
 
 #[test]

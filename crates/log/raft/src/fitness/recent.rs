@@ -9,7 +9,7 @@ use tokio::time::Instant;
 /// How long a measurement is remembered.
 const MEMORY: Duration = Duration::from_secs(15);
 /// A delay is sustained if it has lasted this long, and for this many measurements.
-const SUSTAINED_FOR: Duration = Duration::from_secs(5);
+pub(super) const SUSTAINED_FOR: Duration = Duration::from_secs(5);
 const SUSTAINED_SAMPLES: usize = 5;
 
 /// The recent measurements of one delay, the newest first.
