@@ -76,7 +76,7 @@ impl Golden {
                 // log writes that file soon, and copies large entries into blob files.
                 let began = Instant::now();
                 let is_written = || anyhow::Ok(has_blobs(&work)? && fenced_block(&work)? >= node.log.durable_block());
-                while !is_written()? && began.elapsed() < IDLE_WAIT_MAX {
+                while (!is_written()? || node.log.stats().kept_bytes > 0) && began.elapsed() < IDLE_WAIT_MAX {
                     crate::fault_disk::wait(POLL_INTERVAL);
                 }
             }

@@ -91,10 +91,10 @@ pub(crate) fn request_round_for_trimmed(shared: &Shared) {
     };
     // A full log takes no writes that would make a round due, and may have segments to release by now.
     let is_log_full = shared.counters.wal_bytes.load(Relaxed) > shared.log_bytes_for_records();
-    // On a full disk, a round deletes spare segments.
-    let has_spares =
-        shared.counters.wal_room.load(Relaxed) / shared.options.segment_bytes > space::spares_on_full_disk(shared);
-    if is_log_full || (has_spares && space::is_disk_full(shared)) || shared.all_groups().iter().any(has_trimmed) {
+    // A round also deletes spare segments.
+    let spares = shared.counters.wal_room.load(Relaxed) / shared.options.segment_bytes;
+    let has_too_many = space::spares_max(shared).is_some_and(|max| spares > max);
+    if is_log_full || has_too_many || shared.all_groups().iter().any(has_trimmed) {
         shared.mover.is_urgent.store(true, Relaxed);
     }
 }
@@ -356,8 +356,8 @@ fn release_segments(shared: &Shared, groups: &[Arc<GroupMemory>], floor: u64, ba
             }
             Err(error) => tracing::warn!(%error, "write-ahead log segment not recycled"),
         }
-        if space::is_disk_full(shared)
-            && let Err(error) = wal.remove_spares(space::spares_on_full_disk(shared) as usize)
+        if let Some(max) = space::spares_max(shared)
+            && let Err(error) = wal.remove_spares(max as usize)
         {
             tracing::warn!(%error, "cannot delete spare segments of the write-ahead log");
         }

@@ -130,9 +130,12 @@ pub(crate) fn is_disk_full(shared: &Shared) -> bool {
     matches!(&*shared.health.borrow(), Health::DiskFull { .. })
 }
 
-/// The spare segments to keep on a full disk. The next segment must come from one of them, or from the reserve file.
-pub(crate) fn spares_on_full_disk(shared: &Shared) -> u64 {
-    u64::from(shared.reserve.held_bytes() < shared.options.segment_bytes)
+/// The spare segments to keep if the disk is nearly full, so that spares are never the reason for refusing records. The
+/// next segment must come from a spare or from the reserve file.
+pub(crate) fn spares_max(shared: &Shared) -> Option<u64> {
+    let segment_bytes = shared.options.segment_bytes;
+    let spare_bytes = shared.reserve.free_bytes().ok()?.saturating_sub(shared.reserve.bytes());
+    (spare_bytes < 2 * segment_bytes).then(|| u64::from(shared.reserve.held_bytes() < segment_bytes))
 }
 
 /// The part of the reserve for votes, truncations and trims.
