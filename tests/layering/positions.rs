@@ -21,6 +21,7 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
     ("api/kafka/src/groups/commits.rs", &[INDEX], "converts a cursor to an offset"),
     ("api/kafka/src/produce.rs", &[INDEX], "remembers where a batch was appended"),
     ("api/record-api/src/chunk.rs", &[INDEX], "the positions of the API contain an index"),
+    ("app/backup/src/create/plan.rs", &[INDEX], "compares cursors with the oldest copied batch"),
     ("app/backup/src/create/shard_copy.rs", &[POSITION], "implements a page source, and probes tiered records"),
     ("app/backup/src/create/shard_copy/decrypted.rs", &[POSITION], "probes one batch without a confirmed end"),
     ("app/backup/src/create/shard_copy/named.rs", &[POSITION], "probes a gap in the tiered records"),

@@ -3,6 +3,7 @@
 
 mod compacted_copies;
 mod compaction_rounds;
+mod consistency;
 mod deleted_records;
 mod offset_gap;
 mod partitions;

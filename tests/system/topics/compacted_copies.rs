@@ -8,6 +8,7 @@ use thalweg_client::{Attributes, Marks};
 use thalweg_types::TopicBatch;
 use thalweg_types::limits::RETENTION_HOURS_UNLIMITED;
 
+use super::consistency::back_up_during;
 use super::*;
 
 /// The offset and the value of each key that is not deleted.
@@ -136,18 +137,9 @@ async fn check_overtaken_backup(has_base: bool, meanwhile: impl AsyncFnOnce(&mut
         source.compact("second", 0).await;
     }
     let client = source.site.client.clone();
-    let store = bucket.gated_store();
-    let progress = Progress::default();
-    bucket.set(Gate::HoldsListings);
-    let overtake = async {
-        bucket.holds_listing().await;
-        meanwhile(&mut source).await;
-        bucket.set(Gate::Open);
-    };
-    let (created, ()) =
-        tokio::join!(thalweg_backup::create(&client, &store, &[], SystemClock.now(), &progress), overtake);
-    let backup = created.unwrap().backup;
-    let verified = thalweg_backup::verify(&store, &backup, &progress).await.unwrap();
+    let backup = back_up_during(&client, &bucket, meanwhile(&mut source)).await;
+    let store = bucket.store();
+    let verified = thalweg_backup::verify(&store, &backup, &Progress::default()).await.unwrap();
     assert!(!backup.is_partial() && verified.damage.is_empty(), "{verified:?}");
     assert_eq!([verified.records, backup.streams[0].records], [source.table.len() as u64; 2]);
     restore(&restored.client, &store, &backup, &orders()).await;
@@ -159,6 +151,27 @@ async fn a_backup_that_a_round_overtakes_contains_the_new_base() {
     for has_base in [false, true] {
         check_overtaken_backup(has_base, async |source: &mut Source| source.compact("third", 0).await).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_that_a_round_overtakes_contains_the_output_of_the_newer_values() {
+    let bucket = Bucket::in_memory().await;
+    let mut source = Source::start(&bucket, "0").await;
+    let client = source.site.client.clone();
+    let outputs @ [unchanged, split, new] = &["bills", "mails", "new"].map(|name| name.parse::<StreamName>().unwrap());
+    for stream in [unchanged, split] {
+        source.site.cluster.create_stream(stream, 1).await.unwrap();
+    }
+    let work = async {
+        client.streams().split(split, ShardId(0), None).await.unwrap();
+        source.site.cluster.create_stream(new, 1).await.unwrap();
+        for stream in outputs {
+            client.append(stream, vec![Record::new("key", "output")]).await.unwrap();
+        }
+        source.compact("position", 0).await;
+    };
+    let backup = back_up_during(&client, &bucket, work).await;
+    assert_eq!(outputs.each_ref().map(|name| backup.stream(name).map(|it| it.records)), [Some(1); 3]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

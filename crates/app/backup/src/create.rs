@@ -1,7 +1,7 @@
 //! Makes a backup while records are written.
 //!
-//! For each shard, the backup contains every record up to a position that its leader confirmed before the first record
-//! of the stream was copied. Batches that an earlier backup has already written are not read again: the names of
+//! For each shard, the backup contains every record up to a position that its leader confirmed after the backup
+//! began. Batches that an earlier backup has already written are not read again: the names of
 //! the record objects tell where to continue, also after an interruption. Objects that `verify` has marked as damaged are
 //! written again. Records that the cluster has tiered to the same location are named, not copied.
 //!
@@ -11,12 +11,13 @@
 //!
 //! Nodes say how busy they are with new records. The busier they are, the longer the backup pauses between pages.
 //!
-//! The positions of consumer groups and jobs are read after the records, so that a restored group repeats as few records as
-//! possible. A position that is ahead of the records skips no new one, because restored shards take no more records. In a
-//! topic, the new records begin at a floor that is above any commit.
+//! Each `pass` makes a `plan` of positions and ends before it copies records, which keeps the backup
+//! [consistent](crate::consistency). `hold_back` keeps it so when a stream is stale.
 
 mod carry;
-mod dead_letters;
+mod hold_back;
+mod pass;
+mod plan;
 mod shard_copy;
 mod stream_copy;
 
@@ -25,9 +26,10 @@ use std::mem::take;
 
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
-use thalweg_client::{Client, ReadError, Reason, RoutingError, StreamDefinition, StreamName, UnixMillis};
+use thalweg_client::{Client, StreamName, UnixMillis};
 use tokio::time::Instant;
 
+use crate::consistency::Consistency;
 use crate::deletion::DELAY;
 use crate::location::Store;
 use crate::manifest::{self, Backup, Made, StreamContent, StreamInBackup};
@@ -35,21 +37,18 @@ use crate::outage::Outage;
 use crate::scheduled::Schedule;
 use crate::scheduled::previous::{Previous, PreviousStream};
 use crate::scheduled::probes::Watched;
-use crate::source::StreamSource;
 use crate::used::Used;
 use crate::{
-    BackupError, Memory, Progress, Stale, TableInBackup, compacted, jobs, keys, layout, owners, set_aside, set_back,
-    tables,
+    BackupError, Memory, Progress, Stale, TableInBackup, jobs, keys, layout, owners, set_aside, set_back, tables,
 };
-use carry::Earlier;
-use stream_copy::{Copied, StreamCopy};
+use stream_copy::Copied;
 
 /// Shards whose leaders are asked for positions at the same time.
 pub(crate) const POSITIONS_MAX: usize = 32;
 /// Objects of streams that are written at the same time.
 const WRITES_MAX: usize = 16;
-/// How often a stream of dead letters is copied again. Triggers may pass their letters on, also in a circle.
-const REPEATS_MAX: u32 = 4;
+/// The most passes in a row. A further pass copies only the newest records, so it is rarely overtaken again.
+const PASSES_MAX: u32 = 5;
 
 /// A new backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +73,7 @@ pub async fn create(
     now: UnixMillis,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
-    let how = How { without_majority: false, schedule: None, all: None, memory: &Memory::of_command(), now };
+    let how = How { without_majority: false, schedule: None, known: &[], memory: &Memory::of_command(), now };
     create_from(client, store, streams, how, progress).await
 }
 
@@ -87,7 +86,7 @@ pub async fn create_without_majority(
     now: UnixMillis,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
-    let how = How { without_majority: true, schedule: None, all: None, memory: &Memory::of_command(), now };
+    let how = How { without_majority: true, schedule: None, known: &[], memory: &Memory::of_command(), now };
     create_from(client, store, streams, how, progress).await
 }
 
@@ -102,7 +101,7 @@ pub async fn create_scheduled(
     memory: &Memory,
     now: UnixMillis,
 ) -> Result<Created, BackupError> {
-    let how = How { without_majority: false, schedule: Some(schedule), all: Some(all), memory, now };
+    let how = How { without_majority: false, schedule: Some(schedule), known: all, memory, now };
     create_from(client, store, &[], how, &Progress::default()).await
 }
 
@@ -111,8 +110,8 @@ pub async fn create_scheduled(
 struct How<'a> {
     without_majority: bool,
     schedule: Option<&'a Schedule>,
-    /// All streams, if the caller knows them.
-    all: Option<&'a [StreamName]>,
+    /// Streams that the caller knows to exist.
+    known: &'a [StreamName],
     memory: &'a Memory,
     /// The time of the backup.
     now: UnixMillis,
@@ -130,11 +129,6 @@ async fn create_from(
         owners::check_manual_backup(client, store).await?;
     }
     let begun = Instant::now();
-    let names: Vec<StreamName> = match (streams, how.all) {
-        ([], Some(all)) => all.to_vec(),
-        ([], None) => client.streams().list().await?.into_iter().map(|stream| stream.name).collect(),
-        (named, _) => named.to_vec(),
-    };
     let previous = match schedule {
         Some(schedule) => {
             schedule.probes.forget_finished();
@@ -142,27 +136,29 @@ async fn create_from(
         }
         None => None,
     };
-    let outage = Outage::new(schedule.is_some());
-    let mut run =
-        Run { client, store, how, progress, is_of_all: streams.is_empty(), previous, outage, saved: Saved::default() };
-    if run.is_of_all && !without_majority {
-        run.add_tables().await?;
-    }
-    run.add_all(&names).await?;
+    let outage = Outage::new(schedule.map(|schedule| schedule.probes.clone()));
+    let mut run = Run { client, store, how, progress, named: streams, previous, outage, saved: Saved::default() };
+    let (mut described, used) = run.save_securely(begun).await?;
     // They are read after the jobs, so that no job names one that the backup lacks.
     let (resources, quotas) = client.backups().job_resources_and_quotas(without_majority).await?;
-    run.secure_tiered().await?;
-    let (mut described, used) = run.describe_securely(begun).await?;
 
-    let Run { previous, outage, saved, is_of_all, .. } = run;
+    let is_of_all = run.is_of_all();
+    let cluster = run.cluster();
+    let Run { previous, outage, saved, .. } = run;
+    let names = if is_of_all { saved.streams.copied.keys().cloned().collect() } else { streams.to_vec() };
     let why_partial = saved.why_partial();
     let lacks_majority = match outage.into_cause() {
-        Some(cause) if schedule.is_none() && saved.streams.is_empty() && saved.tables.is_empty() => return Err(cause),
+        Some(cause) if schedule.is_none() && saved.streams.copied.is_empty() && saved.tables.is_empty() => {
+            return Err(cause);
+        }
         cause => cause.is_some_and(|cause| cause.lacks_majority()),
     };
-    let contents = || saved.streams.values().map(|copied| &copied.content);
+    let contents = || saved.streams.copied.values().map(|copied| &copied.content);
     let jobs = || {
-        names.iter().filter_map(|name| saved.streams.get(name)).flat_map(|copied| copied.content.jobs.iter().flatten())
+        names
+            .iter()
+            .filter_map(|name| saved.streams.copied.get(name))
+            .flat_map(|copied| copied.content.jobs.iter().flatten())
     };
     let has_all_jobs = resources.is_some() && contents().all(|content| content.jobs.is_some());
     let mut resources = resources.unwrap_or_default();
@@ -171,8 +167,6 @@ async fn create_from(
         resources = jobs::used_by(&all, jobs());
         contents().for_each(|content| keys::add_connections(&mut resources, &all, &content.definition));
     }
-    let cluster = contents().map(|content| &content.cluster).chain(schedule.map(|schedule| &schedule.cluster)).next();
-    let cluster = cluster.cloned().unwrap_or_default();
     let made = Made {
         without_majority,
         all_streams: is_of_all && (schedule.is_some() || why_partial.is_none()),
@@ -180,15 +174,16 @@ async fn create_from(
         resources,
         quotas: if is_of_all { quotas } else { Vec::new() },
         has_all_jobs,
-        missing_streams: saved.missing_streams.keys().cloned().collect(),
+        missing_streams: saved.streams.missing.keys().cloned().collect(),
         missing_tables: saved.tables_failure.is_some(),
         tables_stale: saved.tables_stale(previous.as_ref(), now).filter(|_| schedule.is_some()),
         schedule_secs: schedule.map(|schedule| schedule.every_secs),
-        set_back_ms: set_back::newest(store, &cluster).await?,
+        set_back_ms: saved.set_back_ms,
+        consistency: Some(saved.consistency.clone()),
         writer: schedule.and_then(|schedule| schedule.writer),
         has_patches: contents().any(|content| content.base.is_some()),
     };
-    let Saved { streams: mut copies, tables, left_out, .. } = saved;
+    let Saved { streams: Streams { copied: mut copies, left_out, .. }, tables, .. } = saved;
     let (mut entries, mut kept) = (Vec::new(), BTreeMap::new());
     for (Described { entry, base }, copied) in
         names.iter().filter_map(|name| described.remove(name).zip(copies.remove(name)))
@@ -209,7 +204,13 @@ async fn create_from(
         };
         schedule.replace_previous(Some(Previous { backup: backup.clone(), streams: kept, listed }));
     }
-    Ok(Created { backup, new_bytes: progress.bytes(), left_out, outage: why_partial, lacks_majority })
+    Ok(Created {
+        backup,
+        new_bytes: progress.bytes(),
+        left_out: Vec::from_iter(left_out),
+        outage: why_partial,
+        lacks_majority,
+    })
 }
 
 /// A backup that is being made.
@@ -218,8 +219,8 @@ struct Run<'a> {
     store: &'a Store,
     how: How<'a>,
     progress: &'a Progress,
-    /// Whether the caller has named no streams.
-    is_of_all: bool,
+    /// The streams that the caller has named, if any.
+    named: &'a [StreamName],
     previous: Option<Previous>,
     outage: Outage,
     saved: Saved,
@@ -228,13 +229,23 @@ struct Run<'a> {
 /// What it has so far, and what it lacks.
 #[derive(Default)]
 struct Saved {
-    streams: BTreeMap<StreamName, Copied>,
+    streams: Streams,
     tables: Vec<TableInBackup>,
-    left_out: Vec<StreamName>,
-    /// The streams of which a manual backup has nothing, each with the reason.
-    missing_streams: BTreeMap<StreamName, String>,
-    /// Why the tables could not be read.
+    /// Why the tables are missing or carried over.
     tables_failure: Option<String>,
+    set_back_ms: Option<u64>,
+    consistency: Consistency,
+}
+
+/// The result of a pass.
+#[derive(Default)]
+struct Streams {
+    copied: BTreeMap<StreamName, Copied>,
+    left_out: BTreeSet<StreamName>,
+    /// The streams of which a manual backup has nothing, each with the reason.
+    missing: BTreeMap<StreamName, String>,
+    /// See [`plan::Plan::is_outdated_by`].
+    are_positions_outdated: bool,
 }
 
 /// A stream whose object is written.
@@ -245,8 +256,8 @@ struct Described {
 
 impl Saved {
     fn why_partial(&self) -> Option<String> {
-        let stale = self.streams.iter().filter_map(|(name, copied)| Some((name, &copied.stale.as_ref()?.why)));
-        let streams = stale.chain(&self.missing_streams).map(|(name, why)| format!("stream {name}: {why}"));
+        let stale = self.streams.copied.iter().filter_map(|(name, copied)| Some((name, &copied.stale.as_ref()?.why)));
+        let streams = stale.chain(&self.streams.missing).map(|(name, why)| format!("stream {name}: {why}"));
         streams.chain(self.tables_failure.iter().map(|why| format!("lease tables: {why}"))).next()
     }
 
@@ -255,23 +266,22 @@ impl Saved {
         let complete_until_ms = match previous.map(|previous| &previous.backup) {
             Some(Backup { tables_stale: Some(stale), .. }) => stale.complete_until_ms,
             Some(backup) if backup.schedule_secs.is_some() => backup.created_ms,
-            _ => self.streams.values().map(|copied| copied.content.definition.created_at).fold(now, Ord::min).0,
+            _ => self.streams.copied.values().map(|copied| copied.content.definition.created_at).fold(now, Ord::min).0,
         };
         Some(Stale { complete_until_ms, why: self.tables_failure.clone()? })
-    }
-
-    /// The streams with the dead letters of the triggers of these streams.
-    fn dead_letters_of(&self, names: &[StreamName]) -> Vec<StreamName> {
-        let jobs = names
-            .iter()
-            .filter_map(|name| self.streams.get(name))
-            .flat_map(|copied| copied.content.jobs.iter().flatten());
-        let letters: BTreeSet<StreamName> = jobs.filter_map(jobs::dead_letters).collect();
-        letters.into_iter().filter(|name| self.streams.contains_key(name)).collect()
     }
 }
 
 impl Run<'_> {
+    fn is_of_all(&self) -> bool {
+        self.named.is_empty()
+    }
+
+    fn cluster(&self) -> String {
+        let of_streams = self.saved.streams.copied.values().map(|copied| &copied.content.cluster);
+        of_streams.chain(self.how.schedule.map(|schedule| &schedule.cluster)).next().cloned().unwrap_or_default()
+    }
+
     /// The previous backup, if its objects need not be listed or written again.
     fn trusted(&self) -> Option<&Previous> {
         self.previous.as_ref().filter(|previous| previous.is_trusted())
@@ -298,91 +308,37 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Copies the streams, and then again those with the dead letters of their triggers. Otherwise these could lack letters
-    /// for records that count as done.
-    async fn add_all(&mut self, names: &[StreamName]) -> Result<(), BackupError> {
-        let mut seen = BTreeSet::new();
-        let mut round = Vec::from_iter(names.iter().filter(|name| seen.insert(*name)).cloned());
-        for _ in 0..=REPEATS_MAX {
-            self.add_streams(&round).await?;
-            round = self.saved.dead_letters_of(&round);
+    /// Saves the tables and the streams. Whatever has to be saved again needs a whole pass, because it may hold positions.
+    async fn add_all(&mut self) -> Result<(), BackupError> {
+        let mut lost = Vec::new();
+        for _ in 0..PASSES_MAX {
+            self.forget(&lost);
+            if self.is_of_all() && !self.how.without_majority {
+                self.add_tables().await?;
+            }
+            self.saved.streams = self.pass().await?;
+            lost = self.lost_tiered().await?;
+            if lost.is_empty() && !self.saved.streams.are_positions_outdated {
+                break;
+            }
         }
+        self.saved.set_back_ms = set_back::newest(self.store, &self.cluster()).await?;
+        self.saved.consistency = self.settle_positions(self.saved.set_back_ms);
         Ok(())
     }
 
-    async fn add_streams(&mut self, names: &[StreamName]) -> Result<(), BackupError> {
-        let run = &*self;
-        let copies = Vec::from_iter(names.iter().map(|name| async move {
-            match run.copy(name).await {
-                Err(error) if run.is_of_all && is_not_open(&error) => Ok((name, None)),
-                copied => copied.map(|copied| (name, Some(copied))),
-            }
-        }));
-        let copies: Vec<_> =
-            futures::stream::iter(copies).buffer_unordered(self.how.memory.streams_max).try_collect().await?;
-        for (name, copied) in copies {
-            self.saved.streams.remove(name);
-            match copied {
-                Some(Ok(copied)) => drop(self.saved.streams.insert(name.clone(), copied)),
-                Some(Err(why)) => drop(self.saved.missing_streams.insert(name.clone(), why)),
-                None => self.saved.left_out.push(name.clone()),
-            }
-        }
-        Ok(())
-    }
-
-    async fn copy(&self, name: &StreamName) -> Result<Result<Copied, String>, BackupError> {
-        // Without the controller, no other stream can be saved either.
-        let open = || StreamSource::open(self.client, name, self.how.without_majority);
-        let Run { store, how, progress, .. } = *self;
-        for _ in 0..compacted::ATTEMPTS_MAX {
-            let source = open().await?.tolerating(&self.outage);
-            let definition = source.definition();
-            let earlier = self.earlier(definition);
-            let copied = StreamCopy { source: &source, store, how, earlier, progress }.run().await?;
-            // A topic may become compacted during its copy.
-            let has_base = copied.iter().flat_map(|copied| &copied.content.shards).any(|it| it.compacted.is_some());
-            let is_compacted = has_base || definition.settings.kafka.is_compacted();
-            if !is_compacted || !compacted::is_outdated(definition, open().await?.definition()) {
-                return Ok(copied);
-            }
-        }
-        Err(compacted::overtaken(format!("stream {name}")))
-    }
-
-    /// The newest copy of a stream: in this backup, or else in the previous one.
-    fn earlier(&self, stream: &StreamDefinition) -> Option<Earlier<'_>> {
-        let own = self.saved.streams.get(&stream.name);
-        let own = own.map(|copied| Earlier { content: &copied.content, began_ms: self.how.now.0, is_trusted: true });
-        own.filter(|own| own.is_of(stream)).or_else(|| Earlier::in_previous(self.previous.as_ref(), stream))
-    }
-
-    /// See [`dead_letters`]. A manual backup has no earlier positions; it is reported as partial instead.
-    fn hold_back_triggers(&mut self) {
-        let stale = self.saved.streams.iter().filter(|(_, copied)| copied.stale.is_some());
-        let stale = BTreeSet::from_iter(stale.map(|(name, _)| name.clone()));
-        if self.how.schedule.is_none() || stale.is_empty() {
-            return;
-        }
-        for Copied { content, .. } in self.saved.streams.values_mut() {
-            let previous = Earlier::in_previous(self.previous.as_ref(), &content.definition);
-            dead_letters::hold_back_triggers(content, previous, &stale);
-        }
-    }
-
-    /// Copies streams again whose objects have vanished, without relying on any earlier listing.
-    async fn add_again(&mut self, names: &[StreamName]) -> Result<(), BackupError> {
+    /// Makes the next pass copy streams whose objects have vanished, without relying on any earlier listing.
+    fn forget(&mut self, names: &[StreamName]) {
         for name in names {
-            self.saved.streams.remove(name);
+            self.saved.streams.copied.remove(name);
             self.previous.iter_mut().for_each(|previous| previous.listed = None);
         }
-        self.add_streams(names).await
     }
 
-    /// Until the backup exists, the cluster deletes tiered objects that expire. Streams that lost some are saved again.
-    async fn secure_tiered(&mut self) -> Result<(), BackupError> {
+    /// Until the backup exists, the cluster deletes tiered objects that expire. Returns the streams that have lost some.
+    async fn lost_tiered(&self) -> Result<Vec<StreamName>, BackupError> {
         let mut lost = Vec::new();
-        for (name, Copied { content, .. }) in &self.saved.streams {
+        for (name, Copied { content, .. }) in &self.saved.streams.copied {
             let previous = self.previous.as_ref().and_then(|previous| previous.streams.get(&content.stream_id));
             let previous = previous.into_iter().flat_map(|previous| &previous.content.shards);
             let named: BTreeMap<_, _> =
@@ -399,19 +355,19 @@ impl Run<'_> {
             let exist: Vec<bool> = futures::stream::iter(checks).buffered(POSITIONS_MAX).try_collect().await?;
             lost.extend(exist.contains(&false).then(|| name.clone()));
         }
-        self.add_again(&lost).await
+        Ok(lost)
     }
 
-    /// Writes the objects of the streams. Also returns what the backup uses, unless the previous backup names all of it.
+    /// Writes all objects but the last. Also returns what the backup uses, unless the previous backup names all of it.
     ///
     /// See `deletion`: one may have set aside objects since they were found here. If that is long ago, a later one may have
     /// deleted them.
-    async fn describe_securely(
+    async fn save_securely(
         &mut self,
         mut looked: Instant,
     ) -> Result<(BTreeMap<StreamName, Described>, Option<Used>), BackupError> {
+        self.add_all().await?;
         loop {
-            self.hold_back_triggers();
             let described = self.describe().await?;
             let has_same_streams = |previous: &Previous| {
                 let is_same = |entry: &StreamInBackup| {
@@ -429,22 +385,25 @@ impl Run<'_> {
             used.add_tables(&self.saved.tables);
             described
                 .values()
-                .zip(self.saved.streams.values())
+                .zip(self.saved.streams.copied.values())
                 .for_each(|(described, copied)| used.add(&described.entry, &copied.content));
             set_aside::bring_back(self.store, &used).await?;
             if looked.elapsed() < DELAY / 2 {
                 return Ok((described, Some(used)));
             }
             looked = Instant::now();
-            if self.saved.tables_failure.is_none() {
-                let tables = take(&mut self.saved.tables);
-                self.saved.tables = tables::save_missing(self.client, self.store, tables, self.how.schedule).await?;
+            let mut has_tables = true;
+            for table in &self.saved.tables {
+                has_tables &= self.store.has(&table.object()).await?;
             }
             let mut lost = Vec::new();
-            for (name, copied) in &self.saved.streams {
+            for (name, copied) in &self.saved.streams.copied {
                 lost.extend((!has_records(self.store, &copied.content).await?).then(|| name.clone()));
             }
-            self.add_again(&lost).await?;
+            if !has_tables || !lost.is_empty() {
+                self.forget(&lost);
+                self.add_all().await?;
+            }
         }
     }
 
@@ -453,8 +412,8 @@ impl Run<'_> {
         let store = self.store;
         let trusted = self.previous.as_ref().filter(|previous| previous.is_trusted());
         let writes_patches = self.how.schedule.is_some_and(|schedule| schedule.writes_patches);
-        let writes = Vec::from_iter(self.saved.streams.iter_mut().map(|(name, copied)| async move {
-            let Copied { content, missing_shards, stale } = copied;
+        let writes = Vec::from_iter(self.saved.streams.copied.iter_mut().map(|(name, copied)| async move {
+            let Copied { content, missing_shards, stale, .. } = copied;
             let old = trusted.and_then(|previous| previous.streams.get(&content.stream_id));
             content.base = old.and_then(|old| old.content.base.clone());
             let (sha256, base) = match old {
@@ -481,13 +440,4 @@ async fn has_records(store: &Store, content: &StreamContent) -> Result<bool, Bac
     let found = store.found(&layout::stream_folder(&content.cluster, content.stream_id));
     let found: BTreeSet<Path> = found.map_ok(|found| found.name).try_collect().await?;
     Ok(content.record_objects().all(|object| found.contains(&object)))
-}
-
-fn is_not_open(error: &BackupError) -> bool {
-    match error {
-        BackupError::Call(error) => matches!(error.reason(), Some(Reason::StreamNotFound | Reason::InUse)),
-        BackupError::Read(ReadError::Routing(RoutingError::StreamNotFound { .. })) => true,
-        BackupError::Read(ReadError::Refused { error, .. }) => error.reason == Reason::StreamNotFound,
-        _ => false,
-    }
 }

@@ -15,6 +15,7 @@ pub use positions::Positions;
 use thalweg_client::{ShardId, StreamDefinition, StreamName};
 pub use writers::{Writer, last_active, writers};
 
+use crate::consistency::Rank;
 use crate::location::Store;
 use crate::manifest::{self, StreamContent};
 use crate::shard_batches::{Reading, batches_from};
@@ -54,6 +55,13 @@ impl SavedStream {
         let mut definition = self.content.definition.clone();
         definition.groups.extend(self.content.jobs.iter().flatten().map(|job| job.group.clone()));
         definition
+    }
+
+    /// A standby loads streams by falling rank, so that output arrives before the positions that stand for it.
+    pub fn rank(&self) -> Rank {
+        // Loading also applies deletions, with which Kafka Streams marks records as processed.
+        let is_purged = self.content.shards.iter().any(|shard| !shard.start_offsets.is_empty());
+        Rank::of(&self.content.definition).min(if is_purged { Rank::Either } else { Rank::Output })
     }
 
     /// The positions of its groups and jobs.

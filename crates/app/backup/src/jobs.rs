@@ -21,7 +21,7 @@ use crate::source::ShardSource;
 type ByShard = Vec<Vec<JobPosition>>;
 
 /// `None` if a node of an earlier version leads one of the shards.
-pub(crate) async fn positions(shards: &[&ShardSource<'_>], jobs: &[SavedJob]) -> Result<Option<ByShard>, BackupError> {
+pub(crate) async fn positions(shards: &[ShardSource<'_>], jobs: &[SavedJob]) -> Result<Option<ByShard>, BackupError> {
     let read = || async move {
         let calls: Vec<_> = shards.iter().map(|shard| shard.job_positions(jobs)).collect();
         let answers: Vec<_> = futures::stream::iter(calls).buffered(POSITIONS_MAX).try_collect().await?;

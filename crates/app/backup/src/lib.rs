@@ -21,10 +21,11 @@
 //! `shard_batches` reads the records of a backup, and `shard_writer` loads them. For a second site, [`scheduled`] keeps
 //! frequent backups small, [`follow`] loads them into a standby, and [`remainder`] adds what no backup had.
 //! `compacted` has the rules that keep the copy of a compacted topic complete, and [`keys`] lists the encryption keys
-//! that a backup needs.
+//! that a backup needs. [`consistency`] has the rule that relates positions to the records of other streams.
 
 mod choice;
 mod compacted;
+pub mod consistency;
 pub mod create;
 pub mod deletion;
 pub mod follow;

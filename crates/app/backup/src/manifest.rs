@@ -20,6 +20,7 @@ use thalweg_client::StreamDefinition;
 use thalweg_client::backup::{JobResource, SavedJob};
 use thalweg_types::{ShardId, StreamId, StreamName, UnixMillis, trim_invisible, visible};
 
+use crate::consistency::Consistency;
 use crate::keys::NeededKey;
 use crate::layout::{self, RecordObject};
 use crate::location::Store;
@@ -103,6 +104,9 @@ pub struct Backup {
     /// Manual backups and earlier versions have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer: Option<u64>,
+    /// Whether its positions match its records. Earlier versions read positions last, and have no such field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
 }
 
 /// One stream of a backup.
@@ -169,6 +173,8 @@ pub struct Made {
     pub writer: Option<u64>,
     /// Whether the object of one of its streams is a patch.
     pub has_patches: bool,
+    /// See [`Backup::consistency`].
+    pub consistency: Option<Consistency>,
 }
 
 /// Everything that a backup knows of one stream.
@@ -428,6 +434,7 @@ pub async fn write_backup(
         schedule_secs,
         set_back_ms,
         writer,
+        consistency,
         has_patches,
     } = made;
     let format = match schedule_secs {
@@ -455,6 +462,7 @@ pub async fn write_backup(
         schedule_secs,
         set_back_ms,
         writer,
+        consistency,
     };
     store.put(&layout::backup_object(&backup.id), vec![encode(&backup).0]).await?;
     Ok(backup)

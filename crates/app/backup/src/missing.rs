@@ -41,7 +41,7 @@ where
     }
 }
 
-fn says_missing(error: &BackupError) -> bool {
+pub(crate) fn says_missing(error: &BackupError) -> bool {
     let reason = match error {
         BackupError::Read(ReadError::Routing(RoutingError::StreamNotFound { .. })) => return true,
         BackupError::Read(ReadError::Refused { error, .. }) => Some(error.reason),

@@ -2,12 +2,14 @@
 //!
 //! Holds: whatever is left out has a cause here. Only the first shard that does not answer costs the whole time limit of a call.
 
-use std::sync::OnceLock;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use thalweg_client::{CallError, Client, ReadError, Reason, WireError};
+use thalweg_client::{CallError, Client, ReadError, Reason, ShardId, StreamId, WireError};
 
 use crate::BackupError;
+use crate::scheduled::probes::{Probes, Watched};
 
 /// The time limit of a small request after a failure. Elections have ended by then.
 const LATER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -15,10 +17,13 @@ const LATER_TIMEOUT: Duration = Duration::from_secs(5);
 /// shard that was only slow is copied by the next backup.
 const SCHEDULED_TIMEOUTS: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(2)];
 
-/// The first failure for which a backup has left something out.
+/// The failures for which a backup has left something out.
 pub(crate) struct Outage {
     first: OnceLock<BackupError>,
-    pub(crate) is_scheduled: bool,
+    /// Why each shard has failed. The backup does not wait for such a shard again.
+    shards: Mutex<BTreeMap<(StreamId, ShardId), String>>,
+    /// Set in a scheduled backup.
+    probes: Option<Arc<Probes>>,
 }
 
 impl BackupError {
@@ -73,8 +78,23 @@ fn is_unanswered(reason: Reason) -> bool {
 }
 
 impl Outage {
-    pub(crate) fn new(is_scheduled: bool) -> Outage {
-        Outage { first: OnceLock::new(), is_scheduled }
+    pub(crate) fn new(probes: Option<Arc<Probes>>) -> Outage {
+        Outage { first: OnceLock::new(), shards: Mutex::default(), probes }
+    }
+
+    pub(crate) fn is_scheduled(&self) -> bool {
+        self.probes.is_some()
+    }
+
+    /// Why a shard has failed in this backup, or why its probe has not succeeded yet.
+    pub(crate) fn failure_of(&self, stream: StreamId, shard: ShardId) -> Option<String> {
+        let own = self.shards.lock().unwrap_or_else(PoisonError::into_inner).get(&(stream, shard)).cloned();
+        own.or_else(|| self.probes.as_ref()?.failure(Watched::Shard(stream, shard)))
+    }
+
+    /// The shard stays failed for the whole backup, because its records must not be saved without its positions.
+    pub(crate) fn note_shard(&self, stream: StreamId, shard: ShardId, why: String) {
+        self.shards.lock().unwrap_or_else(PoisonError::into_inner).entry((stream, shard)).or_insert(why);
     }
 
     /// Records a failure that the backup tolerates.
@@ -84,7 +104,7 @@ impl Outage {
 
     /// The client for a small request, which shows whether a shard can be read at all.
     pub(crate) fn impatient(&self, client: &Client) -> Client {
-        let limit = match (self.is_scheduled, self.first.get().is_some()) {
+        let limit = match (self.is_scheduled(), self.first.get().is_some()) {
             (true, has_failed) => SCHEDULED_TIMEOUTS[usize::from(has_failed)],
             (false, true) => LATER_TIMEOUT,
             (false, false) => client.request_timeout(),
@@ -99,7 +119,6 @@ impl Outage {
 
 #[cfg(test)]
 mod tests {
-    use thalweg_client::ShardId;
     use thalweg_proto::errors::META_TIERED;
 
     use super::*;

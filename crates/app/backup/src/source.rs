@@ -8,6 +8,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
+use futures::StreamExt;
 use thalweg_client::backup::{
     BackupSource, BatchPage, GroupCommits, GroupPosition, JobPosition, SavedJob, ShardSurvivors, StoredBatch,
     Survivors, TieredRecords,
@@ -21,6 +22,7 @@ use thalweg_proto::v1;
 
 use crate::BackupError;
 use crate::compacted::SavedBase;
+use crate::create::POSITIONS_MAX;
 use crate::manifest::Horizon;
 use crate::missing::unless_outdated;
 use crate::outage::Outage;
@@ -29,7 +31,7 @@ use crate::scheduled::probes::{Probes, Watched};
 /// A stream that is backed up.
 pub(crate) struct StreamSource<'a> {
     client: &'a Client,
-    name: &'a StreamName,
+    name: StreamName,
     found: BackupSource,
     survivors: Option<Survivors>,
     /// Set if the caller continues without the shards that fail.
@@ -70,14 +72,14 @@ impl Reads {
 impl<'a> StreamSource<'a> {
     pub(crate) async fn open(
         client: &'a Client,
-        name: &'a StreamName,
+        name: &StreamName,
         without_majority: bool,
     ) -> Result<StreamSource<'a>, BackupError> {
         let backups = client.backups();
         if !without_majority {
             return Ok(StreamSource {
                 client,
-                name,
+                name: name.clone(),
                 found: backups.source(name).await?,
                 survivors: None,
                 outage: None,
@@ -85,7 +87,7 @@ impl<'a> StreamSource<'a> {
         }
         let found = backups.source_without_majority(name).await?;
         let survivors = backups.survivors(name, found.stream_id).await.map_err(thalweg_client::ReadError::from)?;
-        Ok(StreamSource { client, name, found, survivors: Some(survivors), outage: None })
+        Ok(StreamSource { client, name: name.clone(), found, survivors: Some(survivors), outage: None })
     }
 
     /// Lets its shards fail one by one, and records the cause in `outage`.
@@ -116,13 +118,13 @@ impl<'a> StreamSource<'a> {
     pub(crate) async fn current_definition(&self) -> Result<StreamDefinition, BackupError> {
         match self.survivors {
             Some(_) => Ok(self.found.definition.clone()),
-            None => Ok(self.client.backups().source(self.name).await?.definition),
+            None => Ok(self.client.backups().source(&self.name).await?.definition),
         }
     }
 
     /// The jobs that the stream has now; `None` from a node of an earlier version.
     pub(crate) async fn jobs(&self) -> Result<Option<Vec<SavedJob>>, BackupError> {
-        Ok(self.client.backups().jobs(self.name, self.survivors.is_some()).await?)
+        Ok(self.client.backups().jobs(&self.name, self.survivors.is_some()).await?)
     }
 
     pub(crate) async fn shard(&'a self, shard: ShardId) -> ShardSource<'a> {
@@ -130,7 +132,15 @@ impl<'a> StreamSource<'a> {
             Some(survivors) => Some(survivors.of_shard(shard).await),
             None => None,
         };
-        ShardSource { stream: self, shard, survivors, failure: OnceLock::new(), reads: Mutex::default() }
+        let failure = self.outage.and_then(|outage| outage.failure_of(self.stream_id(), shard));
+        let failure = failure.map_or_else(OnceLock::new, OnceLock::from);
+        ShardSource { stream: self, shard, survivors, failure, reads: Mutex::default() }
+    }
+
+    /// All shards, in the order of the definition.
+    pub(crate) async fn shards(&'a self) -> Vec<ShardSource<'a>> {
+        let shards = Vec::from_iter(self.definition().shards.iter().map(|shard| self.shard(shard.id)));
+        futures::stream::iter(shards).buffered(POSITIONS_MAX).collect().await
     }
 }
 
@@ -147,6 +157,15 @@ pub(crate) struct ShardEnd {
     pub(crate) has_large_headers: bool,
     /// Its newest complete base, which ends before `index`.
     pub(crate) base: Option<SavedBase>,
+}
+
+impl ShardEnd {
+    /// The earliest end from `fixed` on at which a copy can stop, because a base and tiered objects are only usable whole.
+    pub(crate) fn back_to(self, fixed: u64) -> ShardEnd {
+        let after_base = self.base.map_or(0, |base| base.closing_index + 1);
+        let after_tiered = self.tiered.as_ref().map_or(0, |tiered| tiered.next_index);
+        ShardEnd { index: self.index.min(fixed.max(after_base).max(after_tiered)), ..self }
+    }
 }
 
 impl ShardSource<'_> {
@@ -169,18 +188,12 @@ impl ShardSource<'_> {
     pub(crate) fn tolerate<T>(&self, result: Result<T, BackupError>) -> Result<Option<T>, BackupError> {
         match (result, self.stream.outage) {
             (Err(error), Some(outage)) if error.is_of_shard() => {
-                self.failure.get_or_init(|| error.explained(self.reads().has_failed_at_cold_records()));
+                let why = self.failure.get_or_init(|| error.explained(self.reads().has_failed_at_cold_records()));
+                outage.note_shard(self.stream.stream_id(), self.shard, why.clone());
                 outage.note(error);
                 Ok(None)
             }
             (result, _) => result.map(Some),
-        }
-    }
-
-    /// Lets the shard fail at once if its probe has not succeeded yet.
-    pub(crate) fn skip_if_failing(&self, probes: &Probes) {
-        if let Some(why) = probes.failure(Watched::Shard(self.stream.stream_id(), self.shard)) {
-            self.failure.get_or_init(|| why);
         }
     }
 
@@ -238,7 +251,7 @@ impl ShardSource<'_> {
         let StreamSource { client, name, found, .. } = self.stream;
         // A scheduled backup does not wait long for tiered records either: the next one continues from here.
         let is_cold = matches!(position, Position::Index(index) if self.is_cold(index));
-        let is_urgent = max_bytes <= 1 || is_cold && self.stream.outage.is_some_and(|outage| outage.is_scheduled);
+        let is_urgent = max_bytes <= 1 || is_cold && self.stream.outage.is_some_and(Outage::is_scheduled);
         let client = &if is_urgent { self.stream.impatient() } else { Client::clone(client) };
         let options = ReadOptions { incarnation: Some(found.stream_id), max_bytes, ..ReadOptions::default() };
         let read = || async move { Ok(client.backups().read_with_base(name, self.shard, position, options).await?) };
@@ -310,7 +323,7 @@ impl ShardSource<'_> {
             return Ok(None);
         }
         let client = self.stream.impatient();
-        let partitions = &client.partitions(self.stream.name, client.request_timeout());
+        let partitions = &client.partitions(&self.stream.name, client.request_timeout());
         let shard = Some(to_shard_ref(self.stream.stream_id(), self.shard));
         let ask = || async move {
             let position = Some(v1::Position { at: Some(v1::position::At::Latest(true)) });
@@ -331,7 +344,7 @@ impl ShardSource<'_> {
             return Ok(survivors.start_offsets().await);
         }
         let client = self.stream.impatient();
-        let partitions = &client.partitions(self.stream.name, client.request_timeout());
+        let partitions = &client.partitions(&self.stream.name, client.request_timeout());
         let request = v1::ListStartOffsetsRequest { shard: Some(to_shard_ref(self.stream.stream_id(), self.shard)) };
         let ask = || async move { Ok(partitions.start_offsets(request).await?) };
         let starts = match unless_outdated(ask, || self.exists()).await {
@@ -353,7 +366,7 @@ impl ShardSource<'_> {
         let client = &self.stream.impatient();
         let ask = || async move { Ok(client.backups().positions(name, found.stream_id, self.shard, groups).await?) };
         match unless_outdated(ask, || self.exists()).await {
-            // Retention has deleted the shard since it was copied.
+            // Retention has deleted the shard, so its records will not be copied either.
             Err(BackupError::Call(error)) if error.reason() == Some(Reason::ShardNotFound) => Ok(Vec::new()),
             read => Ok(self.tolerate(read)?.unwrap_or_default()),
         }

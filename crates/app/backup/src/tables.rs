@@ -1,6 +1,6 @@
 //! The lease tables in a backup. Each is one object, with the table as it was at one moment.
 //!
-//! Holds: tables are copied before the records, so no lease names a shard or a record that the backup lacks.
+//! Holds: tables are copied before the records, so no lease stands for a record or for output that the backup lacks.
 
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
@@ -95,23 +95,6 @@ async fn save(
         store.put(&table.object(), vec![text]).await?;
     }
     Ok(Some(table))
-}
-
-/// Writes the tables again whose objects a deletion has removed while the backup was made.
-pub(crate) async fn save_missing(
-    client: &Client,
-    store: &Store,
-    saved: Vec<TableInBackup>,
-    schedule: Option<&Schedule>,
-) -> Result<Vec<TableInBackup>, BackupError> {
-    let mut present = Vec::new();
-    for table in saved {
-        match store.has(&table.object()).await? {
-            true => present.push(table),
-            false => present.extend(save(&client.tables(), store, table.name, schedule, &[]).await?),
-        }
-    }
-    Ok(present)
 }
 
 /// The description and the items of a table, as `thalweg table save` prints them.

@@ -132,6 +132,11 @@ impl Follower<'_> {
         standby.ok_or_else(|| Failure::new(TroubleCause::Cluster, "the cluster is no longer a standby"))
     }
 
+    /// The time of the newest backup that was loaded as a whole.
+    fn loaded_at(&self) -> Result<Option<UnixMillis>, Failure> {
+        Ok(self.standby()?.loaded.map(|loaded| loaded.created_at))
+    }
+
     /// Loads the newest backup. Returns what is wrong with the backups if that was possible.
     async fn follow(&mut self) -> Result<Option<Failure>, Failure> {
         let store = self.site.store(&self.task.from)?;

@@ -172,6 +172,7 @@ pub(crate) fn standby(catalog: &Catalog, now: UnixMillis) -> Option<StandbyDescr
         opened_ms: standby.opened_at.unwrap_or_default().0,
         failure: standby.trouble.as_ref().map(failure),
         stale: stale::describe(&standby.stale, standby.opened_at.unwrap_or(now)),
+        position_warning: standby.position_warning.clone().unwrap_or_default(),
         unread: standby.unread.as_ref().map(|unread| unread.text.clone()).unwrap_or_default(),
     })
 }

@@ -248,6 +248,9 @@ fn warn_of_limits(backup: &Backup) {
         None if backup.missing_tables => tell(&format!("backup {id} lacks the lease tables, which did not respond")),
         None => {}
     }
+    if let Some(warning) = backup.position_warning() {
+        tell(&format!("warning: backup {id}: {warning}"));
+    }
     if !backup.has_all_jobs {
         tell(&format!(
             "backup {id} may lack deliveries, triggers, queues, functions, connections and schemas: earlier versions of the \
@@ -272,6 +275,7 @@ fn with_limits(backup: &Backup, mut object: serde_json::Value) -> serde_json::Va
     };
     object["stale_streams"] = backup.stale_streams().map(stale_stream).collect();
     object["stale_tables"] = backup.tables_stale.as_ref().map(described).into();
+    object["position_warning"] = backup.position_warning().into();
     object["abandoned_records"] = backup.streams.iter().map(|stream| stream.abandoned_records).sum::<u64>().into();
     object["encryption_keys"] = keys::described(backup);
     object

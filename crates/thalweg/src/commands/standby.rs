@@ -198,6 +198,7 @@ pub(crate) fn object(standby: &StandbyDescription) -> Value {
         "streams": standby.streams,
         "tables": standby.tables,
         "opened": time(standby.opened_ms),
+        "position_warning": text(&standby.position_warning),
         "unread": text(&standby.unread),
         "stale_streams": stale_objects(standby.stale.as_ref()),
         "failure": standby.failure.as_ref().map(failure_object),

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_catalog::ShardDefinition;
 use thalweg_client::{ConsumerGroup, ShardId, StreamDefinition};
 
 use crate::manifest::{ShardContent, StreamContent};
@@ -41,9 +42,49 @@ impl<'a> Earlier<'a> {
         shards.binary_search_by_key(&id, |shard| shard.shard).ok().map(|at| &shards[at])
     }
 
+    /// The entry of a shard of `current`, with the positions that its readers had in this copy.
+    pub(super) fn with_positions(&self, mut entry: ShardContent, current: &StreamContent) -> ShardContent {
+        let Some(old) = self.shard(entry.shard) else { return entry };
+        let is_same = |name: &str| self.has_same_reader(current, name, old.shard);
+        entry.positions = old.positions.iter().filter(|position| is_same(&position.group)).cloned().collect();
+        entry.commits = old.commits.iter().filter(|commits| is_same(&commits.group)).cloned().collect();
+        entry.jobs = old.jobs.iter().filter(|job| is_same(&job.cursor.group)).cloned().collect();
+        entry
+    }
+
+    /// Whether a shard with commits has been deleted since. In a compacted topic, its children have taken them over.
+    pub(super) fn has_lost_commits(&self, current: &StreamContent) -> bool {
+        let current = Earlier { content: current, ..*self };
+        self.content.shards.iter().any(|old| !old.commits.is_empty() && current.shard(old.shard).is_none())
+    }
+
+    /// Whether a group or job has been moved or created again since.
+    pub(super) fn has_moved_reader(&self, current: &StreamContent) -> bool {
+        readers(current).any(|new| {
+            let old = readers(self.content).find(|old| old.name == new.name);
+            old.is_some_and(|old| old.generation != new.generation || old.shard_starts != new.shard_starts)
+        })
+    }
+
+    /// Whether records that a Kafka group had not committed have been deleted since. Kafka Streams deletes the records of
+    /// its repartition topics once it has processed them, so their start offsets stand for output like a commit.
+    pub(super) fn has_purged_input(&self, current: &StreamContent) -> bool {
+        let has_group = self.content.definition.groups.iter().any(|group| group.is_kafka);
+        let is_purged = |new: &ShardContent| {
+            let old = self.shard(new.shard);
+            let mut raised = new
+                .start_offsets
+                .iter()
+                .filter(|(at, start)| old.and_then(|old| old.start_offsets.get(*at)) < Some(*start));
+            let commits = old.map_or(&[][..], |old| &old.commits);
+            raised.any(|(at, start)| commits.is_empty() || commits.iter().any(|it| it.offsets.get(at) < Some(start)))
+        };
+        has_group && current.shards.iter().filter(|shard| shard.complete_until_ms.is_none()).any(is_purged)
+    }
+
     /// Whether its position of a group or job applies to `current`. A group that was reset or created again must not get
     /// the position of its predecessor.
-    pub(super) fn has_same_reader(&self, current: &StreamContent, name: &str, shard: ShardId) -> bool {
+    fn has_same_reader(&self, current: &StreamContent, name: &str, shard: ShardId) -> bool {
         generation(self.content, name, shard).is_some_and(|old| generation(current, name, shard) == Some(old))
     }
 
@@ -73,21 +114,25 @@ pub(super) fn carried(attempt: ShardContent, earlier: Option<Earlier<'_>>, strea
     let Some((earlier, old)) = earlier.and_then(|earlier| Some((earlier, earlier.shard(id)?))) else {
         return ShardContent { complete_until_ms, ..attempt };
     };
-    let is_same = |name: &str| earlier.has_same_reader(stream, name, id);
     let mut carried = if attempt.next_index > old.next_index && !attempt.lacks_base() { attempt } else { old.clone() };
     carried.complete_until_ms = complete_until_ms;
-    carried.positions = old.positions.iter().filter(|position| is_same(&position.group)).cloned().collect();
-    carried.commits = old.commits.iter().filter(|commits| is_same(&commits.group)).cloned().collect();
     carried.start_offsets.clone_from(&old.start_offsets);
-    carried.jobs = old.jobs.iter().filter(|job| is_same(&job.cursor.group)).cloned().collect();
-    carried
+    earlier.with_positions(carried, stream)
+}
+
+/// The groups and the jobs of a stream.
+fn readers(content: &StreamContent) -> impl Iterator<Item = &ConsumerGroup> {
+    content.definition.groups.iter().chain(content.jobs.iter().flatten().map(|job| &job.group))
 }
 
 /// The generation that a group or job has in a shard.
 fn generation(content: &StreamContent, name: &str, shard: ShardId) -> Option<u64> {
-    let jobs = content.jobs.iter().flatten().map(|job| &job.group);
-    let group: &ConsumerGroup = content.definition.groups.iter().chain(jobs).find(|group| group.name == name)?;
-    Some(group.generation_in(shard))
+    Some(readers(content).find(|group| group.name == name)?.generation_in(shard))
+}
+
+/// Whether the earlier copy has all records that a shard will ever have.
+pub(super) fn has_all(earlier: Option<Earlier<'_>>, stream: &StreamDefinition, shard: &ShardDefinition) -> bool {
+    shard.closed.is_some_and(|closed| closed.at.0 < complete_until_ms(earlier, stream, shard.id))
 }
 
 /// The shards that must not get new records, because an ancestor among `failed` may lack some of its own.
@@ -100,11 +145,10 @@ pub(super) fn held_back(
     // Children have higher ids than their parents.
     for shard in &stream.shards {
         let is_held = shard.parents.iter().any(|parent| incomplete.contains(parent));
-        let has_all = shard.closed.is_some_and(|closed| closed.at.0 < complete_until_ms(earlier, stream, shard.id));
         if is_held {
             held.insert(shard.id);
         }
-        if is_held || failed.contains(&shard.id) && !has_all {
+        if is_held || failed.contains(&shard.id) && !has_all(earlier, stream, shard) {
             incomplete.insert(shard.id);
         }
     }
@@ -114,7 +158,7 @@ pub(super) fn held_back(
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use thalweg_catalog::{ShardClosing, ShardDefinition};
+    use thalweg_catalog::ShardClosing;
     use thalweg_client::backup::GroupPosition;
     use thalweg_types::{HashRange, SequenceNumber, StreamId, UnixMillis};
 

@@ -92,12 +92,14 @@ impl<'a> ShardCopy<'a> {
         self.source.failure().or(self.loss.get().map(String::as_str))
     }
 
-    /// `None` if the shard has been deleted, or cannot be read.
-    pub(super) async fn end(&self) -> Result<Option<ShardEnd>, BackupError> {
+    /// Where the copy ends; `None` if the shard has been deleted, or cannot be read. The shard is queried even if its end
+    /// is `fixed`, because records may have been tiered or compacted since.
+    pub(super) async fn end(&self, fixed: Option<u64>) -> Result<Option<ShardEnd>, BackupError> {
         if self.source.is_lost() {
             return Ok(None);
         }
-        Ok(self.source.tolerate(self.unless_deleted(self.source.end().await))?.flatten())
+        let end = self.source.tolerate(self.unless_deleted(self.source.end().await))?.flatten();
+        Ok(end.map(|end| end.back_to(fixed.unwrap_or(u64::MAX))))
     }
 
     /// A closed shard is deleted when all its records have expired, also while a backup is made. In a compacted topic,

@@ -1,4 +1,4 @@
-//! Copies one stream into a backup: the records of its shards, and then the positions of its groups and jobs.
+//! Copies one stream into a backup: the records of its shards up to the ends of its [`Plan`], with the planned positions.
 //!
 //! Holds: a shard that cannot be read fails alone. Its entry is [carried over](super::carry), and the stream is stale.
 
@@ -8,6 +8,7 @@ use futures::{StreamExt, TryStreamExt};
 use thalweg_client::{ShardId, StreamDefinition};
 
 use super::carry::{self, Earlier};
+use super::plan::Plan;
 use super::shard_copy::{Listed, ShardCopy};
 use super::{How, POSITIONS_MAX};
 use crate::location::Store;
@@ -15,18 +16,23 @@ use crate::manifest::{ShardContent, StreamContent};
 use crate::source::{ShardEnd, StreamSource};
 use crate::store::Found;
 use crate::tiered::Coverage;
-use crate::{BackupError, Progress, Stale, jobs, layout, set_back};
+use crate::{BackupError, Progress, Stale, layout, set_back};
 
 /// A stream whose record objects are written.
 pub(super) struct Copied {
     pub(super) content: StreamContent,
     pub(super) missing_shards: Vec<ShardId>,
     pub(super) stale: Option<Stale>,
+    /// Whether it may lack the newest records of a shard.
+    pub(super) is_behind: bool,
+    /// Whether it lacks older records, because a tiered object is lost.
+    pub(super) has_hole: bool,
 }
 
 /// Copies one stream.
 pub(super) struct StreamCopy<'a> {
     pub(super) source: &'a StreamSource<'a>,
+    pub(super) plan: &'a Plan<'a>,
     pub(super) store: &'a Store,
     pub(super) how: How<'a>,
     pub(super) earlier: Option<Earlier<'a>>,
@@ -40,14 +46,13 @@ impl StreamCopy<'_> {
         if unchecked.is_some_and(|earlier| set_back::has_foreign_shard(earlier.content, self.source.definition())) {
             set_back::note(self.store, self.source.cluster(), self.how.now).await?;
         }
-        let copies = Vec::from_iter(self.source.definition().shards.iter().map(|shard| async move {
-            let source = self.source.shard(shard.id).await;
-            self.how.schedule.inspect(|schedule| source.skip_if_failing(&schedule.probes));
-            ShardCopy::new(self, source, shard.closed.is_some())
-        }));
-        let copies: Vec<ShardCopy<'_>> = futures::stream::iter(copies).buffered(POSITIONS_MAX).collect().await;
-        // All ends are found first. Otherwise the last shards would grow for as long as the others are copied.
-        let ends = Vec::from_iter(copies.iter().map(ShardCopy::end));
+        let sources = self.source.shards().await.into_iter().zip(&self.source.definition().shards);
+        let copies =
+            Vec::from_iter(sources.map(|(source, shard)| ShardCopy::new(self, source, shard.closed.is_some())));
+        let fixed = self.plan.ends(self.source.definition());
+        let ends = Vec::from_iter(
+            copies.iter().map(|copy| copy.end(fixed.and_then(|it| it.get(&copy.source.shard)).copied())),
+        );
         let ends: Vec<_> = futures::stream::iter(ends).buffered(POSITIONS_MAX).try_collect().await?;
         let mut listed = self.list(&copies, &ends).await?;
         let runs = copies.iter().zip(ends).map(|(copy, end)| copy.run(end, listed.remove(&copy.source.shard)));
@@ -97,7 +102,6 @@ impl StreamCopy<'_> {
         let mut definition = source.definition().clone();
         self.add_end_offsets(copies, &mut definition).await?;
         let current = source.current_definition().await?;
-        definition.groups = current.groups;
         // Encryption may have started, or the key may have changed, before the ends of the shards were found.
         if current.id == definition.id {
             definition.settings.encryption_key = current.settings.encryption_key;
@@ -105,24 +109,13 @@ impl StreamCopy<'_> {
             definition.kms_keys = current.kms_keys;
             definition.keep_keys_of(source.definition());
         }
-        let positions: Vec<_> = copies.iter().map(|copy| copy.source.positions(&definition.groups)).collect();
-        let positions: Vec<_> = futures::stream::iter(positions).buffered(POSITIONS_MAX).try_collect().await?;
-        shards.iter_mut().zip(positions).for_each(|(shard, positions)| shard.positions = positions);
-        let commits: Vec<_> = copies.iter().map(|copy| copy.source.commits(&definition.groups)).collect();
-        let commits: Vec<_> = futures::stream::iter(commits).buffered(POSITIONS_MAX).try_collect().await?;
-        shards.iter_mut().zip(commits).for_each(|(shard, commits)| shard.commits = commits);
         let starts: Vec<_> = copies.iter().map(|copy| copy.source.start_offsets()).collect();
         let starts: Vec<_> = futures::stream::iter(starts).buffered(POSITIONS_MAX).try_collect().await?;
         shards.iter_mut().zip(starts).for_each(|(shard, starts)| shard.start_offsets = starts);
         let mut content = StreamContent::new(source.cluster().to_owned(), source.stream_id(), definition, shards);
         content.scheduled = self.how.schedule.is_some();
-        let sources: Vec<_> = copies.iter().map(|copy| &copy.source).collect();
-        if let Some(saved) = source.jobs().await?
-            && let Some(positions) = jobs::positions(&sources, &saved).await?
-        {
-            content.shards.iter_mut().zip(positions).for_each(|(shard, positions)| shard.jobs = positions);
-            content.jobs = Some(saved);
-        }
+        content.jobs = source.jobs().await?;
+        self.plan.add_positions(&mut content);
         Ok(content)
     }
 
@@ -174,7 +167,11 @@ impl StreamCopy<'_> {
             copies.iter().zip(&content.shards).filter(is_missing).map(|(_, shard)| shard.shard).collect();
         let complete_until_ms = content.shards.iter().filter_map(|shard| shard.complete_until_ms).min();
         let stale = complete_until_ms.zip(why).map(|(complete_until_ms, why)| Stale { complete_until_ms, why });
-        Ok(Copied { content, missing_shards, stale })
+        let stream = &content.definition;
+        let is_behind =
+            stream.shards.iter().any(|it| failed.contains(&it.id) && !carry::has_all(self.earlier, stream, it));
+        let has_hole = copies.iter().any(|copy| copy.problem().is_some() && copy.source.failure().is_none());
+        Ok(Copied { content, missing_shards, stale, is_behind, has_hole })
     }
 }
 

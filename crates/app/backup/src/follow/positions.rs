@@ -3,6 +3,10 @@
 //! Holds: a queue that does not fit is moved back to its oldest open record. It then repeats records, and loses none.
 //! Commits of Kafka's groups cannot be moved back. If they do not fit, their texts are left out, and then whole groups.
 //! Start offsets are always kept, because deleted records would otherwise return.
+//!
+//! The positions of a backup apply only once the whole backup is loaded, because their output may be in any stream.
+
+mod rewind;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,6 +31,15 @@ pub struct Positions {
     /// The groups of Kafka whose commits were left out. Without them, their clients may skip records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacks_groups: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    fallback: Option<Box<Fallback>>,
+}
+
+/// The positions that apply until the backup of this time is loaded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Fallback {
+    until: UnixMillis,
+    positions: Positions,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +59,7 @@ struct InShard {
 }
 
 impl Positions {
-    pub(super) fn of(content: &StreamContent) -> Positions {
+    pub(crate) fn of(content: &StreamContent) -> Positions {
         let shards = content.shards.iter().map(|shard| {
             let in_shard = InShard {
                 first_index: shard.first_readable(),
@@ -59,6 +72,28 @@ impl Positions {
             (shard.shard, in_shard)
         });
         Positions { shards: shards.collect(), ..Positions::default() }
+    }
+
+    /// The reverse of [`Positions::of`].
+    pub(crate) fn write_into(mut self, content: &mut StreamContent) {
+        for entry in &mut content.shards {
+            let shard = self.shards.remove(&entry.shard).unwrap_or_default();
+            entry.positions = shard.groups;
+            entry.commits = shard.commits;
+            entry.jobs = shard.jobs;
+        }
+    }
+
+    /// Keeps the readers at the `current` positions until the backup of the time `until` is loaded.
+    pub fn with_fallback(mut self, current: &Positions, until: UnixMillis) -> Positions {
+        let positions = self.clone().not_beyond(current);
+        self.fallback = (positions.shards != self.shards).then(|| Box::new(Fallback { until, positions }));
+        self
+    }
+
+    /// The positions that apply instead of these, given the time of the last backup that was `loaded` as a whole.
+    pub fn fallback(&self, loaded: Option<UnixMillis>) -> Option<&Positions> {
+        self.fallback.as_ref().filter(|fallback| loaded < Some(fallback.until)).map(|fallback| &fallback.positions)
     }
 
     pub(super) fn require_base(&mut self, shard: ShardId, cut_index: u64) {
@@ -82,14 +117,19 @@ impl Positions {
 
     /// The positions as JSON.
     pub fn encode(mut self) -> String {
-        let mut encoded = json(&self);
+        let mut fallback = self.fallback.take();
+        fallback.iter_mut().for_each(|fallback| fallback.positions.cut_down());
+        self.cut_down();
+        json(&Positions { fallback, ..self })
+    }
+
+    fn cut_down(&mut self) {
         for cut_down in [Positions::rewind_queues, Positions::drop_texts, Positions::drop_largest_groups] {
-            if encoded.len() > BYTES_MAX {
-                cut_down(&mut self);
-                encoded = json(&self);
+            if json(&*self).len() <= BYTES_MAX {
+                return;
             }
+            cut_down(self);
         }
-        encoded
     }
 
     fn rewind_queues(&mut self) {

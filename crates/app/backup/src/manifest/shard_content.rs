@@ -17,7 +17,8 @@ pub(crate) struct ShardContent {
     pub(crate) next_index: u64,
     /// Names of the record objects, in order.
     pub(crate) objects: Vec<String>,
-    /// Up to where the consumer groups of the stream have handled the shard. They may be ahead of the records.
+    /// Up to where the consumer groups of the stream have handled the shard. In backups of earlier releases,
+    /// they may be ahead of the records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) positions: Vec<GroupPosition>,
     /// The same for the groups of Kafka's clients.

@@ -1,14 +1,16 @@
 //! Loads one backup into a standby: its streams, what its jobs use, and its lease tables.
 //!
-//! Holds: the backup counts as loaded only when all of it is. A stream that fails does not hold up the others, and is
-//! listed as stale. Lease tables come last, so that no lease names a shard that the standby lacks.
+//! Holds: the backup counts as loaded only when all of it is. A stream that fails is listed as stale, and holds up
+//! only positions: topics of positions and lease tables come last, and those of groups and jobs have a fallback. So no
+//! position stands for output that the standby lacks, wherever a load breaks off.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use thalweg_backup::follow::SavedStream;
+use thalweg_backup::consistency::Rank;
+use thalweg_backup::follow::{Positions, SavedStream};
 use thalweg_backup::location::Store;
 use thalweg_backup::{Backup, BackupError, StreamInBackup, tables};
 use thalweg_catalog::{
@@ -25,11 +27,29 @@ const STREAMS_MAX: usize = 8;
 /// How long a stream waits for the deletion of an earlier one of its name.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A stream of a backup with its description.
+type ReadStream<'a> = (&'a StreamInBackup, Arc<SavedStream>);
+
 /// The outcome of loading the streams of a backup.
 struct LoadedStreams {
     /// The number of moves that the standby has had, if no other node has made one meanwhile.
     moves: u64,
-    failed: BTreeMap<StreamName, Failure>,
+    /// In the order of the failures, so that a cause comes before its consequences.
+    failed: Vec<(StreamName, Failure)>,
+}
+
+impl LoadedStreams {
+    /// Records the failure of one stream. One of the storage ends the load, because each further stream would wait too.
+    fn tolerate<T>(&mut self, name: &StreamName, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+        match result {
+            Err(failure) if failure.0.cause == TroubleCause::Storage => Err(failure.of(format_args!("stream {name}"))),
+            Err(failure) => {
+                self.failed.push((name.clone(), failure));
+                Ok(None)
+            }
+            Ok(value) => Ok(Some(value)),
+        }
+    }
 }
 
 impl Follower<'_> {
@@ -67,16 +87,20 @@ impl Follower<'_> {
         if backup.tables_stale.is_some() {
             tables.extend(self.standby()?.tables);
         }
+        let warning = backup.position_warning();
+        if catalog.feature_level() >= FeatureLevel::BALANCING && warning != self.standby()?.position_warning {
+            self.site.change_standby(StandbyChange::NotePositions { backup: created_at, warning }).await?;
+        }
         let backup = BackupMark { id: backup.id.clone(), created_at };
         Ok(self.site.change_standby(StandbyChange::Loaded { backup, tables, moves }).await?)
     }
 
     /// The streams that the source could not copy, and those that this standby could not load.
-    fn stale_streams(&self, backup: &Backup, failed: &BTreeMap<StreamName, Failure>) -> Result<StaleStreams, Failure> {
+    fn stale_streams(&self, backup: &Backup, failed: &[(StreamName, Failure)]) -> Result<StaleStreams, Failure> {
         let standby = self.standby()?;
         let loaded_at = standby.loaded.as_ref().map_or(standby.since, |loaded| loaded.created_at);
         let mut stale = stale::of_backup(backup);
-        stale.retain(|stream| failed.keys().all(|name| name.as_str() != stream.name));
+        stale.retain(|stream| failed.iter().all(|(name, _)| name.as_str() != stream.name));
         stale.extend(failed.iter().map(|(name, failure)| {
             let known = standby.stale.oldest.iter().find(|known| known.name == name.as_str());
             let complete_until = known.map_or(loaded_at, |known| known.complete_until);
@@ -87,35 +111,59 @@ impl Follower<'_> {
 
     /// Fails as a whole only if the storage does.
     async fn load_streams(&mut self, store: &Store, backup: &Backup) -> Result<LoadedStreams, Failure> {
-        let mut moves = self.standby()?.moves;
+        let created_at = UnixMillis(backup.created_ms);
+        let mut outcome = LoadedStreams { moves: self.standby()?.moves, failed: Vec::new() };
+        let read = self.create_streams(store, backup, &mut outcome).await?;
+        for rank in Rank::ALL.into_iter().rev() {
+            let streams = Vec::from_iter(read.iter().filter(|(_, saved)| saved.rank() == rank).cloned());
+            if let Some((name, cause)) = outcome.failed.first().filter(|_| rank == Rank::Positions) {
+                let held = cause.clone().of(format_args!("positions are held back until stream {name} is loaded"));
+                outcome.failed.extend(streams.iter().map(|(stream, _)| (stream.name.clone(), held.clone())));
+                break;
+            }
+            for streams in streams.chunks(STREAMS_MAX) {
+                let mut loads = Vec::new();
+                let mut names = Vec::new();
+                for (stream, saved) in streams {
+                    let defined = self.define(stream, saved, created_at, &mut outcome.moves).await;
+                    if outcome.tolerate(&stream.name, defined)?.is_some() {
+                        loads.push(self.load_stream(store, stream.stream_id, saved, None));
+                        names.push(&stream.name);
+                    }
+                }
+                for (loaded, name) in join_all(loads).await.into_iter().zip(names) {
+                    outcome.tolerate(name, loaded)?;
+                }
+            }
+        }
+        self.streams = read.into_iter().map(|(stream, saved)| (stream.sha256.clone(), saved)).collect();
+        Ok(outcome)
+    }
+
+    /// Reads the descriptions of all streams, and creates the new streams.
+    async fn create_streams<'b>(
+        &self,
+        store: &Store,
+        backup: &'b Backup,
+        outcome: &mut LoadedStreams,
+    ) -> Result<Vec<ReadStream<'b>>, Failure> {
         let mut streams: Vec<&StreamInBackup> = backup.streams.iter().collect();
         // A cluster gives ids in rising order.
         streams.sort_by_key(|stream| stream.stream_id);
-        let (mut failed, mut read) = (BTreeMap::new(), BTreeMap::new());
+        let mut all = Vec::new();
         for streams in streams.chunks(STREAMS_MAX) {
             let reads = Vec::from_iter(streams.iter().map(|stream| self.read_stream(store, stream)));
-            let (mut defined, mut failures) = (Vec::new(), Vec::new());
             for (stream, read) in streams.iter().zip(join_all(reads).await) {
-                match self.define(stream, read, UnixMillis(backup.created_ms), &mut moves).await {
-                    Ok(saved) => defined.push((*stream, saved)),
-                    Err(failure) => failures.push((stream.name.clone(), failure)),
-                }
+                let Some(saved) = outcome.tolerate(&stream.name, read.map_err(Failure::from))? else { continue };
+                let exists = self.site.catalog().followed_stream(stream.stream_id).is_some();
+                let created = match exists {
+                    true => Ok(()),
+                    false => self.define(stream, &saved, UnixMillis(backup.created_ms), &mut outcome.moves).await,
+                };
+                all.extend(outcome.tolerate(&stream.name, created)?.map(|()| (*stream, saved)));
             }
-            let loads = Vec::from_iter(
-                defined.iter().map(|(stream, saved)| self.load_stream(store, stream.stream_id, saved, None)),
-            );
-            let loaded = defined.iter().zip(join_all(loads).await);
-            failures.extend(loaded.filter_map(|((stream, _), loaded)| Some((stream.name.clone(), loaded.err()?))));
-            // Each further stream would wait for the storage too.
-            if let Some((name, failure)) = failures.iter().find(|(_, failure)| failure.0.cause == TroubleCause::Storage)
-            {
-                return Err(failure.clone().of(format_args!("stream {name}")));
-            }
-            failed.extend(failures);
-            read.extend(defined.into_iter().map(|(stream, saved)| (stream.sha256.clone(), saved)));
         }
-        self.streams = read;
-        Ok(LoadedStreams { moves, failed })
+        Ok(all)
     }
 
     /// An idle stream has the same object in every backup, and costs no request.
@@ -130,11 +178,11 @@ impl Follower<'_> {
     async fn define(
         &self,
         stream: &StreamInBackup,
-        read: Result<Arc<SavedStream>, BackupError>,
+        saved: &SavedStream,
         backup: UnixMillis,
         moves: &mut u64,
-    ) -> Result<Arc<SavedStream>, Failure> {
-        let (saved, source, catalog) = (read?, stream.stream_id, self.site.catalog());
+    ) -> Result<(), Failure> {
+        let (source, catalog) = (stream.stream_id, self.site.catalog());
         let exists = catalog.followed_stream(source).is_some();
         if !exists {
             let mut catalog = self.site.node.catalog.clone();
@@ -144,12 +192,16 @@ impl Follower<'_> {
         }
         if !exists || catalog.standby_stream(source).is_none_or(|known| known.sha256 != stream.sha256) {
             let loaded = |id| self.loaded.lock().get(&catalog.followed_stream(source)?.shards.get(id)?.group).copied();
-            let positions = saved.positions_after(|id| loaded(id).unwrap_or_default()).encode();
+            let known = catalog.standby_stream(source).map(|known| Positions::decode(&known.positions));
+            let known = known.transpose()?.unwrap_or_default();
+            let current = known.fallback(self.loaded_at()?).unwrap_or(&known);
+            let positions = saved.positions_after(|id| loaded(id).unwrap_or_default());
+            let positions = positions.with_fallback(current, backup).encode();
             let (definition, sha256) = (Box::new(saved.definition()), stream.sha256.clone());
             self.site.change_standby(StandbyChange::Define { backup, definition, sha256, positions }).await?;
         }
         *moves += u64::from(self.move_stranded(source).await?);
-        Ok(saved)
+        Ok(())
     }
 
     async fn load_resources(&self, resources: &[JobResource]) -> Result<(), Failure> {

@@ -72,12 +72,16 @@ impl Follower<'_> {
     }
 
     async fn positions(&self, followed: &StandbyStream) -> Result<Positions, Failure> {
-        let kept = Positions::decode(&followed.positions)?;
+        let newest = Positions::decode(&followed.positions)?;
+        let fallback = newest.fallback(self.loaded_at()?).cloned();
+        let is_loaded = fallback.is_none();
+        let kept = fallback.unwrap_or(newest);
         if !kept.is_rewound {
             return Ok(kept);
         }
         let why = match self.read(followed).await {
-            Ok(saved) => return Ok(saved.positions()),
+            Ok(saved) if is_loaded => return Ok(saved.positions()),
+            Ok(_) => "the backup that has them is only partly loaded".to_owned(),
             Err(failure) => failure.0.text,
         };
         let (stream, without_commits) = (&followed.name, kept.lacks_groups.join(", "));

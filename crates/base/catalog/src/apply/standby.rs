@@ -45,6 +45,10 @@ impl Catalog {
                 self.loading_from(*backup)?;
                 self.edit_standby(.., |standby| standby.stale = stale.clone())
             }
+            StandbyChange::NotePositions { backup, warning } => {
+                self.loading_from(*backup)?;
+                self.edit_standby(.., |standby| standby.position_warning.clone_from(warning))
+            }
             StandbyChange::NoteWriter { backup, writer } => {
                 let known = self.loading_from(*backup)?.writer;
                 if known.is_some_and(|known| known.current == *writer) {
@@ -158,6 +162,7 @@ impl Catalog {
             offset_gap: None,
             stale: StaleStreams::default(),
             writer: None,
+            position_warning: None,
         };
         check_cluster(&standby, cluster)?;
         self.standby = Some(Arc::new(standby));

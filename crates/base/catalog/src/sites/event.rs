@@ -188,6 +188,7 @@ impl StandbyChange {
             StandbyChange::Begin { .. }
             | StandbyChange::SetOffsetGap { .. }
             | StandbyChange::NoteWriter { .. }
+            | StandbyChange::NotePositions { .. }
             | StandbyChange::Define { .. }
             | StandbyChange::Move { .. }
             | StandbyChange::Loaded { .. }

@@ -62,6 +62,9 @@ pub struct Standby {
     /// The stamps of the scheduled backups that it has loaded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer: Option<SourceWriter>,
+    /// What an operator must know about the positions in the loaded backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub position_warning: Option<String>,
 }
 
 /// The [stamps](crate::Ownership::writer) with which the source has written its backups.
@@ -132,6 +135,8 @@ pub enum StandbyChange {
     NoteStale { backup: UnixMillis, stale: StaleStreams },
     /// Notes the stamp of the backup that is being loaded.
     NoteWriter { backup: UnixMillis, writer: u64 },
+    /// Notes the warning about the positions in this backup, or that it has none.
+    NotePositions { backup: UnixMillis, warning: Option<String> },
     /// Nothing more is loaded.
     Seal { unread: Option<BackupTrouble> },
     /// All logs of a stream are sealed: creates the shards for new records.
@@ -172,6 +177,7 @@ impl StandbyChange {
             StandbyChange::SetOffsetGap { .. } | StandbyChange::NoteStale { .. } | StandbyChange::NoteWriter { .. } => {
                 FeatureLevel::OWNERSHIP
             }
+            StandbyChange::NotePositions { .. } => FeatureLevel::BALANCING,
             _ => FeatureLevel::MANAGED_JOBS,
         }
     }

@@ -69,6 +69,9 @@ pub(super) async fn run(args: OpenArgs) -> anyhow::Result<()> {
         false => "both old and recent records".to_owned(),
     };
     tell(&format!("{lacking} may be missing; when the source returns, `thalweg standby remainder` finds them"));
+    if !standby.position_warning.is_empty() {
+        tell(&format!("warning: backup {}: {}", standby.loaded_backup, visible(&standby.position_warning)));
+    }
     keys::warn_of_missing(connection.watcher()).await;
     warn_of_local_state(connection.watcher(), None).await;
     // The standby is open, whatever becomes of this.
