@@ -40,6 +40,8 @@ pub struct ClusterImage {
     pub problems: NodeProblems,
     /// The fingerprints of the encryption keys of connected nodes.
     pub key_files: NodeKeyFiles,
+    /// The last known version and client settings of each node.
+    pub profiles: BTreeMap<NodeId, crate::NodeProfile>,
     /// The node that leads the controller, where known.
     pub controller_leader: Option<NodeId>,
     /// See [`Options::fixed_nodes`](crate::Options::fixed_nodes).

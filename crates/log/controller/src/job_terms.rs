@@ -23,7 +23,7 @@ use crate::identity::{Keeper, SaveError};
 use crate::membership::moves::Moves;
 use crate::node::Node;
 use crate::services::forward::Forwarder;
-use crate::{Options, Problems, Topic, incidents};
+use crate::{Options, Problems, Topic, incidents, profiles};
 
 /// Time between two looks at whether this node has to record an event.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
@@ -152,12 +152,11 @@ impl Terms {
 
 /// Sets [`JobTerms::is_upgrading`]. A cluster that is younger than its rollback window does not wait for that.
 pub(crate) fn note_upgrade(node: &Node, update: &CatalogUpdate, catalog: &Catalog) {
-    let is_older = |id: &u64| update.outgoing.iter().all(|settings| settings.node != *id);
     let window = node.options.rollback_window;
     let age_ms = catalog.cluster().map_or(0, |cluster| node.now().0.saturating_sub(cluster.formed_at.0));
     let waits_for_window = window > SHORT_WINDOW && Duration::from_millis(age_ms) >= window;
-    let is_upgrading = catalog.feature_level() < FeatureLevel::CURRENT
-        && (waits_for_window || update.connected_nodes.iter().any(is_older));
+    let is_upgrading =
+        catalog.feature_level() < FeatureLevel::CURRENT && (waits_for_window || profiles::has_older_node(update));
     node.terms
         .current
         .send_if_modified(|terms| std::mem::replace(&mut terms.is_upgrading, is_upgrading) != is_upgrading);

@@ -35,6 +35,8 @@ pub struct Options {
     pub separate_region: String,
     /// What this node's settings demand of clients. Default: nothing.
     pub client_demands: ClientDemands,
+    /// Whether this node's Kafka front is switched off. Default: no.
+    pub is_kafka_off: bool,
     /// What the jobs of this node may use outside the cluster. Default: nothing.
     pub outgoing: OutgoingSettings,
     /// Whether jobs go on without an operator when the cluster starts at other addresses. Default: no.
@@ -71,6 +73,7 @@ impl Options {
             kinesis_account: String::new(),
             separate_region: String::new(),
             client_demands: ClientDemands::default(),
+            is_kafka_off: false,
             outgoing: OutgoingSettings::default(),
             confirm_move: false,
             fixed_nodes: None,

@@ -8,6 +8,7 @@ use thalweg_catalog::{Catalog, Changes, ChangesError, DecodeError, Node, NodeSta
 use thalweg_proto::peer::{CatalogUpdate, LeaderUpdate};
 use thalweg_types::{GroupId, NodeId};
 
+use crate::profiles::{self, Profiles};
 use crate::{ClusterImage, Followers, Leader, NodeProblems, problems};
 
 /// A decoded update.
@@ -18,6 +19,7 @@ pub(super) struct DecodedUpdate {
     followers: Option<Followers>,
     connected: BTreeSet<NodeId>,
     problems: NodeProblems,
+    profiles: Profiles,
 }
 
 impl DecodedUpdate {
@@ -60,7 +62,7 @@ pub(super) fn read(update: &CatalogUpdate, last_sent: &Arc<Catalog>) -> (Decoded
             (NodeId(line.node), problems::from_wire(&line.typed_problems, &line.problems, &line.tenant_problems))
         })
         .collect();
-    (DecodedUpdate { catalog, leaders, followers, connected, problems }, outcome)
+    (DecodedUpdate { catalog, leaders, followers, connected, problems, profiles: profiles::from_wire(update) }, outcome)
 }
 
 fn catalog(update: &CatalogUpdate, last_sent: &Arc<Catalog>) -> Result<Option<Arc<Catalog>>, Unread> {
@@ -109,6 +111,8 @@ pub(super) fn merge(image: &ClusterImage, update: DecodedUpdate, leader_address:
     }
     next.connected = update.connected;
     next.problems = update.problems;
+    next.profiles.retain(|node, _| !next.connected.contains(node));
+    next.profiles.extend(update.profiles);
     // A node that was removed keeps its address, which its successor may have.
     let leads = |node: &&Node| node.state != NodeState::Removed && node.peer_address == leader_address;
     let leads = next.catalog.nodes().find(leads);
