@@ -6,6 +6,7 @@
 
 mod cost;
 mod frames;
+mod redirect;
 mod slots;
 mod throttle;
 
@@ -48,6 +49,8 @@ pub(crate) use throttle::Pause;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// How often an idle connection checks that its access key is still valid.
 const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a client has to close its side of a connection that the node ends.
+const LINGER: Duration = Duration::from_secs(1);
 /// An answer of this size needs no reservation.
 const FREE_ANSWER_BYTES: usize = 4 * 1024;
 /// What a connection remembers of a partition that it reads or writes, and how many of those need no reservation.
@@ -79,6 +82,10 @@ pub(crate) struct Session {
     positions: Reservation,
     /// See [`Session::note_hidden_cost`].
     hidden_cost: AtomicUsize,
+    /// See [`Session::take_refresh`].
+    refreshes: u64,
+    /// Whether the connection ends after the current answer.
+    pub(crate) is_closing: bool,
 }
 
 /// The memory of the request that is being carried out.
@@ -109,6 +116,8 @@ impl Kafka {
             shares,
             meter: self.parts.access.meter(None),
             producers: Producers::new(self.draw()),
+            refreshes: self.refreshes(),
+            is_closing: false,
             front: self,
             peer,
             listener,
@@ -134,12 +143,6 @@ impl Kafka {
         if let Err(why) = outcome {
             session.report(Code::InvalidRequest, &format!("closing the connection: {why}"));
         }
-    }
-
-    /// Returns true when this node is cut off and ends its calls. The request in progress may never complete then.
-    async fn until_sent_away(self: Arc<Self>) -> bool {
-        let is_ending = self.parts.node.calls_end.clone().wait_for(Option::is_some).await.is_ok();
-        is_ending && (self.parts.cluster)().is_cut_off()
     }
 }
 
@@ -184,21 +187,18 @@ impl Session {
                 .await
                 .map_err(|_| "timed out waiting for the client to read the response")??;
             outcome?;
-            if !is_open || self.has_given_stale_directions() {
+            if !is_open || self.is_closing || self.has_given_stale_directions() {
                 break;
             }
             self.follow_login(&mut frames);
             self.reserve_positions()?;
         }
         let _ = timeout(FRAME_TIMEOUT, io.shutdown()).await;
+        if self.is_closing {
+            // Closing a socket with unread requests resets it, which can discard the answers.
+            let _ = timeout(LINGER, tokio::io::copy(&mut io, &mut tokio::io::sink())).await;
+        }
         Ok(())
-    }
-
-    /// Clients repeat these requests on an open connection if they have one, so a node that is cut off has to close it.
-    fn has_given_stale_directions(&self) -> bool {
-        let gives_directions =
-            self.api.is_some_and(|api| matches!(api.key, ApiKey::Metadata | ApiKey::FindCoordinator));
-        gives_directions && (self.front.parts.cluster)().is_cut_off()
     }
 
     /// Returns false if the client has disconnected or stayed idle. Fails if its access key has ended.
@@ -312,6 +312,7 @@ impl Session {
         if self.client_id != request.client_id {
             self.client_id = text(cut_for_log(&request.client_id));
         }
+        self.check_strictness(request.api.key)?;
         self.check_login(Some(request.api.key))
     }
 

@@ -81,6 +81,8 @@ pub struct Kafka {
     calls: Arc<CallCounts>,
     log: LineLimit,
     draws: AtomicU64,
+    /// How often [`Kafka::request_refresh`] was called.
+    refreshes: AtomicU64,
 }
 
 impl Kafka {
@@ -90,7 +92,17 @@ impl Kafka {
         let (coordinator, epochs, log, draws) = Default::default();
         let shares = tenant::Shares::new(&parts.memory);
         let connections = connection::Connections::new(&parts.memory);
-        Arc::new(Kafka { parts, coordinator, shares, connections, epochs, calls, log, draws })
+        Arc::new(Kafka {
+            parts,
+            coordinator,
+            shares,
+            connections,
+            epochs,
+            calls,
+            log,
+            draws,
+            refreshes: AtomicU64::new(0),
+        })
     }
 
     /// The answered requests and their errors.

@@ -85,6 +85,8 @@ pub trait ClusterView: Send + Sync {
     fn is_up(&self, node: NodeId) -> bool;
     /// Whether this node has lost contact with most of its cluster, so that other nodes know it better.
     fn is_cut_off(&self) -> bool;
+    /// Whether most nodes accept clients that this one rejects, or this node does not know their settings yet.
+    fn may_be_stricter(&self) -> bool;
     /// The leader of a shard's group.
     fn leader(&self, group: GroupId) -> Option<NodeId>;
     /// The leader of the controller.

@@ -320,6 +320,10 @@ impl Group {
             memory.merge(std::mem::replace(&mut former.memory, self.memory.empty()));
             memory.resize(member.bytes());
         }
+        if self.is_all_adopted() {
+            // The probation of the others begins now that a member waits for them.
+            self.seats.values_mut().for_each(|seat| seat.heard = now.at);
+        }
         let (answer, joined) = oneshot::channel();
         if let Some((former_id, mut former)) = twin.and_then(|twin| self.seats.remove_entry(&twin)) {
             former.refuse(Code::FencedInstance);
@@ -398,7 +402,17 @@ impl Group {
         {
             seat.member.session = ADOPTED_SESSION;
         }
-        if matches!(self.phase, Phase::Joining { .. }) { Err(Code::Rebalancing.into()) } else { Ok(()) }
+        match self.phase {
+            // A member stops reading when it rejoins, and no generation can begin yet.
+            Phase::Joining { not_before, .. } if now.at < not_before && self.is_all_adopted() => Ok(()),
+            Phase::Joining { .. } => Err(Code::Rebalancing.into()),
+            Phase::Syncing { .. } | Phase::Stable => Ok(()),
+        }
+    }
+
+    /// Whether all members still work with the assignments of the last coordinator, so that none waits for another.
+    fn is_all_adopted(&self) -> bool {
+        self.seats.values().all(|seat| seat.adopted.is_some())
     }
 
     /// A client that is no member may commit while the group has none.
@@ -427,7 +441,9 @@ impl Group {
         let is_late =
             matches!(self.phase, Phase::Joining { since, .. } | Phase::Syncing { since } if now.at >= since + longest);
         let before = self.seats.len();
-        self.seats.retain(|_, seat| seat.waiting.is_some() || !is_late && now.at < seat.heard + seat.member.session);
+        let session_min = if self.is_all_adopted() { ADOPTED_SESSION } else { Duration::ZERO };
+        let is_alive = |seat: &Seat| now.at < seat.heard + seat.member.session.max(session_min);
+        self.seats.retain(|_, seat| seat.waiting.is_some() || !is_late && is_alive(seat));
         if self.seats.len() < before {
             self.rebalance(now);
         }

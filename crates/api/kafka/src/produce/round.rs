@@ -84,8 +84,11 @@ impl Session {
 
         let packed_bytes = requests.iter().map(packed_bytes).sum();
         let mut round = Round { expansion: Expansion::new(packed_bytes), ..Round::default() };
+        // Without acknowledgements, the producer would not repeat the refused records.
+        let refresh = if acks.contains(&0) { Ok(()) } else { self.take_refresh() };
+        self.is_closing = refresh.is_err();
         for request in requests {
-            self.add_request(&mut round, &catalog, request);
+            self.add_request(&mut round, &catalog, request, &refresh);
         }
         let Round { mut responses, mut lanes, malformed, mut bills, expansion } = round;
         for (topic, bill) in &mut bills {
@@ -114,12 +117,13 @@ impl Session {
     }
 
     /// Checks the caller's rights, and adds each batch to its lane.
-    fn add_request(&self, round: &mut Round, catalog: &Catalog, request: ProduceRequest) {
+    fn add_request(&self, round: &mut Round, catalog: &Catalog, request: ProduceRequest, refresh: &Result<()>) {
         let mut topics = Vec::with_capacity(request.topic_data.len());
         for topic in request.topic_data {
             let stream = stream_name(&topic.name).and_then(|name| {
                 self.permit(Code::TopicDenied, &[&["PutRecords"]], Some(&name))?;
                 check_request(request.acks, catalog.feature_level())?;
+                refresh.clone()?;
                 serving(catalog, &name)
             });
             let mut bill = stream.as_ref().ok().map(|stream| {

@@ -51,11 +51,16 @@ impl Session {
         // For each partition of the request, its topic and its place in `wanted`; `None` if it is throttled.
         let mut places = Vec::new();
         let mut quotas = ReadQuotas::default();
+        let refresh = self.take_refresh();
         for asked in &request.topics {
             let topic = self.readable(&catalog, &asked.topic);
             let is_allowed = topic.as_ref().is_ok_and(|topic| quotas.allows(&self.meter, topic));
-            for partition in &asked.partitions {
+            for (nth, partition) in asked.partitions.iter().enumerate() {
                 places.push(topic.clone().and_then(|topic| {
+                    // One error refreshes the whole topic, and clients pause each partition that has one.
+                    if nth == 0 {
+                        refresh.clone()?;
+                    }
                     let cursor = self.cursor(&topic, partition)?;
                     Ok(is_allowed.then(|| {
                         wanted.push(Wanted::new(cursor));

@@ -1,5 +1,7 @@
 //! The Kafka front, and what it needs of the shards.
 
+mod silent_brokers;
+
 use std::sync::Arc;
 
 use thalweg_access::Access;
@@ -22,8 +24,10 @@ use crate::ports::grpc::ImageDirectory;
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let directory = Arc::new(ImageDirectory { image: parts.core.image() });
     let front = Front::default().service(partition_service(parts.core.host().clone(), directory));
-    match &parts.kafka {
-        Some(kafka) => front.metrics(None, CallMetrics::of_kafka(kafka.calls())).task(kafka.clone().coordinate()),
+    let Some(kafka) = &parts.kafka else { return front };
+    let front = front.metrics(None, CallMetrics::of_kafka(kafka.calls())).task(kafka.clone().coordinate());
+    match parts.http {
+        Some(_) => front.task(silent_brokers::watch(kafka.clone(), parts.core.groups().peers_up(), parts.core.image())),
         None => front,
     }
 }
@@ -118,6 +122,12 @@ struct View {
     is_cut_off: bool,
 }
 
+impl View {
+    fn rejects_clients(&self, node: NodeId) -> bool {
+        self.image.lacks_kafka(node) || self.image.unusual_demands(node).next().is_some()
+    }
+}
+
 impl ClusterView for View {
     fn nodes(&self) -> Vec<NodeAddresses> {
         // A node that is not connected to the controller may have a stale catalog, so clients are not directed to it.
@@ -128,7 +138,7 @@ impl ClusterView for View {
             // Clients forget the brokers that an answer omits, and would be left with this node alone.
             listed.extend(self.image.catalog.nodes().filter(|node| node.is_alive()).map(|node| node.id));
         }
-        let others = listed.iter().filter(|node| **node != self.own.0);
+        let others = listed.iter().filter(|node| **node != self.own.0 && !self.rejects_clients(**node));
         let others = others.filter_map(|node| Some((*node, self.image.public_address(*node)?.to_owned())));
         let mut nodes = Vec::from_iter(others.chain([self.own.clone()]));
         nodes.sort_unstable();
@@ -147,6 +157,10 @@ impl ClusterView for View {
 
     fn is_cut_off(&self) -> bool {
         self.is_cut_off
+    }
+
+    fn may_be_stricter(&self) -> bool {
+        self.image.connected.is_empty() || self.rejects_clients(self.own.0)
     }
 
     fn leader(&self, group: GroupId) -> Option<NodeId> {

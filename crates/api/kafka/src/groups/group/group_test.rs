@@ -126,7 +126,7 @@ fn a_new_coordinator_lets_the_members_of_the_last_one_commit_before_it_assigns_a
     let mut story = Story::new();
     assert_eq!(story.commit("a", 7), Some(Code::UnknownMember));
     story.now.is_taking_over = true;
-    assert_eq!((story.beat("a", 7), story.commit("a", 7)), (Some(Code::Rebalancing), None));
+    assert_eq!((story.beat("a", 7), story.commit("a", 7)), (None, None));
     let mut of_a = story.join("a");
     story.pass(3);
     assert_eq!(story.commit("b", 7), None);
@@ -134,6 +134,23 @@ fn a_new_coordinator_lets_the_members_of_the_last_one_commit_before_it_assigns_a
     story.pass(2);
     assert_eq!(of_a.try_recv().unwrap().unwrap().members.len(), 2);
     assert_eq!(story.commit("c", 7), Some(Code::UnknownMember));
+}
+
+#[test]
+fn members_keep_reading_while_a_new_coordinator_gathers_them() {
+    for interval in [3, 10] {
+        let mut story = Story::taking_over();
+        while story.now.at < story.now.coordinator_since + GATHERING_MAX {
+            assert_eq!([story.beat("a", 7), story.beat("b", 7)], [None, None]);
+            story.pass(interval);
+        }
+        assert_eq!(story.beat("a", 7), Some(Code::Rebalancing));
+        let mut of_a = story.join("a");
+        story.pass(1);
+        assert_eq!((story.beat("b", 7), story.commit("b", 7)), (Some(Code::Rebalancing), None));
+        story.join("b");
+        assert_eq!(of_a.try_recv().unwrap().unwrap().members.len(), 2);
+    }
 }
 
 #[test]
@@ -206,7 +223,7 @@ fn a_newcomer_waits_for_the_members_of_the_last_coordinator() {
 #[test]
 fn a_member_id_that_its_client_has_discarded_delays_the_group_for_seconds_only() {
     let mut story = Story::taking_over();
-    assert_eq!((story.commit("ghost", 7), story.beat("ghost", 7)), (None, Some(Code::Rebalancing)));
+    assert_eq!((story.commit("ghost", 7), story.beat("ghost", 7)), (None, None));
     let mut of_new = story.join("new");
     story.pass(6);
     assert_eq!(of_new.try_recv().unwrap().unwrap().members.len(), 1);

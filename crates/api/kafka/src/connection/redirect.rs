@@ -1,0 +1,62 @@
+//! Directs clients to other brokers. The protocol has no message for that, so a broker can only refuse a request or close
+//! the connection.
+//!
+//! Holds: after Produce requests were refused to cause a refresh, the connection carries out no further request. Later
+//! batches therefore cannot overtake the refused ones, even if the producer is not idempotent.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use kafka_protocol::messages::ApiKey;
+
+use super::Session;
+use crate::Kafka;
+use crate::failure::{Code, Result};
+
+impl Kafka {
+    /// Makes each connected producer and consumer refresh its metadata, because another broker has fallen silent.
+    pub fn request_refresh(&self) {
+        self.refreshes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn refreshes(&self) -> u64 {
+        self.refreshes.load(Ordering::Relaxed)
+    }
+
+    /// Returns true when this node is cut off and ends its calls. The request in progress may never complete then.
+    pub(super) async fn until_sent_away(self: Arc<Self>) -> bool {
+        let is_ending = self.parts.node.calls_end.clone().wait_for(Option::is_some).await.is_ok();
+        is_ending && (self.parts.cluster)().is_cut_off()
+    }
+}
+
+impl Session {
+    /// Fails once after [`Kafka::request_refresh`]. After this error, librdkafka requests the topic's metadata until a broker
+    /// answers. After a closed connection it asks only once, and may ask the silent broker.
+    pub(crate) fn take_refresh(&mut self) -> Result<()> {
+        let requested = self.front.refreshes();
+        match std::mem::replace(&mut self.refreshes, requested) == requested {
+            true => Ok(()),
+            false => {
+                Err(Code::NotLeader.because("another broker has stopped responding: refresh the metadata, and retry"))
+            }
+        }
+    }
+
+    /// Clients repeat these requests on an open connection if they have one, so a node that is cut off has to close it.
+    pub(super) fn has_given_stale_directions(&self) -> bool {
+        let gives_directions =
+            self.api.is_some_and(|api| matches!(api.key, ApiKey::Metadata | ApiKey::FindCoordinator));
+        gives_directions && (self.front.parts.cluster)().is_cut_off()
+    }
+
+    /// Ends the connection of a client that other nodes may accept. Clients treat a denial as final, but try another
+    /// broker after a closed connection.
+    pub(super) fn check_strictness(&self, request: ApiKey) -> Result<(), String> {
+        let is_login = matches!(request, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
+        match self.caller() {
+            Err(why) if !is_login && (self.front.parts.cluster)().may_be_stricter() => Err(why.to_owned()),
+            _ => Ok(()),
+        }
+    }
+}
