@@ -7,9 +7,11 @@ use std::env;
 use std::fmt::Display;
 use std::io::IsTerminal;
 use std::path::PathBuf;
+use std::sync::Once;
 use std::time::Duration;
 
 use thalweg_aws_protocol::arn::StreamArn;
+use thalweg_client::internal::on_outdated_view;
 use thalweg_client::{ArnScope, Client, Cluster, ConnectError, Credentials, Options, Streams, TlsFiles, environment};
 use tokio::time::Instant;
 
@@ -18,13 +20,14 @@ use crate::context::Context;
 use crate::credentials;
 use crate::exit::{self, Exit, Failure};
 use crate::names::StreamArg;
+use crate::output::tell;
 use crate::progress;
 
 pub(crate) const ENDPOINT_VARIABLE: &str = "THALWEG_ENDPOINT";
 /// The setting of nodes: commands beside a node reach the others as it does.
 const INNER_DOMAIN_VARIABLE: &str = "THALWEG_INNER_DOMAIN";
 /// Time limit of each call if `--timeout` is not given.
-const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
+pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
 /// A command's connection to its cluster. All calls share the time limit of the command.
 pub struct Connection {
@@ -73,11 +76,13 @@ impl ConnectArgs {
         options.credentials = credentials(&options.endpoints)?;
         options.tls = context.tls_files()?;
         options.inner_domain = env::var(INNER_DOMAIN_VARIABLE).unwrap_or_default();
-        Client::connect(options).map_err(|error| match error {
-            ConnectError::NoEndpoint => {
-                Failure::usage(format!("{source} is empty: specify at least one node as host:port"))
+        Client::connect(options).inspect(|client| on_outdated_view(client, warn_of_outdated_view)).map_err(|error| {
+            match error {
+                ConnectError::NoEndpoint => {
+                    Failure::usage(format!("{source} is empty: specify at least one node as host:port"))
+                }
+                ConnectError::BadEndpoint { .. } => Failure::usage(format!("{source}: {error}")),
             }
-            ConnectError::BadEndpoint { .. } => Failure::usage(format!("{source}: {error}")),
         })
     }
 
@@ -112,6 +117,17 @@ impl Context {
         };
         Ok(TlsFiles { identity, authority: file(&self.tls_authority, "THALWEG_TLS_AUTHORITY") })
     }
+}
+
+/// Warns only once, although some commands have several clients.
+fn warn_of_outdated_view(address: &str) {
+    static WARNING: Once = Once::new();
+    WARNING.call_once(|| {
+        tell(&format!(
+            "warning: {address} is cut off from most other nodes, and no node with a current view responds, so this \
+             result may be outdated: see `thalweg status`"
+        ));
+    });
 }
 
 /// The endpoints, and the name of their source. An empty variable counts as unset.

@@ -17,6 +17,8 @@ use crate::origin::REQUEST_ID_HEADER;
 
 /// The value of `ErrorInfo.domain`.
 pub const DOMAIN: &str = "thalweg";
+/// The response header with which a node that is cut off marks descriptions and refusals, because its catalog may be old.
+pub const OUTDATED_VIEW_HEADER: &str = "x-thalweg-outdated-view";
 
 /// Metadata key: the public address of the shard's or the controller's leader.
 pub const META_LEADER_ADDRESS: &str = "leader_address";

@@ -11,6 +11,7 @@ use thalweg_types::{NodeId, ShardId, StreamName};
 
 use crate::admin::describe::{ClusterDescription, known_node};
 use crate::client::Client;
+use crate::transport::pool::Pool;
 use crate::transport::retry::{CallError, Idempotency};
 use crate::transport::{stub, version};
 
@@ -162,11 +163,11 @@ impl Cluster {
 
     /// All nodes, and the leader of the controller.
     pub async fn describe(&self) -> Result<ClusterDescription, CallError> {
-        Ok(self.description(self.describe_cluster().await?))
+        Ok(Cluster::description(self.client.pool(), self.describe_cluster().await?))
     }
 
-    pub(crate) fn description(&self, answer: v1::DescribeClusterResponse) -> ClusterDescription {
-        self.client.pool().learn(answer.nodes.iter().map(|node| &node.public_address));
+    pub(crate) fn description(pool: &Pool, answer: v1::DescribeClusterResponse) -> ClusterDescription {
+        pool.learn(answer.nodes.iter().map(|node| &node.public_address));
         let account = answer.account.unwrap_or_default();
         ClusterDescription {
             account: wire::account(&account),

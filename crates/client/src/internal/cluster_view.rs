@@ -10,8 +10,9 @@ use thalweg_proto::v1::{self, NodeProblem, ProblemTopic};
 use thalweg_types::NodeId;
 
 use crate::admin::describe::known_node;
+use crate::transport::pool::Pool;
 use crate::transport::stub;
-use crate::{CallError, Client, ClusterDescription};
+use crate::{CallError, Client, Cluster, ClusterDescription};
 
 /// How long the other nodes have to provide a better view.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -34,39 +35,51 @@ impl ClusterView {
     /// Asks any node, and the others too if that node is out of contact with some. The client's later calls go to the
     /// node whose view is returned.
     pub async fn read(client: &Client) -> Result<ClusterView, CallError> {
-        let first = ClusterView::new(client, client.cluster().describe_cluster().await?);
+        let first = ClusterView::new(client.pool(), client.cluster().describe_cluster().await?);
         if !first.cluster.is_leaderless() && first.connected() == first.cluster.members().count() {
             return Ok(first);
         }
-        let limit = OTHERS_TIMEOUT.min(client.request_timeout() / 3);
-        let better = tokio::time::timeout(limit, first.find_better(client)).await;
-        Ok(better.ok().flatten().unwrap_or(first))
+        let limit = ClusterView::search_time(client.request_timeout());
+        let better = tokio::time::timeout(limit, first.find_better(client.pool())).await;
+        Ok(better.ok().flatten().map_or(first, |(_, better)| better))
     }
 
-    fn new(client: &Client, mut answer: v1::DescribeClusterResponse) -> ClusterView {
+    /// How long a call with this much time left may look for a better view.
+    pub(crate) fn search_time(remaining: Duration) -> Duration {
+        OTHERS_TIMEOUT.min(remaining / 3)
+    }
+
+    /// The address of a node that has contact with the controller's leader: `address`, or another one in its cluster.
+    pub(crate) async fn current_node(pool: &Pool, address: &str) -> Option<String> {
+        let (address, answer) = ask(pool, address.to_owned()).await?;
+        let first = ClusterView::new(pool, answer);
+        if first.cluster.is_leaderless() { Some(first.find_better(pool).await?.0) } else { Some(address) }
+    }
+
+    fn new(pool: &Pool, mut answer: v1::DescribeClusterResponse) -> ClusterView {
         ClusterView {
             warnings: std::mem::take(&mut answer.warnings),
             reported: std::mem::take(&mut answer.problems),
             source: known_node(answer.node_id),
             detour: None,
-            cluster: client.cluster().description(answer),
+            cluster: Cluster::description(pool, answer),
         }
     }
 
-    async fn find_better(&self, client: &Client) -> Option<ClusterView> {
-        let mut addresses = client.pool().addresses();
+    async fn find_better(&self, pool: &Pool) -> Option<(String, ClusterView)> {
+        let mut addresses = pool.addresses();
         if !self.cluster.is_leaderless() {
             addresses
                 .retain(|address| self.cluster.members().any(|node| node.connected && node.public_address == *address));
         }
-        let mut answers = FuturesUnordered::from_iter(addresses.into_iter().map(|address| ask(client, address)));
+        let mut answers = FuturesUnordered::from_iter(addresses.into_iter().map(|address| ask(pool, address)));
         while let Some(answer) = answers.next().await {
             // A loopback address of the cluster may lead to another cluster on the client's machine.
             let answer = answer.filter(|(_, answer)| answer.cluster_id == self.cluster.cluster_id);
             let Some((address, answer)) = answer else { continue };
-            if let Some(better) = self.replaced_by(ClusterView::new(client, answer)) {
-                client.pool().prefer(&address);
-                return Some(better);
+            if let Some(better) = self.replaced_by(ClusterView::new(pool, answer)) {
+                pool.prefer(&address);
+                return Some((address, better));
             }
         }
         None
@@ -138,6 +151,11 @@ impl ClusterView {
         self.errors(|topic, _| topic == ProblemTopic::Link)
     }
 
+    /// The errors of the nodes that would lose an encryption key if they restarted.
+    pub fn keys_in_memory(&self) -> Vec<String> {
+        self.errors(|topic, _| topic == ProblemTopic::EncryptionKeysInMemory)
+    }
+
     /// The errors of the nodes that concern encryption keys.
     pub fn key_problems(&self) -> Vec<String> {
         use ProblemTopic::{EncryptionKeyFile, EncryptionKeys, EncryptionKeysInMemory, Unspecified};
@@ -164,8 +182,7 @@ impl ClusterView {
     }
 }
 
-async fn ask(client: &Client, address: String) -> Option<(String, v1::DescribeClusterResponse)> {
-    let pool = client.pool();
+async fn ask(pool: &Pool, address: String) -> Option<(String, v1::DescribeClusterResponse)> {
     let connection = pool.connection(&address).await.ok()?;
     let mut service = stub::cluster(pool.call_channel(&connection, Some(OTHERS_TIMEOUT)));
     let answer = service.describe_cluster(v1::DescribeClusterRequest {}).await.ok()?;
@@ -201,7 +218,7 @@ mod tests {
             problems: problems.iter().map(typed).collect(),
             ..Default::default()
         };
-        ClusterView::new(&Client::connect(Options::new(["unused:1"])).unwrap(), answer)
+        ClusterView::new(&Pool::new(Options::new(["unused:1"])), answer)
     }
 
     #[test]

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::errors::{META_LEADER_ADDRESS, Reason, WireError};
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use tokio::time::Instant;
 use tokio::time::error::Elapsed;
@@ -17,7 +17,7 @@ use crate::transport::erased::{AnyAnswer, AnyRpc, Rpc, erase, restore};
 use crate::transport::pool::Connection;
 pub use crate::transport::retry::CallError;
 use crate::transport::retry::{CallChannel, Idempotency, RetryDecision, is_broken_connection, retry_decision};
-use crate::transport::stub;
+use crate::transport::{outdated, stub};
 
 /// Turns the outcome of a call into an answer or an error, and drops the connection if that is what failed.
 /// `late` is the text for a call that got no answer in time.
@@ -177,7 +177,16 @@ impl Attempts {
             let late = format!("{} did not respond within {limit:.1?}", connection.address);
             self.last.as_ref().map_or(late.clone(), |last| format!("{late}; previous error: {last}"))
         };
-        let answer = settle(client, connection, outcome, late)?;
+        let is_outdated = outcome.as_ref().is_ok_and(outdated::is_marked);
+        let answer = settle(client, connection, outcome, late);
+        if is_outdated
+            && !answer.as_ref().is_err_and(WireError::perhaps_applied)
+            && let Some(current) = outdated::find_current(client.pool(), &connection.address, self.remaining()).await
+        {
+            let text = format!("{} is cut off from the other nodes", connection.address);
+            return Err(WireError::new(Reason::NotLeader, text).with(META_LEADER_ADDRESS, current));
+        }
+        let answer = answer?;
         client.pool().prefer(&connection.address);
         Ok(answer)
     }

@@ -22,6 +22,7 @@ use crate::fronts::home::Home;
 use crate::transport::connect;
 use crate::transport::inner_domain::in_domain;
 use crate::transport::link::Link;
+use crate::transport::outdated::OutdatedViews;
 use crate::transport::retry::{CallChannel, call_channel};
 
 /// A node could not be connected to, so nothing was sent.
@@ -64,13 +65,23 @@ pub(crate) struct Pool {
     /// The error of the last attempt to connect, if it failed.
     trouble: Mutex<Option<Unreachable>>,
     home: OnceLock<Home>,
+    pub(super) outdated: OutdatedViews,
 }
 
 impl Pool {
     pub(crate) fn new(options: Options) -> Pool {
         let known = Mutex::new(options.endpoints.clone());
         let (slots, watches, preferred) = Default::default();
-        Pool { options, slots, watches, known, preferred, trouble: Mutex::default(), home: OnceLock::new() }
+        Pool {
+            options,
+            slots,
+            watches,
+            known,
+            preferred,
+            trouble: Mutex::default(),
+            home: OnceLock::new(),
+            outdated: OutdatedViews::default(),
+        }
     }
 
     /// The node in whose process the client runs.

@@ -4,7 +4,7 @@
 //! and of the peer port. [`protocol_timeout`] closes connections that send nothing, and [`open_requests`] counts what a
 //! node that stops has to wait for. [`wrong_port`] answers clients that call another port than theirs.
 //! [`gathered_writes`] saves system calls in long answers. [`in_process`] takes the calls of the node itself.
-//! [`connection_memory`] bounds what the connections of clients hold.
+//! [`connection_memory`] bounds what the connections of clients hold. [`outdated_view`] marks the answers of a cut-off node.
 
 pub(crate) mod admin;
 pub(crate) mod connection_memory;
@@ -12,6 +12,7 @@ mod gathered_writes;
 pub(crate) mod grpc;
 pub(crate) mod in_process;
 pub(crate) mod open_requests;
+pub(crate) mod outdated_view;
 pub(crate) mod protocol_timeout;
 pub(crate) mod public;
 pub(crate) mod wrong_port;

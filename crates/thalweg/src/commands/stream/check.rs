@@ -21,7 +21,8 @@ const POLL: Duration = Duration::from_secs(1);
 /// Arguments of `thalweg stream check`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The exit code is 4 while a node or replica is missing. Replicas that cannot be placed because the cluster has too few \
+The exit code is 4 while a node or replica is missing, a link is broken, or a node has an encryption key only in \
+memory. Replicas that cannot be placed because the cluster has too few \
 nodes do not count as missing, so a single-node cluster passes.")]
 pub(crate) struct CheckArgs {
     /// Nodes that must be running, by node ID or host name
@@ -70,7 +71,7 @@ async fn look(connection: &Connection, nodes: &[NodeArg]) -> anyhow::Result<Vec<
     let view = ClusterView::read(&connection.client()).await?;
     let missing = missing(nodes, &view.cluster.nodes, &connection.streams().list().await?);
     // The replicas at both ends of a broken link are up to date, but could not form a quorum with each other.
-    Ok([missing, view.link_problems()].concat())
+    Ok([missing, view.link_problems(), view.keys_in_memory()].concat())
 }
 
 /// What is missing: nodes of those `expected`, and replicas for which there are nodes.

@@ -57,8 +57,8 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
-    pub(crate) async fn survey(client: &Client, is_restricted: bool) -> Sources {
-        let deadline = Instant::now() + SURVEY_TIMEOUT;
+    pub(crate) async fn survey(client: &Client, is_restricted: bool, deadline: Instant) -> Sources {
+        let deadline = deadline.min(Instant::now() + SURVEY_TIMEOUT);
         let mut sources = Sources::default();
         // A denied attempt would appear in the audit log.
         let is_denied = move |actions: &'static [&'static str], stream: Option<thalweg_types::StreamId>| async move {
