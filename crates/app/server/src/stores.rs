@@ -1,8 +1,8 @@
 //! Opens the storage in which the cluster keeps objects of its own: tiered records, and backups.
 //!
 //! An address means what it means for a delivery. Holds: storage is opened again when its connection has changed, and
-//! otherwise keeps its network connections. Credentials that the storage rejects do not replace working ones. A new URL
-//! applies at once, because objects that were still written to the previous server would be missing on the new one.
+//! otherwise keeps its network connections. Credentials that the storage rejects do not replace working ones, if
+//! those [may stand in](Place::may_stand_in_for) for them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -83,7 +83,8 @@ impl Stores {
             }
             problems.set(Topic::Connections, refused.iter().cloned());
             if !refused.is_empty() {
-                tokio::time::sleep(TRIAL_TIME).await;
+                let is_changed = |newest: &Arc<Catalog>| !newest.places().eq(catalog.places());
+                let _ = timeout(TRIAL_TIME, catalogs.wait_for(is_changed)).await;
             } else if catalogs.changed().await.is_err() {
                 return;
             }
@@ -108,10 +109,10 @@ impl Stores {
 }
 
 impl Opened {
-    /// The connection in the catalog, if it has changed and still has the same URL.
+    /// The connection in the catalog, if it has changed and has to pass a trial.
     fn new_credentials<'a>(&self, catalog: &'a Catalog) -> Option<&'a Arc<Place>> {
         let known = self.place.as_ref()?;
-        catalog.place(&known.name).filter(|place| *place != known && place.endpoint == known.endpoint)
+        catalog.place(&known.name).filter(|place| *place != known && known.may_stand_in_for(place))
     }
 }
 

@@ -151,6 +151,7 @@ impl Tls {
     /// certificates that end soon. Runs until the node ends.
     pub(crate) async fn keep_current(self, public_address: String, clock: Arc<dyn Clock>, problems: Problems) {
         let mut warnings = Warnings::default();
+        let mut was_signed = false;
         loop {
             let now = clock.now();
             let signature = |files: &TlsMaterial| files.check_signature(now);
@@ -168,7 +169,13 @@ impl Tls {
             let invalid = in_use.check_dates(now).err();
             let invalid =
                 invalid.map(|why| format!("new TLS connections fail, because {why}: replace `tls.certificate`"));
-            problems.set(Topic::TlsFiles, refused.into_iter().chain(invalid));
+            // Without TLS between nodes, the authorities are only those of clients.
+            let unsigned = in_use.check_signature(now).err();
+            was_signed |= unsigned.is_none();
+            let distrusted = unsigned.filter(|_| was_signed && self.configs.current().nodes.is_some()).map(|why| {
+                format!("new connections between nodes fail, because {why}: replace `tls.certificate`, or restore `tls.authority`")
+            });
+            problems.set(Topic::TlsFiles, refused.into_iter().chain(invalid.or(distrusted)));
             warnings.give(&in_use.certificates, now);
             tokio::time::sleep(CHECK_INTERVAL).await;
         }

@@ -2,8 +2,8 @@
 //!
 //! The content is compared, not the time of change: Kubernetes swaps a symbolic link, other tools write in place.
 //! Holds: if the new files cannot be read, or do not belong together because only one of them has been written
-//! yet, the last value stays. It also stays while the new files fail a check that the ones in use pass. A certificate
-//! that is held back in this way does not delay the removal of an authority.
+//! yet, the last value stays. It also stays while the new files fail a check that the ones in use pass. Only the
+//! certificate is held back in this way: the authorities always apply, because removing one is a revocation.
 
 use std::sync::Arc;
 
@@ -109,8 +109,8 @@ impl<T> Reloaded<T> {
             Err(_) if !is_changed => Refresh::Unchanged,
             Err(error) => {
                 if let Ok(mixed) = parsed.map(|new| state.material.with_authority_of(&new)) {
-                    // If the authorities are wrong too, everything stays as it is.
-                    let _ = self.adopt(&mut state, mixed, &checks);
+                    // The refusal of the whole change is reported either way.
+                    let _ = self.adopt(&mut state, mixed, &[]);
                 }
                 Refresh::Kept(error)
             }
@@ -188,7 +188,7 @@ mod tests {
         write("foreign", 400, &other, &[&ours]);
         assert_eq!(in_use_on(400), "first ours");
         write("distrusted", 400, &ours, &[&other]);
-        assert_eq!(in_use_on(400), "first ours");
+        assert_eq!(in_use_on(400), "first other", "the authority of the own certificate can be revoked too");
         write("early", 410, &ours, &[&ours]);
         assert_eq!(in_use_on(400), "first ours");
         assert_eq!(reloaded.refusal().unwrap().to_string(), "the certificate is not valid yet");

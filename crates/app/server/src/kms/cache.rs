@@ -128,7 +128,7 @@ impl Cache {
         (self.writing.is_none() && plan.error.is_none()).then_some(plan.due)
     }
 
-    /// The calls that a changed connection must complete before it replaces the current one. There are none if the
+    /// The calls with which a changed connection is tried before it replaces the current one. There are none if the
     /// current one provides no data key for new batches.
     pub(super) fn trial_calls(&self) -> Vec<Call> {
         let standing = self.plans.keys().filter(|call| !matches!(call, Call::Decrypt { .. }));

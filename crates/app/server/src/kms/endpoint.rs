@@ -30,6 +30,10 @@ impl Settings {
         Settings { key: key.clone(), connection: catalog.place(&key.connection).cloned() }
     }
 
+    pub(super) fn has_credentials(&self) -> bool {
+        self.connection.as_ref().is_some_and(|connection| connection.has_credentials())
+    }
+
     fn client(&self, outside: &Outside) -> Result<Kms, KmsError> {
         let missing = || KmsError::unavailable("it does not exist; create it with `thalweg connection create`");
         let connection = self.connection.as_ref().ok_or_else(missing)?;

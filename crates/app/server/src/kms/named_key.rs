@@ -2,7 +2,8 @@
 //!
 //! Holds: the result of a call is discarded if the key's settings changed during the call. A changed connection
 //! replaces a working one only after a successful trial. Until then, the rechecks continue with the working one, so
-//! a revocation in KMS takes effect as usual.
+//! a revocation in KMS takes effect as usual. Removing the credentials needs no trial, and credentials that KMS
+//! accepts for only some calls pass it, because their permissions were tightened.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,6 +73,8 @@ impl NamedKey {
         if state.settings.key != state.wanted.key {
             state.cache.retire_write_key();
             self.adopt(&mut state);
+        } else if !state.settings.has_credentials() || !state.wanted.has_credentials() {
+            self.adopt(&mut state);
         }
         self.settings_changed.notify_one();
     }
@@ -133,10 +136,15 @@ impl NamedKey {
             (Endpoint::new(self.name.clone(), state.wanted.clone(), outside), state.cache.trial_calls())
         };
         let trial = async {
+            let mut refusal = None;
             for call in &calls {
-                endpoint.call(call).await?;
+                match endpoint.call(call).await {
+                    Ok(_) => return Ok(()),
+                    Err(error @ KeyError::Refused { .. }) => refusal = Some(error),
+                    Err(error) => return Err(error),
+                }
             }
-            Ok::<(), KeyError>(())
+            refusal.map_or(Ok(()), Err)
         };
         let result = trial.await;
         let mut state = self.state.lock();

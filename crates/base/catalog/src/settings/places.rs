@@ -52,6 +52,17 @@ impl Place {
     /// The name of the place for storage for which a delivery names none.
     pub const DEFAULT: &str = "default";
 
+    /// Whether it has a secret, a role or a profile. Removing them is a revocation, which nodes never hold back.
+    pub fn has_credentials(&self) -> bool {
+        self.secret.is_some() || self.role.is_some() || self.profile.is_some()
+    }
+
+    /// Whether a node may keep writing with these settings while the destination rejects the `changed` ones. A new URL
+    /// applies at once, because what was still written to the previous server would be missing on the new one.
+    pub fn may_stand_in_for(&self, changed: &Place) -> bool {
+        self.endpoint == changed.endpoint && self.has_credentials() && changed.has_credentials()
+    }
+
     /// The level from which on all nodes understand the place.
     pub fn feature_level(&self) -> FeatureLevel {
         match self.role.is_some() || self.profile.is_some() || self.no_checksums || self.lacks_secret {

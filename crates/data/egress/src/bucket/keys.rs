@@ -1,6 +1,6 @@
 //! Keys for S3 that change while a program runs.
 
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -42,7 +42,9 @@ pub struct Profile {
     pub name: String,
 }
 
-/// A file of credentials. While it is unreadable or has no key at all, its last content stays in use. Clones share that.
+/// A file of credentials. While it is damaged, its last content stays in use. Clones share that.
+///
+/// Removing keys, deleting the file and denying access to it are revocations, and take effect at once.
 #[derive(Clone)]
 pub struct CredentialsFile {
     path: PathBuf,
@@ -84,17 +86,25 @@ impl CredentialsFile {
         let mut bytes = Vec::new();
         let read =
             std::fs::File::open(&self.path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+        if read.as_ref().is_err_and(|error| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied)) {
+            self.last_usable.send_replace(None);
+        }
         if read.map_err(|error| error.to_string())? as u64 > FILE_BYTES_MAX {
             return Err(format!("the file has more than {FILE_BYTES_MAX} bytes"));
         }
         let text = text::decode(&bytes).map_err(|error| error.to_string())?;
-        let sections = text.lines().filter_map(|line| Some(line.split_once('[')?.1.split(']').next()?.trim()));
-        if !sections.chain(["default"]).any(|name| access_key::of_profile(&text, name).is_some()) {
+        if is_other_format(&text) {
             return Err(SECTION_FORM.to_owned());
         }
         self.last_usable.send_replace(Some(text.clone()));
         Ok(text)
     }
+}
+
+/// Whether the text has content, but neither a section nor a setting of AWS.
+fn is_other_format(text: &str) -> bool {
+    let lines = || text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['#', ';']));
+    lines().next().is_some() && !lines().any(|line| line.starts_with('[') || line.to_ascii_lowercase().contains("aws_"))
 }
 
 impl Profile {
