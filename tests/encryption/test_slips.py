@@ -3,7 +3,9 @@
 import json
 import re
 import shutil
+import signal
 import subprocess
+import time
 
 from cluster import BINARY, KEY, eventually, is_ready
 from keyed import key_line
@@ -42,6 +44,7 @@ def test_the_advice_after_an_overwritten_key_file_saves_the_records(start_cluste
     advice = await_problem(cluster, "encryption_key_file")
     cluster.put("ready", [("k", "second")])
     assert errors(cluster, "encryption_keys_in_memory") == 1
+    assert advice in cluster.refused("stream", "check")
     assert cluster.metric('thalweg_encryption_problems{reason="key_file"}') == 1
     report = cluster.report(*ADMIN, "status")
     assert (report["problems"], [stream["name"] for stream in report["streams"]]) == ([advice], ["ready"])
@@ -136,9 +139,72 @@ def test_tiering_continues_until_new_credentials_are_valid(start_cluster, moto, 
     moto.unknown_ids = {KEY[0]}
     await_health(cluster)
     assert data(cluster, "meanwhile") == ["first"]
+    cluster.run("connection", "put", "default", "--url", moto.url)
+    cluster.put("meanwhile", [("k", "second")])
+    await_problem(cluster, "no credentials")
 
 
-def test_an_emptied_credentials_file_changes_nothing_but_a_removed_profile_does(start_cluster, moto, tmp_path):
+def test_removing_the_credentials_lets_rejected_ones_revoke_a_kms_key(start_cluster, moto, monkeypatch):
+    cluster = start_cluster()
+    moto.connect(cluster)
+    cluster.run(*ADMIN, "add-kms-key", "default", "--connection", "aws", "--key-id", moto.create_key())
+    cluster.run(*ADMIN, "enable", "--all")
+    cluster.put("ready", [("k", "first")])
+    cluster.run("connection", "put", "aws", "--url", moto.url)
+    assert "previous settings" not in await_problem(cluster, "no credentials")
+    monkeypatch.setattr(moto, "failure", (400, "AccessDeniedException"))
+    cluster.run("connection", "change", "aws", "--key-id", "POWERLESS", given="secret")
+    eventually(lambda: cluster.metric('thalweg_encryption_problems{reason="kms_refused"}'))
+    assert "KMS refused" in cluster.refused("tail", "ready", "--from", "oldest", "--no-follow")
+
+
+def test_a_delivery_keeps_its_credentials_until_new_ones_work_or_they_are_removed(start_cluster, moto, monkeypatch):
+    cluster = start_cluster()
+    moto.client("s3").create_bucket(Bucket="lake")
+    moto.connect(cluster, "default")
+    cluster.run("deliver", "create", "copy", "--stream", "ready", "--to", "s3://lake/", "--every", "1s")
+
+    def deliver():
+        cluster.put("ready", [("k", "record")])
+        cluster.run("deliver", "flush", "copy")
+        return str(cluster.report("deliver", "describe", "copy")["nodes"])
+
+    deliver()
+    monkeypatch.setattr(moto, "unknown_ids", {"EARLY"})
+    cluster.run("connection", "change", "default", "--key-id", "EARLY", given="secret")
+    eventually(lambda: "previous settings" in deliver())
+    eventually(lambda: "previous settings" in str(cluster.report("status")))
+    moto.unknown_ids = {"POWERLESS"}
+    eventually(lambda: "previous settings" not in deliver())
+
+    objects = moto.client("s3").list_objects_v2(Bucket="lake")["KeyCount"]
+    failures = cluster.metric("thalweg_delivery_failures_total")
+    cluster.run("connection", "put", "default", "--url", moto.url)
+    cluster.run("connection", "change", "default", "--key-id", "POWERLESS", given="secret")
+    cluster.put("ready", [("k", "record")])
+    eventually(lambda: cluster.metric("thalweg_delivery_failures_total") >= failures + 2)
+    assert moto.client("s3").list_objects_v2(Bucket="lake")["KeyCount"] == objects
+
+
+def test_a_change_that_would_refuse_the_records_of_a_delivery_is_noticed_beforehand(start_cluster):
+    cluster = start_cluster()
+    cluster.put("ready", [("k", {"name": "first"})])
+    cluster.run("schema", "create", "shop/orders", "-", given="name string")
+    options = ["--stream", "ready", "--to", "file:///copy/", "--format", "parquet", "--schema", "shop/orders"]
+    cluster.run("deliver", "create", "copy", *options)
+    schema = ("schema", "change", "shop/orders", "-")
+    assert "`copy` has new problems" in cluster.refused(*schema, "--check", given="name int")
+    assert "`copy` has new problems" in cluster.refused("deliver", "change", "copy", "--decompress", "gzip", "--check")
+    assert cluster.run("schema", "ls")[0]["columns"] == "name string"
+    cluster.run(*schema, "--check", given="name string, total int")
+
+    warned = cluster.attempt(*schema, given="name int")
+    assert warned.returncode == 0
+    assert "`copy` has new problems" in warned.stderr
+    cluster.run("deliver", "change", "copy", "--every", "1min", "--check")
+
+
+def test_a_damaged_credentials_file_changes_nothing_but_removed_keys_do(start_cluster, moto, tmp_path):
     file = tmp_path / "credentials"
     key = f"aws_access_key_id={KEY[0]}\naws_secret_access_key={KEY[1]}\n"
     file.write_text(f"[lake]\n{key}")
@@ -146,11 +212,16 @@ def test_an_emptied_credentials_file_changes_nothing_but_a_removed_profile_does(
     cluster.run("connection", "create", "aws", "--url", moto.url, "--profile", "lake")
     use = (*ADMIN, "add-kms-key", "default", "--connection", "aws", "--key-id", moto.create_key())
     cluster.run(*use)
-    file.write_text("")
+    file.write_text("<html>502 Bad Gateway</html>")
     cluster.run(*use)
     await_problem(cluster, "outgoing_credentials_file")
-    file.write_text(f"[other]\n{key}")
-    assert "no credentials for the profile `lake`" in cluster.refused(*use)
+    for remainder in f"[other]\n{key}", "[lake]\n", "# revoked\n", "", None:
+        file.write_text(f"[lake]\n{key}")
+        cluster.run(*use)
+        file.unlink()
+        if remainder is not None:
+            file.write_text(remainder)
+        assert "no credentials for the profile `lake`" in cluster.refused(*use)
     eventually(lambda: errors(cluster, "credentials_file") == 0)
 
 
@@ -174,12 +245,45 @@ def test_a_certificate_that_peers_or_clients_would_reject_is_not_used(start_clus
     await_health(cluster)
 
 
-def test_the_status_through_a_node_that_its_peers_reject_does_not_blame_them(start_cluster, tmp_path):
-    def certify(folder):
-        subprocess.run([BINARY, "certs", "create", "--dir", folder, "--node", "node,127.0.0.77"], check=True)
-        files = {"TLS_CERTIFICATE": "node.pem", "TLS_KEY": "node-key.pem", "TLS_AUTHORITY": "authority.pem"}
-        return {setting: str(folder / file) for setting, file in files.items()}
+def certify(folder):
+    subprocess.run([BINARY, "certs", "create", "--dir", folder, "--node", "node,127.0.0.77"], check=True)
+    files = {"TLS_CERTIFICATE": "node.pem", "TLS_KEY": "node-key.pem", "TLS_AUTHORITY": "authority.pem"}
+    return {setting: str(folder / file) for setting, file in files.items()}
 
+
+def test_commands_use_the_view_of_a_cut_off_node_only_if_no_other_responds(start_cluster, tmp_path):
+    ours = certify(tmp_path / "ours")
+    cluster = start_cluster(3, **ours)
+    cluster.await_all_replicas()
+    # The first node's certificate is revoked, which cuts it off when its peers restart with new ones.
+    other = certify(tmp_path / "other")
+    cluster.settings = {f"THALWEG_{setting}": file for setting, file in other.items()}
+    shutil.copy(other["TLS_AUTHORITY"], ours["TLS_AUTHORITY"])
+    await_problem(cluster, "new connections between nodes fail")
+    cluster.restart(1)
+    cluster.restart(2)
+    eventually(lambda: [is_ready(admin) for admin in cluster.admins] == [False, True, True])
+
+    cluster.environment["THALWEG_ENDPOINT"] = cluster.servers.split(",")[0]
+    cluster.run("stream", "create", "new", "--shards", "1")
+    assert [stream["stream"] for stream in cluster.run("stream", "ls")] == ["new", "ready"]
+    described = cluster.attempt("stream", "describe", "new")
+    assert (described.returncode, described.stderr) == (0, "")
+    cluster.put("new", [("k", "first")])
+    assert data(cluster, "new") == ["first"]
+
+    for node in cluster.nodes[1:]:
+        node.send_signal(signal.SIGSTOP)
+    listed = cluster.attempt("stream", "ls")
+    assert json.loads(listed.stdout)["stream"] == "ready"
+    assert "may be outdated" in listed.stderr
+    began = time.monotonic()
+    status = subprocess.run([BINARY, "status"], env=cluster.environment, capture_output=True)
+    assert time.monotonic() - began < 12
+    assert json.loads(status.stdout)["problems"][0].startswith("node 1 is cut off")
+
+
+def test_the_status_through_a_node_that_its_peers_reject_does_not_blame_them(start_cluster, tmp_path):
     cluster = start_cluster(3, **certify(tmp_path / "ours"))
     cluster.await_all_replicas()
     cluster.settings = {f"THALWEG_{setting}": file for setting, file in certify(tmp_path / "other").items()}

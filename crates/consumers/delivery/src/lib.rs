@@ -14,6 +14,7 @@
 
 mod columns;
 mod commit;
+mod connections;
 mod contents;
 mod counts;
 mod definition;

@@ -4,10 +4,11 @@ mod registry;
 
 use std::sync::Arc;
 
-use thalweg_catalog::{Catalog, Place};
+use thalweg_catalog::Place;
 use thalweg_egress::Outgoing;
 use thalweg_mapping::Stage;
 
+use crate::connections::Connections;
 use crate::definition::Definition;
 use crate::error::TargetError;
 use registry::Registry;
@@ -23,19 +24,21 @@ impl Mapping {
     /// `None` if the settings need no stage. Returns the mapping that is already `open` if it still applies.
     pub(crate) fn of(
         definition: &Arc<Definition>,
-        catalog: &Catalog,
+        connections: &dyn Connections,
         outgoing: &Outgoing,
         open: Option<Arc<Mapping>>,
     ) -> Result<Option<Arc<Mapping>>, TargetError> {
         let connection = match definition.mapping.registry.as_str() {
             "" => None,
-            name => Some(catalog.place(name).ok_or_else(|| TargetError::NoPlace(name.to_owned()))?),
+            name => Some(connections.connection(name).ok_or_else(|| TargetError::NoPlace(name.to_owned()))?),
         };
-        if let Some(open) = open.filter(|open| open.definition == *definition && open.connection() == connection) {
+        if let Some(open) =
+            open.filter(|open| open.definition == *definition && open.connection() == connection.as_ref())
+        {
             return Ok(Some(open));
         }
         let Some(stage) = definition.stage()? else { return Ok(None) };
-        let registry = connection.map(|connection| Registry::new(connection.clone(), outgoing)).transpose()?;
+        let registry = connection.map(|connection| Registry::new(connection, outgoing)).transpose()?;
         Ok(Some(Arc::new(Mapping { definition: definition.clone(), stage, registry })))
     }
 

@@ -4,10 +4,11 @@ mod files;
 
 use std::sync::Arc;
 
-use thalweg_catalog::{Catalog, OutgoingSettings, Place};
+use thalweg_catalog::{OutgoingSettings, Place};
 use thalweg_egress::{BucketName, Outgoing, S3Access, origin};
 use thalweg_sink::{Login, Settings, Sink};
 
+use crate::connections::Connections;
 use crate::definition::{Destination, Parsed};
 use crate::error::TargetError;
 use crate::outside::{Outside, PlacelessBuckets};
@@ -50,10 +51,10 @@ impl Meaning {
         parsed: &Parsed,
         destination: &Destination,
         place: &str,
-        catalog: &Catalog,
+        connections: &dyn Connections,
         outside: &Outside,
     ) -> Result<Meaning, TargetError> {
-        let named = |name: &str| catalog.place(name).cloned().ok_or_else(|| TargetError::NoPlace(name.to_owned()));
+        let named = |name: &str| connections.connection(name).ok_or_else(|| TargetError::NoPlace(name.to_owned()));
         let own = || match (!place.is_empty()).then(|| named(place)).transpose()? {
             Some(place) if place.role.is_some() || place.profile.is_some() => {
                 Err(TargetError::OnlyForStorage(place.name.clone()))
@@ -103,14 +104,14 @@ impl Meaning {
     /// The destinations of the records and of the error output.
     pub(crate) fn of_both(
         parsed: &Parsed,
-        catalog: &Catalog,
+        connections: &dyn Connections,
         outside: &Outside,
     ) -> Result<(Meaning, Option<Meaning>), TargetError> {
         let Parsed { definition, destination, errors, .. } = parsed;
-        let records = Meaning::of(parsed, destination, &definition.place, catalog, outside)?;
+        let records = Meaning::of(parsed, destination, &definition.place, connections, outside)?;
         // The place of a service has no key for a bucket.
         let place = if destination.is_service() { &definition.errors_place } else { &definition.place };
-        let errors = errors.as_ref().map(|errors| Meaning::of(parsed, errors, place, catalog, outside));
+        let errors = errors.as_ref().map(|errors| Meaning::of(parsed, errors, place, connections, outside));
         Ok((records, errors.transpose()?))
     }
 

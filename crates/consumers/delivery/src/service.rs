@@ -100,7 +100,7 @@ impl DeliveryApi {
     /// Opens the destination of settings that are not stored yet.
     fn target(&self, parsed: &Parsed) -> Result<Target, WireError> {
         let catalog = self.catalog.borrow().clone();
-        Target::of(parsed, &catalog, &self.outside, None).map_err(|error| invalid(error.to_string()))
+        Target::of(parsed, &*catalog, &self.outside, None).map_err(|error| invalid(error.to_string()))
     }
 
     async fn create(&self, request: CreateDeliveryRequest) -> Result<Delivery, WireError> {

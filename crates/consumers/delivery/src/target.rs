@@ -9,6 +9,7 @@ use thalweg_memory::{Loan, Recalled};
 use thalweg_sink::{Sink, compute};
 
 use crate::columns::ColumnStore;
+use crate::connections::Connections;
 use crate::contents::Contents;
 use crate::counts::Written;
 use crate::definition::Parsed;
@@ -63,13 +64,13 @@ impl Target {
     /// The destination of a delivery. `open` is the one that was used before.
     pub(crate) fn of(
         parsed: &Parsed,
-        catalog: &Catalog,
+        connections: &dyn Connections,
         outside: &Outside,
         open: Option<Target>,
     ) -> Result<Target, TargetError> {
-        let meanings = Meaning::of_both(parsed, catalog, outside)?;
+        let meanings = Meaning::of_both(parsed, connections, outside)?;
         let mapping = open.as_ref().and_then(|open| open.mapping.clone());
-        let mapping = Mapping::of(&parsed.definition, catalog, &outside.outgoing, mapping)?;
+        let mapping = Mapping::of(&parsed.definition, connections, &outside.outgoing, mapping)?;
         if let Some(open) = open.filter(|open| open.meanings == meanings) {
             return Ok(Target { mapping, ..open });
         }

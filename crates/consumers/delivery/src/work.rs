@@ -23,12 +23,14 @@ use tokio::time::Instant;
 
 use crate::columns::ColumnStore;
 use crate::commit::Committer;
+use crate::connections::KeptConnections;
 use crate::contents::{COMPRESSOR_BYTES, Contents};
 use crate::counts::DeliveryCounts;
 use crate::definition::{Definition, Destination, Parsed};
 use crate::error::{CommitError, TargetError};
 use crate::findings::Reporter;
 use crate::function::Transformer;
+use crate::meaning::Meaning;
 use crate::note::{Note, ObjectPlan, Part};
 use crate::outside::Outside;
 use crate::plan::{self, Due, Noticed, Rules};
@@ -121,6 +123,7 @@ impl Work for Deliver {
         let memory = parts.memory.borrower();
         let delivering = Delivering {
             reporter: Reporter::new(parts.catalog.clone(), parts.columns.change.clone()),
+            connections: KeptConnections::new(parts.catalog.clone()),
             parts,
             member,
             memory,
@@ -133,6 +136,7 @@ impl Work for Deliver {
             tokio::select! {
                 biased;
                 () = delivering.run() => {}
+                never = delivering.connections.follow_revocations() => match never {},
                 never = delivering.reporter.run(&name) => match never {},
             }
         })
@@ -144,6 +148,7 @@ struct Delivering {
     member: Arc<NodeMember>,
     memory: Borrower,
     target: Mutex<Option<Target>>,
+    connections: KeptConnections,
     /// When the destination began to refuse everything.
     fails_since: Mutex<Option<Instant>>,
     silence: Silence,
@@ -218,7 +223,13 @@ impl Delivering {
                 *self.fails_since.lock() = None;
                 failures = 0;
             }
-            self.member.set_problem(outcome.failure.as_ref().map(ToString::to_string).unwrap_or_default());
+            let failure = outcome.failure.as_ref().map(ToString::to_string);
+            match &failure {
+                Some(reason) if outcome.ends_round() && !outcome.has_advanced => self.connections.note_failure(reason),
+                _ if outcome.has_written || outcome.has_advanced => self.connections.note_success(),
+                _ => {}
+            }
+            self.member.set_problem(failure.or_else(|| self.connections.problem()).unwrap_or_default());
             if let Some(error) = outcome.failure {
                 let message = error.to_string();
                 let logged =
@@ -293,6 +304,9 @@ impl Delivering {
             .map(|definition: Definition| definition.for_plan(self.parts.catalog.borrow().feature_level()))?;
         let name = self.member.job_name();
         let round = Round { parsed: definition.parse(&name)?, stream, job, name };
+        self.connections.begin_round();
+        // A node that has not written yet needs the previous settings too. A write reports the error.
+        let _ = Meaning::of_both(&round.parsed, &self.connections, &self.parts.outside);
         self.complete_notes(&round, outcome).await;
         self.member.give_back().await;
         if !outcome.ends_round() {
@@ -371,8 +385,8 @@ impl Delivering {
     }
 
     fn target_of(&self, parsed: &Parsed) -> Result<Target, TargetError> {
-        let (catalog, open) = (self.parts.catalog.borrow().clone(), self.target.lock().take());
-        let target = Target::of(parsed, &catalog, &self.parts.outside, open)?.watched_by(&self.silence);
+        let open = self.target.lock().take();
+        let target = Target::of(parsed, &self.connections, &self.parts.outside, open)?.watched_by(&self.silence);
         let attempt = Attempt::new(
             &self.member.group(),
             &parsed.definition,

@@ -1,11 +1,12 @@
 //! `thalweg deliver`: creating, describing, moving and deleting deliveries to storage outside the cluster.
 //!
 //! [`show`] prints results, [`mapping`] has the options that turn records into rows, and [`table`] has what is only for
-//! PostgreSQL and Iceberg.
+//! PostgreSQL and Iceberg. [`trial`] tries changes.
 
 mod mapping;
 mod show;
 mod table;
+pub(super) mod trial;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -274,6 +275,8 @@ pub(crate) struct ChangeArgs {
     #[arg(long, value_name = "URL")]
     to: Option<String>,
     #[command(flatten)]
+    trial: trial::TrialArgs,
+    #[command(flatten)]
     settings: SettingsArgs,
     #[command(flatten)]
     job: NameArgs,
@@ -407,7 +410,7 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
     let deliveries = cluster.client().deliveries();
     let present = job::description::<Delivery>(&cluster, &args.job.name).await?.delivery;
     let present = present.unwrap_or_default();
-    let before = present.settings.unwrap_or_default();
+    let before = present.settings.clone().unwrap_or_default();
     let settings = args.settings.applied_to(before.clone());
     let loses_keys = args.to.as_ref().is_some_and(|to| !to.contains("!{partitionKey"));
     let mut settings = DeliverySettings { to: args.to.unwrap_or(settings.to.clone()), ..settings };
@@ -416,6 +419,9 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
         settings.partition_by.clear();
     }
     args.settings.warn_of_unused(&settings);
+    if args.trial.check || !table::is_checked(&settings) {
+        args.trial.try_settings(&cluster, &present, settings.clone()).await?;
+    }
     let moves_errors = !before.errors.is_empty() && before.errors != settings.errors;
     let changing = deliveries.update(&args.job.name, settings, present.version);
     let changed = cluster.change(format!("changing `{}`", args.job.name), LOOK, changing).await?;

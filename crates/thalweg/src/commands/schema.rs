@@ -7,6 +7,7 @@ use serde_json::json;
 use thalweg_client::deliveries::Schema;
 use thalweg_types::{UnixMillis, trim_invisible, visible};
 
+use super::deliver::trial::TrialArgs;
 use super::storing::{Storing, not_found};
 use crate::cli::{ConnectArgs, Format, OutputArgs, UnaskedArgs};
 use crate::exit::Failure;
@@ -52,6 +53,8 @@ pub(crate) struct PutArgs {
     name: String,
     /// A file with columns and their Hive types, a CREATE TABLE statement, or the JSON of a Glue table; `-` for standard input
     file: PathBuf,
+    #[command(flatten)]
+    trial: TrialArgs,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -125,6 +128,9 @@ async fn store(args: PutArgs, storing: Storing) -> anyhow::Result<()> {
     let cluster = args.connect.open()?;
     let (deliveries, doing) = (cluster.client().deliveries(), format!("storing the schema `{}`", args.name));
     storing.base(&cluster, "schema", &args.name, deliveries.schemas(), |schema| &schema.name).await?;
+    if !matches!(storing, Storing::Create) {
+        args.trial.try_schema(&cluster, &args.name, &text).await?;
+    }
     let schema = cluster.change(doing, LOOK, deliveries.put_schema(&args.name, &text)).await?;
     show(&schema, args.output.format())?;
     if !schema.deliveries.is_empty() {

@@ -31,7 +31,7 @@ impl DeliveryApi {
         let catalog = self.catalog.borrow().clone();
         let name = found.group.job_name().unwrap_or_default();
         let parsed = definition.for_plan(catalog.feature_level()).parse(name).map_err(TargetError::from)?;
-        let target = Target::of(&parsed, &catalog, &self.outside, None)?
+        let target = Target::of(&parsed, &*catalog, &self.outside, None)?
             .with_columns_of(ColumnStore { catalog: self.catalog.clone(), change: self.change.clone() })
             .for_attempt(Attempt::new(&found.group, &parsed.definition, self.clock.now(), self.random.lock().random()));
         Ok((parsed, target))

@@ -88,7 +88,7 @@ pub(super) async fn check(
     settings: &DeliverySettings,
 ) -> DeliveryPreview {
     let is_table = DestinationKind::of(&settings.to).is_table();
-    if !is_table && settings.mapping.is_none() {
+    if !is_checked(settings) {
         return DeliveryPreview::default();
     }
     let deliveries = cluster.advisory_client().deliveries();
@@ -104,6 +104,11 @@ pub(super) async fn check(
             .insert(0, "without --errors, the delivery stops at the first record that the table refuses".to_owned());
     }
     preview
+}
+
+/// Whether [`check`] examines a delivery with these settings.
+pub(super) fn is_checked(settings: &DeliverySettings) -> bool {
+    DestinationKind::of(&settings.to).is_table() || settings.mapping.is_some()
 }
 
 /// As [`check`], for a delivery that exists.
