@@ -39,6 +39,7 @@ mod lineage;
 mod log;
 mod objects;
 mod order;
+pub mod progress;
 mod queues;
 mod readers;
 mod records;

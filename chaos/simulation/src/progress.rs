@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use thalweg_checker::progress::{FAILOVER_MS, RECOVERY_MS, STALL_MS};
 use thalweg_types::ShardId;
 
 use crate::faults::{Event, FaultKind};
@@ -31,13 +32,6 @@ pub const KINDS: [FaultKind; 13] = [
     FaultKind::SlowDisk,
     FaultKind::Kill,
 ];
-
-/// Maximum time from the beginning of a fault until every probe works again.
-pub(crate) const RECOVERY_MS: u64 = 10_000;
-/// After [`RECOVERY_MS`], a wait of this length counts as an outage.
-const STALL_MS: u64 = 3_000;
-/// The limit for clients of the other nodes after a machine has stopped.
-const FAILOVER_MS: u64 = 1_500;
 
 const FIRST_FAULT_MS: u64 = 8_000;
 const FAULT_MS: u64 = 20_000;

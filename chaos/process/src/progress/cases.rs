@@ -3,18 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use thalweg_checker::progress::{FAILOVER_MS, RECOVERY_MS, STALL_MS};
 use thalweg_client::{NodeId, ShardId};
 
 use crate::faults::FaultKind;
 use crate::load::ballast::Ballast;
 use crate::load::probes::{Api, Operation, Probe, Wait};
 
-/// Maximum time from the beginning of a fault until every probe works again.
-const RECOVERY: Duration = Duration::from_secs(10);
-/// After [`RECOVERY`], a wait of this length counts as an outage.
-const STALL: Duration = Duration::from_secs(3);
-/// The limit for clients of the other nodes after a machine has stopped.
-const FAILOVER: Duration = Duration::from_millis(1_500);
+const RECOVERY: Duration = Duration::from_millis(RECOVERY_MS);
+const STALL: Duration = Duration::from_millis(STALL_MS);
+const FAILOVER: Duration = Duration::from_millis(FAILOVER_MS);
 
 /// Four times the write queue of the smallest node. It is written to a shard that the affected node leads.
 const QUEUES_FULL: Ballast = Ballast { mib: 64, mib_per_second: 12 };
@@ -119,14 +117,15 @@ impl Victim {
     /// The limit that a wait exceeds. Its times count from the beginning of the fault.
     pub(super) fn exceeded_limit(&self, wait: &Wait) -> Option<Duration> {
         let is_called = self.is_called_by(wait.probe);
+        let is_kafka_write = wait.probe.api == Api::Kafka && wait.probe.operation == Operation::Write;
+        // The node may also be the coordinator of a group, which then has to rebalance.
+        let is_bystander = !is_called && wait.probe.operation != Operation::GroupRead;
         match self.condition {
             Condition::LikeAllOthers => None,
             _ if !self.leaves_a_way_for(wait.probe) => None,
-            // Only its own timeouts make librdkafka leave a broker that sends nothing.
-            Condition::Silent if is_called && wait.probe.api == Api::Kafka => None,
-            // A group rebalances for five seconds after its next heartbeat has found a new coordinator.
-            _ if wait.probe.operation == Operation::GroupRead => (wait.length() >= RECOVERY).then_some(RECOVERY),
-            Condition::Dead | Condition::Silent if !is_called => (wait.length() >= FAILOVER).then_some(FAILOVER),
+            // This producer writes to one partition, so no other broker receives a request that it could answer.
+            Condition::Silent if is_called && is_kafka_write => None,
+            Condition::Dead | Condition::Silent if is_bystander => (wait.length() >= FAILOVER).then_some(FAILOVER),
             _ => (wait.to > RECOVERY && wait.length() >= STALL).then_some(RECOVERY),
         }
     }

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_checker::progress::RECOVERY_MS;
 use thalweg_raft::GroupStatus;
 use thalweg_types::GroupId;
 
 use super::Director;
 use crate::faults::{Event, FaultKind};
 use crate::machine::Machine;
-use crate::progress::{self, Probe, RECOVERY_MS};
+use crate::progress::{self, Probe};
 
 /// What the director remembers between two checks.
 #[derive(Default)]
