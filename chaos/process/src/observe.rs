@@ -152,7 +152,7 @@ impl Shared {
             .keep_alive_while_idle(true);
         let mut service =
             ClusterServiceClient::new(endpoint.connect().await?).max_decoding_message_size(IMAGE_BYTES_MAX);
-        let request = WatchRoutingRequest { stream_name: self.stream.to_string() };
+        let request = WatchRoutingRequest { stream_name: self.stream.to_string(), accepts_partial: false };
         let mut images = service.watch_routing(request).await?.into_inner();
         let observer = self.observers.fetch_add(1, Ordering::Relaxed);
         while let Some(image) = images.message().await? {

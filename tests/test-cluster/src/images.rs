@@ -59,7 +59,7 @@ impl ImageWatch {
 
 async fn watch(endpoint: &str, stream: &StreamName, seen: &Mutex<Seen>) -> anyhow::Result<()> {
     let mut service = ClusterServiceClient::connect(format!("http://{endpoint}")).await?;
-    let request = WatchRoutingRequest { stream_name: stream.to_string() };
+    let request = WatchRoutingRequest { stream_name: stream.to_string(), accepts_partial: false };
     let mut images = service.watch_routing(request).await?.into_inner();
     // A restarted node may begin with an older image, so each connection counts as a separate observer.
     let observer = {

@@ -83,7 +83,11 @@ async fn the_open_calls_of_a_deleted_key_end_and_its_jobs_are_named() {
     let name = || "a-x".to_owned();
     let subscription = json!({"ConsumerARN": names.consumer, "ShardId": "0", "StartingPosition": {"Type": "LATEST"}});
     let streaming = [
-        a.grpc("ClusterService/WatchRouting", encode(&WatchRoutingRequest { stream_name: name() })).await,
+        a.grpc(
+            "ClusterService/WatchRouting",
+            encode(&WatchRoutingRequest { stream_name: name(), accepts_partial: false }),
+        )
+        .await,
         a.grpc("PlainRecordService/Follow", encode(&FollowRequest { stream_name: name(), ..Default::default() })).await,
         a.aws("SubscribeToShard", &subscription).await,
     ];

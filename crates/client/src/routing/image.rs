@@ -29,13 +29,37 @@ impl TryFrom<v1::WatchRoutingResponse> for Image {
     type Error = WireError;
 
     fn try_from(wire: v1::WatchRoutingResponse) -> Result<Image, WireError> {
+        let image = ImageParts::default().add(wire)?;
+        image.ok_or_else(|| WireError::new(Reason::Internal, "the routing information is incomplete"))
+    }
+}
+
+/// The shards that one call of `WatchRouting` has received so far.
+#[derive(Default)]
+pub(super) struct ImageParts(BTreeMap<ShardId, ShardDescription>);
+
+impl ImageParts {
+    /// Adds a response, and returns the image that it completes.
+    pub(super) fn add(&mut self, wire: v1::WatchRoutingResponse) -> Result<Option<Image>, WireError> {
+        if !wire.is_partial {
+            self.0.clear();
+        }
+        for removed in wire.removed_shards {
+            self.0.remove(&ShardId(removed));
+        }
+        for shard in wire.shards {
+            let shard = ShardDescription::try_from(shard)?;
+            self.0.insert(shard.id, shard);
+        }
+        if wire.has_more {
+            return Ok(None);
+        }
         let stream = wire
             .stream
             .ok_or_else(|| WireError::new(Reason::Internal, "the routing information contains no stream"))?;
-        let shards = wire.shards.into_iter().map(ShardDescription::try_from).collect::<Result<Vec<_>, _>>()?;
         let nodes = wire.nodes.into_iter().map(|node| (NodeId(node.node_id), node.public_address)).collect();
-        let image = Image::new(wire.revision, stream.try_into()?, shards, nodes);
-        Ok(Image { accepts_compressed: wire.accepts_compressed, ..image })
+        let image = Image::new(wire.revision, stream.try_into()?, self.0.values().cloned().collect(), nodes);
+        Ok(Some(Image { accepts_compressed: wire.accepts_compressed, ..image }))
     }
 }
 

@@ -13,10 +13,11 @@ use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{WatchRoutingRequest, WatchRoutingResponse};
 use tokio::time::{Instant, timeout};
 
+use super::image::ImageParts;
 use super::{Image, RoutingCore, RoutingState};
 use crate::transport::backoff::Backoff;
 use crate::transport::pool::{Connection, Pool};
-use crate::transport::stub;
+use crate::transport::{outdated, stub};
 
 /// How long a node may take to send its first image.
 const FIRST_IMAGE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -82,27 +83,39 @@ impl Watcher {
     }
 
     async fn take_all(&mut self, connection: &Connection) -> Result<(), WireError> {
-        let request = WatchRoutingRequest { stream_name: self.core.stream.to_string() };
+        let request = WatchRoutingRequest { stream_name: self.core.stream.to_string(), accepts_partial: true };
         let mut stub = stub::cluster(self.pool.call_channel(connection, None));
         let answer = timeout(FIRST_IMAGE_TIMEOUT, stub.watch_routing(request)).await;
         let answer = answer.map_err(|_| unavailable(format!("{} sent no routing information", connection.address)))?;
+        if outdated::is_marked(&answer)
+            && outdated::find_current(&self.pool, &connection.address, Duration::MAX).await.is_some()
+        {
+            return Err(unavailable(format!("{} is cut off from the other nodes", connection.address)));
+        }
         let mut images = answer.map_err(|status| WireError::from_status(&status))?.into_inner();
-        let first = timeout(FIRST_IMAGE_TIMEOUT, images.message()).await;
-        self.take(received(first.unwrap_or(Ok(None)))?)?;
+        let mut parts = ImageParts::default();
+        loop {
+            let part = timeout(FIRST_IMAGE_TIMEOUT, images.message()).await;
+            if let Some(first) = parts.add(received(part.unwrap_or(Ok(None)))?)? {
+                self.take(first);
+                break;
+            }
+        }
         self.backoff.reset();
         self.missing_since = None;
         let core = self.core.clone();
         loop {
             let fresh_since = Instant::now();
             tokio::select! {
-                message = images.message() => self.take(received(message)?)?,
+                message = images.message() => if let Some(image) = parts.add(received(message)?)? {
+                    self.take(image);
+                },
                 () = stale(&core, fresh_since) => return Ok(()),
             }
         }
     }
 
-    fn take(&self, message: WatchRoutingResponse) -> Result<(), WireError> {
-        let image = Image::try_from(message)?;
+    fn take(&self, image: Image) {
         let addresses: Vec<String> = image.addresses().map(str::to_owned).collect();
         self.pool.learn(addresses.iter());
         self.core.state.send_if_modified(|state| match state {
@@ -116,7 +129,6 @@ impl Watcher {
                 true
             }
         });
-        Ok(())
     }
 
     fn is_gone(&mut self, error: &WireError) -> bool {

@@ -125,7 +125,7 @@ async fn a_deleted_streams_name_is_free_again_for_another_incarnation() {
 async fn a_watcher_sees_every_split_as_one_change() {
     let cluster = TestCluster::formed(3).await;
     cluster.streams(1).create_stream(create("orders", 1)).await.unwrap();
-    let request = WatchRoutingRequest { stream_name: "orders".to_owned() };
+    let request = WatchRoutingRequest { stream_name: "orders".to_owned(), accepts_partial: false };
     let active =
         |image: &ClusterImage| image.catalog.stream(&"orders".parse().unwrap()).is_some_and(|stream| stream.serves());
     cluster.until(2, "the stream active", active).await;

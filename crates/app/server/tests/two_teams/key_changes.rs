@@ -15,7 +15,11 @@ async fn open_calls(team: &Team, names: &Names) -> [Response; 3] {
     let name = || names.name.clone();
     let subscription = json!({"ConsumerARN": names.consumer, "ShardId": "shardId-000000000000", "StartingPosition": {"Type": "LATEST"}});
     [
-        team.grpc("ClusterService/WatchRouting", encode(&WatchRoutingRequest { stream_name: name() })).await,
+        team.grpc(
+            "ClusterService/WatchRouting",
+            encode(&WatchRoutingRequest { stream_name: name(), accepts_partial: false }),
+        )
+        .await,
         team.grpc("PlainRecordService/Follow", encode(&FollowRequest { stream_name: name(), ..Default::default() }))
             .await,
         team.aws("SubscribeToShard", &subscription).await,

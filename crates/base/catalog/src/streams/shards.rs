@@ -84,6 +84,11 @@ impl Shards {
         self.get(*id)
     }
 
+    /// The shards that were added, changed or removed since `before`. The cost depends on their number.
+    pub fn changed_since(&self, before: &Shards) -> Vec<ShardId> {
+        changed(&before.by_id, &self.by_id).map(|(id, _, _)| *id).collect()
+    }
+
     pub(crate) fn by_id(&self) -> &ById {
         &self.by_id
     }

@@ -291,6 +291,7 @@ impl World {
             shards: (0..).zip(&self.shards).map(|(id, shard)| describe(id, shard)).collect(),
             nodes: (1..=3).map(node).collect(),
             accepts_compressed: true,
+            ..Default::default()
         }
     }
 

@@ -1,22 +1,27 @@
 //! WatchRouting: sends the part of the image that concerns one stream, at once and after every change.
 //!
-//! One task follows the image, and wakes only the watchers of streams that a change affects.
+//! One task follows the image, and wakes only the watchers of streams that a change affects. An old stream has thousands of
+//! closed shards, so a caller may ask for the changed shards only, in pages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use parking_lot::Mutex;
-use thalweg_catalog::{FeatureLevel, changed};
+use thalweg_catalog::{FeatureLevel, Shard, Shards, Stream, changed};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::WatchRoutingResponse;
-use thalweg_types::StreamName;
+use thalweg_types::{GroupId, ShardId, StreamName};
 use tokio::sync::{mpsc, watch};
 use tonic::Status;
 
 use super::forward::MINORITY_WAIT;
 use super::present;
-use crate::ClusterImage;
 use crate::node::Node;
+use crate::{ClusterImage, Leader};
+
+/// The shards in a partial response. A call keeps a buffer of the size of its largest response.
+const PAGE_SHARDS: usize = 256;
 
 type Sender = mpsc::Sender<Result<WatchRoutingResponse, Status>>;
 
@@ -86,11 +91,12 @@ pub(crate) fn watch(
     node: Arc<Node>,
     watchers: Arc<Watchers>,
     name: StreamName,
+    accepts_partial: bool,
 ) -> mpsc::Receiver<Result<WatchRoutingResponse, Status>> {
     let (sender, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
         tokio::select! {
-            () = tell(&node.image, &watchers, &name, &sender) => {}
+            () = tell(&node.image, &watchers, &name, accepts_partial, &sender) => {}
             () = sender.closed() => {}
             () = node.stop.cancelled() => {}
             () = cut_off(&node) => {}
@@ -111,45 +117,84 @@ async fn cut_off(node: &Node) {
     }
 }
 
-async fn tell(image: &watch::Sender<Arc<ClusterImage>>, watchers: &Watchers, name: &StreamName, sender: &Sender) {
+async fn tell(
+    image: &watch::Sender<Arc<ClusterImage>>,
+    watchers: &Watchers,
+    name: &StreamName,
+    accepts_partial: bool,
+    sender: &Sender,
+) {
     let mut watcher = watchers.join(name);
-    let mut last_sent: Option<WatchRoutingResponse> = None;
+    let mut sent = Sent::default();
     loop {
         watcher.changes.mark_unchanged();
         let now = image.borrow().clone();
-        let Some(routing) = routing(&now, name) else {
+        let Some(stream) = now.catalog.stream(name) else {
             let _ = sender.send(Err(not_found(name).into())).await;
             return;
         };
-        if last_sent.as_ref().is_none_or(|last_sent| differs(last_sent, &routing)) {
-            last_sent = Some(routing.clone());
-            if sender.send(Ok(routing)).await.is_err() {
+        let mut pages = sent.advance(&now, stream, accepts_partial).into_iter();
+        while let Some(page) = pages.next() {
+            let mut response = WatchRoutingResponse {
+                revision: now.catalog.revision(),
+                is_partial: accepts_partial,
+                has_more: pages.len() > 0,
+                ..sent.common.clone()
+            };
+            for id in page {
+                match stream.visible_shard(id) {
+                    Some(shard) => response.shards.push(present::shard(&now, shard)),
+                    None => response.removed_shards.push(id.0),
+                }
+            }
+            if sender.send(Ok(response)).await.is_err() {
                 return;
             }
         }
+        drop(now);
         if watcher.changes.changed().await.is_err() {
             return;
         }
     }
 }
 
-/// Everything that a client needs for routing; `None` if the stream does not exist.
-fn routing(image: &ClusterImage, name: &StreamName) -> Option<WatchRoutingResponse> {
-    let stream = image.catalog.stream(name)?;
-    let visible = stream.shards.iter().filter(|shard| shard.is_visible());
-    Some(WatchRoutingResponse {
-        revision: image.catalog.revision(),
-        stream: Some(present::summary(stream)),
-        shards: visible.map(|shard| present::shard(image, shard)).collect(),
-        nodes: image.catalog.nodes().map(|node| present::node(image, node)).collect(),
-        accepts_compressed: image.catalog.feature_level() >= FeatureLevel::NAMED_PEERS,
-    })
+/// What a watcher has received. The maps share their memory with the node's image.
+#[derive(Default)]
+struct Sent {
+    /// A response without its revision and its shards.
+    common: WatchRoutingResponse,
+    shards: Shards,
+    leaders: OrdMap<GroupId, Leader>,
 }
 
-/// Whether anything but the revision has changed.
-fn differs(last_sent: &WatchRoutingResponse, now: &WatchRoutingResponse) -> bool {
-    (&last_sent.stream, &last_sent.shards, &last_sent.nodes, last_sent.accepts_compressed)
-        != (&now.stream, &now.shards, &now.nodes, now.accepts_compressed)
+impl Sent {
+    /// Moves on to `image`, and returns the shards of each response that is due. A new revision alone needs no response.
+    fn advance(&mut self, image: &ClusterImage, stream: &Stream, accepts_partial: bool) -> Vec<Vec<ShardId>> {
+        let common = WatchRoutingResponse {
+            stream: Some(present::summary(stream)),
+            nodes: image.catalog.nodes().map(|node| present::node(image, node)).collect(),
+            accepts_compressed: image.catalog.feature_level() >= FeatureLevel::NAMED_PEERS,
+            ..WatchRoutingResponse::default()
+        };
+        let before =
+            std::mem::replace(self, Sent { common, shards: stream.shards.clone(), leaders: image.leaders.clone() });
+        let mut ids = BTreeSet::from_iter(self.shards.changed_since(&before.shards));
+        if !before.shards.is_empty() {
+            let led =
+                changed(&before.leaders, &self.leaders).filter_map(|(group, _, _)| image.catalog.groups().get(group));
+            ids.extend(led.filter(|(name, _)| *name == stream.name).map(|(_, id)| *id));
+        }
+        ids.retain(|id| before.shards.get(*id).into_iter().chain(self.shards.get(*id)).any(Shard::is_visible));
+        if ids.is_empty() && before.common == self.common {
+            Vec::new()
+        } else if !accepts_partial {
+            vec![stream.visible_shards().map(|shard| shard.id).collect()]
+        } else if ids.is_empty() {
+            vec![Vec::new()]
+        } else {
+            Vec::from_iter(ids).chunks(PAGE_SHARDS).map(<[ShardId]>::to_vec).collect()
+        }
+    }
 }
 
 pub(crate) fn not_found(name: &StreamName) -> WireError {
@@ -162,13 +207,35 @@ mod tests {
     use thalweg_types::NodeId;
 
     use super::*;
-    use crate::Leader;
     use crate::testing::{create, register};
 
     fn after(image: &ClusterImage, change: impl FnOnce(&mut Catalog)) -> ClusterImage {
         let mut catalog = Catalog::clone(&image.catalog);
         change(&mut catalog);
         ClusterImage { catalog: Arc::new(catalog), ..image.clone() }
+    }
+
+    #[test]
+    fn a_watcher_receives_all_shards_in_pages_and_then_only_those_that_change() {
+        let mut image = after(&ClusterImage::default(), |catalog| {
+            register(catalog, 1);
+            create(catalog, "a", 300);
+            let stream = catalog.streams().next().unwrap();
+            let opened = Command::ShardsOpened { stream: stream.name.clone(), id: stream.id };
+            catalog.apply(&opened).unwrap();
+        });
+        let stream = image.catalog.stream(&"a".parse().unwrap()).unwrap().clone();
+        let group = stream.shards.get(ShardId(7)).unwrap().group;
+        for (accepts_partial, first, second) in [(true, vec![256, 44], 1), (false, vec![300], 300)] {
+            let mut sent = Sent::default();
+            let mut sizes = |image: &ClusterImage| {
+                Vec::from_iter(sent.advance(image, &stream, accepts_partial).iter().map(Vec::len))
+            };
+            assert_eq!(sizes(&image), first);
+            assert!(sizes(&image).is_empty());
+            image.leaders.insert(group, Leader { term: second as u64, node: NodeId(1) });
+            assert_eq!(sizes(&image), [second]);
+        }
     }
 
     #[test]
