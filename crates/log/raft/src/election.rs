@@ -21,6 +21,7 @@ pub(crate) mod hand_over;
 pub(crate) mod slots;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -53,7 +54,6 @@ const PAUSE_FACTOR_MAX: u32 = 8;
 /// Campaigns when it is this replica's turn, until the group has a leader other than `dead`. If a task
 /// already campaigns for this replica, it goes on, and without a further pause if `at_once`.
 pub(crate) async fn campaign(elections: &Arc<Elections>, dead: Option<NodeId>, at_once: bool) {
-    use std::sync::atomic::Ordering;
     if elections.campaigning.swap(true, Ordering::AcqRel) {
         if at_once {
             elections.campaign_now.notify_one();
@@ -108,7 +108,8 @@ async fn campaign_until_led(elections: &Arc<Elections>, dead: Option<NodeId>, at
             () = turn => false,
         };
         let slot = loop {
-            let rank = if skips_queue { Rank::default() } else { Rank { lost, place } };
+            let first = Rank { is_background: core.is_background.load(Ordering::Relaxed), ..Rank::default() };
+            let rank = if skips_queue { first } else { Rank { lost, place, ..first } };
             tokio::select! {
                 _ = status.wait_for(is_led) => return,
                 () = elections.campaign_now.notified(), if !skips_queue => skips_queue = true,
@@ -160,7 +161,7 @@ pub(crate) async fn hold_first_election(
     let is_led = |status: &GroupStatus| status.leader.is_some();
     let slot = tokio::select! {
         _ = status.wait_for(is_led) => return,
-        slot = take_slot(core, Rank { lost: 0, place }) => slot,
+        slot = take_slot(core, Rank { place, ..Rank::default() }) => slot,
     };
     let ended = run_election(core, &elections.ballots, is_led, initialise).await;
     release_slot(slot, ended);

@@ -24,6 +24,7 @@ pub(crate) mod tasks;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures::FutureExt;
 use thalweg_storage::GroupLog;
@@ -160,6 +161,16 @@ impl Group {
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(), MembershipError> {
         self.0.activity.wake();
         self.0.hand_over.hand_over(to).boxed().await
+    }
+
+    /// Marks a group that no writer waits for. Its elections and handovers follow those of the other groups.
+    pub fn set_background(&self, is_background: bool) {
+        self.0.core.is_background.store(is_background, Ordering::Relaxed);
+    }
+
+    /// Whether the group is marked so.
+    pub fn is_background(&self) -> bool {
+        self.0.core.is_background.load(Ordering::Relaxed)
     }
 
     /// Hands leadership to the first of the [successors](Self::successors) that takes it, and returns that node.

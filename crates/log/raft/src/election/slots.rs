@@ -38,6 +38,8 @@ const FLOOR_MAX: Duration = Duration::from_secs(1);
 /// In which order candidates get slots.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
+    /// Whether no writer waits for its group.
+    pub(crate) is_background: bool,
     /// Elections that it has lost in a row.
     pub(crate) lost: u32,
     /// Its place in the queue of candidates of its group.
@@ -253,8 +255,8 @@ mod tests {
         for _ in 0..SLOTS_FIRST {
             taken.push(slots.take(Rank::default()).await);
         }
-        let mut lost = Box::pin(slots.take(Rank { lost: 1, place: 0 }));
-        let mut second = Box::pin(slots.take(Rank { lost: 0, place: 1 }));
+        let mut lost = Box::pin(slots.take(Rank { lost: 1, ..Rank::default() }));
+        let mut second = Box::pin(slots.take(Rank { place: 1, ..Rank::default() }));
         let mut first = Box::pin(slots.take(Rank::default()));
         assert!(poll!(&mut lost).is_pending() && poll!(&mut second).is_pending() && poll!(&mut first).is_pending());
         taken.pop().unwrap().release_lost();

@@ -69,7 +69,8 @@ pub(crate) async fn hand_over_while_unfit(registry: Weak<Registry>) {
         let due = BTreeSet::from_iter(groups.into_iter().filter(is_due).map(|group| group.id()));
         sleep(ROUND_INTERVAL).await;
         let Some(registry) = registry.upgrade() else { return };
-        let groups = Vec::from_iter(due.into_iter().filter_map(|id| registry.get(id)));
+        let mut groups = Vec::from_iter(due.into_iter().filter_map(|id| registry.get(id)));
+        groups.sort_by_cached_key(Group::is_background);
         futures::stream::iter(groups).for_each_concurrent(HANDOVERS_MAX, hand_over).await;
     }
 }
