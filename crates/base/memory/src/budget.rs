@@ -1,6 +1,7 @@
 //! The shares of one node, and what shrinks them: replicated state and video.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -18,12 +19,14 @@ struct Inner {
     division: Division,
     shares: [Share; Purpose::ALL.len()],
     replicated_bytes: Mutex<u64>,
+    closed_replica_bytes: AtomicU64,
     pools: Mutex<BTreeMap<&'static str, Share>>,
 }
 
 impl Inner {
     /// The caller holds the lock of the replicated bytes, so that the last change sets the limits last.
     fn set_limits(&self, replicated_bytes: u64) {
+        let replicated_bytes = replicated_bytes + self.closed_replica_bytes.load(Ordering::Relaxed);
         let compaction = &self.shares[Purpose::Compaction as usize];
         compaction.set_limit(self.division.share_bytes(Purpose::Compaction, replicated_bytes, 0));
         // The other shares without a part may take all spare memory together, so they have to shrink as well.
@@ -72,7 +75,13 @@ impl Budget {
                     purpose.takes_from_others().then_some(observer),
                 )
             });
-            Inner { division, shares, replicated_bytes: Mutex::new(0), pools: Mutex::default() }
+            Inner {
+                division,
+                shares,
+                replicated_bytes: Mutex::new(0),
+                closed_replica_bytes: AtomicU64::new(0),
+                pools: Mutex::default(),
+            }
         }))
     }
 
@@ -101,6 +110,17 @@ impl Budget {
     /// The parts of the storage.
     pub fn storage(&self) -> StorageBytes {
         self.0.division.storage()
+    }
+
+    /// Sets the memory of the replicas of closed shards, which shrinks the shares like replicated state.
+    pub fn set_closed_replica_bytes(&self, bytes: u64) {
+        self.0.closed_replica_bytes.store(bytes, Ordering::Relaxed);
+        self.0.on_use_changed();
+    }
+
+    /// The memory of the replicas of closed shards.
+    pub fn closed_replica_bytes(&self) -> u64 {
+        self.0.closed_replica_bytes.load(Ordering::Relaxed)
     }
 
     /// Counts replicated state.

@@ -21,9 +21,11 @@ impl Collector for MemoryMetrics {
         };
         let limit = i64::try_from(self.0.limit_bytes()).unwrap_or(i64::MAX);
         gauge(&mut to, "limit", "Memory budget of this node", bytes, limit)?;
-        let help = "Estimated memory used by queues and lease tables; it reduces the memory budget that is available \
-            for other purposes";
+        let help = "Estimated memory used by queues, lease tables and producers; it reduces the memory budget that is \
+            available for other purposes";
         gauge(&mut to, "replicated", help, bytes, self.0.replicated_bytes() as i64)?;
+        let help = "Estimated memory used by the replicas of closed shards; it also reduces the memory budget";
+        gauge(&mut to, "closed_replicas", help, bytes, self.0.closed_replica_bytes() as i64)?;
         gauges(
             &mut to,
             "share_limit",

@@ -43,6 +43,8 @@ const MERGE_PERCENT: u64 = 20;
 pub const SHARDS_MIN: u32 = 4;
 /// Most reshards of one stream that run at the same time.
 const RUNNING_MAX: usize = 4;
+/// A stream with this many closed shards fills a third of the catalog. It is not merged until some have expired.
+const CLOSED_SHARDS_MAX: usize = 20_000;
 
 /// The parameters of these rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -209,7 +211,8 @@ pub fn next_step(
     let count = shards_to_be(catalog, stream);
     let may_split = count < SHARDS_PER_STREAM_MAX && room(catalog) > 0;
     let split = || watched.hottest().or_else(|| watched.widest().filter(|_| count < warm_shards(&stream.settings)));
-    let merge = || watched.coldest().filter(|_| count > fewest_shards(stream));
+    let closed = stream.shards.len() - stream.shards.open_count();
+    let merge = || watched.coldest().filter(|_| count > fewest_shards(stream) && closed < CLOSED_SHARDS_MAX);
     let split = may_split.then(split).flatten().filter(|_| catalog.check_quota(&stream.name, 1).is_ok());
     let (kind, why, weight) = split.or_else(merge)?;
     Some(NextStep { stream: stream.name.clone(), kind, why, weight })

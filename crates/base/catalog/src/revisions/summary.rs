@@ -63,6 +63,8 @@ pub(crate) struct NodeLoad {
     pub(crate) leaders: u32,
     /// Replicas that it has to run, including those that are not released yet.
     pub(crate) hosted: u32,
+    /// The hosted replicas whose shards are closed, or were closed in the backup that is being loaded.
+    pub(crate) closed: u32,
 }
 
 /// Whether a value is added or subtracted.
@@ -157,6 +159,11 @@ impl Summary {
         sign.apply(&mut self.counted_shards, stream.counted_shards() as u32);
         let on_demand = stream.is_on_demand() && stream.status != StreamStatus::Deleting;
         sign.apply(&mut self.on_demand_streams, on_demand.into());
+        if let Some(loading) = stream.loading.as_ref().filter(|_| stream.status != StreamStatus::Deleting) {
+            for node in loading.closed.keys().filter_map(|id| stream.shards.get(*id)).flat_map(Shard::hosts) {
+                self.change_load(node, |load| sign.apply(&mut load.closed, 1));
+            }
+        }
         match sign {
             Sign::Plus if stream.scaling.is_some() => drop(self.scaling.insert(stream.name.clone(), ())),
             _ => drop(self.scaling.remove(&stream.name)),
@@ -193,15 +200,22 @@ impl Summary {
     fn count_load(&mut self, sign: Sign, shard: &Shard) {
         let leader = shard.preferred_leader().filter(|_| shard.closed_at().is_none());
         for node in shard.hosts() {
-            let mut load = self.load(node);
-            sign.apply(&mut load.hosted, 1);
-            sign.apply(&mut load.replicas, shard.replicas.contains(&node).into());
-            sign.apply(&mut load.leaders, (leader == Some(node)).into());
-            if load == NodeLoad::default() {
-                self.loads.remove(&node);
-            } else {
-                self.loads.insert(node, load);
-            }
+            self.change_load(node, |load| {
+                sign.apply(&mut load.hosted, 1);
+                sign.apply(&mut load.closed, shard.closed_at().is_some().into());
+                sign.apply(&mut load.replicas, shard.replicas.contains(&node).into());
+                sign.apply(&mut load.leaders, (leader == Some(node)).into());
+            });
+        }
+    }
+
+    fn change_load(&mut self, node: NodeId, change: impl FnOnce(&mut NodeLoad)) {
+        let mut load = self.load(node);
+        change(&mut load);
+        if load == NodeLoad::default() {
+            self.loads.remove(&node);
+        } else {
+            self.loads.insert(node, load);
         }
     }
 

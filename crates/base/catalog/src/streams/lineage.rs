@@ -47,7 +47,16 @@ impl Stream {
     /// after a merge.
     pub fn children_of(&self, parent: ShardId) -> Vec<&Shard> {
         let is_child = |shard: &&Shard| shard.is_visible() && shard.parents.contains(&parent);
-        self.shards.after(parent).filter(is_child).collect()
+        let last_key = self.shards.get(parent).map(|parent| parent.range.end());
+        let mut children = Vec::new();
+        for child in self.shards.after(parent).filter(is_child) {
+            children.push(child);
+            // Thousands of later shards may follow the last child.
+            if last_key.is_some_and(|key| child.range.contains(key)) {
+                break;
+            }
+        }
+        children
     }
 
     /// The shards that clients may see, by rising id.

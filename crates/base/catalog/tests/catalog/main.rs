@@ -3,6 +3,7 @@
 
 mod access_keys;
 mod ancestors;
+mod capacity;
 mod changes;
 mod consumer_groups;
 mod encryption;

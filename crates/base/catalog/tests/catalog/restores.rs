@@ -85,6 +85,9 @@ fn a_restore_of_many_closed_shards_reserves_enough_and_little_more() {
     let mut catalog = cluster(&["a", "b", "c"]);
     let reserved = catalog.bytes() + restore.bytes_added_max(&catalog);
     catalog.apply(&restore).unwrap();
+    let mut upgraded = catalog.clone();
+    upgraded.apply(&Command::RaiseFeatureLevel { to: thalweg_catalog::FeatureLevel::AGEING }).unwrap();
+    assert_eq!(thalweg_catalog::capacity::replicas_counted(&upgraded, NodeId(1)), 1 + 120 / 4);
     ask(&mut catalog, end, at_hour(2)).unwrap();
     assert!(catalog.bytes() <= reserved, "{} of {reserved}", catalog.bytes());
     assert!(reserved < old.bytes() * 4 / 3, "{reserved} for {}", old.bytes());

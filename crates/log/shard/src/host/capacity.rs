@@ -3,44 +3,53 @@
 //! Holds: the replicas of small streams are opened first, so one oversized stream takes no other stream down. The data
 //! of a replica that stays closed is kept.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use thalweg_catalog::capacity::CLOSED_PER_OPEN;
 use thalweg_types::{GroupId, StreamId};
 
-/// The replicas that have a slot, and those that wait for one.
+/// The replicas that have their slots, and those that wait. A closed shard needs one slot, and an open one several.
 #[derive(Debug, Default)]
 pub(super) struct Slots {
-    taken: BTreeSet<GroupId>,
-    waiting: BTreeMap<GroupId, StreamId>,
+    taken: BTreeMap<GroupId, u64>,
+    taken_sum: u64,
+    waiting: BTreeMap<GroupId, (StreamId, u64)>,
 }
 
 impl Slots {
-    /// Requests a slot for a replica that has none yet.
-    pub(super) fn request(&mut self, group: GroupId, stream: StreamId) {
-        if !self.taken.contains(&group) {
-            self.waiting.insert(group, stream);
+    /// Requests the slots for a replica, or returns those that it no longer needs.
+    pub(super) fn request(&mut self, group: GroupId, stream: StreamId, is_closed: bool) {
+        let needed = if is_closed { 1 } else { CLOSED_PER_OPEN };
+        match self.taken.get_mut(&group) {
+            Some(taken) => self.taken_sum = self.taken_sum + needed - std::mem::replace(taken, needed),
+            None => drop(self.waiting.insert(group, (stream, needed))),
         }
     }
 
     pub(super) fn release(&mut self, group: GroupId) {
-        self.taken.remove(&group);
+        self.taken_sum -= self.taken.remove(&group).unwrap_or(0);
         self.waiting.remove(&group);
     }
 
-    /// Assigns the free ones of `slots_max`, and returns the replicas that have received one.
-    pub(super) fn assign(&mut self, slots_max: usize) -> Vec<GroupId> {
-        let free = slots_max.saturating_sub(self.taken.len());
-        if free == 0 {
+    /// Assigns the free slots of a node that can run `open_max` open replicas, and returns the replicas that received some.
+    pub(super) fn assign(&mut self, open_max: u64) -> Vec<GroupId> {
+        let slots_max = open_max * CLOSED_PER_OPEN;
+        if self.taken_sum >= slots_max {
             return Vec::new();
         }
-        let mut sizes: BTreeMap<StreamId, usize> = BTreeMap::new();
-        self.waiting.values().for_each(|stream| *sizes.entry(*stream).or_default() += 1);
-        let mut chosen = Vec::from_iter(self.waiting.keys().copied());
-        chosen.sort_by_cached_key(|group| sizes[&self.waiting[group]]);
-        chosen.truncate(free);
-        for group in &chosen {
-            self.waiting.remove(group);
-            self.taken.insert(*group);
+        let mut sizes: BTreeMap<StreamId, u64> = BTreeMap::new();
+        self.waiting.values().for_each(|(stream, needed)| *sizes.entry(*stream).or_default() += needed);
+        let mut queue = Vec::from_iter(self.waiting.clone());
+        queue.sort_by_cached_key(|(_, (stream, needed))| (sizes[stream], std::cmp::Reverse(*needed)));
+        let mut chosen = Vec::new();
+        for (group, (_, needed)) in queue {
+            if self.taken_sum >= slots_max {
+                break;
+            }
+            self.waiting.remove(&group);
+            self.taken.insert(group, needed);
+            self.taken_sum += needed;
+            chosen.push(group);
         }
         chosen
     }
@@ -61,13 +70,22 @@ mod tests {
     #[test]
     fn small_streams_are_opened_first_and_a_deletion_frees_slots() {
         let mut slots = Slots::default();
-        (1..=5).for_each(|group| slots.request(GroupId(group), StreamId(1)));
-        slots.request(GroupId(6), StreamId(2));
+        (1..=5).for_each(|group| slots.request(GroupId(group), StreamId(1), false));
+        slots.request(GroupId(6), StreamId(2), false);
         assert_eq!(slots.assign(3), [6, 1, 2].map(GroupId));
-        slots.request(GroupId(1), StreamId(1));
+        slots.request(GroupId(1), StreamId(1), false);
         assert_eq!((slots.assign(3).len(), slots.waiting()), (0, 3));
         slots.release(GroupId(6));
         slots.release(GroupId(3));
         assert_eq!(slots.assign(3), [GroupId(4)]);
+    }
+
+    #[test]
+    fn the_open_shards_of_a_stream_come_first_and_return_slots_when_they_close() {
+        let mut slots = Slots::default();
+        (1..=9).for_each(|group| slots.request(GroupId(group), StreamId(1), group < 9));
+        assert_eq!(slots.assign(2), [9, 1, 2, 3, 4].map(GroupId));
+        slots.request(GroupId(9), StreamId(1), true);
+        assert_eq!(slots.assign(2), [5, 6, 7].map(GroupId));
     }
 }

@@ -44,8 +44,12 @@ pub(super) async fn run(host: Arc<Host>) {
         // A busy group is checked when its action has ended.
         let idle = std::mem::take(&mut changed).into_iter().filter(|group| !busy.contains(group));
         let mut due: Vec<Action> = idle.filter_map(|group| due(&host, &wanted, group)).collect();
-        // Opening comes first, because clients may wait for the replica.
-        due.sort_by_key(|action| matches!(action, Action::Remove(_)));
+        // Opening comes first, because clients may wait for the replica, above all for that of an open shard.
+        due.sort_by_key(|action| match action {
+            Action::Open(spec) if !spec.closed => 0,
+            Action::Open(_) => 1,
+            Action::Remove(_) => 2,
+        });
         for action in due {
             let group = action.group();
             let failures = failures.get(&group).copied().unwrap_or(0);
@@ -95,11 +99,11 @@ fn assign_slots(host: &Host, wanted: &Desired, changed: &BTreeSet<GroupId>) -> V
     let mut slots = host.slots.lock();
     for group in changed {
         match wanted.get(group).filter(|spec| !spec.loading && !spec.stream.is_internal()) {
-            Some(spec) => slots.request(*group, spec.stream_id),
+            Some(spec) => slots.request(*group, spec.stream_id, spec.closed),
             None => slots.release(*group),
         }
     }
-    slots.assign(capacity::running_replicas_max(host.node.options.memory.limit_bytes()) as usize)
+    slots.assign(capacity::running_replicas_max(host.node.options.memory.limit_bytes()))
 }
 
 /// The action for one group, if it needs one.
