@@ -165,9 +165,19 @@ spec:
           for: 30m
           labels:
             severity: warning
+        - alert: ThalwegNodeNearCapacity
+          annotations:
+            description: '`thalweg status` shows the forecast and the remedy.'
+            runbook_url: https://handbook.example/thalweg#thalwegnodenearcapacity
+            summary: '{{ $labels.pod }} is running out of capacity ({{ $labels.topic }})'
+          expr: thalweg_problems{namespace="default",job="streams-thalweg-nodes",severity="warning",topic=~"disk_space|disk_forecast|replicas"}
+            > 0
+          for: 30m
+          labels:
+            severity: warning
         - alert: ThalwegLogTakesNoWrites
           annotations:
-            description: Grow the disk, or shorten the retention of large streams.
+            description: Grow the disk, or trim or delete large streams.
             runbook_url: https://handbook.example/thalweg#thalweglogtakesnowrites
             summary: The disk of {{ $labels.pod }} is full or has failed
           expr: thalweg_disk_takes_writes{namespace="default",job="streams-thalweg-nodes"}
@@ -521,9 +531,9 @@ spec:
             severity: warning
         - alert: ThalwegMemoryTakenByState
           annotations:
-            description: Drop dead letters and unused tables, or give the node more memory.
+            description: Drop dead letters and unused tables, reuse producers, or add memory.
             runbook_url: https://handbook.example/thalweg#thalwegmemorytakenbystate
-            summary: Queues and lease tables use more than a quarter of the memory of {{ $labels.pod
+            summary: The replicated state uses more than a quarter of the memory of {{ $labels.pod
               }}
           expr: thalweg_memory_replicated_bytes{namespace="default",job="streams-thalweg-nodes"}
             > thalweg_memory_limit_bytes{namespace="default",job="streams-thalweg-nodes"}

@@ -99,6 +99,8 @@ impl Shard {
             ShardCommand::DeleteRecords { .. } => None,
             // So do key epochs.
             ShardCommand::KeyFence { .. } => None,
+            // An open shard keeps the last sequence of an expired producer.
+            ShardCommand::ExpireProducers { .. } => None,
             ShardCommand::Trim { last, .. } => {
                 // A shard forgets a producer when it has none of its records left. The producer may then start again.
                 self.producers.retain(|_, (_, index)| *index > last.index);

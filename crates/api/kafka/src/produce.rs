@@ -58,8 +58,6 @@ pub(crate) const WRITE_PARTITIONS: u32 = 6;
 const CALLS_MAX: usize = 64;
 /// Producers and partitions that a connection remembers. For others, the shards are asked.
 const REMEMBERED_MAX: usize = 16_384;
-/// A shard that closed earlier is not asked about a producer. No client retries for so long.
-const CLOSED_SHARDS_MS: u64 = 3_600_000;
 /// After this silence, a producer may have raised its epoch at another node. Clients give up on a batch much later.
 const EPOCH_CHECK_AFTER: Duration = Duration::from_secs(30);
 
@@ -273,7 +271,7 @@ impl Write<'_> {
     async fn ask_shards(&self, producer: u128) -> Result<Windows> {
         let Route { stream, partition, .. } = &self.route;
         let node = &self.session.front.parts.node;
-        let since = node.clock.now().minus_ms(CLOSED_SHARDS_MS);
+        let since = sequence::first_attempt_since(self.batch.first_time_ms, node.clock.now());
         let is_old = |shard: &Shard| shard.closed_at().is_some_and(|closed| closed < since);
         // Until the stream became a topic, its batches were divided by key.
         let may_have_parts = stream.settings.partitions.is_none()

@@ -19,6 +19,7 @@
 //!                                                     delete records: start offsets, see `topic::starts`
 //!                                                     merged append: batches, see `merged`
 //!                                                     key fence: epoch u64
+//!                                                     expire producers: index u64
 //! ```
 //! `time` is the arrival of an append, or the moment of a seal. A trim and a cut carry the time and the
 //! record count of the last entry that they remove, because a replica that starts there needs them. For cursors, the
@@ -59,6 +60,7 @@ const KIND_DELETE_RECORDS: u8 = 13;
 const KIND_APPEND_MERGED: u8 = 14;
 const KIND_BASE: u8 = 15;
 const KIND_KEY_FENCE: u8 = 16;
+const KIND_EXPIRE_PRODUCERS: u8 = 17;
 const COMMON_BYTES: usize = 16;
 const NUMBERING_RISING: u16 = 1;
 const NUMBERING_RISING_RETRY: u16 = 3;
@@ -171,6 +173,13 @@ pub enum ShardCommand {
         /// The leader's time.
         at: UnixMillis,
     },
+    /// The shard remembers less of the producers that have been idle.
+    ExpireProducers {
+        /// The index after which they have written nothing.
+        through: u64,
+        /// The leader's time.
+        at: UnixMillis,
+    },
     /// Cursors of consumer groups have moved.
     Cursors {
         /// Of a number and size that [`codec::entries`] allows.
@@ -263,6 +272,7 @@ impl ShardCommand {
                 }
             },
             ShardCommand::Place { placement: _, at: _ } => (FeatureLevel::FIRST, "placements"),
+            ShardCommand::ExpireProducers { through: _, at: _ } => (FeatureLevel::AGEING, "expiring producers"),
             ShardCommand::KeyFence { epoch: _, at: _ } => (FeatureLevel::OWNERSHIP, "encrypted streams"),
             ShardCommand::Cursors { changes, at: _ } => changes.iter().map(cursor_needs).max().unwrap_or(CURSORS),
             ShardCommand::Queues { change: QueueChange::Reopen(_), at: _ } => {
@@ -305,6 +315,7 @@ impl ShardCommand {
                 last.map_or((KIND_RECALL, 0, UnixMillis(0)), |last| (KIND_RECALL, last.record_count, last.arrived))
             }
             ShardCommand::Place { at, .. } => (KIND_PLACE, 0, *at),
+            ShardCommand::ExpireProducers { at, .. } => (KIND_EXPIRE_PRODUCERS, 0, *at),
             ShardCommand::KeyFence { at, .. } => (KIND_KEY_FENCE, 0, *at),
             ShardCommand::Cursors { changes, at } => (KIND_CURSORS, changes.len() as u32, *at),
             ShardCommand::Queues { at, .. } => (KIND_QUEUES, 0, *at),
@@ -327,6 +338,7 @@ impl ShardCommand {
             ShardCommand::AppendMerged { batches, .. } => batches.encode(&mut to),
             ShardCommand::Seal { reshard, .. } => to.put_u64_le(*reshard),
             ShardCommand::Place { placement, .. } => to.put_u64_le(*placement),
+            ShardCommand::ExpireProducers { through, .. } => to.put_u64_le(*through),
             ShardCommand::KeyFence { epoch, .. } => to.put_u64_le(*epoch),
             ShardCommand::DeleteRecords { starts, .. } => starts.encode(&mut to),
             ShardCommand::Trim { last, at } | ShardCommand::Tier { change: TierChange::Hide { last }, at } => {
@@ -378,6 +390,7 @@ impl ShardCommand {
             (KIND_TABLES, 0) => Ok(ShardCommand::Tables { at: time }),
             (KIND_SEAL, 8) => Ok(ShardCommand::Seal { reshard: head.get_u64_le(), at: time }),
             (KIND_PLACE, 8) => Ok(ShardCommand::Place { placement: head.get_u64_le(), at: time }),
+            (KIND_EXPIRE_PRODUCERS, 8) => Ok(ShardCommand::ExpireProducers { through: head.get_u64_le(), at: time }),
             (KIND_KEY_FENCE, 8) => Ok(ShardCommand::KeyFence { epoch: head.get_u64_le(), at: time }),
             (KIND_TRIM, 16) => {
                 let last = EntryFacts { index: head.get_u64_le(), arrived: time, record_count };
@@ -513,6 +526,7 @@ mod tests {
             time().prop_map(|at| ShardCommand::Tables { at }),
             (any::<u64>(), time()).prop_map(|(reshard, at)| ShardCommand::Seal { reshard, at }),
             (any::<u64>(), time()).prop_map(|(placement, at)| ShardCommand::Place { placement, at }),
+            (any::<u64>(), time()).prop_map(|(through, at)| ShardCommand::ExpireProducers { through, at }),
             (any::<u64>(), time()).prop_map(|(epoch, at)| ShardCommand::KeyFence { epoch, at }),
             (proptest::collection::vec(any_change(), 0..4), time())
                 .prop_map(|(changes, at)| ShardCommand::Cursors { changes, at }),
@@ -551,6 +565,7 @@ mod tests {
             (append(None), 1),
             (append(tag(Numbering::Consecutive)), 1),
             (ShardCommand::Base { at }, 5),
+            (ShardCommand::ExpireProducers { through: 1, at }, 6),
             (ShardCommand::KeyFence { epoch: 1, at }, 5),
             (ShardCommand::Tables { at }, 3),
             (ShardCommand::Seal { reshard: 1, at }, 1),

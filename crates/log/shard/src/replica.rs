@@ -24,9 +24,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use thalweg_catalog::{ReplicaSpec, Traffic, WriteRate};
+use thalweg_catalog::{FeatureLevel, ReplicaSpec, Traffic, WriteRate};
 use thalweg_raft::{Group, GroupStatus, OpenError, RaftGroups, StateMachine};
-use thalweg_types::{NodeId, Run};
+use thalweg_types::{NodeId, Run, UnixMillis};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -84,6 +84,7 @@ impl Replica {
         state: Arc<SharedState>,
         node: Arc<NodeLimits>,
     ) -> Arc<Replica> {
+        group.set_background(spec.closed);
         let spec = watch::Sender::new(spec);
         let appender = Appender::new(groups.node_id(), group.clone(), spec.subscribe(), state.clone(), node.clone());
         let (applied, status, removed) = (group.applied(), group.status(), watch::Sender::new(false));
@@ -284,6 +285,19 @@ impl Replica {
         proposal.outcome().await.map(drop)
     }
 
+    /// Expires idle producers, if this replica leads and all nodes understand the command.
+    pub(crate) async fn expire_producers(&self, now: UnixMillis) -> Result<(), thalweg_raft::ProposeError> {
+        let level = self.node.feature_level();
+        if self.is_leading()
+            && level >= FeatureLevel::AGEING
+            && let Some(through) = self.state.with(|state| state.producer_expiry_due(now))
+        {
+            let command = ShardCommand::ExpireProducers { through, at: now };
+            self.group.propose(command.to_payload(Bytes::new(), level)?).await?.outcome().await?;
+        }
+        Ok(())
+    }
+
     /// An index such that everything acknowledged before this call is at or below it, and applied here.
     pub(crate) async fn read_barrier(&self) -> Result<u64, ReadError> {
         self.group.read_barrier().await.map_err(|error| match self.status() {
@@ -315,6 +329,7 @@ impl Replica {
     }
 
     pub(crate) fn set_spec(&self, spec: &Arc<ReplicaSpec>) {
+        self.group.set_background(spec.closed);
         self.spec.send_if_modified(|current| {
             let changed = current != spec;
             if changed {

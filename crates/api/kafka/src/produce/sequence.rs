@@ -20,6 +20,16 @@ const COUNT_BITS: u32 = 20;
 const LAP: u64 = 1 << 31;
 /// How many batches of a producer a shard remembers.
 pub(super) const WINDOW_BATCHES: usize = 16;
+/// A producer's clock may be ahead by so much.
+const CLOCK_SKEW_MS: u64 = 3_600_000;
+/// Apache Kafka recognises retries for so long. A closed shard remembers its producers for longer.
+const RETRIES_WITHIN_MS: u64 = 24 * 3_600_000;
+
+/// A shard that closed earlier is not asked about a batch with this timestamp. Only a late retry has to ask many shards.
+pub(super) fn first_attempt_since(batch_time_ms: i64, now: UnixMillis) -> UnixMillis {
+    let created = u64::try_from(batch_time_ms).map_or(now, UnixMillis).min(now);
+    created.minus_ms(CLOCK_SKEW_MS).max(now.minus_ms(RETRIES_WITHIN_MS))
+}
 
 /// The place of a batch among the records of its producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -214,6 +224,13 @@ mod tests {
 
     fn holders(first: i32, known: Option<Known>, windows: &Windows) -> Option<Vec<u32>> {
         judge(first, 5, known, windows).ok().map(|start| start.written.iter().map(|(shard, ..)| shard.0).collect())
+    }
+
+    #[test]
+    fn a_late_retry_asks_the_shards_that_closed_since_its_creation_for_up_to_a_day() {
+        const HOUR: i64 = 3_600_000;
+        let since = |hour| first_attempt_since(hour * HOUR, UnixMillis(100 * HOUR as u64)).0 as i64 / HOUR;
+        assert_eq!([500, 100, 90, 1, -1].map(since), [99, 99, 89, 76, 99]);
     }
 
     #[test]

@@ -17,8 +17,9 @@ use crate::source::{Decrypted, ShardSource};
 use crate::{BackupError, Progress};
 
 const PAGE_BYTES: u32 = 1024 * 1024;
-/// Batches that are put before the standby notes how far they are. A shard recognises this many if they come again.
-const UNNOTED_MAX: usize = 16;
+/// Batches that are put before the standby notes how far they are. A shard recognises this many if they come again,
+/// even hours later.
+const UNNOTED_MAX: usize = 5;
 
 /// One pass over a shard of the source.
 #[derive(Clone, Copy)]

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use thalweg_catalog::ReplicaSpec;
+use thalweg_catalog::capacity::CLOSED_REPLICA_BYTES;
 use thalweg_memory::Purpose;
 use thalweg_types::UnixMillis;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -31,6 +32,9 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a group without a majority may delay the trims of the node's other groups.
 const TRIM_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A closed shard drops its cached search results after so many sweeps. They can exceed the rest of its memory.
+const CLOSED_CACHE_SWEEPS: u64 = 600;
+
 /// After it has counted bytes, the node rests this many times as long, so that clients keep most of the disk.
 const COUNT_REST: u32 = 4;
 
@@ -43,6 +47,11 @@ pub(super) async fn run(host: Arc<Host>) {
         host.steady_clock.start_comparison();
         let replicas = host.replicas();
         replicated.set(replicas.iter().map(|replica| replica.state().memory_bytes()).sum());
+        let closed = Vec::from_iter(replicas.iter().filter(|replica| replica.spec().closed));
+        host.node.options.memory.set_closed_replica_bytes(closed.len() as u64 * CLOSED_REPLICA_BYTES);
+        if number.is_multiple_of(CLOSED_CACHE_SWEEPS) {
+            closed.iter().for_each(|replica| replica.state().topic_readers().clear_searches());
+        }
         shrink_indexes(&host, &replicas, number);
         replicas.iter().for_each(|replica| replica.check_keys());
         replicas
@@ -129,7 +138,12 @@ async fn sweep_retention(host: &Arc<Host>, confirmed: impl Future<Output = Vec<R
             return expire_loading(host, Arc::new(spec), now).await;
         }
         let Some(replica) = host.running.read().by_group.get(&spec.group).cloned() else { return };
-        match tokio::time::timeout(TRIM_TIMEOUT, retention::sweep(&replica, &spec, now)).await {
+        let sweep = async {
+            let trimmed = retention::sweep(&replica, &spec, now).await;
+            replica.expire_producers(now).await?;
+            trimmed
+        };
+        match tokio::time::timeout(TRIM_TIMEOUT, sweep).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => tracing::warn!(group = %spec.group, %error, "retention sweep failed; trying again"),
             Err(_) => tracing::warn!(group = %spec.group, "the trim is not committed yet; trying again"),

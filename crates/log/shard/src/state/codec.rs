@@ -25,21 +25,27 @@
 //! ```
 //! The [key fences](super::key_fences) of an encrypted stream precede even the bases:
 //! `17 │ count u8: [epoch u64 │ index of the last batch u64] …`.
+//!
+//! From feature level 6, a shard that has had producers begins with what has [expired](super::expiry):
+//! `18 │ through u64 │ was full u8 │ count u32, fingerprints u32 …`. Each of its producers is then
+//! `id u128 │ length u16 │` and a [packed window](super::window).
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use thalweg_catalog::FeatureLevel;
 use thalweg_types::{BaseClosing, BaseCut, BasePosition, ProducerId, UnixMillis};
 
-use super::producers::{ProducerWindows, Window};
-use super::{Base, Bases, ClosedBase, Hiding, KeyFences, ReplicatedState, ShardSeal, Tiered};
+use super::producers::ProducerWindows;
+use super::window::Window;
+use super::{Base, Bases, ClosedBase, Expired, Hiding, KeyFences, ReplicatedState, ShardSeal, Tiered};
 use crate::command::EntryFacts;
 use crate::cursor::{CursorTable, codec};
 use crate::queue::{self, QueueTable};
 use crate::topic::ends::PartitionEnds;
 use crate::topic::starts::StartOffsets;
 
+const WITH_PACKED_PRODUCERS: u8 = 18;
 const WITH_KEY_FENCES: u8 = 17;
 const WITH_BASES: u8 = 16;
 const WITH_START_OFFSETS: u8 = 9;
@@ -61,9 +67,23 @@ const FACTS_BYTES: usize = 20;
 pub struct StateCodecError(&'static str);
 
 impl ReplicatedState {
-    /// The state as bytes.
+    /// The state as bytes, in the oldest format that has room for it.
     pub fn encode(&self) -> Bytes {
+        self.encode_at(FeatureLevel::FIRST)
+    }
+
+    /// The state as bytes, in the smallest format that a cluster at this level can read.
+    pub(crate) fn encode_at(&self, level: FeatureLevel) -> Bytes {
         let mut to = BytesMut::with_capacity(64);
+        let windows = self.producers.windows();
+        let is_packed = self.expired.through > 0 || (level >= FeatureLevel::AGEING && !windows.is_empty());
+        if is_packed {
+            to.put_u8(WITH_PACKED_PRODUCERS);
+            to.put_u64_le(self.expired.through);
+            to.put_u8(self.expired.was_full.into());
+            to.put_u32_le(self.expired.fingerprints.len() as u32);
+            self.expired.fingerprints.iter().for_each(|fingerprint| to.put_u32_le(*fingerprint));
+        }
         if self.key_fences.newest() > 0 {
             to.put_u8(WITH_KEY_FENCES);
             self.key_fences.encode(&mut to);
@@ -116,15 +136,10 @@ impl ReplicatedState {
         });
         to.put_u32_le(self.rejected_entries.len() as u32);
         self.rejected_entries.iter().for_each(|index| to.put_u64_le(*index));
-        let windows = self.producers.windows();
         to.put_u32_le(windows.len() as u32);
         for (producer, window) in windows {
             to.put_u128_le(producer.0);
-            to.put_u8(window.batches.len() as u8);
-            for (sequence, facts) in &window.batches {
-                to.put_u64_le(*sequence);
-                put_facts(&mut to, *facts);
-            }
+            put_window(&mut to, window, is_packed);
         }
         if version >= VERSION_WITHOUT_QUEUES {
             codec::put_all(&mut to, &self.cursors);
@@ -143,6 +158,9 @@ impl ReplicatedState {
 
     /// The state from the bytes that `encode` returned.
     pub fn decode(mut from: &[u8]) -> Result<ReplicatedState, StateCodecError> {
+        let is_packed = from.starts_with(&[WITH_PACKED_PRODUCERS]);
+        from.advance(usize::from(is_packed));
+        let expired = if is_packed { get_expired(&mut from)? } else { Expired::default() };
         let mut key_fences = KeyFences::default();
         if let Some(rest) = from.strip_prefix(&[WITH_KEY_FENCES]) {
             from = rest;
@@ -199,7 +217,7 @@ impl ReplicatedState {
         })?;
         let void_count = get_count(&mut from, 8, "void entries")?;
         let rejected_entries = (0..void_count).map(|_| from.get_u64_le()).collect();
-        let producers = get_producers(&mut from)?;
+        let producers = get_producers(&mut from, is_packed)?;
         let cursors = if version >= VERSION_WITHOUT_QUEUES { get_cursors(&mut from)? } else { CursorTable::default() };
         let (tiered, producers_until) = match version {
             VERSION => (Some(get_tiered(&mut from)?), get_option(&mut from, get_index)?),
@@ -219,6 +237,7 @@ impl ReplicatedState {
             sealed,
             rejected_entries,
             producers,
+            expired,
             placement,
             cursors,
             queues,
@@ -300,16 +319,44 @@ fn get_cursors(from: &mut &[u8]) -> Result<CursorTable, StateCodecError> {
     codec::get_all(from, count).ok_or(StateCodecError("cursor"))
 }
 
-fn get_producers(from: &mut &[u8]) -> Result<ProducerWindows, StateCodecError> {
+fn get_expired(from: &mut &[u8]) -> Result<Expired, StateCodecError> {
+    let through = get_index(from)?;
+    let was_full = get_u8(from, "expired producers")? == 1;
+    let count = get_count(from, 4, "expired producers")?;
+    Ok(Expired { through, was_full, fingerprints: (0..count).map(|_| from.get_u32_le()).collect() })
+}
+
+fn put_window(to: &mut BytesMut, window: &Window, is_packed: bool) {
+    if is_packed {
+        to.put_u16_le(window.bytes().len() as u16);
+        return to.put_slice(window.bytes());
+    }
+    let batches = window.oldest_first();
+    to.put_u8(batches.len() as u8);
+    for (sequence, facts) in batches {
+        to.put_u64_le(sequence);
+        put_facts(to, facts);
+    }
+}
+
+fn get_window(from: &mut &[u8], is_packed: bool) -> Result<Window, StateCodecError> {
+    if is_packed {
+        let packed = from.try_get_u16_le().ok().and_then(|length| from.split_off(..usize::from(length)));
+        return packed.and_then(Window::from_bytes).ok_or(StateCodecError("producer"));
+    }
+    let mut batches = Vec::new();
+    for _ in 0..get_u8(from, "producer")? {
+        batches.push((get_index(from)?, get_facts(from)?));
+    }
+    Ok(Window::of(batches.into_iter().rev()))
+}
+
+fn get_producers(from: &mut &[u8], is_packed: bool) -> Result<ProducerWindows, StateCodecError> {
     let mut producers = ProducerWindows::default();
     for _ in 0..get_count(from, 17, "producers")? {
         need(from, 17, "producer")?;
-        let (producer, batch_count) = (ProducerId(from.get_u128_le()), from.get_u8());
-        let mut window = Window { batches: VecDeque::with_capacity(usize::from(batch_count)) };
-        for _ in 0..batch_count {
-            need(from, 8, "producer")?;
-            window.batches.push_back((from.get_u64_le(), get_facts(from)?));
-        }
+        let producer = ProducerId(from.get_u128_le());
+        let window = get_window(from, is_packed)?;
         if !producers.restore_window(producer, window) {
             return Err(StateCodecError("producer"));
         }

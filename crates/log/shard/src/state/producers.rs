@@ -8,16 +8,19 @@
 //! A producer with [`Numbering::Rising`] begins with any sequence, so it says which batches are retries. It is refused
 //! what may have been forgotten, and what would follow a later batch.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_types::{ProducerId, UnixMillis};
 
+use super::window::Window;
 use crate::command::{EntryFacts, MergedBatches, Numbering, ProducerTag};
 
 /// Batches remembered of each producer.
 pub const WINDOW_BATCHES: usize = 16;
 /// Producers remembered in a shard.
 pub const PRODUCERS_MAX: usize = 4_096;
+/// The memory of a producer without its batches: in two trees, and in a checkpoint.
+const PRODUCER_BYTES: usize = 144;
 
 /// What the sequence of a batch shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,29 +38,14 @@ pub enum SequenceCheck {
     Forgotten,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Window {
-    /// In ascending order of sequence and index; never empty, at most [`WINDOW_BATCHES`] long. Merged batches share their
-    /// index, and each has its own record count.
-    pub(super) batches: VecDeque<(u64, EntryFacts)>,
-}
-
-impl Window {
-    fn last_sequence(&self) -> u64 {
-        self.batches.back().map_or(0, |(sequence, _)| *sequence)
-    }
-
-    fn last_index(&self) -> u64 {
-        self.batches.back().map_or(0, |(_, facts)| facts.index)
-    }
-}
-
 /// The windows of all remembered producers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerWindows {
     windows: BTreeMap<ProducerId, Window>,
     /// Index of each producer's newest batch. The producer that has been silent for longest comes first.
     by_last_index: BTreeSet<(u64, ProducerId)>,
+    /// The size of all windows.
+    packed_bytes: usize,
     window_batches: usize,
     producers_max: usize,
 }
@@ -71,14 +59,20 @@ impl Default for ProducerWindows {
 impl ProducerWindows {
     /// Only tests use other bounds than the default ones, because all replicas must use the same.
     pub(super) fn bounded(window_batches: usize, producers_max: usize) -> ProducerWindows {
-        ProducerWindows { windows: BTreeMap::new(), by_last_index: BTreeSet::new(), window_batches, producers_max }
+        ProducerWindows {
+            windows: BTreeMap::new(),
+            by_last_index: BTreeSet::new(),
+            packed_bytes: 0,
+            window_batches,
+            producers_max,
+        }
     }
 
     /// What to do with a batch.
     pub fn check_sequence(&self, tag: ProducerTag) -> SequenceCheck {
         let Some(window) = self.windows.get(&tag.producer) else {
             let is_retry = tag.numbering == Numbering::Rising { is_retry: true };
-            let may_be_forgotten = is_retry && self.windows.len() >= self.producers_max;
+            let may_be_forgotten = is_retry && self.is_full();
             return if may_be_forgotten { SequenceCheck::Forgotten } else { SequenceCheck::Next };
         };
         let last = window.last_sequence();
@@ -86,9 +80,9 @@ impl ProducerWindows {
             let (expected, follows) = (last + 1, tag.is_rising() || tag.sequence == last + 1);
             return if follows { SequenceCheck::Next } else { SequenceCheck::Gap { expected } };
         }
-        let found = window.batches.iter().find(|(sequence, _)| *sequence == tag.sequence);
+        let found = window.newest_first().find(|(sequence, _)| *sequence == tag.sequence);
         match found {
-            Some((_, facts)) => SequenceCheck::Known(*facts),
+            Some((_, facts)) => SequenceCheck::Known(facts),
             None if tag.is_rising() && !self.may_have_dropped(window, tag.sequence) => {
                 SequenceCheck::Gap { expected: last.saturating_add(1) }
             }
@@ -103,8 +97,17 @@ impl ProducerWindows {
 
     /// Whether a batch that the window does not have may have been in it.
     fn may_have_dropped(&self, window: &Window, sequence: u64) -> bool {
-        let is_full = window.batches.len() >= self.window_batches;
-        is_full && window.batches.front().is_some_and(|(first, _)| sequence < *first)
+        window.newest_first().nth(self.window_batches - 1).is_some_and(|(first, _)| sequence < first)
+    }
+
+    /// Whether producers may have been forgotten to make room for others.
+    pub(super) fn is_full(&self) -> bool {
+        self.windows.len() >= self.producers_max
+    }
+
+    /// An estimate of the memory, including the copy in the last checkpoint.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.windows.len() * PRODUCER_BYTES + 2 * self.packed_bytes
     }
 
     /// The newest sequence taken of a producer, if any is remembered.
@@ -114,12 +117,12 @@ impl ProducerWindows {
 
     /// The remembered batches of a producer, each with its sequence.
     pub(crate) fn batches(&self, producer: ProducerId) -> impl Iterator<Item = (u64, EntryFacts)> {
-        self.windows.get(&producer).into_iter().flat_map(|window| window.batches.iter().copied())
+        self.windows.get(&producer).into_iter().flat_map(|window| window.oldest_first())
     }
 
     /// The time until which producers may have been forgotten to make room for others.
     pub(crate) fn evicted_until(&self) -> Option<UnixMillis> {
-        let (_, silent) = self.by_last_index.first().filter(|_| self.windows.len() >= self.producers_max)?;
+        let (_, silent) = self.by_last_index.first().filter(|_| self.is_full())?;
         self.batches(*silent).last().map(|(_, facts)| facts.arrived)
     }
 
@@ -130,28 +133,40 @@ impl ProducerWindows {
 
     /// Notes a batch that was written. Its index must not be below an earlier one.
     pub(super) fn remember(&mut self, tag: ProducerTag, facts: EntryFacts) {
-        let window = self.windows.entry(tag.producer).or_insert_with(|| Window { batches: VecDeque::new() });
+        let window = self.windows.entry(tag.producer).or_default();
         self.by_last_index.remove(&(window.last_index(), tag.producer));
-        window.batches.push_back((tag.sequence, facts));
-        if window.batches.len() > self.window_batches {
-            window.batches.pop_front();
-        }
+        self.packed_bytes -= window.bytes().len();
+        *window =
+            Window::of([(tag.sequence, facts)].into_iter().chain(window.newest_first()).take(self.window_batches));
+        self.packed_bytes += window.bytes().len();
         self.by_last_index.insert((facts.index, tag.producer));
         if self.windows.len() > self.producers_max
             && let Some((_, silent)) = self.by_last_index.pop_first()
         {
-            self.windows.remove(&silent);
+            self.packed_bytes -= self.windows.remove(&silent).map_or(0, |window| window.bytes().len());
         }
     }
 
     /// Forgets all batches up to and including `index`.
     pub(super) fn forget_through(&mut self, index: u64) {
-        self.windows.retain(|_, window| {
-            let keep_from = window.batches.partition_point(|(_, facts)| facts.index <= index);
-            window.batches.drain(..keep_from);
-            !window.batches.is_empty()
+        self.keep_from(|_| index + 1);
+    }
+
+    /// Keeps the batches of each window from an index on, and the producers that still have any.
+    pub(super) fn keep_from(&mut self, first_index: impl Fn(&Window) -> u64) {
+        self.packed_bytes = 0;
+        self.windows.retain(|producer, window| {
+            let first_index = first_index(window);
+            if window.last_index() < first_index {
+                self.by_last_index.remove(&(window.last_index(), *producer));
+                return false;
+            }
+            if window.newest_first().any(|(_, facts)| facts.index < first_index) {
+                *window = Window::of(window.newest_first().take_while(|(_, facts)| facts.index >= first_index));
+            }
+            self.packed_bytes += window.bytes().len();
+            true
         });
-        self.by_last_index = self.by_last_index.split_off(&(index + 1, ProducerId(0)));
     }
 
     pub(super) fn windows(&self) -> &BTreeMap<ProducerId, Window> {
@@ -160,9 +175,10 @@ impl ProducerWindows {
 
     /// Restores a window from a checkpoint. Returns false if the window cannot be valid.
     pub(super) fn restore_window(&mut self, producer: ProducerId, window: Window) -> bool {
-        let rising = window.batches.iter().zip(window.batches.iter().skip(1));
-        let valid = !window.batches.is_empty() && rising.into_iter().all(|(a, b)| a.0 < b.0 && a.1.index <= b.1.index);
-        valid
+        let is_ordered = window.newest_first().is_sorted_by(|a, b| a.0 > b.0 && a.1.index >= b.1.index);
+        self.packed_bytes += window.bytes().len();
+        is_ordered
+            && !window.bytes().is_empty()
             && self.by_last_index.insert((window.last_index(), producer))
             && self.windows.insert(producer, window).is_none()
     }

@@ -36,6 +36,11 @@ impl TopicReaders {
     /// replica has applied, if its leader was elected without them after the loss of a disk.
     pub(crate) fn clear_caches(&self) {
         self.index.lock().clear();
+        self.clear_searches();
+    }
+
+    /// Forgets the results of the last searches.
+    pub(crate) fn clear_searches(&self) {
         self.probes.clear();
         self.summaries.clear();
     }
