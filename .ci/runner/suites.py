@@ -51,6 +51,7 @@ TIMED = {
         "the_rust_sdk_",
         "firehose::boto3_delivers",
         "firehose::the_",
+        "proxies::",
         # A camera and a live player must keep up with the clock.
         "console::video_plays_",
         # The manual promises this time.
@@ -191,6 +192,12 @@ MAKE_TEST = (LOG, NODE)
 SUITES = (
     SHORT_SEEDS,
     SIMULATION,
+    Suite(
+        "ageing",
+        "three nodes through a year of expiry, daily scaling and short-lived producers",
+        subject=("crates/log", "crates/base/catalog", "crates/base/memory", "tests/system/ageing.rs"),
+        tests={"system": ("ageing::a_year_",)},
+    ),
     library("go", ("go",)),
     library("java", ("java",)),
     library("python", (), "groups"),
@@ -224,6 +231,13 @@ SUITES = (
             "load": EVERY_TEST,
             "failover": EVERY_TEST,
         },
+    ),
+    Suite(
+        "proxies",
+        "the manual's recipes for nginx and HAProxy, with the AWS CLI, four SDKs and the Python library",
+        subject=("docs/operating/proxies.md", *in_client_tests("proxies.rs")),
+        tools=(*LANGUAGES, "haproxy", "jq", "nginx"),
+        tests={"clients": ("proxies::",)},
     ),
     # It waits minutes for the timers of the KCL. It stands before `kcl`, which takes all other tests of the program.
     Suite(
@@ -435,6 +449,13 @@ SUITES = (
         subject=(),
         tools=("chaos", "kcat"),
         commands=(Job("progress", ("make", "--no-print-directory", "progress", "PROFILE=release"), alone=True),),
+    ),
+    Suite(
+        "full-disks",
+        "disks that records have filled recover with the commands that the errors name",
+        subject=(),
+        tools=("chaos",),
+        commands=(Job("full-disks", ("make", "--no-print-directory", "full-disks", "PROFILE=release"), alone=True),),
     ),
     # A new seed may find a fault that has nothing to do with a change, so these stay out of the gate. Simulated time
     # does not depend on the load, so the seeds use the CPU while the following suites wait for their clusters.

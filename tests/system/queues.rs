@@ -206,7 +206,10 @@ async fn a_full_queue_says_so_and_goes_on_when_records_are_done() {
     tokio::time::timeout(PATIENCE, fill).await.unwrap();
     assert_eq!(counts(&client).await, [10_000, 120_000, 0]);
     let node = &cluster.nodes()[0];
-    let is_counted = async || node.metrics().await.ok()?.find("thalweg_memory_replicated_bytes 19200000\n");
+    // The shard also remembers one producer.
+    let expected = 19_200_000..19_201_000;
+    let is_counted =
+        async || crate::ageing::gauge(node, "memory_replicated_bytes").await.filter(|bytes| expected.contains(bytes));
     eventually("the open records count against the memory", PATIENCE, is_counted).await.unwrap();
     assert_eq!(client.queues().describe("crm").await.unwrap().full_shards, [0]);
 

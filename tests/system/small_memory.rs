@@ -79,7 +79,7 @@ impl Drop for MemoryGroups {
 }
 
 /// The bytes of a process that cannot be read again from a file.
-fn anonymous_bytes(process: u32) -> u64 {
+pub(crate) fn anonymous_bytes(process: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.split_whitespace().next()?.parse().ok());
     1024 * kib.unwrap_or(0_u64)

@@ -1,6 +1,8 @@
 //! The node that the system tests start: `thalweg server`, without the rest of the command line.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use thalweg_server::{Config, Listeners, Node, Setting, start_again};
@@ -32,26 +34,41 @@ fn flags() -> anyhow::Result<Vec<(&'static str, String)>> {
     Ok(flags)
 }
 
-/// A clock that is ahead of the machine's by a constant, so that days can pass between two starts.
+const HOUR_MS: u64 = 3_600_000;
+
+/// A clock that is ahead of the machine's, so that days can pass between two starts. Each SIGUSR1 adds a day.
 struct ClockAhead {
-    by_ms: u64,
+    by_ms: AtomicU64,
 }
 
 impl Clock for ClockAhead {
     fn now(&self) -> UnixMillis {
-        UnixMillis(SystemClock.now().0 + self.by_ms)
+        UnixMillis(SystemClock.now().0 + self.by_ms.load(Ordering::Relaxed))
+    }
+
+    /// The node would distrust a clock that jumps for any other reason.
+    fn suspended(&self) -> Duration {
+        Duration::from_millis(self.by_ms.load(Ordering::Relaxed))
     }
 }
 
-fn clock() -> anyhow::Result<ClockAhead> {
+fn clock() -> anyhow::Result<Arc<ClockAhead>> {
     let hours: u64 = std::env::var(CLOCK_AHEAD_HOURS).map_or(Ok(0), |hours| hours.parse())?;
-    Ok(ClockAhead { by_ms: hours * 3_600_000 })
+    let clock = Arc::new(ClockAhead { by_ms: AtomicU64::new(hours * HOUR_MS) });
+    let mut days = signal(SignalKind::user_defined1())?;
+    let advanced = clock.clone();
+    tokio::spawn(async move {
+        while days.recv().await.is_some() {
+            advanced.by_ms.fetch_add(24 * HOUR_MS, Ordering::Relaxed);
+        }
+    });
+    Ok(clock)
 }
 
 async fn serve(config: Config) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let listeners = Listeners::bind(&config).await?;
-    let node = Node::start_with(config, listeners, Arc::new(clock()?)).await?;
+    let node = Node::start_with(config, listeners, clock()?).await?;
     let (mut failed, mut restarts) = (None, false);
     tokio::select! {
         _ = terminate.recv() => {}
