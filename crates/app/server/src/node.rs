@@ -22,19 +22,19 @@ use thalweg_types::{Clock, Incarnation, NodeId};
 use thalweg_wal::RealDisk;
 use tokio::sync::watch;
 
-use crate::access::client_demands;
 use crate::access::exposure::{self, Listening};
 use crate::access::given_key::{self, GivenKey};
 use crate::access::grpc_access::GrpcAccess;
 use crate::access::issuers;
 use crate::access::operator_key::{self, OperatorKeyFile};
+use crate::access::{client_demands, rejected_clients};
 use crate::core::{Core, CoreParts};
 use crate::data::sealing::{self, check_sealing};
 use crate::data::{self, Rebuild, identity, private_files};
 use crate::dev::DevLink;
 use crate::encryption::load_keyring;
 use crate::fronts::{self, HttpParts};
-use crate::health::{crowding, fitness, outages, reachability};
+use crate::health::{crowding, fitness, outages, reachability, withdrawn};
 use crate::machine_clock::MachineClock;
 use crate::memory::{self, available_memory_bytes};
 use crate::tls::Connectors;
@@ -108,6 +108,7 @@ impl Node {
             tracing::warn!("{shortage}");
         }
         let budget = thalweg_memory::Budget::new(memory_bytes, config.cache_bytes);
+        thalweg_storage::claim_space_to_start(Arc::new(RealDisk), &data::reserve_file(&config), config.segment_bytes);
         data::check_writable(&config)?;
         issuers::check(&config)?;
         let metrics_token = metrics_token(&config)?;
@@ -157,6 +158,7 @@ impl Node {
             core.controller().problems(),
         );
         core.add_task(tokio::spawn(outages));
+        core.add_task(tokio::spawn(withdrawn::watch(core.groups().clone(), core.controller().problems())));
         core.add_task(tokio::spawn(fitness::watch(
             core.groups().clone(),
             core.checks().clone(),
@@ -165,6 +167,11 @@ impl Node {
         let demands =
             client_demands::follow(config.clone(), tls.clone(), catalog.clone(), core.controller().problems());
         core.add_task(tokio::spawn(demands));
+        core.add_task(tokio::spawn(rejected_clients::watch(
+            core.groups().clone(),
+            core.image(),
+            core.controller().problems(),
+        )));
         core.add_task(tokio::spawn(crowding::watch(core.host().clone(), core.image(), core.controller().problems())));
         let operator_key = OperatorKeyFile::keep(&config, (sealing, sealing_keys), catalog);
         let fronts = fronts::build(

@@ -9,7 +9,6 @@
 //! its old address for a while, and requests to the shards that it leads would fail.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -92,7 +91,6 @@ pub(crate) async fn watch(
             Topic::AdvertisePeer,
             own_peer_address.filter(|_| unreachable_count >= FAILURES_MIN).map(|own| not_reached(&own)),
         );
-        problems.set(Topic::Withdrawn, groups.withdrawn().await.iter().map(|file| withdrawn(file)));
         sleep_until(next_check).await;
     }
 }
@@ -144,16 +142,6 @@ fn not_reached(address: &str) -> String {
     format!(
         "no other node can reach this node at its peer address {address}, so its replicas are falling behind: correct \
          `advertise_peer`, or open that port to the other nodes"
-    )
-}
-
-/// Entries of a shard that the cluster has lost, and this node had.
-fn withdrawn(file: &Path) -> String {
-    format!(
-        "this node had to withdraw committed entries from its log, because the newly elected leader did not have them. \
-         Their records are saved in `{}`: write the records that are missing from the stream again, and then delete \
-         the file",
-        file.display()
     )
 }
 
