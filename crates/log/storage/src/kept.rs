@@ -203,8 +203,8 @@ impl KeptSegments {
         segments.find(|segment| (is_idle || !self.staying.contains(*segment)) && self.can_unpack(*segment))
     }
 
-    /// The emptiest [sparse] segment, if more than `tolerated_bytes` are unused in them.
-    pub(crate) fn emptiest_to_unpack(&self, tolerated_bytes: u64) -> Option<u64> {
-        self.sparse.emptiest(tolerated_bytes, |segment| self.can_unpack(segment))
+    /// The emptiest [sparse] segment, if the limits are exceeded.
+    pub(crate) fn emptiest_to_unpack(&self, limits: sparse::Limits) -> Option<u64> {
+        self.sparse.emptiest(limits, |segment| self.can_unpack(segment))
     }
 }

@@ -9,7 +9,7 @@
 //! | light | unless it [stays](crate::kept::staying), and so counts as part of the record store |
 //! | heavy | the same, but only when the kept segments take half of the disk space that they may |
 //!
-//! [Sparse](crate::kept::sparse) segments come first, at any load.
+//! [Sparse](crate::kept::sparse) segments come first, at any load. On a full disk, no others are unpacked.
 //!
 //! Holds: a segment's file is given up only after a commit that leaves no reference to it.
 
@@ -27,7 +27,7 @@ use super::{commit, pace, room};
 use crate::entry::ReadBudget;
 use crate::group::GroupMemory;
 use crate::kept::contents::Part;
-use crate::kept::sparse::TOLERATED;
+use crate::kept::sparse::Limits;
 use crate::kept::staying::Usage;
 use crate::mover::state::Backlog;
 use crate::shared::Shared;
@@ -186,7 +186,8 @@ fn run(shared: &Shared, backlog: &mut Backlog, load: Load) -> Result<bool, Store
 
 /// While a segment is due, lets the oldest one stay if it may, and otherwise copies entries of it.
 fn unpack_oldest(shared: &Shared, backlog: &mut Backlog, load: Load) -> Result<Work, StoreError> {
-    if bytes_to_unpack(shared, backlog, load) == 0 {
+    let is_full = space::is_disk_full(shared);
+    if !is_full && bytes_to_unpack(shared, backlog, load) == 0 {
         return Ok(Work::None);
     }
     let in_log = shared.wal.lock().as_ref().map_or(0, Wal::oldest_segment);
@@ -195,15 +196,19 @@ fn unpack_oldest(shared: &Shared, backlog: &mut Backlog, load: Load) -> Result<W
     // The store is measured only when that can change the decision.
     let batch_bytes =
         LazyCell::new(|| CALL_BYTES.min(FILES_PER_CALL * pace::file_bytes_min(shared.store.bytes_on_disk())));
+    let limits = match is_full {
+        true => Limits::on_full_disk(shared.options.segment_bytes, room(shared)),
+        false => Limits::usual(shared.options.segment_bytes, shared.counters.kept_bytes.load(Relaxed)),
+    };
     let mut measured = 0;
     while measured < MEASURED_MAX {
         let pressure = Pressure::of(shared, backlog, load, free_bytes);
-        let is_due = pressure.is_due(0) && pressure.is_due(*batch_bytes);
+        let is_due = !is_full && pressure.is_due(0) && pressure.is_due(*batch_bytes);
         let oldest = || backlog.kept.oldest_to_unpack(0..in_log, load == Load::Idle).filter(|_| is_due);
-        let Some(segment) = backlog.kept.emptiest_to_unpack(tolerated_bytes(shared)).or_else(oldest) else {
+        let Some(segment) = backlog.kept.emptiest_to_unpack(limits).or_else(oldest) else {
             return Ok(if is_measured { Work::None } else { Work::Measured });
         };
-        if load != Load::Idle && let_stay(shared, backlog, segment) {
+        if !is_full && load != Load::Idle && let_stay(shared, backlog, segment) {
             measured += 1;
             continue;
         }
@@ -212,7 +217,8 @@ fn unpack_oldest(shared: &Shared, backlog: &mut Backlog, load: Load) -> Result<W
         }
         let expected_bytes = shared.options.segment_bytes.clamp(*batch_bytes, CALL_BYTES);
         let mut bytes = RoundBytes::unpacking(shared, expected_bytes, pressure.fullness());
-        let call = Call { segments: segment..in_log, batch_bytes: *batch_bytes, load, is_due };
+        let call =
+            Call { segments: segment..in_log, batch_bytes: if is_full { 0 } else { *batch_bytes }, load, is_due };
         let (has_copied, obstacle) = unpack(shared, backlog, &call, &mut bytes)?;
         // The copies of a failed attempt still take disk space. What is left then is for votes.
         let lacks_room = !has_copied && obstacle == Some(Obstacle::DiskIsFull);
@@ -226,12 +232,6 @@ fn unpack_oldest(shared: &Shared, backlog: &mut Backlog, load: Load) -> Result<W
         }
     }
     Ok(Work::Measured)
-}
-
-/// The unused bytes that sparse segments may contain.
-fn tolerated_bytes(shared: &Shared) -> u64 {
-    let usual = (shared.counters.kept_bytes.load(Relaxed) / TOLERATED).max(TOLERATED * shared.options.segment_bytes);
-    if space::is_disk_full(shared) { 0 } else { usual }
 }
 
 /// Finds the sparse ones among the segments that have changed. False if some are left for the next call.

@@ -204,7 +204,6 @@ impl RecordStore for RocksStore {
 
     fn reclaim(&self, room: Room<'_>) -> Reclaimed {
         self.background.is_reclaim_due.store(false, Relaxed);
-        let was_damaged = self.damage().is_some();
         let cycle = |database: &Database| Ok((reclaim::run_cycle(database, room), database.progress.lock().salvaged));
         let (mut reclaimed, salvaged) = self.with(cycle).unwrap_or_default();
         if salvaged.is_some() && (room.claim)(2 * manifest::bytes(&self.dir)) {
@@ -213,7 +212,7 @@ impl RecordStore for RocksStore {
                 Err(error) => tracing::warn!(%error, "cannot remove a damaged table of the record store yet"),
             }
         }
-        if was_damaged && self.damage().is_none() {
+        if self.damage().is_none() {
             aside::unmark(&self.dir);
         }
         reclaimed.has_progressed &= !self.background.is_stopping();

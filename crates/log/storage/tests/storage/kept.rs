@@ -191,6 +191,8 @@ fn the_reserve_file_lets_a_log_restart_and_free_space_on_a_disk_that_something_e
     thalweg_storage::claim_space_to_start(Arc::new(node.disk.clone()), &file, 8 * MIB);
     let node = node.restart();
     assert!(node.log.stats().free_bytes < stats.reserve_bytes);
+    unpack_all(&node);
+    assert_eq!(node.log.stats().moved_bytes, 0, "a partial copy would only use up the reserve");
     node.log.group(A).trim(59, 1, ignored());
     node.write();
     node.log.flush().unwrap();

@@ -13,7 +13,7 @@ use rocksdb::event_listener::{DBBackgroundErrorReason, EventListener, MutableSta
 use rocksdb::{Error, ErrorKind};
 
 /// A damaged table counts as damage of the store if its [salvage](super::salvage) makes no progress for this long.
-const SALVAGE_STALL_MAX: Duration = Duration::from_secs(120);
+const SALVAGE_STALL_MAX: Duration = Duration::from_secs(300);
 
 /// State that stays when the database is closed and opened again.
 #[derive(Debug, Default)]
@@ -35,7 +35,8 @@ pub(super) struct Background {
 #[derive(Debug)]
 pub(super) struct DamagedTable {
     reason: String,
-    last_progress: Instant,
+    /// Since when the salvage has been waiting at the same entry.
+    stalled_since: Option<Instant>,
 }
 
 impl Background {
@@ -75,7 +76,8 @@ impl Background {
     /// Damage that does not heal.
     pub(super) fn damage(&self, now: Instant) -> Option<String> {
         let tables = self.damaged_tables();
-        let stalled = tables.values().find(|table| now >= table.last_progress + SALVAGE_STALL_MAX);
+        let stalled =
+            tables.values().find(|table| table.stalled_since.is_some_and(|since| now >= since + SALVAGE_STALL_MAX));
         self.damage.lock().clone().or_else(|| stalled.map(|table| table.reason.clone()))
     }
 
@@ -95,13 +97,16 @@ impl Background {
         self.damaged_tables().entry(number).or_insert_with(|| {
             tracing::warn!(%error, "a table of the record store is damaged, and will be replaced");
             self.is_reclaim_due.store(true, Relaxed);
-            DamagedTable { reason: error.to_string(), last_progress: Instant::now() }
+            DamagedTable { reason: error.to_string(), stalled_since: None }
         });
         true
     }
 
-    pub(super) fn on_salvage_progress(&self, number: u64) {
-        self.damaged_tables().entry(number).and_modify(|table| table.last_progress = Instant::now());
+    pub(super) fn set_salvage_stalled(&self, number: u64, is_stalled: bool) {
+        let mut tables = self.damaged_tables();
+        if let Some(table) = tables.get_mut(&number) {
+            table.stalled_since = is_stalled.then(|| table.stalled_since.unwrap_or_else(Instant::now));
+        }
     }
 }
 

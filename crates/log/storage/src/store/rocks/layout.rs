@@ -32,8 +32,9 @@ impl Key {
         [self.bytes(), vec![0]].concat()
     }
 
-    pub(super) fn bucket(self) -> (GroupId, u64) {
-        (self.group, self.index >> (8 * (16 - BUCKET_PREFIX_BYTES)))
+    /// The last key of this key's bucket.
+    pub(super) fn bucket(self) -> Key {
+        Key { index: self.index | (u64::MAX >> (8 * (BUCKET_PREFIX_BYTES - 8))), ..self }
     }
 }
 

@@ -39,11 +39,20 @@ impl Step {
 
 /// Whether a table can be deleted without being read. RocksDB counts the garbage in blob files only when it compacts,
 /// so it must not delete a table that refers to one. It deletes by key range, in all sorted levels.
-pub(super) fn is_deletable(layout: &Layout, live: &Live, table: &Table) -> bool {
+fn is_deletable(layout: &Layout, live: &Live, table: &Table) -> bool {
     let is_unaffected = |other: &Table| other.first < table.first || other.last > table.last;
     let mut overlapping = (1..=BOTTOM).flat_map(|level| layout.overlapping(level, table.first, table.last));
     live.last_dropped(table) == Some(table.last)
         && overlapping.all(|other| other.level <= table.level && (other.oldest_blob.is_none() || is_unaffected(other)))
+}
+
+/// Runs of neighbouring tables that one call can delete.
+pub(super) fn deletions<'a>(layout: &'a Layout, live: &Live) -> Vec<&'a [Table]> {
+    let is_run = |a: &Table, b: &Table| is_deletable(layout, live, &Table { last: b.last, ..*a });
+    // Runs are formed only where no other level is involved, because the call also affects those levels.
+    let is_joined = |a: &Table, b: &Table| is_run(a, b) && !layout.is_shadowed(&Table { last: b.last, ..*a });
+    let runs = layout.levels[1..].iter().flat_map(|tables| tables.chunk_by(is_joined));
+    runs.filter(|run| is_deletable(layout, live, &run[0])).collect()
 }
 
 /// Whether level 0, which contains entries of `groups` groups and at most `dropped_bytes` of dropped ones, should be
@@ -189,8 +198,10 @@ mod tests {
             counts in prop::collection::vec(1..50_u64, 1..20), first in 0..500_u64
         ) {
             let (layout, live) = stored(&counts, first);
+            prop_assert!(deletions(&layout, &live).len() <= 1);
+            let deleted = deletions(&layout, &live).concat();
             for table in layout.tables() {
-                prop_assert_eq!(is_deletable(&layout, &live, table), table.last.index < first);
+                prop_assert_eq!(deleted.contains(table), table.last.index < first);
                 let expected = (table.first.index..=table.last.index).rfind(|index| *index < first);
                 prop_assert_eq!(live.last_dropped(table).map(|key| key.index), expected);
             }

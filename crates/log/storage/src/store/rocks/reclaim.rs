@@ -25,6 +25,8 @@ use crate::store::{Reclaimed, Room};
 
 /// One phase of a cycle reads about this many bytes of tables at most, so that the other phases get their turn.
 const PHASE_BYTES: u64 = 1 << 30;
+/// It also begins no step after this time, because the fixed cost of a step grows with the number of files.
+const PHASE_TIME: Duration = Duration::from_secs(10);
 /// One cycle rewrites at most this many bytes of blob files.
 const BLOB_BYTES_MAX: u64 = 8 << 30;
 /// A table is trimmed for the sake of blob files if that drops this many times the bytes that it writes.
@@ -42,6 +44,8 @@ pub(super) struct Progress {
     /// Whether level 0 was sorted since the database was opened. Until then its contents are unknown.
     has_sorted: bool,
     is_sorting_needed: bool,
+    /// Sorted tables are still waiting for their turn to sink. Sorting more would rewrite them.
+    is_sinking: bool,
     /// The tables of level 0 that are being sorted, and the size of the output tables.
     sorting: BTreeSet<u64>,
     sorted_table_bytes: u64,
@@ -54,7 +58,7 @@ pub(super) struct Progress {
     with_damaged_blob: BTreeSet<u64>,
     blob_goal: Option<u64>,
     salvages: BTreeMap<u64, Salvage>,
-    /// A damaged table that is no longer needed.
+    /// A damaged table that is no longer needed. Valid only until the next cycle, which may delete the table.
     pub(super) salvaged: Option<Table>,
 }
 
@@ -66,6 +70,7 @@ struct Cycle<'a> {
     /// The tables that the current phase has used. If there are any, its layout is out of date.
     used: BTreeSet<u64>,
     read_bytes: u64,
+    phase_began: Instant,
     /// Compactions read blob files now, so damage that they find may be in those.
     reads_blobs: bool,
     result: Reclaimed,
@@ -74,6 +79,7 @@ struct Cycle<'a> {
 /// Runs each phase once.
 pub(super) fn run_cycle(database: &Database, room: Room<'_>) -> Reclaimed {
     let mut progress = database.progress.lock();
+    progress.salvaged = None;
     let mut cycle = Cycle {
         database,
         room,
@@ -81,6 +87,7 @@ pub(super) fn run_cycle(database: &Database, room: Room<'_>) -> Reclaimed {
         live: database.live.lock().clone(),
         used: BTreeSet::new(),
         read_bytes: 0,
+        phase_began: Instant::now(),
         reads_blobs: false,
         result: Reclaimed::default(),
     };
@@ -99,7 +106,9 @@ pub(super) fn run_cycle(database: &Database, room: Room<'_>) -> Reclaimed {
     let mut current = None;
     for phase in phases {
         let Some(layout) = current.take().or_else(|| read_layout(database)) else { break };
+        cycle.phase_began = Instant::now();
         phase(&mut cycle, &layout);
+        cycle.result.has_progressed |= cycle.is_over() && !cycle.used.is_empty();
         cycle.read_bytes = 0;
         current = std::mem::take(&mut cycle.used).is_empty().then_some(layout);
     }
@@ -131,12 +140,13 @@ impl Cycle<'_> {
     }
 
     fn delete(&mut self, layout: &Layout) {
-        for table in layout.levels[1..].iter().flatten() {
-            if plan::is_deletable(layout, &self.live, table) && !self.is_over() && (self.room.claim)(0) {
+        for run in plan::deletions(layout, &self.live) {
+            let last = run[run.len() - 1].last;
+            if !self.is_over() && (self.room.claim)(0) {
                 let Database { db, .. } = self.database;
                 let log = self.database.family(LOG);
-                let delete = || db.delete_file_in_range_cf(&log, table.first.bytes(), table.last.end_bytes());
-                self.finish(&[*table], self.database.if_dropped(table.last, delete));
+                let delete = || db.delete_file_in_range_cf(&log, run[0].first.bytes(), last.end_bytes());
+                self.finish(run, self.database.if_dropped(last, delete));
             }
         }
     }
@@ -154,7 +164,7 @@ impl Cycle<'_> {
         self.progress.is_sorting_needed = false;
         let (newer, sorting) =
             level_0.split_at(level_0.partition_point(|it| !self.progress.sorting.contains(&it.number)));
-        let oldest = sorting.iter().rev().take_while(|table| self.is_usable(table));
+        let oldest = sorting.iter().rev().take_while(|table| !self.progress.is_sinking && self.is_usable(table));
         let step = Step::rewrite(layout, &plan::fitting(oldest, self.step_bytes(PHASE_BYTES)), 1);
         self.compact(&Step { table_bytes_max: self.progress.sorted_table_bytes, ..step });
         if newer.len() >= LEVEL_0_TABLES_MAX {
@@ -185,7 +195,9 @@ impl Cycle<'_> {
 
     fn sink(&mut self, layout: &Layout) {
         let first_own = self.progress.first_own.unwrap_or(0);
+        self.progress.is_sinking = false;
         for table in layout.levels[1..BOTTOM].iter().flatten() {
+            self.progress.is_sinking |= table.level == 1 && self.is_over();
             self.compact(&plan::sink(layout, &self.live, table, first_own, self.step_bytes(2 * TABLE_BYTES_MAX)));
         }
     }
@@ -237,6 +249,7 @@ impl Cycle<'_> {
         if tables.is_empty() || !(self.room.claim)(files.iter().map(|file| file.live_bytes).sum()) {
             return;
         }
+        tables.sort_by_key(|table| table.oldest_blob);
         self.reads_blobs = true;
         for table in tables {
             // RocksDB takes a share of the files, whose number changes with every step.
@@ -261,7 +274,9 @@ impl Cycle<'_> {
         let background = &self.database.background;
         for table in layout.tables().filter(|table| background.damaged_tables().contains_key(&table.number)) {
             let salvage = self.progress.salvages.entry(table.number).or_insert_with(|| Salvage::new(table));
-            match salvage.advance(self.database, table, self.room) {
+            let outcome = salvage.advance(self.database, table, self.room);
+            background.set_salvage_stalled(table.number, !matches!(outcome, Ok(Outcome::Advanced)));
+            match outcome {
                 Ok(Outcome::Advanced) => self.result.has_progressed = true,
                 Ok(Outcome::Complete) => self.progress.salvaged = Some(*table),
                 Ok(Outcome::Unreadable(key)) => self.result.unreadable.push((key.group, key.index)),
@@ -280,7 +295,9 @@ impl Cycle<'_> {
     }
 
     fn is_over(&self) -> bool {
-        self.read_bytes >= PHASE_BYTES || self.database.background.is_stopping()
+        self.read_bytes >= PHASE_BYTES
+            || self.phase_began.elapsed() >= PHASE_TIME
+            || self.database.background.is_stopping()
     }
 
     fn is_usable(&self, table: &Table) -> bool {

@@ -270,6 +270,19 @@ fn a_damaged_table_is_replaced_once_peers_have_sent_the_entries_of_its_block() {
 }
 
 #[test]
+fn a_salvaged_table_that_expires_before_its_removal_is_not_removed_twice() {
+    let mut fixture = Fixture::filled(1, 402, SMALL);
+    fixture.reclaim();
+    let table = fixture.layout().levels[BOTTOM][0];
+    fixture.store.database.read().as_ref().unwrap().progress.lock().salvaged = Some(table);
+    fixture.keep(0, 1);
+    fixture.commit(Vec::new());
+    fixture.reclaim();
+    fixture.reopen();
+    fixture.check();
+}
+
+#[test]
 fn a_damaged_blob_is_reported_and_its_file_is_rewritten_after_the_repair() {
     let mut fixture = Fixture::filled(1, 100, LARGE);
     fixture.flip(&format!("{:06}.blob", fixture.layout().blobs[0].number), 50_000);

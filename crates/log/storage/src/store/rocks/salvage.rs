@@ -5,6 +5,8 @@
 //!
 //! Holds: a table is given up only when every live entry can be read without it.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use rocksdb::{DBRawIterator, Error, ErrorKind};
 
@@ -16,8 +18,8 @@ use crate::store::Room;
 use crate::store::keys::{meta_key, parse_log_key, segment_key};
 use crate::store::value::{self, Stored};
 
-/// The most keys and bytes that one call handles.
-const CALL_KEYS: usize = 64 * 1024;
+/// The limits of one call.
+const CALL_TIME: Duration = Duration::from_secs(2);
 const CALL_BYTES: u64 = 16 * 1024 * 1024;
 
 #[derive(Debug)]
@@ -53,29 +55,25 @@ impl Salvage {
             database.db.flush_cf(&database.family(LOG))?;
         }
         if self.next > next {
-            database.background.on_salvage_progress(table.number);
+            database.background.set_salvage_stalled(table.number, false);
         }
         Ok(outcome)
     }
 
     fn copy_some(&mut self, database: &Database, table: &Table) -> Result<Outcome, Error> {
-        let mut inside = iterator(database, table.number, true);
+        let began = Instant::now();
         let bytes_max = self.copied_bytes + CALL_BYTES;
-        for _ in 0..CALL_KEYS {
-            // The mover must not replace or drop an entry between the read and the write.
-            let _writing = database.writing.lock();
+        while began.elapsed() < CALL_TIME && self.copied_bytes < bytes_max && !database.background.is_stopping() {
             let next = database.live.lock().next(self.next);
             let Some(key) = next.filter(|key| *key <= table.last) else { return Ok(Outcome::Complete) };
-            inside.seek(key.bytes());
-            let found = inside.key().and_then(parse_log_key).map(|(group, index)| Key { group, index });
-            match found {
-                Some(found) if found > key => {
-                    self.next = found;
-                    continue;
-                }
-                None if inside.status().is_ok() => return Ok(Outcome::Complete),
-                _ => {}
+            let inside = seek(database, key, table.number, true);
+            let found = inside.key().and_then(parse_log_key).map(|(_, index)| index);
+            if found != Some(key.index) && inside.status().is_ok() {
+                self.next = Key { index: found.unwrap_or(key.bucket().index.saturating_add(1)), ..key };
+                continue;
             }
+            // The mover must not replace or drop the entry between the read and the write.
+            let _writing = database.writing.lock();
             match database.db.get_pinned_cf_opt(&database.family(LOG), key.bytes(), &options::read()) {
                 Ok(Some(value)) => {
                     database.db.put_cf_opt(&database.family(LOG), key.bytes(), &value, &options::write())?;
@@ -87,26 +85,26 @@ impl Salvage {
                 Err(_) => return Ok(Outcome::Unreadable(key)),
             }
             self.next = Key { index: key.index + 1, ..key };
-            if self.copied_bytes >= bytes_max || database.background.is_stopping() {
-                break;
-            }
         }
         Ok(Outcome::Advanced)
     }
 }
 
-/// An iterator over the keys of one table, or over the entries of all others.
-fn iterator(database: &Database, number: u64, is_inside: bool) -> DBRawIterator<'_> {
+/// Seeks among the keys of one table, or among the entries of all others. RocksDB opens every table that it skips, so
+/// the search ends with the key's bucket.
+fn seek(database: &Database, key: Key, number: u64, is_inside: bool) -> DBRawIterator<'_> {
     let mut read = options::read();
     read.set_table_filter(move |properties| (properties.orig_file_number() == number) == is_inside);
     read.set_allow_unprepared_value(is_inside);
-    database.db.raw_iterator_cf_opt(&database.family(LOG), read)
+    read.set_iterate_upper_bound(key.bucket().end_bytes());
+    let mut iterator = database.db.raw_iterator_cf_opt(&database.family(LOG), read);
+    iterator.seek(key.bytes());
+    iterator
 }
 
 /// Whether an older table has a valid value for the key. A block of level 0 can span entries that it never contained.
 fn is_elsewhere(database: &Database, table: &Table, key: Key) -> Option<bool> {
-    let mut outside = iterator(database, table.number, false);
-    outside.seek(key.bytes());
+    let outside = seek(database, key, table.number, false);
     let meta = |key: &[u8]| database.db.get_cf(&database.family(META), key).ok().flatten();
     // The checksum includes the key, so the value of another key does not decode.
     match value::decode(key.group, key.index, Bytes::copy_from_slice(outside.value()?))? {
