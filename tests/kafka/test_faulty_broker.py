@@ -38,7 +38,7 @@ def leaders(topic):
     ("setting", "value", "nodes"), [("kafka", "false", [1]), ("kafka", "false", [1, 2]), ("auth", "required", [1])]
 )
 def test_clients_work_around_a_node_that_rejects_them(cluster, setting, value, nodes):
-    topic = Topic(cluster).create(shards=12)
+    topic = Topic(cluster, 6).create(shards=6)
     cluster.settings[f"THALWEG_{setting.upper()}"] = value
     cluster.environment["THALWEG_ENDPOINT"] = cluster.servers.split(",")[2]
     for node in nodes:
@@ -66,7 +66,7 @@ def test_clients_work_around_a_node_that_rejects_them(cluster, setting, value, n
 
 @pytest.mark.parametrize(("is_idempotent", "is_coordinator"), [(False, True), (True, False)])
 def test_clients_leave_a_silent_broker(cluster, is_idempotent, is_coordinator):
-    topic = Topic(cluster).create(shards=12)
+    topic = Topic(cluster, 6).create(shards=6)
     eventually(lambda: leaders(topic) == {1, 2, 3})
     victim = coordinator(topic) if is_coordinator else coordinator(topic) % 3 + 1
     producer = topic.producer({"enable.idempotence": is_idempotent})
@@ -90,7 +90,7 @@ def test_clients_leave_a_silent_broker(cluster, is_idempotent, is_coordinator):
             while not awaited <= set(read):
                 assert time.monotonic() < deadline
                 send()
-                read += texts(map(record_of, consumer.consume(1_000, 0.1)))
+                read += texts(map(record_of, consumer.consume(1_000, 1)))
             assert producer.flush(RECOVERY_SECONDS) == 0
         finally:
             cluster.nodes[victim - 1].kill()
