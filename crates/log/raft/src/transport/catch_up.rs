@@ -42,8 +42,10 @@ const WINDOW_BYTES_MAX: usize = 16 * APPEND_BYTES_MAX;
 const WINDOW_TIME: Duration = Duration::from_millis(250);
 const PROBES_PER_ROUND: u32 = 8;
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
-/// A probe is overdue if it takes this much longer than usual.
+/// A probe is overdue if it takes this much longer than the pace tolerates.
 const OVERDUE_AFTER: Duration = Duration::from_millis(30);
+/// Timers are this late on an idle machine.
+const TIMER_SLACK: Duration = Duration::from_millis(2);
 /// A queue drains if it shrinks by more than this in half a round.
 const DRAINED_MIN: Duration = Duration::from_millis(2);
 const PROBE_BYTES_MAX: usize = 16 * 1024;
@@ -143,14 +145,16 @@ impl CatchUpLink {
     async fn measure(&self, pace: &Pace) -> Option<Round> {
         let began = Instant::now();
         self.pacer.take_busy_time();
+        let late = &watch::Sender::new(Duration::ZERO);
         let probe = |number| async move {
             sleep(PROBE_INTERVAL * number).await;
             let sent_at = Instant::now();
+            late.send_modify(|late| *late = (*late).max(sent_at - (began + PROBE_INTERVAL * number + TIMER_SLACK)));
             let answer = timeout(RPC_TIMEOUT, async { self.probes.call(Request::Ping).await?.await.ok() }).await;
             (!matches!(answer, Ok(None))).then(|| sent_at.elapsed())
         };
         let mut probes = join_all((1..=PROBES_PER_ROUND).map(probe));
-        let allowed = PROBE_INTERVAL * PROBES_PER_ROUND + pace.usual_delay().unwrap_or(RPC_TIMEOUT) + OVERDUE_AFTER;
+        let allowed = PROBE_INTERVAL * PROBES_PER_ROUND + pace.tolerated_delay().unwrap_or(RPC_TIMEOUT) + OVERDUE_AFTER;
         let in_time = timeout(allowed, &mut probes).await;
         let busy_time = self.pacer.take_busy_time();
         let delays = match in_time {
@@ -166,7 +170,8 @@ impl CatchUpLink {
         let slowest = *delays.iter().max()?;
         let (earlier, later) = delays.split_at(delays.len() / 2);
         let is_draining = *later.iter().min()? + DRAINED_MIN < *earlier.iter().min()?;
-        Some(Round { took: began.elapsed(), allowed, fastest, slowest, is_draining, busy_time, written_bytes })
+        let late = *late.borrow();
+        Some(Round { took: began.elapsed(), allowed, fastest, slowest, late, is_draining, busy_time, written_bytes })
     }
 
     fn window_bytes(&self) -> usize {

@@ -85,7 +85,7 @@ async fn write(leader: &Group, bytes: usize) -> Duration {
 
 #[tokio::test(start_paused = true)]
 async fn a_rebuild_uses_most_of_a_slow_line_and_hardly_delays_other_writes() {
-    for (bytes_per_s, groups, entries) in [(5e6, 4, 10), (20e6, 1, 80)] {
+    for (bytes_per_s, groups, entries) in [(1e6, 2, 6), (5e6, 4, 10), (20e6, 1, 80)] {
         let scene = Scene::new(groups, entries).await;
         let other = leader_of(&[scene.open(1, 9).await, scene.open(2, 9).await, scene.open(3, 9).await]).await;
         scene.network.line.lock().bytes_per_s = bytes_per_s;
@@ -117,6 +117,18 @@ async fn a_rebuild_uses_most_of_a_long_line() {
     let gained = scene.gain_within(4 * SECOND).await;
     println!("{gained} of 80 MB");
     assert!(gained >= 56);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lack_of_cpu_time_does_not_starve_a_rebuild() {
+    let scene = Scene::new(1, 40).await;
+    scene.start_catch_up(0).await;
+    for step in 0..280_u64 {
+        // No task runs during this jump.
+        tokio::time::advance(Duration::from_millis(step.pow(3) % 101)).await;
+        sleep(Duration::from_millis(1)).await;
+    }
+    assert_eq!(scene.lag(), 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -37,13 +37,20 @@ impl Pacer {
         (self.bytes_per_s.load(Relaxed) as f64 * time.as_secs_f64()) as usize
     }
 
-    /// For how long the bytes that were sent since the last call have occupied the pacer.
+    /// For how long the rate has been the limiting factor since the last call, including the time that late timers lost.
     pub(super) fn take_busy_time(&self) -> Duration {
         std::mem::take(&mut self.busy_time.lock())
     }
 
     pub(crate) fn pace<B>(self: Arc<Self>, body: B) -> PacedBody<B> {
-        PacedBody { body, pacer: self, rest: Bytes::new(), was_idle: true, due: Box::pin(sleep(Duration::ZERO)) }
+        PacedBody {
+            body,
+            pacer: self,
+            rest: Bytes::new(),
+            was_idle: true,
+            has_slept: false,
+            due: Box::pin(sleep(Duration::ZERO)),
+        }
     }
 }
 
@@ -52,6 +59,7 @@ pub(crate) struct PacedBody<B> {
     pacer: Arc<Pacer>,
     rest: Bytes,
     was_idle: bool,
+    has_slept: bool,
     /// When the next piece may leave.
     due: Pin<Box<Sleep>>,
 }
@@ -69,14 +77,16 @@ impl<B: Body<Data = Bytes, Error = Infallible> + Unpin> Body for PacedBody<B> {
             this.rest = frame.into_data().unwrap_or_default();
         }
         if this.due.deadline() > Instant::now() {
+            this.has_slept = true;
             ready!(this.due.as_mut().poll(context));
         }
         let piece_bytes = this.pacer.bytes_in(PIECE_TIME).max(PIECE_BYTES_MIN).min(this.rest.len());
         let takes = Duration::from_secs_f64(piece_bytes as f64 / this.pacer.bytes_per_s.load(Relaxed) as f64);
-        *this.pacer.busy_time.lock() += takes;
         let made_up = if std::mem::take(&mut this.was_idle) { Duration::ZERO } else { LATE_MAX };
         let due = this.due.deadline();
-        this.due.as_mut().reset(due + due.elapsed().saturating_sub(made_up) + takes);
+        let lost = due.elapsed().saturating_sub(made_up);
+        *this.pacer.busy_time.lock() += if std::mem::take(&mut this.has_slept) { lost + takes } else { takes };
+        this.due.as_mut().reset(due + lost + takes);
         Poll::Ready(Some(Ok(Frame::data(this.rest.split_to(piece_bytes)))))
     }
 }
