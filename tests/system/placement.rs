@@ -12,8 +12,13 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Writes records that do not compress, spread over all shards.
 async fn write(client: &Client, stream: &StreamName, records: u64, record_bytes: u64) {
-    let data: Vec<u8> = (0..record_bytes / 8).flat_map(|n| (2 * n + 3).wrapping_pow(41).to_le_bytes()).collect();
-    let append = |key: u64| client.append(stream, vec![Record::new(key.to_string(), data.clone())]);
+    let append = |key: u64| {
+        let mut data = Vec::new();
+        for number in key * record_bytes / 8..(key + 1) * record_bytes / 8 {
+            data.extend_from_slice(&(2 * number + 3).wrapping_pow(41).to_le_bytes());
+        }
+        client.append(stream, vec![Record::new(key.to_string(), data)])
+    };
     for first in (0..records).step_by(10) {
         futures::future::try_join_all((first..first + 10).map(append)).await.unwrap();
     }
@@ -78,13 +83,13 @@ async fn a_small_disk_is_not_filled_and_a_drain_that_needs_it_says_why_it_waits(
         ClusterOptions::new(env!("CARGO_BIN_EXE_test-node")).nodes(4).set("THALWEG_NODE_DEAD_AFTER", "5s");
     let wrapper = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this")).join("small-disk");
     let program = std::mem::replace(&mut options.binary, wrapper);
-    // About 20 MiB are left beside the reserve and the write-ahead log.
-    let options = options.set("NODE_PROGRAM", program.to_str().unwrap()).set("SMALL_NODE", "5").set("SMALL_MIB", "372");
+    // About 16 MiB are left beside the reserve and the write-ahead log.
+    let options = options.set("NODE_PROGRAM", program.to_str().unwrap()).set("SMALL_NODE", "5").set("SMALL_MIB", "384");
     let mut cluster = TestCluster::start(options).await.unwrap();
     let [orders, later] = ["orders", "later"].map(|name| name.parse::<StreamName>().unwrap());
     cluster.create_stream(&orders, 28).await.unwrap();
     let client = cluster.client();
-    write(&client, &orders, 300, 500_000).await;
+    write(&client, &orders, 300, 300_000).await;
 
     cluster.add_node(NodeId(5)).unwrap().wait_ready().await.unwrap();
     cluster.node(NodeId(4)).kill().unwrap();

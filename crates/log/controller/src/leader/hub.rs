@@ -362,8 +362,12 @@ impl State {
     }
 
     fn find_followers(&mut self, group: GroupId) {
-        let reports = self.groups.get(&group).into_iter().flatten();
-        let now: Arc<[NodeId]> = reports.filter(|(_, report)| !report.behind).map(|(node, _)| *node).collect();
+        let reports = self.groups.get(&group);
+        // A new replica learns only at the end of the log that it is a learner, and may not report that it is behind.
+        let leading = reports.and_then(leader_report).filter(|(_, report)| report.is_leading());
+        let votes = |node: &NodeId| leading.is_none_or(|(_, report)| report.voters.contains(node));
+        let following = reports.into_iter().flatten().filter(|(_, report)| !report.behind);
+        let now: Arc<[NodeId]> = following.map(|(node, _)| *node).filter(votes).collect();
         if self.followers.get(&group).map_or(&[][..], |before| before) != &*now {
             let followers = Arc::make_mut(&mut self.followers);
             match now.is_empty() {

@@ -71,7 +71,9 @@ impl Layout {
             // The earlier moves of this plan have changed the costs.
             let Some(Move { benefit, from, to }) = self.best_move(shard, balancing) else { continue };
             if benefit <= expected && self.loads[to].receiving < BALANCE_TRANSFERS_MAX {
-                let replicas = shard.replicas.iter().map(|node| if *node == from { to } else { *node }).collect();
+                let mut replicas =
+                    Vec::from_iter(shard.replicas.iter().map(|node| if *node == from { to } else { *node }));
+                replicas.sort_by_key(|node| !self.may_lead(*node, shard));
                 self.assign(index, replicas);
             }
         }
@@ -111,7 +113,6 @@ impl Layout {
 
     fn may_balance_to(&self, node: usize, shard: &Shard) -> bool {
         !shard.replicas.contains(&node)
-            && self.nodes[node].is_fit_to_lead
             && !shard.barred.contains(&node)
             && !shard.avoided.contains(&node)
             && self.loads[node].memory + shard.memory <= BALANCE_SHARE_MAX * self.nodes[node].memory_max

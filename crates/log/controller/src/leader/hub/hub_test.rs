@@ -107,3 +107,15 @@ fn a_replica_that_is_gone_is_held_by_nobody() {
     hub.report(sessions[0], vec![(GROUP, None)]);
     assert!(!hub.view().holders.contains_key(&GROUP));
 }
+
+#[tokio::test]
+async fn a_replica_that_is_being_copied_is_present_only_once_it_votes() {
+    let hub = Hub::new();
+    let [leader, new] = [1, 2].map(|node| hub.attach(NodeId(node), FeatureLevel::CURRENT));
+    hub.report(new, vec![(GROUP, Some(report(1, 4)))]);
+    for voters in [vec![NodeId(1)], vec![NodeId(1), NodeId(2)]] {
+        let leading = ReplicaReport { voters: voters.iter().copied().collect(), ..report(1, 4) };
+        hub.report(leader, vec![(GROUP, Some(leading))]);
+        assert_eq!(hub.view().followers[&GROUP].to_vec(), voters);
+    }
+}

@@ -55,6 +55,12 @@ impl MoveHistory {
         for (_, shard) in catalog.unsettled_shards() {
             for to in targets(view, shard) {
                 let applied = view.replica_usage(to, shard.group).applied;
+                // A complete copy receives nothing while it waits for the shard's other new replicas.
+                let is_complete =
+                    applied > 0 && shard.hosts().all(|host| view.replica_usage(host, shard.group).applied <= applied);
+                if is_complete && targets(view, shard).count() > 1 {
+                    continue;
+                }
                 let unchanged = before.get(&(shard.group, to)).filter(|progress| applied <= progress.applied);
                 let progress = unchanged.copied().unwrap_or(Progress { applied, at: now });
                 self.progress.insert((shard.group, to), progress);

@@ -48,6 +48,23 @@ async fn a_slow_transfer_continues_and_one_without_progress_is_cancelled() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_complete_copy_that_waits_for_another_is_not_stuck() {
+    let (mut catalog, mut view) = draining();
+    register(&mut catalog, 5);
+    let (stream, shard) = catalog.shards().next().unwrap();
+    let both =
+        Command::SetReplicas { stream: stream.name.clone(), shard: shard.id, replicas: [3, 4, 5].map(NodeId).into() };
+    catalog.apply(&both).unwrap();
+    view.connected.insert(NodeId(5));
+    report(&mut view, 4, 900 * MB, &[ReplicaUsage { group: 1, bytes: 100 * MB, applied: 99 }]);
+    let mut history = MoveHistory::new();
+    history.observe(&catalog, &view, &all_fit);
+    tokio::time::advance(Duration::from_secs(600)).await;
+    history.observe(&catalog, &view, &all_fit);
+    assert_eq!([4, 5].map(|node| history.is_stuck(GroupId(1), NodeId(node))), [false, true]);
+}
+
 #[test]
 fn a_transfer_shows_its_progress_and_is_taken_back_before_it_fills_its_target() {
     let (mut catalog, mut view) = draining();
