@@ -5,7 +5,7 @@
 //!     └─► a sandbox for each seed
 //!           plan ─► episodes ─► operator ─► `thalweg` commands ─► sites: production, standby, copies
 //!                      │                                            │
-//!                    checks ◄── ledger, honesty ◄── clients, outside (buckets, webhook), tables
+//!                    checks ◄── ledger, honesty ◄── clients, pipeline, outside (buckets, webhook), tables
 //! ```
 //! [`plan`], [`ledger`] and [`honesty`] are pure. Usage and coverage: chaos/process/README.md.
 
@@ -17,6 +17,7 @@ mod journal;
 mod ledger;
 mod operator;
 mod outside;
+mod pipeline;
 mod plan;
 mod servers;
 mod site;
@@ -155,7 +156,7 @@ impl Drill {
         operator.prepare(&production).await?;
         operator.create_streams_and_jobs(&production).await?;
         operator.schedule_backups(&production).await?;
-        let clients = Clients::start(&production, checks.ledger(), &journal)?;
+        let clients = Clients::start(&production, &checks, &journal).await?;
         let standby = sites.create(site::Region::B, 1).await?;
         operator.prepare(&standby).await?;
         checks.await_backup(&production).await?;

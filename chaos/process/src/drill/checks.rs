@@ -15,6 +15,7 @@ use super::journal::Journal;
 use super::ledger::{self, Destination, Ledger, Outcome, Stream};
 use super::operator::ARCHIVE;
 use super::outside::{Action, Outside};
+use super::pipeline;
 use super::site::Site;
 use super::tables::Tables;
 
@@ -246,6 +247,7 @@ impl Checks {
         self.await_compaction(production, since).await?;
         let (point, ()) = tokio::try_join!(self.await_backup(production), self.await_readers(production))?;
         self.read_streams(production, &Stream::ALL, self.journal.now()).await?;
+        pipeline::await_output(self, production).await?;
         if production.encrypts {
             self.expect_encrypted_backups(production);
         }

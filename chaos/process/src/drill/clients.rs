@@ -1,5 +1,5 @@
 //! The applications of the drill: a producer for each stream, the queue's worker, and `kcat` as the Kafka group.
-//! They report to the ledger.
+//! They report to the ledger. The [`pipeline`] runs beside them.
 
 use std::convert::Infallible;
 use std::process::Stdio;
@@ -14,8 +14,10 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::checks::Checks;
 use super::journal::Journal;
 use super::ledger::{self, Change, Destination, Ledger, Outcome, RecordId, Stream};
+use super::pipeline;
 use super::site::Site;
 
 /// The name of the queue.
@@ -34,13 +36,15 @@ const KEYS: u64 = 16;
 pub(super) struct Clients(JoinSet<()>);
 
 impl Clients {
-    pub(super) fn start(site: &Site, ledger: &Arc<Mutex<Ledger>>, journal: &Arc<Journal>) -> anyhow::Result<Clients> {
+    pub(super) async fn start(site: &Site, checks: &Checks, journal: &Arc<Journal>) -> anyhow::Result<Clients> {
+        let ledger = checks.ledger();
         let endpoints = site.endpoints();
         let client = Client::connect(Options::new(endpoints.split(',').map(str::to_owned)))?;
         let mut tasks = JoinSet::new();
         for stream in Stream::ALL {
             tasks.spawn(produce(client.clone(), stream, ledger.clone(), journal.clone()));
         }
+        tasks.spawn(pipeline::run(client.clone(), pipeline::next_number(checks, site).await?, journal.clone()));
         tasks.spawn(work(client, ledger.clone(), journal.clone()));
         tasks.spawn(consume(start_kcat(&endpoints)?, ledger.clone(), journal.clone()));
         journal.note(format_args!("the clients use {site}"));

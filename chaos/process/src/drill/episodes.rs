@@ -12,8 +12,8 @@ use super::outside::{Action, Outage};
 use super::plan::Episode;
 use super::site::Site;
 
-/// Free space of a full disk. It is below the reserve of a node.
-const FULL_DISK_FREE_KIB: u64 = 150 * 1024;
+/// Free space of a full disk. Even with the reserve file of 120 MiB, it is below the reserve of a node.
+const FULL_DISK_FREE_KIB: u64 = 30 * 1024;
 /// Words with which `status` reports a cluster that is not the owner.
 const NOT_THE_OWNER: [&str; 3] = ["held", "holds", "taken over"];
 
@@ -59,8 +59,8 @@ impl Drill {
         Ok(())
     }
 
-    fn start_clients(&mut self) -> anyhow::Result<()> {
-        self.clients = Clients::start(&self.production, self.checks.ledger(), &self.journal)?;
+    async fn start_clients(&mut self) -> anyhow::Result<()> {
+        self.clients = Clients::start(&self.production, &self.checks, &self.journal).await?;
         Ok(())
     }
 
@@ -95,7 +95,7 @@ impl Drill {
             self.production = self.sites.create(self.production.region, 1).await?;
             self.operator.prepare(&self.production).await?;
             self.operator.restore(&self.production, &point.backup).await?;
-            self.start_clients()?;
+            self.start_clients().await?;
         }
         self.operator.schedule_backups(&self.production).await?;
         self.checks.await_backup(&self.production).await?;
@@ -115,7 +115,7 @@ impl Drill {
             self.production.start().await?;
         }
         self.operator.continue_from_snapshot(&self.production).await?;
-        self.start_clients()?;
+        self.start_clients().await?;
         self.checks.await_backup(&self.production).await?;
         let symptom = "the standby has records that its source has lost";
         self.checks.expect_alarm(&self.standby, symptom, &["rolled back", "set back"]).await?;
@@ -159,7 +159,7 @@ impl Drill {
     async fn switch_sites(&mut self) -> anyhow::Result<()> {
         std::mem::swap(&mut self.production, &mut self.standby);
         self.operator.open_and_take_over(&self.production).await?;
-        self.start_clients()?;
+        self.start_clients().await?;
         self.checks.await_backup(&self.production).await.map(drop)
     }
 

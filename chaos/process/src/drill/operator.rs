@@ -13,6 +13,7 @@ use super::clients::QUEUE;
 use super::journal::Journal;
 use super::ledger::Stream;
 use super::outside::{self, HOOK, LAKE};
+use super::pipeline;
 use super::plan::Plan;
 use super::servers::POSTGRES_USER;
 use super::site::{Region, Site};
@@ -98,7 +99,7 @@ impl Operator {
                 tables::catalog_url()
             ),
         ];
-        for line in lines {
+        for line in lines.into_iter().chain(pipeline::SETUP.map(str::to_owned)) {
             site.run(&line).await?;
         }
         let url = format!("{}/{HOOK}", outside::url());
@@ -147,7 +148,9 @@ impl Operator {
     async fn resume_jobs(&self, site: &Site) -> anyhow::Result<()> {
         site.run_with(&format!("trigger change {TRIGGER} --secret-file -"), WEBHOOK_SECRET).await?;
         site.run(&format!("trigger resume {TRIGGER}")).await?;
-        site.run(&format!("queue resume {QUEUE}")).await?;
+        for queue in [QUEUE, pipeline::QUEUE] {
+            site.run(&format!("queue resume {queue}")).await?;
+        }
         for delivery in DELIVERIES {
             site.run(&format!("deliver resume {delivery}")).await?;
         }
