@@ -9,6 +9,7 @@ mod console;
 mod firehose;
 mod lambda;
 mod localstack;
+mod proxies;
 mod queues;
 
 use std::io::Write;
