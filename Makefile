@@ -32,8 +32,8 @@ BUILD_TESTED := $(if $(THALWEG_BIN),@true,$(BUILD) -p thalweg)
 .PHONY: help dev test test-all test-sql check-sql unsteady soak simulate simulate-known simulate-new simulate-seed chaos \
 	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
 	compare install test-postgres test-iceberg test-debezium test-video test-teams test-kafka test-kafka-applications test-roles drill \
-	measure-compaction test-encryption test-log simulate-short releases test-old-backups test-old-positions advisories \
-	manual-sizes site progress
+	measure-compaction measure-rebuild test-encryption test-log simulate-short releases test-old-backups test-old-positions advisories \
+	manual-sizes site progress full-disks
 
 help: ## say what there is
 	@echo "Thalweg: make TARGET [ARGS=...] [PROFILE=release]"
@@ -170,6 +170,13 @@ progress: ## check that every API keeps working while one node is half broken (u
 	$(CARGO) build $(LOCKED) -p thalweg-chaos
 	@THALWEG_BIN="$(TESTED)" $(CARGO_TARGET_DIR)/debug/thalweg-chaos progress $(ARGS)
 
+full-disks: CASES = one-singles-trim all-singles-trim one-batches-trim all-batches-trim one-batches-delete all-batches-delete
+full-disks: ## fill disks with records, and recover as the errors advise (use PROFILE=release or THALWEG_BIN=...)
+	$(BUILD_TESTED)
+	$(CARGO) build $(LOCKED) -p thalweg-chaos
+	@failed=0; $(foreach case,$(CASES),THALWEG_BIN="$(TESTED)" \
+		$(CARGO_TARGET_DIR)/debug/thalweg-chaos full-disks $(subst -, ,$(case)) $(ARGS) || failed=1;) exit $$failed
+
 simulate: ## simulate whole clusters under faults, seed by seed (HOURS=10 or SEEDS=200, MINUTES=5)
 	$(BUILD_SIMULATE)
 	@$(SWEEP) $(if $(HOURS),--hours $(HOURS)) \
@@ -273,6 +280,10 @@ compare: ## measure beside Kafka, NATS and a bare pipeline, in turns (ARGS="--on
 measure-compaction: ## measure the disk use, memory and write latency of compacted topics (RECORDS=1000000; THALWEG_BIN=...)
 	$(if $(THALWEG_BIN),,$(CARGO) build $(LOCKED) --release -p thalweg)
 	tests/kafka/run "$(or $(THALWEG_BIN),$(CARGO_TARGET_DIR)/release/thalweg)" -s measure_compaction.py $(ARGS)
+
+measure-rebuild: ## measure writes while a node is rebuilt over slow links, as root (ARGS="OLDER_PROGRAM --mbit 40"; THALWEG_BIN=...)
+	$(if $(THALWEG_BIN),,$(CARGO) build $(LOCKED) --release -p thalweg)
+	@PYTHONPATH=tests/support python3 -B tests/compare/driver/rebuild.py "$(or $(THALWEG_BIN),$(CARGO_TARGET_DIR)/release/thalweg)" $(ARGS)
 
 CUTS ?= 200
 CORRUPTIONS ?= 500

@@ -19,6 +19,7 @@ mod disk;
 mod drill;
 mod faults;
 mod finale;
+mod full_disks;
 mod gaps;
 mod key_file;
 mod live;
@@ -62,6 +63,8 @@ enum Command {
     Drill(drill::DrillArguments),
     /// Check that every API keeps working while one node is half broken; the exit code is 1 if a case fails
     Progress(progress::ProgressArguments),
+    /// Fill disks with records, and recover with a command that the errors name; the exit code is 1 if that fails
+    FullDisks(full_disks::FullDisksArguments),
     /// List the kinds of faults
     Kinds,
 }
@@ -95,6 +98,7 @@ fn main() -> ExitCode {
         }
         Command::Run(arguments) => run_scenario(&arguments),
         Command::Drill(arguments) => drill::run(&arguments),
+        Command::FullDisks(arguments) => full_disks::run(&arguments),
         Command::Progress(arguments) => progress::run(&arguments),
     };
     outcome.unwrap_or_else(|error| {
