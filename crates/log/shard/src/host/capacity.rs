@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_catalog::capacity::CLOSED_PER_OPEN;
 use thalweg_types::{GroupId, StreamId};
+
+/// An open replica uses about three times the memory of a closed one.
+const OPEN_SLOTS: u64 = 3;
 
 /// The replicas that have their slots, and those that wait. A closed shard needs one slot, and an open one several.
 #[derive(Debug, Default)]
@@ -19,7 +21,7 @@ pub(super) struct Slots {
 impl Slots {
     /// Requests the slots for a replica, or returns those that it no longer needs.
     pub(super) fn request(&mut self, group: GroupId, stream: StreamId, is_closed: bool) {
-        let needed = if is_closed { 1 } else { CLOSED_PER_OPEN };
+        let needed = if is_closed { 1 } else { OPEN_SLOTS };
         match self.taken.get_mut(&group) {
             Some(taken) => self.taken_sum = self.taken_sum + needed - std::mem::replace(taken, needed),
             None => drop(self.waiting.insert(group, (stream, needed))),
@@ -33,7 +35,7 @@ impl Slots {
 
     /// Assigns the free slots of a node that can run `open_max` open replicas, and returns the replicas that received some.
     pub(super) fn assign(&mut self, open_max: u64) -> Vec<GroupId> {
-        let slots_max = open_max * CLOSED_PER_OPEN;
+        let slots_max = open_max * OPEN_SLOTS;
         if self.taken_sum >= slots_max {
             return Vec::new();
         }
@@ -84,8 +86,8 @@ mod tests {
     fn the_open_shards_of_a_stream_come_first_and_return_slots_when_they_close() {
         let mut slots = Slots::default();
         (1..=9).for_each(|group| slots.request(GroupId(group), StreamId(1), group < 9));
-        assert_eq!(slots.assign(2), [9, 1, 2, 3, 4].map(GroupId));
+        assert_eq!(slots.assign(2), [9, 1, 2, 3].map(GroupId));
         slots.request(GroupId(9), StreamId(1), true);
-        assert_eq!(slots.assign(2), [5, 6, 7].map(GroupId));
+        assert_eq!(slots.assign(2), [4, 5].map(GroupId));
     }
 }
