@@ -83,13 +83,13 @@ async fn a_small_disk_is_not_filled_and_a_drain_that_needs_it_says_why_it_waits(
         ClusterOptions::new(env!("CARGO_BIN_EXE_test-node")).nodes(4).set("THALWEG_NODE_DEAD_AFTER", "5s");
     let wrapper = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this")).join("small-disk");
     let program = std::mem::replace(&mut options.binary, wrapper);
-    // About 16 MiB are left beside the reserve and the write-ahead log.
-    let options = options.set("NODE_PROGRAM", program.to_str().unwrap()).set("SMALL_NODE", "5").set("SMALL_MIB", "384");
+    // About 1 MiB is left beside the reserve, the first log segment and the room for another.
+    let options = options.set("NODE_PROGRAM", program.to_str().unwrap()).set("SMALL_NODE", "5").set("SMALL_MIB", "369");
     let mut cluster = TestCluster::start(options).await.unwrap();
     let [orders, later] = ["orders", "later"].map(|name| name.parse::<StreamName>().unwrap());
     cluster.create_stream(&orders, 28).await.unwrap();
     let client = cluster.client();
-    write(&client, &orders, 300, 300_000).await;
+    write(&client, &orders, 200, 80_000).await;
 
     cluster.add_node(NodeId(5)).unwrap().wait_ready().await.unwrap();
     cluster.node(NodeId(4)).kill().unwrap();
