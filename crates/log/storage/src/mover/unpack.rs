@@ -153,7 +153,11 @@ fn note_commit(shared: &Shared, commit: u64) -> bool {
 
 /// Copies a part of the oldest kept segment, if it is time for that. False if there was nothing to do.
 pub(super) fn run_if_due(shared: &Shared, backlog: &mut Backlog) -> Result<bool, StoreError> {
-    let load = Load::of(shared);
+    let load = match Load::of(shared) {
+        // On a nearly full disk, a copy that frees nothing would make the log refuse records for a moment.
+        Load::Idle if space::spares_max(shared).is_some() => Load::Light,
+        load => load,
+    };
     // What damage has cut off stays as long as possible while a group lacks entries.
     run(shared, backlog, if backlog.any_fenced { Load::Heavy } else { load })
 }
