@@ -32,7 +32,7 @@ use crate::transport::{GAIN, LinkUser, Peers, Turn};
 
 type Append = AppendEntriesRequest<TypeConfig>;
 
-/// Fewer committed bytes than this are not worth a change of connection.
+/// Fewer committed bytes than this are not worth a change of connection. A page with the most entries has at least as many.
 const BACKLOG_BYTES_MIN: usize = 16 * 1024;
 /// An entry's bytes in a message, besides its payload.
 const ENTRY_BYTES: usize = 16;
@@ -117,7 +117,7 @@ impl Backlog {
             if is_level || !is_backlog(&append) {
                 // A new leader may not know yet how much is committed.
                 let knows_commit = append.leader_commit.is_some_and(|id| term_of(&id) == append.vote.leader_id.term);
-                let is_level = is_level || knows_commit;
+                let is_level = is_level || (knows_commit && append.last_log_id() >= append.leader_commit);
                 return Some((append, Some((input, is_level))));
             }
             // openraft finds the end of the follower's log by bisection, and would send a whole page with each step.
@@ -241,8 +241,7 @@ impl CatchUp {
 /// Whether the follower lacks so many committed entries that they would delay live traffic.
 fn is_backlog(append: &Append) -> bool {
     let committed = append.entries.iter().take_while(|entry| Some(entry.log_id) <= append.leader_commit);
-    let has_more = !append.entries.is_empty() && append.last_log_id() < append.leader_commit;
-    has_more || committed.map(byte_count).sum::<usize>() >= BACKLOG_BYTES_MIN
+    committed.map(byte_count).sum::<usize>() >= BACKLOG_BYTES_MIN
 }
 
 /// Roughly an entry's bytes in a message.

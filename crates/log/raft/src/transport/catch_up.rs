@@ -93,6 +93,13 @@ impl CatchUpLink {
         })
     }
 
+    /// A link that sends its pages on a stream of the test, without pacing.
+    #[cfg(test)]
+    pub(super) fn over(pages: Arc<PeerStream>) -> Arc<CatchUpLink> {
+        let link = Arc::into_inner(CatchUpLink::new(Arc::default())).expect("the link is not shared yet");
+        Arc::new(CatchUpLink { pages, is_connected: watch::Sender::new(true), ..link })
+    }
+
     /// Connects when the first user joins, and stays connected.
     pub(super) async fn run(self: Arc<Self>, identities: Arc<Identities>, to: NodeId, channel: Channel) {
         self.wait_for_user().await;

@@ -317,7 +317,7 @@ impl Peers {
         let (data, control) = (PeerStream::new(PEER_BYTES_MAX), PeerStream::new(PEER_BYTES_MAX));
         let callees = (super::Callee::connect(&data, 256), super::Callee::connect(&control, 256));
         let channel = self.connector.channel("127.0.0.1:9").expect("an address");
-        let catch_up = CatchUpLink::new(self.catch_up_limit.clone());
+        let catch_up = CatchUpLink::over(data.clone());
         let (address, pinged_at, tasks) = Default::default();
         self.peers.write().insert(node, Peer { address, channel, data, control, catch_up, pinged_at, tasks });
         self.mark_up(node);
