@@ -64,12 +64,35 @@ def test_clients_work_around_a_node_that_rejects_them(cluster, setting, value, n
     eventually(lambda: cluster.attempt("put", topic.name, given="native\n" * 50).returncode == 0)
 
 
-@pytest.mark.parametrize(("is_idempotent", "is_coordinator"), [(False, True), (True, False)])
-def test_clients_leave_a_silent_broker(cluster, is_idempotent, is_coordinator):
+def test_a_silent_broker_fails_no_record_of_another_broker(cluster):
+    topic = Topic(cluster, 6).create(shards=6)
+    eventually(lambda: leaders(topic) == {1, 2, 3})
+    producer = topic.producer({"enable.idempotence": False, "retries": 0})
+    healthy = producer.list_topics(topic.name).topics[topic.name].partitions[0].leader
+    victim = cluster.nodes[healthy % 3]
+    errors = []
+
+    def send():
+        producer.produce(topic.name, value="v", partition=0, on_delivery=lambda error, _: errors.append(error))
+        assert producer.flush(RECOVERY_SECONDS) == 0
+
+    send()
+    victim.send_signal(signal.SIGSTOP)
+    deadline = time.monotonic() + RECOVERY_SECONDS
+    try:
+        while time.monotonic() < deadline:
+            send()
+    finally:
+        victim.kill()
+    assert [error for error in errors if error is not None] == []
+
+
+@pytest.mark.parametrize("is_coordinator", [True, False])
+def test_clients_leave_a_silent_broker(cluster, is_coordinator):
     topic = Topic(cluster, 6).create(shards=6)
     eventually(lambda: leaders(topic) == {1, 2, 3})
     victim = coordinator(topic) if is_coordinator else coordinator(topic) % 3 + 1
-    producer = topic.producer({"enable.idempotence": is_idempotent})
+    producer = topic.producer({"enable.idempotence": True})
     sent, read = [], []
 
     def send():

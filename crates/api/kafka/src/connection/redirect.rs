@@ -2,7 +2,7 @@
 //! the connection.
 //!
 //! Holds: after Produce requests were refused to cause a refresh, the connection carries out no further request. Later
-//! batches therefore cannot overtake the refused ones, even if the producer is not idempotent.
+//! batches therefore cannot overtake the refused ones.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,7 @@ use crate::Kafka;
 use crate::failure::{Code, Result};
 
 impl Kafka {
-    /// Makes each connected producer and consumer refresh its metadata, because another broker has fallen silent.
+    /// Makes each consumer and idempotent producer refresh its metadata, because another broker has fallen silent.
     pub fn request_refresh(&self) {
         self.refreshes.fetch_add(1, Ordering::Relaxed);
     }

@@ -82,10 +82,11 @@ impl Session {
         let catalog = self.catalog_with(names.into_iter()).await;
         let deadline = Instant::now() + timeout;
 
-        let packed_bytes = requests.iter().map(packed_bytes).sum();
+        let packed_bytes = requests.iter().flat_map(batches).map(<[u8]>::len).sum();
         let mut round = Round { expansion: Expansion::new(packed_bytes), ..Round::default() };
-        // Without acknowledgements, the producer would not repeat the refused records.
-        let refresh = if acks.contains(&0) { Ok(()) } else { self.take_refresh() };
+        // Only an idempotent producer is sure to retry, and to keep its order when it changes brokers.
+        let is_idempotent = !acks.contains(&0) && requests.iter().flat_map(batches).all(Batch::has_producer);
+        let refresh = if is_idempotent { self.take_refresh() } else { Ok(()) };
         self.is_closing = refresh.is_err();
         for request in requests {
             self.add_request(&mut round, &catalog, request, &refresh);
@@ -220,9 +221,9 @@ impl Lane {
     }
 }
 
-fn packed_bytes(request: &ProduceRequest) -> usize {
+fn batches(request: &ProduceRequest) -> impl Iterator<Item = &[u8]> {
     let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    partitions.map(|data| data.records.as_ref().map_or(0, |records| records.len())).sum()
+    partitions.filter_map(|data| data.records.as_deref())
 }
 
 fn check_request(acks: i16, level: FeatureLevel) -> Result<()> {

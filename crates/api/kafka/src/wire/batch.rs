@@ -90,6 +90,12 @@ fn invalid(what: &str) -> Failure {
 }
 
 impl Batch {
+    /// Whether an unchecked batch names an idempotent producer.
+    pub(crate) fn has_producer(bytes: &[u8]) -> bool {
+        const PRODUCER_AT: usize = 43;
+        bytes.get(PRODUCER_AT..HEADER_BYTES).is_some_and(|mut header| header.get_i64() >= 0)
+    }
+
     /// When the batch is unpacked, it counts towards `expansion`, and adds the bytes that quotas count to `payload`.
     pub(crate) fn parse(bytes: &Bytes, expansion: Expansion, payload: Tally) -> Result<Batch> {
         let mut header = bytes.get(8..HEADER_BYTES).ok_or_else(|| invalid("it is too short"))?;
