@@ -101,7 +101,7 @@ impl Layout {
                     && (self.is_strained(from) || !self.is_strained(to));
                 let ties = [to, from].map(|node| tie_break(shard, node));
                 let key = (benefit, cost.stream - present.stream, cost, Reverse(present), ties);
-                if (is_allowed || benefit == Benefit::SeparatesZones)
+                if (is_allowed || benefit == Benefit::SeparatesZones || self.is_out_of_space(from))
                     && best.as_ref().is_none_or(|(best, _)| key < *best)
                 {
                     best = Some((key, Move { benefit, from, to }));

@@ -69,7 +69,7 @@ impl Layout {
         let is_full = self.nodes[node].disk.is_some_and(|disk| load.bytes > OVERFULL_SHARE * disk.capacity_bytes);
         let mut cost = Cost {
             zone: members.iter().filter(|other| **other != node && self.share_zone(**other, node)).count(),
-            is_overfull: is_full && shard.bytes > 0.0,
+            is_overfull: (is_full && shard.bytes > 0.0) || self.is_out_of_space(node),
             stream: if shard.is_open { self.open[shard.stream][node] - i32::from(is_held) } else { 0 },
             replicas: load.replicas - i32::from(is_held),
             ..Cost::default()
@@ -82,6 +82,11 @@ impl Layout {
             cost.inner_band = bands.penalty(bands.inner, weight, added);
         }
         cost
+    }
+
+    /// Whether the node refuses records for lack of space, however little of its disk the replicas use.
+    pub(super) fn is_out_of_space(&self, node: usize) -> bool {
+        !self.nodes[node].is_writable && self.nodes[node].disk.is_some_and(|disk| disk.free_bytes <= 0.0)
     }
 
     pub(super) fn share_zone(&self, one: usize, other: usize) -> bool {

@@ -259,6 +259,18 @@ fn what_an_earlier_release_has_balanced_stays_in_place_during_an_upgrade() {
 }
 
 #[test]
+fn a_node_whose_disk_is_full_of_other_files_sheds_its_replicas_even_during_an_upgrade() {
+    let Cluster { mut nodes, shards, .. } = Cluster::new(&[0; 4], 4);
+    nodes[2].is_writable = false;
+    nodes[2].disk = Some(Disk { capacity_bytes: 1_000.0 * GB, free_bytes: 0.0 });
+    for balancing in [Balancing::Counts, Balancing::Full] {
+        let plan = Layout::new(nodes.clone(), shards.clone()).plan(balancing, false, 0);
+        assert_eq!(plan.changes.len(), 3, "{plan:?}");
+        assert!(plan.changes.values().all(|replicas| !replicas.contains(&2)), "{plan:?}");
+    }
+}
+
+#[test]
 fn new_shards_and_their_leaders_are_even_and_span_all_zones() {
     for seed in 0..200 {
         let cluster = Cluster::new(&[0, 1, 2].repeat(1 + seed % 4), 1 + seed / 4);
