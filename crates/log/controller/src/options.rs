@@ -37,6 +37,8 @@ pub struct Options {
     pub client_demands: ClientDemands,
     /// Whether this node's Kafka front is switched off. Default: no.
     pub is_kafka_off: bool,
+    /// A hash of the settings that decide which stream an AWS request refers to.
+    pub aws_scope: Option<u64>,
     /// What the jobs of this node may use outside the cluster. Default: nothing.
     pub outgoing: OutgoingSettings,
     /// Whether jobs go on without an operator when the cluster starts at other addresses. Default: no.
@@ -74,6 +76,7 @@ impl Options {
             separate_region: String::new(),
             client_demands: ClientDemands::default(),
             is_kafka_off: false,
+            aws_scope: None,
             outgoing: OutgoingSettings::default(),
             confirm_move: false,
             fixed_nodes: None,

@@ -17,6 +17,7 @@ pub struct NodeProfile {
     pub(crate) feature_level: FeatureLevel,
     pub(crate) client_demands: ClientDemands,
     pub(crate) is_kafka_off: bool,
+    pub(crate) aws_scope: Option<u64>,
 }
 
 pub(crate) type Profiles = BTreeMap<NodeId, NodeProfile>;
@@ -27,6 +28,7 @@ pub(crate) fn to_wire(profiles: &Profiles) -> Vec<peer::NodeProfile> {
         feature_level: profile.feature_level.0,
         client_demands: Some(report::demands_to_wire(&profile.client_demands)),
         is_kafka_off: profile.is_kafka_off,
+        aws_scope: profile.aws_scope,
     };
     profiles.iter().map(encode).collect()
 }
@@ -36,6 +38,7 @@ pub(crate) fn from_wire(update: &CatalogUpdate) -> Profiles {
         feature_level: FeatureLevel(wire.feature_level),
         client_demands: wire.client_demands.as_ref().map(report::demands_from_wire).unwrap_or_default(),
         is_kafka_off: wire.is_kafka_off,
+        aws_scope: wire.aws_scope,
     };
     update.profiles.iter().map(|wire| (NodeId(wire.node), decode(wire))).collect()
 }
@@ -60,6 +63,13 @@ impl ClusterImage {
         })
     }
 
+    /// Whether `node` disagrees with at least half of the nodes that report their AWS region and account.
+    pub fn has_unusual_aws_scope(&self, node: NodeId) -> bool {
+        let scope = |node: NodeId| self.profiles.get(&node)?.aws_scope;
+        let all = || self.catalog.nodes().filter(|other| other.is_alive()).filter_map(|other| scope(other.id));
+        scope(node).is_some_and(|own| 2 * all().filter(|other| *other != own).count() >= all().count().max(1))
+    }
+
     /// Whether `node` has switched its Kafka front off, although another node serves Kafka clients.
     pub fn lacks_kafka(&self, node: NodeId) -> bool {
         let is_off = |node: NodeId| self.profiles.get(&node).map(|profile| profile.is_kafka_off);
@@ -79,7 +89,7 @@ mod tests {
 
     fn profile(access_key: Stance) -> NodeProfile {
         let client_demands = ClientDemands { access_key, ..ClientDemands::default() };
-        NodeProfile { feature_level: FeatureLevel::CURRENT, client_demands, is_kafka_off: false }
+        NodeProfile { feature_level: FeatureLevel::CURRENT, client_demands, is_kafka_off: false, aws_scope: None }
     }
 
     fn update(profiles: &[NodeProfile]) -> CatalogUpdate {
@@ -107,6 +117,17 @@ mod tests {
         assert_eq!(of_first(&[Made, Silent, Waived].map(profile)), [Demand::AccessKey]);
         assert!(of_first(&[Made, Made, Waived].map(profile)).is_empty());
         assert!(of_first(&[Made, Waived].map(profile)).is_empty());
+    }
+
+    #[test]
+    fn only_nodes_outside_the_majority_have_an_unusual_aws_scope() {
+        let unusual = |scopes: [Option<u64>; 3]| {
+            let image = image(&scopes.map(|aws_scope| NodeProfile { aws_scope, ..profile(Silent) }));
+            [1, 2, 3].map(|node| image.has_unusual_aws_scope(NodeId(node)))
+        };
+        assert_eq!(unusual([Some(7), Some(8), Some(7)]), [false, true, false]);
+        assert_eq!(unusual([Some(7), Some(8), None]), [true, true, false]);
+        assert_eq!(unusual([Some(7), None, None]), [false; 3]);
     }
 
     #[test]

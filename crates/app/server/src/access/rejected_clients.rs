@@ -14,6 +14,8 @@ use tokio::sync::watch;
 
 const KAFKA_OFF: &str = "`kafka` is `false` on this node, while other nodes serve Kafka clients, so those clients use only \
                          the other nodes: set `kafka` to the same value on all nodes";
+const OTHER_SCOPE: &str = "`region`, `regions` or `account` differs from that of other nodes, so AWS clients may not find \
+                           their streams through this node: set the same values on all nodes";
 
 /// Runs until the node ends.
 pub(crate) async fn watch(groups: RaftGroups, mut images: watch::Receiver<Arc<ClusterImage>>, problems: Problems) {
@@ -26,8 +28,10 @@ pub(crate) async fn watch(groups: RaftGroups, mut images: watch::Receiver<Arc<Cl
             controller.set_fitness(if lacks_kafka { Fitness::RejectsClients } else { Fitness::Fit });
         }
         let errors = unusual.into_iter().map(|demand| (Severity::Error, describe(demand)));
-        let warning = lacks_kafka.then(|| (Severity::Warning, KAFKA_OFF.to_owned()));
-        problems.set_with_severity(Topic::RejectedClients, errors.chain(warning));
+        let other_scope = image.has_unusual_aws_scope(groups.node_id()).then_some(OTHER_SCOPE);
+        let warnings = lacks_kafka.then_some(KAFKA_OFF).into_iter().chain(other_scope);
+        let warnings = warnings.map(|text| (Severity::Warning, text.to_owned()));
+        problems.set_with_severity(Topic::RejectedClients, errors.chain(warnings));
         if images.changed().await.is_err() {
             return;
         }

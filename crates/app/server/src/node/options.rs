@@ -13,7 +13,7 @@ use thalweg_delivery::{NodeKeys, Outside, PlacelessBuckets};
 use thalweg_egress::{HostRule, Outgoing, Proxy};
 use thalweg_memory::{Budget, StorageBytes};
 use thalweg_storage::{Driver, RocksOptions};
-use thalweg_types::{Incarnation, NodeId, UnixMillis, trim_invisible};
+use thalweg_types::{HashKey, Incarnation, NodeId, UnixMillis, trim_invisible};
 use thalweg_wal::RealDisk;
 
 use super::own_client::loopbacks_of;
@@ -150,6 +150,8 @@ fn controller_options(config: &Config, listeners: &Listeners) -> thalweg_control
     options.rollback_window = config.rollback_window;
     options.client_demands = client_demands::of(config);
     options.is_kafka_off = !config.kafka;
+    let aws_scope = format!("{} {} {}", config.region, config.account, config.regions as u8);
+    options.aws_scope = Some(HashKey::of_bytes(aws_scope.as_bytes()).0 as u64);
     options.memory_bytes = config.memory_bytes.map(|bytes| bytes.max(thalweg_memory::MEMORY_BYTES_MIN));
     options.confirm_move = config.confirm_move;
     options.outgoing = OutgoingSettings {

@@ -86,6 +86,7 @@ pub(crate) struct AboutNode {
     /// What its settings demand of clients. `None` if its version does not report it.
     pub(crate) client_demands: Option<ClientDemands>,
     pub(crate) is_kafka_off: bool,
+    pub(crate) aws_scope: Option<u64>,
     pub(crate) problems: Vec<Problem>,
     /// `None` if its version does not report them.
     pub(crate) outgoing: Option<OutgoingSettings>,
@@ -386,6 +387,7 @@ impl State {
             feature_level: live.feature_level,
             client_demands: live.about.client_demands.unwrap_or_default(),
             is_kafka_off: live.about.is_kafka_off,
+            aws_scope: live.about.aws_scope,
         };
         self.sessions.iter().filter(|(_, live)| live.complete).map(|(node, live)| (*node, profile(live))).collect()
     }

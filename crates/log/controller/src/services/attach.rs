@@ -108,7 +108,16 @@ fn note(proposer: &Proposer, session: Session, report: &Report) -> bool {
     let outgoing = report.outgoing.as_ref().map(job_terms::outgoing_from_wire);
     let client_demands = report.client_demands.as_ref().map(report::demands_from_wire);
     let problems = crate::problems::from_wire(&report.typed_problems, &report.problems, &report.tenant_problems);
-    hub.note_node(session, AboutNode { client_demands, is_kafka_off: report.is_kafka_off, problems, outgoing });
+    hub.note_node(
+        session,
+        AboutNode {
+            client_demands,
+            is_kafka_off: report.is_kafka_off,
+            aws_scope: report.aws_scope,
+            problems,
+            outgoing,
+        },
+    );
     hub.note_memory(session.node, report.memory_bytes);
     hub.note_usage(session, report.disk, &report.replica_usage);
     if let Some(file) = &report.key_file {
