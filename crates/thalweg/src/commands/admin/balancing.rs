@@ -44,7 +44,11 @@ pub(crate) struct ChangeArgs {
 
 /// Bytes per second; 0 stands for no limit.
 fn rate(given: &str) -> Result<u64, String> {
-    match size::parse(given.trim_end_matches("/s")) {
+    let amount = given.trim_end_matches("/s");
+    match size::parse(amount) {
+        _ if ["Kb", "Mb", "Gb", "bit", "bps"].iter().any(|unit| amount.ends_with(unit)) => {
+            Err("the rate is in bytes, not bits: write 400 Mbit/s as 50MB".to_owned())
+        }
         _ if matches!(given, "unlimited" | "default" | "none") => Ok(0),
         Ok(0) => {
             Err("use `unlimited` to remove the limit, or `thalweg admin balancing pause` to stop balancing".to_owned())
@@ -132,4 +136,17 @@ pub(super) fn move_object(moving: &ReplicaMove) -> Value {
         "copied_bytes": moving.copied_bytes,
         "total_bytes": moving.total_bytes,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rate_in_bits_is_refused() {
+        assert_eq!(rate("50MB/s"), Ok(50_000_000));
+        for given in ["50Mb", "160Mbit/s", "1 Gbps"] {
+            assert!(rate(given).unwrap_err().contains("not bits"), "{given}");
+        }
+    }
 }
