@@ -180,6 +180,9 @@ impl Data {
     }
 }
 
+/// RocksDB writes a few small files when it opens.
+const OPEN_BYTES_MIN: u64 = 1024 * 1024;
+
 /// Opens the record store of a node, or an empty one if it is damaged and may be put aside.
 pub(crate) fn open_store(
     options: RocksOptions,
@@ -195,6 +198,9 @@ pub(crate) fn open_store(
         Ok(store) => Ok(Arc::new(store)),
         Err(StoreError::Damaged(reason)) if !rebuild.allowed => {
             Err(format!("{}. {REBUILD_HINT}", reason.trim_end_matches('.')))
+        }
+        Err(error) if RealDisk.free_bytes(&rebuild.dir).is_ok_and(|bytes| bytes < OPEN_BYTES_MIN) => {
+            Err(format!("{error}. The disk is full: enlarge it, or remove files outside the data directory"))
         }
         Err(error) => Err(error.to_string()),
     }

@@ -51,7 +51,7 @@ impl ClusterDescription {
         // On one node, no shard can have the three replicas that streams get by default.
         if let Some(shards) = self.under_replicated_shards.filter(|shards| *shards > 0 && nodes().count() > 1) {
             problems.push(format!(
-                "replicas are missing in {shards} shard{}. {outlook}; `thalweg stream check` shows which node is needed",
+                "replicas are missing in {shards} shard{}. {outlook}; `thalweg stream check` lists the shards",
                 if shards == 1 { "" } else { "s" }
             ));
         }

@@ -81,7 +81,7 @@ fn refusal(health: &Health) -> Option<String> {
         Health::DiskFull { need_bytes, .. } => Some(format!(
             "the disk is full, so this node accepts no records: free space is below the reserve of {}. Enlarge the \
              disk, or free space with `thalweg stream trim` or `thalweg stream delete`. `thalweg stream ls` shows \
-             the sizes",
+             the sizes. If they are small, remove other files from the disk, or lower `reserve_bytes`",
             size::format(*need_bytes)
         )),
         Health::LogFull { reason } => Some(format!(

@@ -24,7 +24,7 @@ pub(super) fn works_in(dir: &Path) -> bool {
     let tried = try_write(&path, block_bytes(dir));
     let _ = std::fs::remove_file(&path);
     if let Err(error) = &tried {
-        tracing::info!(%error, "the file system does not support direct I/O, so the record store uses buffered writes");
+        tracing::info!(%error, "a test of direct I/O failed, so the record store uses buffered writes");
     }
     tried.is_ok()
 }
