@@ -218,7 +218,7 @@ fn unequal_nodes_with_skewed_streams_converge_safely_and_then_stay_still() {
 }
 
 #[test]
-#[ignore = "a measurement"]
+#[ignore = "prints a figure"]
 fn planning_time_of_a_large_cluster() {
     let mut cluster = Cluster::skewed(1, 30, 3, 50_000);
     for state in [State::Active, State::Dead] {
