@@ -1,4 +1,4 @@
-//! Connects the [planner](crate::planner) to the cluster: translates the catalog and the nodes' reports into its input,
+//! Connects the [planner] to the cluster: translates the catalog and the nodes' reports into its input,
 //! and its plans into commands.
 //!
 //! [`history`] keeps what the planner cannot see in one snapshot, [`new_groups`] places the shards that commands create,
