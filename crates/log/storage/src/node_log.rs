@@ -112,7 +112,7 @@ impl NodeLog {
         self.shared.store_outage.reason.subscribe()
     }
 
-    /// Damage in its own files that the record store cannot repair, if any. It goes on, but should be rebuilt.
+    /// Damage in its own files that the record store cannot repair, if any. It still works, but should be rebuilt.
     pub fn store_damage(&self) -> Option<String> {
         self.shared.store.damage()
     }

@@ -157,7 +157,7 @@ pub trait RecordStore: Send + Sync + 'static {
     fn is_reclaim_due(&self) -> bool;
 
     /// Does a bounded part of the work that frees the space of dropped entries, keeps the files few, and replaces damaged
-    /// ones. Other calls go on meanwhile.
+    /// ones. Other calls continue meanwhile.
     fn reclaim(&self, room: Room<'_>) -> Reclaimed;
 
     /// Makes a store that refused a write accept writes again, if that is possible now. Entries that were put since the
@@ -166,13 +166,13 @@ pub trait RecordStore: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Damage in its own files that the store cannot repair, if any. The store goes on, but frees less disk space until
+    /// Damage in its own files that the store cannot repair, if any. It still works, but frees less disk space until
     /// it is rebuilt.
     fn damage(&self) -> Option<String> {
         None
     }
 
-    /// Ends a running call of [`reclaim`](Self::reclaim) early. The store accepts no more writes; reads go on.
+    /// Ends a running call of [`reclaim`](Self::reclaim) early. The store accepts no more writes; reads continue.
     fn stop(&self);
 
     /// Closes the files of a stopped store, so that they can be opened again. Reads may fail afterwards.

@@ -1,4 +1,4 @@
-//! One pass over the streams of a backup, in the order that keeps it [consistent](crate::consistency).
+//! Copies the streams once, in the order that keeps the backup [consistent](crate::consistency).
 //!
 //! Holds: a stream is copied at least up to an end that was read after all positions, and after every record that the
 //! backup has of a stream of a lower rank.
