@@ -8,6 +8,7 @@
 
 mod at_rest;
 pub mod balancing;
+pub mod calls;
 mod cluster_source;
 mod cluster_view;
 mod commit_search;
@@ -34,7 +35,14 @@ pub use partition_chain::{PartitionChain, PartitionRoute, Routed};
 pub use partition_reader::{PartitionPage, PartitionReader};
 pub use reader::{OnLag, ReadPlan, ShardReader, Step};
 pub use rows::rows_json;
+pub use thalweg_lease_tables::{Activity, Lease, LeasePage, LeaseTable};
 pub use uncompacted::UncompactedTail;
 
 pub use crate::shard::tail::paging::{limit_paging, while_delivering};
 pub use crate::transport::outdated::on_outdated_view;
+pub use crate::transport::read_trouble::{read_problem, read_troubles, summarize};
+
+/// The metadata with which a PutStream or Follow call requests heartbeats.
+pub const HEARTBEATS_HEADER: &str = "thalweg-heartbeats";
+/// How often a node sends a heartbeat. Client libraries leave a node after 3 s of silence.
+pub const HEARTBEAT_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);

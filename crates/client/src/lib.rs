@@ -69,6 +69,7 @@ pub mod queue;
 mod random;
 pub mod routing;
 mod shard;
+mod stats;
 pub mod tables;
 #[cfg(test)]
 mod testing;
@@ -123,13 +124,15 @@ pub use routing::{Image, Routing, RoutingError, ShardRoute};
 pub use shard::raw::{Appended, RawAppender};
 pub use shard::read::{Position, ReadError, ReadOptions, ReadPage};
 pub use shard::tail::{Subscriber, Tail, TailError, TailOptions};
+pub use stats::Stats;
 pub use transport::call::CallError;
 pub use transport::connect::{Connector, TcpConnector};
 pub use transport::credentials::Credentials;
 pub use transport::inner_domain::in_domain;
 pub use user_record::{PartitionOffset, UserRecord, UserRecords};
 pub use worker::{
-    GroupBatch, GroupRecord, LeaseId, RecordPlace, Retries, RunError, Unhandled, WorkError, Worker, WorkerBuilder,
+    Control, GroupBatch, GroupRecord, LeaseId, RecordPlace, Retries, RunError, ShardChange, ShardEvent, Unhandled,
+    WorkError, WorkItem, Worker, WorkerBuilder,
 };
 
 pub use thalweg_catalog::{

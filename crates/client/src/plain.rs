@@ -14,9 +14,10 @@ pub use thalweg_proto::v1::{PutRecord, PutRequest, PutResult, SeekPartitionReque
 use thalweg_proto::wire;
 use thalweg_types::{ShardId, StreamName, UnixMillis};
 use tonic::Streaming;
+use tonic::metadata::MetadataValue;
 
 use crate::client::Client;
-use crate::internal::KeyProblem;
+use crate::internal::{HEARTBEATS_HEADER, KeyProblem};
 use crate::transport::backoff::Backoff;
 use crate::transport::retry::{CallError, Idempotency, is_broken_connection};
 use crate::transport::{stub, version};
@@ -46,6 +47,8 @@ pub struct Follow {
     responses: Option<Streaming<FollowResponse>>,
     /// Shown until reading has got further.
     trouble: Option<Arc<WireError>>,
+    /// The problem in the last heartbeat.
+    reported: Option<Arc<WireError>>,
 }
 
 impl Client {
@@ -63,7 +66,14 @@ impl Client {
             whole_records: options.whole_records,
             ..FollowRequest::default()
         };
-        Follow { client: self.clone(), request, positions: BTreeMap::new(), responses: None, trouble: None }
+        Follow {
+            client: self.clone(),
+            request,
+            positions: BTreeMap::new(),
+            responses: None,
+            trouble: None,
+            reported: None,
+        }
     }
 
     /// Finds the shard and the position at which to read a partition of a topic from an offset.
@@ -108,6 +118,11 @@ impl Follow {
                 },
             };
             let status = match self.responses.insert(responses).message().await {
+                Ok(Some(FollowResponse { heartbeat: Some(heartbeat), .. })) => {
+                    let show = |problem| self.client.read_trouble.show(WireError::new(Reason::Unavailable, problem));
+                    self.reported = Some(heartbeat.problem).filter(|problem| !problem.is_empty()).map(show);
+                    continue;
+                }
                 Ok(response) => return response.map(|response| self.take(response)).transpose(),
                 Err(status) => status,
             };
@@ -128,6 +143,8 @@ impl Follow {
         let follow = |line| {
             let request =
                 FollowRequest { positions: self.positions.values().copied().collect(), ..self.request.clone() };
+            let mut request = tonic::Request::new(request);
+            request.metadata_mut().insert(HEARTBEATS_HEADER, MetadataValue::from_static("1"));
             async move { stub::plain(version::checked(line, needs).await?).follow(request).await }
         };
         self.client.call(Idempotency::Idempotent, follow).await

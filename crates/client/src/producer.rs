@@ -12,6 +12,7 @@
 //!
 //! [`append`] is the simple form: it takes a vector of records and waits for their positions.
 
+mod admission;
 pub(crate) mod append;
 mod batch;
 mod builder;
@@ -40,7 +41,9 @@ use thalweg_types::{Attributes, Record, SequenceNumber, ShardId, StreamName};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError, mpsc, oneshot};
 use tokio::time::Instant;
 
+use crate::Stats;
 use crate::internal::WrittenAtRest;
+use crate::internal::calls::SentCall;
 pub use builder::ProducerBuilder;
 use headers::{Extras, TraceHook};
 use ticket::{Counters, DeliveryGroup, DeliveryResult, Pending, Ticket};
@@ -150,6 +153,7 @@ pub struct Producer {
     delivery_deadline: Duration,
     commands: mpsc::UnboundedSender<Offer>,
     counters: Arc<Counters>,
+    is_paced: bool,
     trace: Option<TraceHook>,
 }
 
@@ -157,6 +161,8 @@ pub struct Producer {
 enum Offer {
     One(Pending),
     Many(Vec<Pending>),
+    /// Fails all earlier records.
+    Abandon,
 }
 
 /// A record that is not accepted yet.
@@ -182,30 +188,50 @@ impl Producer {
         let record = (record, Extras::of(attributes, self.trace()));
         check(&record)?;
         let room = self.room.clone().acquire_many_owned(self.room_for(&record)).await;
-        self.enqueue(record, room.map_err(|_| ProduceError::Closed)?)
+        let room = room.map_err(|_| ProduceError::Closed)?;
+        self.admit(room.num_permits()).await;
+        self.enqueue(record, room)
+    }
+
+    async fn admit(&self, bytes: usize) {
+        match self.is_paced && self.is_running() {
+            true => self.counters.admission.admit(bytes).await,
+            false => self.counters.admission.add(bytes),
+        }
     }
 
     /// As [`Producer::send`] for many records, with one wait for buffer space. They reach each shard together. If a
     /// record cannot be written, only that record fails.
     pub async fn send_all(&self, records: Vec<Record>) -> Result<Deliveries, ProduceError> {
+        self.send_call(records, None).await
+    }
+
+    pub(crate) async fn send_call(
+        &self,
+        records: Vec<Record>,
+        call: Option<SentCall>,
+    ) -> Result<Deliveries, ProduceError> {
         let trace = self.trace();
         let outgoing = |record| (record, Extras::of(Attributes::NONE, trace.clone()));
-        self.send_together(records.into_iter().map(outgoing).collect()).await
+        self.send_together(records.into_iter().map(outgoing).collect(), call).await
     }
 
     /// As [`Producer::send_all`], with the headers and the producer's time of each record.
     pub async fn send_all_with(&self, records: Vec<(Record, Attributes)>) -> Result<Deliveries, ProduceError> {
         let trace = self.trace();
         let outgoing = |(record, attributes)| (record, Extras::of(attributes, trace.clone()));
-        self.send_together(records.into_iter().map(outgoing).collect()).await
+        self.send_together(records.into_iter().map(outgoing).collect(), None).await
     }
 
-    async fn send_together(&self, records: Vec<Outgoing>) -> Result<Deliveries, ProduceError> {
+    async fn send_together(&self, records: Vec<Outgoing>, call: Option<SentCall>) -> Result<Deliveries, ProduceError> {
         let bytes: usize = records.iter().map(|record| self.room_for(record) as usize).sum();
         let room = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.room_bytes);
         let room = self.room.clone().acquire_many_owned(room).await.map_err(|_| ProduceError::Closed)?;
+        self.admit(bytes).await;
         let (reply, outcomes) = oneshot::channel();
-        let group = Arc::new(DeliveryGroup::new((records.len(), bytes), reply, Some(room), self.counters.clone()));
+        let mut group = DeliveryGroup::new((records.len(), bytes), reply, Some(room), self.counters.clone());
+        group.call = call;
+        let group = Arc::new(group);
         let deadline = Instant::now() + self.delivery_deadline;
         let mut sent = Vec::with_capacity(records.len());
         for (place, record) in records.into_iter().enumerate() {
@@ -236,6 +262,7 @@ impl Producer {
             TryAcquireError::NoPermits => ProduceError::Full { limit_bytes: self.room_bytes as usize },
             TryAcquireError::Closed => ProduceError::Closed,
         })?;
+        self.counters.admission.add(room.num_permits());
         self.enqueue(record, room)
     }
 
@@ -274,6 +301,28 @@ impl Producer {
     /// The outcomes so far.
     pub fn report(&self) -> CloseReport {
         self.counters.report()
+    }
+
+    /// The current state, for health checks and metrics.
+    pub fn stats(&self) -> Stats {
+        let CloseReport { delivered, failed, unknown } = self.report();
+        let buffered_bytes = self.counters.admission.buffered_bytes();
+        Stats {
+            records: delivered,
+            failures: failed + unknown,
+            buffered_bytes,
+            ..self.counters.attempts.lock().clone()
+        }
+    }
+
+    /// As [`Producer::close`], but the records that have no outcome after `timeout` fail: with
+    /// [`ProduceError::OutcomeUnknown`] if they may have been written, and otherwise with [`ProduceError::Closed`].
+    pub async fn close_within(self, timeout: Duration) -> CloseReport {
+        if tokio::time::timeout(timeout, self.flush()).await.is_err() {
+            // If the task has ended, all records have their outcomes.
+            let _ = self.commands.send(Offer::Abandon);
+        }
+        self.close().await
     }
 
     /// Waits until every record has its outcome, and returns the counts.

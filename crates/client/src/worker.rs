@@ -25,13 +25,16 @@
 //! lose, are not returned.
 
 mod call;
+mod control;
 mod inbox;
 mod leases;
+mod pending;
 mod retries;
 mod run;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_proto::errors::WireError;
@@ -40,13 +43,18 @@ use thalweg_types::{Attributes, SequenceNumber, ShardId, StreamName};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+pub use self::control::{Control, ShardChange, ShardEvent, WorkItem};
 use self::inbox::Inbox;
 use self::leases::Leases;
+use self::pending::Batching;
 pub use self::retries::{Retries, Unhandled};
 pub use self::run::{GroupRecord, RunError};
 use crate::client::Client;
 use crate::shard::read::ConsumedRecord;
 use crate::user_record::UserRecord;
+
+/// The longest time that a batch may wait for more records.
+const WAIT_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// Builds a [`Worker`]. Made by [`ConsumerBuilder::group`](crate::ConsumerBuilder::group).
 #[derive(Clone, Debug)]
@@ -55,12 +63,12 @@ pub struct WorkerBuilder {
     stream: StreamName,
     /// Without a name until the worker starts, if the application gives none.
     join: Join,
-    records_max: usize,
+    batching: Batching,
 }
 
 impl WorkerBuilder {
     pub(crate) fn new(client: Client, stream: StreamName, join: Join) -> WorkerBuilder {
-        WorkerBuilder { client, stream, join, records_max: usize::MAX }
+        WorkerBuilder { client, stream, join, batching: Batching { records_max: usize::MAX, wait_max: Duration::ZERO } }
     }
 
     /// The worker's name, such as that of its host or pod. If it keeps the name when it restarts, it gets its shards
@@ -92,7 +100,15 @@ impl WorkerBuilder {
     /// shard, others get the records that [`Worker::next`] has not returned. So small batches make a fast handover.
     #[must_use]
     pub fn max_records(mut self, records: usize) -> Self {
-        self.records_max = records.max(1);
+        self.batching.records_max = records.max(1);
+        self
+    }
+
+    /// How long a batch waits for [`max_records`](Self::max_records), at most a day; default: not at all. The wait also ends
+    /// when the shard ends or is revoked, at [`Control::stop`], and when `max_unacked_bytes` is exhausted.
+    #[must_use]
+    pub fn max_wait(mut self, wait: Duration) -> Self {
+        self.batching.wait_max = wait.min(WAIT_MAX);
         self
     }
 
@@ -109,15 +125,15 @@ impl WorkerBuilder {
     /// it takes.
     pub fn start(mut self) -> Worker {
         let (answers, received) = mpsc::unbounded_channel();
-        let (inbox, leases): (Arc<Inbox>, Arc<Mutex<Leases>>) = Default::default();
+        let inbox = Arc::new(Inbox::new(self.batching));
+        let leases = Arc::<Mutex<Leases>>::default();
         if self.join.member.is_empty() {
             self.join.member = format!("worker-{:016x}", self.client.random().seed());
             self.join.one_process = true;
         }
         let (client, stream, group) = (self.client.clone(), self.stream, self.join.group.clone());
         let task = tokio::spawn(call::run(self.client, self.join, received, inbox.clone(), leases.clone()));
-        let (records_max, waiting) = (self.records_max, VecDeque::new());
-        Worker { client, stream, group, inbox, records_max, waiting, answers: Some(answers), leases, task }
+        Worker { client, stream, group, inbox, answers: Some(answers), leases, task }
     }
 }
 
@@ -158,6 +174,16 @@ impl GroupBatch {
             attributes: attributes.next().unwrap_or_default(),
             ..UserRecord::from(record)
         })
+    }
+
+    fn followed_by(mut self, next: GroupBatch) -> GroupBatch {
+        if !next.attributes.is_empty() {
+            self.attributes.resize(self.records.len(), Attributes::NONE);
+            self.attributes.extend(next.attributes);
+        }
+        self.records.extend(next.records);
+        self.sub_sequence_numbers.extend(next.sub_sequence_numbers);
+        GroupBatch { millis_behind_latest: next.millis_behind_latest, ..self }
     }
 
     /// The same records in batches of at most `records_max`.
@@ -244,9 +270,6 @@ pub struct Worker {
     stream: StreamName,
     group: String,
     inbox: Arc<Inbox>,
-    records_max: usize,
-    /// The parts of a batch that was larger.
-    waiting: VecDeque<GroupBatch>,
     answers: Option<mpsc::UnboundedSender<Acknowledgement>>,
     leases: Arc<Mutex<Leases>>,
     task: JoinHandle<()>,
@@ -256,16 +279,27 @@ impl Worker {
     /// The next batch; `None` after an error. A call may be dropped before it returns, and nothing is lost.
     pub async fn next(&mut self) -> Option<Result<GroupBatch, WorkError>> {
         loop {
-            while let Some(batch) = self.waiting.pop_front() {
-                if batch.end().is_some_and(|end| self.leases.lock().hand_out(batch.lease, end)) {
-                    return Some(Ok(batch));
-                }
-            }
-            match self.inbox.next().await? {
-                Ok(batch) => self.waiting = batch.divide(self.records_max),
+            match self.next_item().await? {
+                Ok(WorkItem::Batch(batch)) => return Some(Ok(batch)),
+                Ok(WorkItem::Shard(_)) => {}
                 Err(error) => return Some(Err(error)),
             }
         }
+    }
+
+    /// As [`Worker::next`], with the events of the shards. An application that collects records has to acknowledge them
+    /// when their shard is revoked or has ended.
+    pub async fn next_item(&mut self) -> Option<Result<WorkItem, WorkError>> {
+        let hand_out = |item: &WorkItem| match item {
+            WorkItem::Batch(batch) => batch.end().is_some_and(|end| self.leases.lock().hand_out(batch.lease, end)),
+            WorkItem::Shard(_) => true,
+        };
+        self.inbox.next(hand_out).await
+    }
+
+    /// A handle with which other tasks can watch, pause and stop the worker.
+    pub fn control(&self) -> Control {
+        Control(self.inbox.clone())
     }
 
     /// Notes that all records of a batch are handled, and those of all earlier batches of its shard.

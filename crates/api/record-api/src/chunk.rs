@@ -41,7 +41,7 @@ impl Chunk {
                 positions: vec![position],
                 millis_behind_latest,
                 stream_id: stream.0,
-                ends: Vec::new(),
+                ..FollowResponse::default()
             };
             let Some(next) = records.peek() else {
                 is_over = true;

@@ -16,6 +16,7 @@
 
 mod catalog;
 mod chunk;
+mod heartbeats;
 mod put_stream;
 mod reader;
 mod request;

@@ -9,13 +9,14 @@ use thalweg_memory::Share;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::origin::Origin;
 use thalweg_proto::permit::CallerPermit;
-use thalweg_proto::v1::{PutRequest, PutResponse};
+use thalweg_proto::v1::{Heartbeat, PutRequest, PutResponse};
 use thalweg_quotas::Meter;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
+use crate::heartbeats::{self, Waits};
 use crate::request::{bytes_of, failure};
 use crate::service::{NotAccepted, Shared, stopped};
 use crate::size::{Pace, is_reduced};
@@ -30,12 +31,20 @@ pub(crate) fn serve(
     permit: CallerPermit,
     meter: Meter,
     memory: Share,
-    requests: Streaming<PutRequest>,
+    call: Request<Streaming<PutRequest>>,
 ) -> mpsc::Receiver<Result<PutResponse, Status>> {
     let (responses, receiver) = mpsc::channel(REQUESTS_MAX);
+    let has_heartbeats = heartbeats::are_wanted(&call);
+    let requests = call.into_inner();
     tokio::spawn(Origin::current().run(async move {
+        let waits = Waits::default();
+        let heartbeat = || PutResponse {
+            heartbeat: Some(Heartbeat { problem: waits.problem(), ..Heartbeat::default() }),
+            ..PutResponse::default()
+        };
         let ended = tokio::select! {
-            ended = run(&shared, &permit, &meter, &memory, requests, &responses) => ended,
+            ended = run(&shared, &permit, &meter, &memory, &waits, requests, &responses) => ended,
+            never = heartbeats::send(&responses, heartbeat), if has_heartbeats => match never {},
             () = responses.closed() => Ok(()),
             error = stopped(&shared.node) => Err(error),
         };
@@ -51,6 +60,7 @@ async fn run(
     permit: &CallerPermit,
     meter: &Meter,
     memory: &Share,
+    waits: &Waits,
     mut requests: Streaming<PutRequest>,
     responses: &mpsc::Sender<Result<PutResponse, Status>>,
 ) -> Result<(), WireError> {
@@ -68,7 +78,7 @@ async fn run(
         let (number, now) = (request.number, Instant::now());
         let is_fast = pace.is_fast_with(request.records.iter().map(bytes_of).sum(), now - last_arrival);
         last_arrival = now;
-        match shared.accept(permit, meter, memory, request, &turns).await {
+        match shared.accept(permit, meter, memory, request, &turns, waits).await {
             Ok(write) => {
                 let (responses, origin) = (responses.clone(), Origin::current());
                 writes.spawn(origin.run(async move {

@@ -1,8 +1,11 @@
 //! One Follow call: the records of a stream or a shard, from a position on. Packed records are unpacked, unless the client
 //! asks for whole ones.
 
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
 use thalweg_catalog::Stream;
-use thalweg_client::internal::KeyProblem;
+use thalweg_client::internal::{HEARTBEAT_INTERVAL, KeyProblem, read_problem, read_troubles};
 use thalweg_client::{
     BatchStart, Checkpoint, Client, ConsumeError, ConsumerBuilder, EndPosition, RoutingError, ShardProgress,
     StartPosition, UserRecord, UserRecordBatch, UserRecordConsumer,
@@ -14,7 +17,8 @@ use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::{
-    FollowEnd, FollowPosition, FollowRequest, FollowResponse, GroupStart, WorkRecord, follow_end, group_start,
+    FollowEnd, FollowPosition, FollowRequest, FollowResponse, GroupStart, Heartbeat, WorkRecord, follow_end,
+    group_start,
 };
 use thalweg_quotas::{Flow, Meter};
 use thalweg_sql_filter::Filter;
@@ -25,6 +29,7 @@ use tonic::Status;
 
 use crate::catalog::find_stream;
 use crate::chunk::Chunk;
+use crate::heartbeats;
 use crate::service::{PERMIT_INTERVAL, stopped};
 
 /// Most bytes of records that are read ahead for a call.
@@ -47,6 +52,7 @@ pub(crate) async fn serve(
     permit: CallerPermit,
     meter: Meter,
     buffer_bytes: usize,
+    has_heartbeats: bool,
     request: FollowRequest,
 ) -> Result<mpsc::Receiver<Result<FollowResponse, Status>>, WireError> {
     let stream = find_stream(&node, &stream_name(&request.stream_name)?).await?;
@@ -73,16 +79,18 @@ pub(crate) async fn serve(
     let consumer = if let Some(end) = end { consumer.until(end) } else { consumer };
     let consumer = if let Some(shard) = request.shard { consumer.shard(ShardId(shard)) } else { consumer };
     let consumer = if request.whole_records { consumer.whole_records() } else { consumer };
-    let consumer = consumer.start_user_records().await.map_err(to_wire)?;
+    let consumer = tokio::select! {
+        started = consumer.start_user_records() => started.map_err(to_wire)?,
+        error = unavailable_shard(&client) => return Err(error),
+    };
     let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
     let first = first_response(&consumer, stream.id);
     tokio::spawn(async move {
-        let reading = async {
-            let _ = responses.send(Ok(first)).await;
-            read(&client, consumer, &stream, filter.as_ref(), &permit, &meter, &responses).await
-        };
+        let _ = responses.send(Ok(first)).await;
+        let status = ReadStatus { client, lags_ms: Mutex::default() };
         let ended = tokio::select! {
-            ended = reading => ended,
+            ended = read(&status, consumer, &stream, filter.as_ref(), &permit, &meter, &responses) => ended,
+            never = heartbeats::send(&responses, || status.heartbeat()), if has_heartbeats => match never {},
             () = responses.closed() => Ok(()),
             error = stopped(&node) => Err(error),
         };
@@ -91,6 +99,38 @@ pub(crate) async fn serve(
         }
     });
     Ok(receiver)
+}
+
+/// Resolves if a shard without a leader delays the start. The error names the shard, so it has to precede the client's
+/// deadline. A heartbeat cannot report this, because the first response promises that reading has begun.
+async fn unavailable_shard(client: &Client) -> WireError {
+    while read_troubles(client).iter().all(WireError::is_tiered) {
+        tokio::time::sleep(HEARTBEAT_INTERVAL / 5).await;
+    }
+    WireError::new(Reason::Unavailable, read_problem(client))
+}
+
+/// What the heartbeats of a call report.
+struct ReadStatus {
+    /// Reads only for this call.
+    client: Client,
+    /// The shards that are behind.
+    lags_ms: Mutex<BTreeMap<ShardId, u64>>,
+}
+
+impl ReadStatus {
+    fn note(&self, batch: &UserRecordBatch) {
+        match batch.millis_behind_latest {
+            0 => self.lags_ms.lock().remove(&batch.shard),
+            lag_ms => self.lags_ms.lock().insert(batch.shard, lag_ms),
+        };
+    }
+
+    fn heartbeat(&self) -> FollowResponse {
+        let lag_ms = self.lags_ms.lock().values().copied().max().unwrap_or(0);
+        let heartbeat = Heartbeat { problem: read_problem(&self.client), lag_ms, ..Heartbeat::default() };
+        FollowResponse { heartbeat: Some(heartbeat), ..FollowResponse::default() }
+    }
 }
 
 /// Where reading begins, and where it will end.
@@ -106,7 +146,7 @@ fn first_response(consumer: &UserRecordConsumer, stream: StreamId) -> FollowResp
 }
 
 async fn read(
-    client: &Client,
+    status: &ReadStatus,
     mut consumer: UserRecordConsumer,
     stream: &Stream,
     filter: Option<&Filter>,
@@ -119,7 +159,7 @@ async fn read(
         let Ok(next) = tokio::time::timeout(PERMIT_INTERVAL, consumer.next()).await else {
             permit.check(stream.id, RecordUse::Read)?;
             // The client learns why nothing comes, and continues at its positions.
-            match client.read_trouble() {
+            match status.client.read_trouble() {
                 Some(error) if error.is_tiered() => return Err(error),
                 // The libraries would stop at the original reason.
                 Some(error) if KeyProblem::of(&error).is_some() => {
@@ -130,6 +170,7 @@ async fn read(
         };
         let Some(batch) = next else { return Ok(()) };
         let batch = batch.map_err(to_wire)?;
+        status.note(&batch);
         // Records count before the filter, because the node has read them.
         let bytes = batch.records.iter().map(UserRecord::counted_bytes).sum();
         meter.pay(Flow::Read, &stream.name, bytes).await;

@@ -13,7 +13,8 @@ use thalweg_types::{Attributes, BatchFormat, HashKey, Record, RecordRef, StreamN
 use crate::size;
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
-const TIMEOUT_MAX: Duration = Duration::from_secs(60);
+/// As long as a client may repeat a request.
+const TIMEOUT_MAX: Duration = Duration::from_secs(600);
 /// Bytes of the header of a batch.
 const BATCH_HEADER_BYTES: usize = 64;
 

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::catalog::{find_stream, must_be_upgraded};
+use crate::heartbeats::{self, Waits};
 use crate::request::{Placed, Put, complete, failed};
 use crate::turns::Turns;
 use crate::writer::Writer;
@@ -32,6 +33,8 @@ use crate::{put_stream, reader, seek, size};
 const MESSAGE_BYTES_MAX: usize = 12 * 1024 * 1024;
 /// The part of its timeout for which a request waits for a quota. The rest is left for the write.
 const QUOTA_WAIT_PART: f64 = 0.9;
+/// A longer wait for a quota is reported to the client.
+const QUOTA_WAIT_USUAL: Duration = Duration::from_millis(20);
 
 /// Answers clients.
 #[derive(Clone)]
@@ -82,6 +85,7 @@ impl Shared {
         memory: &Share,
         request: PutRequest,
         turns: &Turns,
+        waits: &Waits,
     ) -> Result<BoxFuture<'static, PutResponse>, NotAccepted> {
         let number = request.number;
         let mut put = Put::of(request)?;
@@ -106,10 +110,9 @@ impl Shared {
         let bytes = put.records.iter().map(|one| one.whole().counted_bytes()).sum::<usize>();
         // Client libraries treat a refusal as final, so the request waits, and its call reads no further request.
         let arrived = Instant::now();
-        if tokio::time::timeout(put.timeout.mul_f64(QUOTA_WAIT_PART), meter.pay(Flow::Write, &stream.name, bytes))
-            .await
-            .is_err()
-        {
+        let quota = || meter.charge(Flow::Write, &stream.name, 0).map(|throttle| throttle.to_string());
+        let paying = waits.during(QUOTA_WAIT_USUAL, quota, meter.pay(Flow::Write, &stream.name, bytes));
+        if tokio::time::timeout(put.timeout.mul_f64(QUOTA_WAIT_PART), paying).await.is_err() {
             meter.admit(Flow::Write, &stream.name, bytes).map_err(WireError::from)?;
         }
         put.timeout = put.timeout.saturating_sub(arrived.elapsed());
@@ -121,6 +124,7 @@ impl Shared {
             advised,
             keeps_headers: true,
             keeps_kafka_fields: true,
+            heartbeat: None,
         };
         if let Some(tag) = put.tag.take() {
             let refund = |_: &WireError| meter.refund(Flow::Write, &stream.name, bytes);
@@ -128,7 +132,7 @@ impl Shared {
             let began = Instant::now();
             let room = Self::reserve(memory, bytes, put.timeout).await.inspect_err(refund)?;
             put.timeout = put.timeout.saturating_sub(began.elapsed());
-            let writer = Writer::new(&self.node, stream, put, tag, turns);
+            let writer = Writer::new(&self.node, stream, put, tag, turns, waits.clone());
             return Ok(Box::pin(async move {
                 let results = writer.run().await;
                 drop(room);
@@ -203,7 +207,9 @@ impl PlainRecordService for PlainRecordApi {
         let memory = self.0.memory_of(&request);
         let meter = Meter::of(request.extensions());
         let (permit, request) = (CallerPermit::of(&request), request.into_inner());
-        Ok(Response::new(self.0.accept(&permit, &meter, &memory, request, &Turns::default()).await?.await))
+        Ok(Response::new(
+            self.0.accept(&permit, &meter, &memory, request, &Turns::default(), &Waits::default()).await?.await,
+        ))
     }
 
     async fn put_stream(
@@ -215,7 +221,7 @@ impl PlainRecordService for PlainRecordApi {
             CallerPermit::of(&request),
             Meter::of(request.extensions()),
             self.0.memory_of(&request),
-            request.into_inner(),
+            request,
         );
         Ok(Response::new(Box::pin(futures::stream::poll_fn(move |context| responses.poll_recv(context)))))
     }
@@ -224,8 +230,10 @@ impl PlainRecordService for PlainRecordApi {
         let permit = CallerPermit::of(&request);
         let buffer_bytes = reader::buffer_bytes(request.extensions().get());
         let meter = Meter::of(request.extensions());
+        let has_heartbeats = heartbeats::are_wanted(&request);
         let mut responses =
-            reader::serve(self.0.node.clone(), permit, meter, buffer_bytes, request.into_inner()).await?;
+            reader::serve(self.0.node.clone(), permit, meter, buffer_bytes, has_heartbeats, request.into_inner())
+                .await?;
         Ok(Response::new(Box::pin(futures::stream::poll_fn(move |context| responses.poll_recv(context)))))
     }
 

@@ -25,11 +25,15 @@ use thalweg_types::{
 };
 use tokio::time::Instant;
 
+use crate::heartbeats::Waits;
 use crate::request::{Placed, Put, complete, failed};
 use crate::turns::{Turn, Turns};
 
 /// The pause before a leader is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// An append that takes longer is not just waiting for an election, and is reported to the client.
+const APPEND_USUAL: Duration = Duration::from_secs(2);
 
 /// How long ago an earlier attempt of a request may have been sent.
 const RETRIES_WITHIN_MS: u64 = 15 * 60 * 1_000;
@@ -56,6 +60,7 @@ struct Context {
     tag: ProducerTag,
     began: Instant,
     timeout: Duration,
+    waits: Waits,
 }
 
 /// The records that one shard decides about next.
@@ -78,7 +83,14 @@ enum PartEnd {
 
 impl Writer {
     /// Takes the next turns for a request of a producer.
-    pub(crate) fn new(node: &NodeHandles, stream: Arc<Stream>, put: Put, tag: ProducerTag, turns: &Turns) -> Writer {
+    pub(crate) fn new(
+        node: &NodeHandles,
+        stream: Arc<Stream>,
+        put: Put,
+        tag: ProducerTag,
+        turns: &Turns,
+        waits: Waits,
+    ) -> Writer {
         // A clock that is ahead would hide a closed shard that has the records, and its child would store them again.
         let now = (node.time_lower_bound)();
         let mut results = put.results;
@@ -93,7 +105,7 @@ impl Writer {
                 None => results[record.place] = Some(failed(&not_open(), tag.is_retry)),
             }
         }
-        let context = Context { node: node.clone(), stream, tag, began: Instant::now(), timeout: put.timeout };
+        let context = Context { node: node.clone(), stream, tag, began: Instant::now(), timeout: put.timeout, waits };
         Writer { context, parts: by_shard.into_values().collect(), results }
     }
 
@@ -179,13 +191,18 @@ impl Context {
             }
         }
         let batch = pack(&part.records);
+        let shard = part.shard;
+        let cause = || {
+            Some(format!("{shard} is not confirming writes: it has no quorum, or is overloaded; see `thalweg status`"))
+        };
         loop {
             let append =
                 self.node.client.append_numbered(&self.stream.name, part.shard, &batch, &self.tag, self.left());
-            let NumberedAppendError { error, perhaps_applied } = match append.await {
-                Ok(answer) => return self.decided(part, &answer).await,
-                Err(error) => error,
-            };
+            let NumberedAppendError { error, perhaps_applied } =
+                match self.waits.during(APPEND_USUAL, cause, append).await {
+                    Ok(answer) => return self.decided(part, &answer).await,
+                    Err(error) => error,
+                };
             let error = to_wire(error);
             match error.reason {
                 Reason::ShardClosed => return self.children(part).await,

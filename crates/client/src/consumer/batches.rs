@@ -85,9 +85,15 @@ impl Consumer {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<(ShardBatch, HashRange), ConsumeError>>> {
         let Some(queued) = ready!(self.queue.poll_recv(cx)) else { return Poll::Ready(None) };
-        let batch = queued.map(|queued| (queued.batch, queued.range));
-        match &batch {
-            Ok((batch, _)) => self.checkpoint.note(batch.shard, batch.progress),
+        let mut batch = queued.map(|queued| (queued.batch, queued.range));
+        match &mut batch {
+            Ok((batch, _)) => {
+                // For a time in the future, a shard starts at its current end.
+                let since = self.checkpoint.since();
+                let early = batch.records.partition_point(|record| Some(record.arrived) < since);
+                batch.records.drain(..early);
+                self.checkpoint.note(batch.shard, batch.progress);
+            }
             Err(_) => self.queue.close(),
         }
         Poll::Ready(Some(batch))

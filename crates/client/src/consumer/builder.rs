@@ -153,6 +153,7 @@ impl ConsumerBuilder {
             max_unacked_bytes: self.max_buffered_bytes.unwrap_or(0) as u64,
             whole_records: self.whole_records,
             heartbeats: true,
+            flushes: true,
             accepts_large_headers: true,
             ..Join::default()
         };

@@ -1,6 +1,10 @@
 //! Where a consumer ends, if it does not follow new records.
 
+use std::pin::pin;
+use std::time::Duration;
+
 use futures::{StreamExt, TryStreamExt, stream};
+use thalweg_proto::errors::{Reason, WireError};
 use thalweg_types::{HashRange, ShardId, UnixMillis};
 
 use super::checkpoint::{Checkpoint, ShardProgress};
@@ -12,6 +16,8 @@ use crate::user_record::UserRecord;
 
 /// Shards whose ends are looked up at the same time.
 pub(super) const LOOKUPS_MAX: usize = 32;
+/// Longer than an election, and shorter than one attempt of a client whose node does the reading.
+const LEADER_PATIENCE: Duration = Duration::from_millis(2_500);
 
 /// Where a consumer ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,7 +82,13 @@ async fn before(source: &ClusterSource, shard: ShardId, time: UnixMillis) -> Res
 
 /// The position after the newest record of a shard.
 pub(super) async fn latest(source: &ClusterSource, shard: ShardId) -> Result<ShardProgress, ConsumeError> {
-    Ok(end_of(source.page(shard, Position::Latest, 1).await?))
+    let mut page = pin!(source.page(shard, Position::Latest, 1));
+    if let Ok(page) = tokio::time::timeout(LEADER_PATIENCE, &mut page).await {
+        return Ok(end_of(page?));
+    }
+    let text = format!("{shard}: no leader is responding (check that a majority of its replicas are running)");
+    let _shown = source.client.read_trouble.show(WireError::new(Reason::Unavailable, text));
+    Ok(end_of(page.await?))
 }
 
 fn start_of(page: Option<ReadPage<UserRecord>>) -> ShardProgress {

@@ -90,7 +90,9 @@ impl Client {
         if let Some(producer) = producers.get(stream).filter(|producer| producer.is_running()) {
             return producer.clone();
         }
-        let producer = Arc::new(self.producer(stream).delivery_deadline(self.request_timeout()).build());
+        let producer = self.producer(stream).delivery_deadline(self.request_timeout()).build();
+        // Waiting for admission would extend the call beyond its timeout.
+        let producer = Arc::new(Producer { is_paced: false, ..producer });
         producers.insert(stream.clone(), producer.clone());
         producer
     }

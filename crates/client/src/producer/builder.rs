@@ -74,7 +74,8 @@ impl ProducerBuilder {
         self
     }
 
-    /// Most bytes of unacknowledged records; default 32 MiB. Above it, `send` waits.
+    /// Most bytes of unacknowledged records; default 32 MiB. Above it, `send` waits. It waits earlier if the network
+    /// is too slow to deliver that much in time.
     #[must_use]
     pub fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.max_buffered_bytes = bytes.clamp(1, u32::MAX as usize / 8);
@@ -122,14 +123,17 @@ impl ProducerBuilder {
         let room = Arc::new(Semaphore::new(self.max_buffered_bytes));
         let (commands, queue) = mpsc::unbounded_channel();
         let delivery_deadline = self.limits.delivery_deadline;
-        worker::start(&self.client, (&self.stream, self.since), self.limits, queue, room.clone());
+        let counters = Arc::new(Counters::default());
+        worker::start(&self.client, (&self.stream, self.since), self.limits, queue, room.clone(), counters.clone());
         let room_bytes = self.max_buffered_bytes as u32;
         Producer {
             room,
             room_bytes,
             delivery_deadline,
             commands,
-            counters: Arc::new(Counters::default()),
+            counters,
+            // A node's producer serves many clients, and one unavailable shard must not delay them all.
+            is_paced: !self.client.pool().belongs_to_front(),
             trace: self.trace,
         }
     }

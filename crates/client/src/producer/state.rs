@@ -26,6 +26,7 @@ use super::failure_kind::{self, AppendFailureKind};
 use super::limits::{ProducerLimits, SUSPECT_FOR};
 use super::shard_queue::{BatchToSend, ShardQueue};
 use super::ticket::Pending;
+use crate::internal::calls::RepeatedRecord;
 use crate::routing::Image;
 
 /// What the worker must do.
@@ -184,7 +185,7 @@ impl ProducerState {
             return self.effects.push(ProducerEffect::NoteStale);
         }
         if self.image.as_ref().is_some_and(|old| old.stream_id() != image.stream_id()) {
-            self.abandon_shards();
+            self.abandon_shards(&self.not_found());
         }
         for shard_queue in self.shard_queues.values_mut() {
             let shard = image.shard(shard_queue.shard);
@@ -227,16 +228,20 @@ impl ProducerState {
     /// The stream does not exist, or was deleted.
     pub(super) fn gone(&mut self) {
         self.gone = true;
-        self.abandon_shards();
+        self.abandon(&self.not_found());
+    }
+
+    /// Fails all records. Those that may have been written get an unknown outcome instead of `error`.
+    pub(super) fn abandon(&mut self, error: &ProduceError) {
+        self.abandon_shards(error);
         for pending in std::mem::take(&mut self.unrouted) {
-            pending.ticket.resolve(Err(self.not_found()));
+            pending.ticket.resolve(Err(error.clone()));
         }
     }
 
-    fn abandon_shards(&mut self) {
-        let error = self.not_found();
+    fn abandon_shards(&mut self, error: &ProduceError) {
         self.retired.clear();
-        std::mem::take(&mut self.shard_queues).into_values().for_each(|shard_queue| shard_queue.abandon(&error));
+        std::mem::take(&mut self.shard_queues).into_values().for_each(|shard_queue| shard_queue.abandon(error));
     }
 
     /// A batch was answered.
@@ -245,6 +250,11 @@ impl ProducerState {
         let Some(asked) = self.requests.remove(&request) else { return };
         self.touched.insert(asked.shard);
         match answer.outcome {
+            Some(Outcome::Appended(answer)) if !answer.repeated_records.is_empty() => {
+                let Some(shard_queue) = self.shard_queues.get_mut(&asked.shard) else { return };
+                let fresh = || ProducerId(self.random.random());
+                shard_queue.repeated(request, &RepeatedRecord::all_of(&answer), &self.limits, fresh);
+            }
             Some(Outcome::Appended(appended)) => self.appended(request, asked, &appended, now),
             Some(Outcome::Failed(failure)) => self.failed(request, asked.shard, failure, now),
             None => self.lost(request, asked.shard, true, "the response contains no outcome", now),
@@ -258,7 +268,7 @@ impl ProducerState {
         };
         self.suspects.remove(&address);
         let Some(shard_queue) = self.shard_queues.get_mut(&shard) else { return };
-        shard_queue.appended(request, first, answer.encrypted);
+        shard_queue.appended(request, first, answer);
         // The node may have led when the request was sent, and another one since.
         let news = |image: &Arc<Image>| {
             image.leader_term(shard) <= known_term && image.leader_address(shard) != Some(&address)
@@ -391,6 +401,7 @@ impl ProducerState {
             producer: attempt.tag.map(|(producer, sequence)| to_producer_tag(producer, sequence)),
             timeout_ms: u32::try_from(self.limits.attempt_timeout.as_millis()).unwrap_or(u32::MAX),
             request_ids: attempt.request_ids,
+            calls: attempt.calls.bytes().clone(),
         };
         AppendStreamRequest { request_id, append: Some(append) }
     }

@@ -7,13 +7,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use thalweg_proto::origin::{Origin, RequestId};
+use thalweg_types::calls::CallAttempt;
 use thalweg_types::{AttributeView, HashKey, Record, RecordRef};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
+use super::admission::Admission;
 use super::headers::Extras;
 use super::{CloseReport, ProduceError, RecordPosition};
+use crate::Stats;
 use crate::internal::WrittenAtRest;
+use crate::internal::calls::{RepeatedRecord, SentCall};
 
 /// The outcome of one record.
 pub(super) type DeliveryResult = Result<RecordPosition, ProduceError>;
@@ -47,7 +51,7 @@ pub(super) struct Ticket {
 enum Reply {
     One {
         reply: oneshot::Sender<DeliveryResult>,
-        _room: Option<OwnedSemaphorePermit>,
+        room: Option<OwnedSemaphorePermit>,
         counters: Arc<Counters>,
         request_id: Option<RequestId>,
     },
@@ -67,7 +71,7 @@ impl Ticket {
         counters: Arc<Counters>,
     ) -> Ticket {
         let request_id = Origin::current().request_id;
-        Ticket { reply: Reply::One { reply, _room: room, counters, request_id }, deadline }
+        Ticket { reply: Reply::One { reply, room, counters, request_id }, deadline }
     }
 
     /// For record number `place` of a group. `bytes` is its share of the group's buffer space.
@@ -83,6 +87,20 @@ impl Ticket {
         }
     }
 
+    /// The attempt of an SDK's call that contains the record, and the record's place in it.
+    pub(super) fn call(&self) -> Option<(CallAttempt, u16)> {
+        let Reply::Part { group, place, .. } = &self.reply else { return None };
+        let call = group.call.as_ref()?;
+        Some((call.attempt, *call.places.get(*place)?))
+    }
+
+    pub(super) fn resolve_repeated(self, repeated: &RepeatedRecord) {
+        if let Reply::Part { group, place, .. } = &self.reply {
+            group.state.lock().repeated.push(*place);
+        }
+        self.resolve_stored(Ok(repeated.position), repeated.is_encrypted);
+    }
+
     pub(super) fn resolve(self, outcome: DeliveryResult) {
         self.resolve_stored(outcome, false);
     }
@@ -90,8 +108,8 @@ impl Ticket {
     /// As [`Self::resolve`], for a record that may be stored encrypted.
     pub(super) fn resolve_stored(self, outcome: DeliveryResult, is_encrypted: bool) {
         match self.reply {
-            Reply::One { reply, counters, .. } => {
-                counters.count(&outcome);
+            Reply::One { reply, counters, room, .. } => {
+                counters.count(&outcome, room.as_ref().map_or(0, OwnedSemaphorePermit::num_permits));
                 // The receiver is gone if the caller dropped the delivery.
                 let _ = reply.send(outcome);
             }
@@ -109,6 +127,7 @@ pub(super) struct DeliveryGroup {
     state: Mutex<DeliveryGroupState>,
     reply: Option<oneshot::Sender<WrittenAtRest>>,
     part_bytes: usize,
+    pub(super) call: Option<SentCall>,
     counters: Arc<Counters>,
     request_id: Option<RequestId>,
 }
@@ -119,6 +138,7 @@ struct DeliveryGroupState {
     /// Buffer space of the records without an outcome.
     open_bytes: usize,
     encrypted_records: usize,
+    repeated: Vec<usize>,
 }
 
 /// Most parts in which the space is released.
@@ -133,13 +153,21 @@ impl DeliveryGroup {
     ) -> DeliveryGroup {
         let part_bytes = room.as_ref().map_or(0, OwnedSemaphorePermit::num_permits).div_ceil(PARTS);
         let outcomes = (0..records).map(|_| None).collect();
-        let state = Mutex::new(DeliveryGroupState { outcomes, room, open_bytes, encrypted_records: 0 });
-        DeliveryGroup { state, reply: Some(reply), part_bytes, counters, request_id: Origin::current().request_id }
+        let state =
+            Mutex::new(DeliveryGroupState { outcomes, room, open_bytes, encrypted_records: 0, repeated: Vec::new() });
+        DeliveryGroup {
+            state,
+            reply: Some(reply),
+            part_bytes,
+            call: None,
+            counters,
+            request_id: Origin::current().request_id,
+        }
     }
 
     /// Records the outcome of record number `place`, which used `bytes` of the space.
     pub(super) fn note(&self, place: usize, bytes: u32, outcome: DeliveryResult, is_encrypted: bool) {
-        self.counters.count(&outcome);
+        self.counters.count(&outcome, bytes as usize);
         let mut state = self.state.lock();
         state.outcomes[place] = Some(outcome);
         state.encrypted_records += usize::from(is_encrypted);
@@ -159,8 +187,11 @@ impl Drop for DeliveryGroup {
     fn drop(&mut self) {
         let outcomes = std::mem::take(&mut self.state.get_mut().outcomes);
         let outcomes = outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(|| Err(ProduceError::task_ended())));
-        let written =
-            WrittenAtRest { outcomes: outcomes.collect(), encrypted_records: self.state.get_mut().encrypted_records };
+        let written = WrittenAtRest {
+            outcomes: outcomes.collect(),
+            encrypted_records: self.state.get_mut().encrypted_records,
+            repeated: std::mem::take(&mut self.state.get_mut().repeated),
+        };
         // The receiver is gone if the caller dropped the deliveries.
         let _ = self.reply.take().map(|reply| reply.send(written));
     }
@@ -172,10 +203,14 @@ pub(super) struct Counters {
     delivered: AtomicU64,
     failed: AtomicU64,
     unknown: AtomicU64,
+    pub(super) admission: Admission,
+    /// The part of the statistics that the producer's task maintains.
+    pub(super) attempts: Mutex<Stats>,
 }
 
 impl Counters {
-    fn count(&self, outcome: &DeliveryResult) {
+    fn count(&self, outcome: &DeliveryResult, bytes: usize) {
+        self.admission.settle(bytes);
         let counter = match outcome {
             Ok(_) => &self.delivered,
             Err(error) if error.perhaps_applied() => &self.unknown,

@@ -6,14 +6,17 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_proto::v1::append_stream_response::Outcome;
 use thalweg_types::{StreamId, StreamName};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until};
 
-use super::Offer;
+use super::admission::Gauge;
 use super::limits::ProducerLimits;
 use super::node_stream::{NodeStream, NodeStreamEvent};
 use super::state::{ProducerEffect, ProducerState};
+use super::ticket::Counters;
+use super::{Offer, ProduceError};
 use crate::Client;
 use crate::routing::{Routing, RoutingState};
 use crate::transport::pool::Pool;
@@ -24,6 +27,8 @@ const TAKE_MAX: usize = 1024;
 const SLEEP_MIN: Duration = Duration::from_millis(1);
 /// Longest sleep when nothing is due.
 const SLEEP_MAX: Duration = Duration::from_secs(3600);
+/// For this long after a failure, a success in another shard does not clear the problem.
+const PROBLEM_LINGER: Duration = Duration::from_secs(5);
 
 struct ProducerTask {
     state: ProducerState,
@@ -33,6 +38,10 @@ struct ProducerTask {
     routing: Routing,
     node_streams: HashMap<String, NodeStream>,
     next_node_stream: u64,
+    counters: Arc<Counters>,
+    gauge: Gauge,
+    /// When an attempt last failed.
+    failed_at: Instant,
     events: mpsc::UnboundedSender<NodeStreamEvent>,
 }
 
@@ -44,9 +53,13 @@ pub(super) fn start(
     limits: ProducerLimits,
     queue: mpsc::UnboundedReceiver<Offer>,
     room: Arc<Semaphore>,
+    counters: Arc<Counters>,
 ) {
     let (events, incoming) = mpsc::unbounded_channel();
     let worker = ProducerTask {
+        counters,
+        gauge: Gauge::new(limits.delivery_deadline),
+        failed_at: Instant::now(),
         state: ProducerState::new((stream.clone(), since), limits, client.random().generator()),
         client: Some(client.clone()),
         pool: client.pool().clone(),
@@ -94,6 +107,7 @@ impl ProducerTask {
             taken.drain(..).for_each(|offer| self.offer(offer, now));
             self.state.advance(now);
             self.perform();
+            self.gauge.advance(&self.counters.admission, now);
         }
     }
 
@@ -106,6 +120,7 @@ impl ProducerTask {
     fn route(&mut self, state: RoutingState) -> bool {
         match state {
             RoutingState::Unknown(why) => {
+                why.iter().for_each(|why| self.note_failure(why, Instant::now()));
                 self.state.not_routed(why);
                 self.routing.refusal().into_iter().for_each(|refusal| self.state.refuse(refusal));
                 true
@@ -131,10 +146,12 @@ impl ProducerTask {
         while let Ok(offer) = queue.try_recv() {
             self.offer(offer, Instant::now());
         }
+        self.gauge.advance(&self.counters.admission, Instant::now());
     }
 
     fn offer(&mut self, offer: Offer, now: Instant) {
         match offer {
+            Offer::Abandon => self.state.abandon(&ProduceError::Closed),
             Offer::One(pending) => self.state.offer(pending, now),
             Offer::Many(all) => all.into_iter().for_each(|pending| self.state.offer(pending, now)),
         }
@@ -142,15 +159,35 @@ impl ProducerTask {
 
     fn on_event(&mut self, event: NodeStreamEvent, now: Instant) {
         match event {
-            NodeStreamEvent::Answer(answer) => self.state.answer(answer, now),
+            NodeStreamEvent::Answer(answer) => {
+                if let Some(Outcome::Failed(failure)) = &answer.outcome {
+                    self.note_failure(&failure.message, now);
+                }
+                self.state.answer(answer, now);
+                let is_drained = self.failed_at < now && self.counters.admission.buffered_bytes() == 0;
+                if is_drained || now >= self.failed_at + PROBLEM_LINGER {
+                    self.counters.attempts.lock().problem = None;
+                }
+            }
             NodeStreamEvent::Lost { address, node_stream, sent, why } => {
                 if self.node_streams.get(&address).is_some_and(|running| running.id == node_stream) {
                     tracing::debug!(address, why, "lost the append stream to a node");
                     self.node_streams.remove(&address);
+                    self.counters.attempts.lock().nodes.retain(|node| *node != address);
+                    if !self.state.is_empty() {
+                        self.note_failure(&why, now);
+                    }
                     self.state.node_stream_lost(&address, sent, &why, now);
                 }
             }
         }
+    }
+
+    fn note_failure(&mut self, why: &str, now: Instant) {
+        self.failed_at = now;
+        let mut attempts = self.counters.attempts.lock();
+        attempts.retries += 1;
+        attempts.problem = Some(why.to_owned());
     }
 
     fn perform(&mut self) {
@@ -169,6 +206,7 @@ impl ProducerTask {
     fn node_stream(&mut self, address: String) -> &NodeStream {
         self.node_streams.entry(address).or_insert_with_key(|address| {
             self.next_node_stream += 1;
+            self.counters.attempts.lock().nodes.push(address.clone());
             NodeStream::open(self.next_node_stream, address.clone(), self.pool.clone(), self.events.clone())
         })
     }

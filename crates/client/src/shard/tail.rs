@@ -325,7 +325,12 @@ impl Tail {
             self.route.reset();
         }
         (self.damaged, self.missing_since, self.refused_since) = (0, None, None);
-        (self.failing_since, self.trouble) = (None, None);
+        if informed || page.next_index > from_index {
+            (self.failing_since, self.trouble) = (None, None);
+        } else {
+            // The surviving replica of a shard without a quorum still answers.
+            self.note_trouble(&WireError::new(Reason::Unavailable, "its replica has no contact with a leader"));
+        }
         self.key_search = KeySearch::default();
         self.position = Position::Index(page.next_index);
         if page.end.is_some() {
@@ -358,6 +363,20 @@ impl Tail {
         })
     }
 
+    /// Shows failures that last. Errors of the network differ from one replica to the next, so the first one stays.
+    fn note_trouble(&mut self, error: &WireError) {
+        let is_outage = |error: &WireError| {
+            use Reason::{NotLeader, OutcomeUnknown, Timeout, Unavailable};
+            matches!(error.reason, NotLeader | OutcomeUnknown | Timeout | Unavailable) && !error.is_tiered()
+        };
+        let is_known = is_outage(error) && self.trouble.as_deref().is_some_and(is_outage);
+        if self.failing_since.get_or_insert_with(Instant::now).elapsed() >= TROUBLE_AFTER && !is_known {
+            let remedy = if is_outage(error) { " (check that a majority of its replicas are running)" } else { "" };
+            let message = format!("{}: {}{remedy}", self.shard, error.message);
+            self.trouble = Some(self.client.read_trouble.show(WireError { message, ..error.clone() }));
+        }
+    }
+
     /// Prepares the next attempt, or returns the final error.
     fn note(&mut self, broken: TailFailure) -> Result<(), TailError> {
         let shard = self.shard;
@@ -375,10 +394,7 @@ impl Tail {
             }
             TailFailure::Failed { address, error } => {
                 tracing::debug!(%shard, address, %error, "tail interrupted");
-                if self.failing_since.get_or_insert_with(Instant::now).elapsed() >= TROUBLE_AFTER {
-                    let message = format!("{shard}: {}", error.message);
-                    self.trouble = Some(self.client.read_trouble.show(WireError { message, ..error.clone() }));
-                }
+                self.note_trouble(&error);
                 // A node may not have a new key yet. Nodes refuse the Kinesis front of another node only until they
                 // know that node.
                 let is_refused = matches!(error.reason, Reason::Unauthenticated | Reason::PermissionDenied);

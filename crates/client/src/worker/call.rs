@@ -1,6 +1,7 @@
 //! The Work call of a worker, which is made again whenever it breaks.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -56,8 +57,9 @@ pub(super) async fn run(
         let addresses = client.pool().addresses();
         let address = addresses[next_address % addresses.len()].clone();
         *leases.lock() = Leases::of_call(number);
-        inbox.clear();
-        let call = Call { number, inbox: &inbox, leases: &leases, has_joined: false, trouble: None };
+        inbox.change(|pending| pending.lose(|_| true));
+        let mut call =
+            Call { number, inbox: &inbox, leases: &leases, has_joined: false, trouble: None, node_address: None };
         let error = match call.run(&client, &address, &join, &mut done).await {
             CallEnd::Left => return,
             CallEnd::Failed { error, has_joined, is_answered } => {
@@ -70,6 +72,12 @@ pub(super) async fn run(
             }
         };
         tracing::debug!(address, %error, "the worker's call ended");
+        {
+            let mut stats = inbox.stats.lock();
+            stats.nodes.clear();
+            stats.retries += 1;
+            stats.problem = Some(error.message.clone());
+        }
         if !has_answered && started.elapsed() >= client.request_timeout() {
             let text = format!("no node is responding at {}: {}", addresses.join(", "), error.message);
             inbox.end(Some(WorkError::Refused(WireError::new(Reason::Unavailable, text))));
@@ -85,6 +93,9 @@ pub(super) async fn run(
             }
         }
         next_address += 1;
+        // The failed node may also be known under its advertised address.
+        let known = client.pool().addresses();
+        next_address += usize::from(call.node_address.as_ref() == Some(&known[next_address % known.len()]));
         tokio::time::sleep(backoff.next_for_other_node()).await;
     }
 }
@@ -108,11 +119,13 @@ struct Call<'w> {
     has_joined: bool,
     /// Why the node cannot read a shard. It is shown while it is kept here.
     trouble: Option<Arc<WireError>>,
+    /// The address that the node advertises, from its first heartbeat.
+    node_address: Option<String>,
 }
 
 impl Call<'_> {
     async fn run(
-        mut self,
+        &mut self,
         client: &Client,
         address: &str,
         join: &Join,
@@ -121,7 +134,10 @@ impl Call<'_> {
         let (requests, receiver) = mpsc::unbounded_channel();
         let _ = requests.send(request(work_request::What::Join(join.clone())));
         let (ended, is_answered) = match open(client, address, receiver).await {
-            Ok(responses) => (self.follow(client, responses, requests, done).await, true),
+            Ok(responses) => {
+                self.inbox.stats.lock().nodes = vec![address.to_owned()];
+                (self.follow(client, join, responses, requests, done).await, true)
+            }
             Err((error, is_answered)) => (Err(error), is_answered),
         };
         match ended {
@@ -133,6 +149,7 @@ impl Call<'_> {
     async fn follow(
         &mut self,
         client: &Client,
+        join: &Join,
         mut responses: Streaming<WorkResponse>,
         requests: mpsc::UnboundedSender<WorkRequest>,
         done: &mut mpsc::UnboundedReceiver<Acknowledgement>,
@@ -163,12 +180,12 @@ impl Call<'_> {
                 },
                 response = responses.message() => match response {
                     Ok(Some(WorkResponse { what: Some(What::Revoking(Revoking { lease, .. })) })) => {
-                        if self.leases.lock().revoke(lease) {
+                        if self.revoke(lease) {
                             send(requests.as_ref(), release(lease));
                         }
                     }
                     Ok(Some(WorkResponse { what: Some(What::Heartbeat(heartbeat)) })) => {
-                        self.note_problem(client, heartbeat.problem);
+                        self.note_heartbeat(client, join, heartbeat);
                         send(requests.as_ref(), work_request::What::Heartbeat(Heartbeat::default()));
                     }
                     Ok(Some(response)) => self.handle(response)?,
@@ -182,12 +199,38 @@ impl Call<'_> {
         }
     }
 
-    fn note_problem(&mut self, client: &Client, problem: String) {
-        if self.trouble.is_none() && !problem.is_empty() {
+    fn id(&self, lease: u64) -> LeaseId {
+        LeaseId { call: self.number, lease }
+    }
+
+    /// Returns whether the shard has to be released now.
+    fn revoke(&self, lease: u64) -> bool {
+        let id = self.id(lease);
+        if let Some(kept) = self.inbox.change(|pending| pending.revoke(id)) {
+            self.leases.lock().hand_out(id, kept);
+        }
+        self.leases.lock().revoke(lease)
+    }
+
+    fn note_heartbeat(&mut self, client: &Client, join: &Join, heartbeat: Heartbeat) {
+        let Heartbeat { problem, lag_ms, unacked_bytes, node_address } = heartbeat;
+        // One name may stand for all nodes. The routing teaches the client their own addresses.
+        if self.node_address.replace(node_address).is_none()
+            && client.pool().addresses().len() == 1
+            && let Ok(stream) = join.stream_name.parse()
+        {
+            client.routing(&stream);
+        }
+        let problem = Some(problem).filter(|problem| !problem.is_empty());
+        let mut stats = self.inbox.stats.lock();
+        if problem.is_some() && problem != stats.problem {
             tracing::warn!(problem, "the worker is waiting for a shard that cannot be read");
         }
         self.trouble =
-            (!problem.is_empty()).then(|| client.read_trouble.show(WireError::new(Reason::Unavailable, problem)));
+            problem.clone().map(|problem| client.read_trouble.show(WireError::new(Reason::Unavailable, problem)));
+        stats.problem = problem;
+        stats.lag = Duration::from_millis(lag_ms);
+        stats.buffered_bytes = unacked_bytes;
     }
 
     fn handle(&mut self, response: WorkResponse) -> Result<(), WireError> {
@@ -195,6 +238,7 @@ impl Call<'_> {
             Some(What::Leased(Leased { lease, shard, token, .. })) => {
                 self.has_joined = true;
                 self.leases.lock().begin(lease, ShardId(shard), token);
+                self.inbox.change(|pending| pending.begin(self.id(lease), ShardId(shard), token));
             }
             Some(What::Batch(batch)) => {
                 let unknown = || WireError::new(Reason::Internal, "received a batch for an unknown lease");
@@ -202,7 +246,7 @@ impl Call<'_> {
                 let sub_sequence_numbers = batch.records.iter().map(|record| record.sub_sequence_number).collect();
                 let (records, attributes) = consumed(shard, batch.records)?;
                 let batch = GroupBatch {
-                    lease: LeaseId { call: self.number, lease: batch.lease },
+                    lease: self.id(batch.lease),
                     shard,
                     token,
                     records,
@@ -210,10 +254,21 @@ impl Call<'_> {
                     sub_sequence_numbers,
                     attributes,
                 };
-                self.inbox.push(batch);
+                self.inbox.stats.lock().records += batch.records.len() as u64;
+                self.inbox.change(|pending| pending.push(batch, Instant::now()));
             }
-            Some(What::Lost(lost)) => self.leases.lock().end(lost.lease),
-            Some(What::Finished(finished)) => self.leases.lock().end(finished.lease),
+            Some(What::Flush(flush)) => {
+                self.inbox.change(|pending| pending.flush(self.id(flush.lease), flush.is_shard_end))
+            }
+            Some(What::Lost(lost)) => {
+                self.leases.lock().end(lost.lease);
+                self.inbox.change(|pending| pending.lose(|id| id == self.id(lost.lease)));
+            }
+            Some(What::Finished(finished)) => {
+                self.leases.lock().end(finished.lease);
+                // Nodes of earlier releases send no `Flush`.
+                self.inbox.change(|pending| pending.flush(self.id(finished.lease), true));
+            }
             // `follow` answers the first two. Later versions may send further messages.
             Some(What::Revoking(_) | What::Heartbeat(_) | What::Committed(_)) | None => {}
         }

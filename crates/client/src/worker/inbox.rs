@@ -1,37 +1,38 @@
-//! The batches that a worker has received and its application has not taken yet.
-//!
-//! Holds: only batches of the present call wait, because a new call delivers them again. So they take no more memory
-//! than the records that the cluster may leave unacknowledged.
-
-use std::collections::VecDeque;
+//! What the task of a worker shares with the application: the [`Pending`] batches and events, and the statistics.
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
-use super::{GroupBatch, WorkError};
+use super::pending::{Batching, Pending};
+use super::{WorkError, WorkItem};
+use crate::Stats;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Inbox {
     state: Mutex<State>,
     changed: Notify,
+    pub(super) stats: Mutex<Stats>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct State {
-    batches: VecDeque<GroupBatch>,
+    pending: Pending,
     error: Option<WorkError>,
     has_ended: bool,
 }
 
 impl Inbox {
-    /// Forgets the batches of earlier calls.
-    pub(super) fn clear(&self) {
-        self.state.lock().batches.clear();
+    pub(super) fn new(batching: Batching) -> Inbox {
+        let state = State { pending: Pending::new(batching), error: None, has_ended: false };
+        Inbox { state: Mutex::new(state), changed: Notify::new(), stats: Mutex::default() }
     }
 
-    pub(super) fn push(&self, batch: GroupBatch) {
-        self.state.lock().batches.push_back(batch);
-        self.changed.notify_one();
+    /// Makes a change, and wakes the application.
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut Pending) -> T) -> T {
+        let result = change(&mut self.state.lock().pending);
+        self.changed.notify_waiters();
+        result
     }
 
     /// Nothing more comes. The application gets the error after the batches.
@@ -40,22 +41,43 @@ impl Inbox {
         state.has_ended = true;
         state.error = state.error.take().or(error);
         drop(state);
-        self.changed.notify_one();
+        self.stats.lock().nodes.clear();
+        self.changed.notify_waiters();
     }
 
-    /// The next batch, or the error with which the worker ended; `None` behind it.
-    pub(super) async fn next(&self) -> Option<Result<GroupBatch, WorkError>> {
+    pub(super) fn is_paused(&self) -> bool {
+        self.state.lock().pending.is_all_paused()
+    }
+
+    pub(super) async fn resumed(&self) {
         loop {
-            {
+            let changed = self.changed.notified();
+            if !self.is_paused() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// The next item, or the error with which the worker ended; `None` behind it. `hand_out` may refuse an item, and runs
+    /// under the lock, so that no revocation comes between.
+    pub(super) async fn next(&self, hand_out: impl Fn(&WorkItem) -> bool) -> Option<Result<WorkItem, WorkError>> {
+        loop {
+            let changed = self.changed.notified();
+            let due_at = {
                 let mut state = self.state.lock();
-                if let Some(batch) = state.batches.pop_front() {
-                    return Some(Ok(batch));
+                if let Some(item) = std::iter::from_fn(|| state.pending.take(Instant::now())).find(&hand_out) {
+                    return Some(Ok(item));
                 }
-                if state.has_ended {
+                if state.has_ended || state.pending.is_stopping() {
                     return state.error.take().map(Err);
                 }
+                state.pending.due_at()
+            };
+            match due_at {
+                Some(at) => _ = timeout_at(at, changed).await,
+                None => changed.await,
             }
-            self.changed.notified().await;
         }
     }
 }
@@ -66,41 +88,5 @@ pub(super) struct EndGuard<'i>(pub(super) &'i Inbox);
 impl Drop for EndGuard<'_> {
     fn drop(&mut self) {
         self.0.end(None);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use thalweg_proto::errors::{Reason, WireError};
-    use thalweg_types::ShardId;
-
-    use super::super::LeaseId;
-    use super::*;
-
-    fn batch(call: u64) -> GroupBatch {
-        let lease = LeaseId { call, lease: 1 };
-        let (records, sub_sequence_numbers, attributes) = Default::default();
-        GroupBatch {
-            lease,
-            shard: ShardId(0),
-            token: 1,
-            records,
-            millis_behind_latest: 0,
-            sub_sequence_numbers,
-            attributes,
-        }
-    }
-
-    #[tokio::test]
-    async fn a_new_call_replaces_what_earlier_ones_delivered() {
-        let inbox = Inbox::default();
-        inbox.push(batch(1));
-        inbox.clear();
-        inbox.push(batch(2));
-        inbox.end(Some(WorkError::Refused(WireError::new(Reason::GroupNotFound, "deleted"))));
-        drop(EndGuard(&inbox));
-        assert_eq!(inbox.next().await.unwrap().unwrap().lease.call, 2);
-        assert!(inbox.next().await.unwrap().is_err());
-        assert!(inbox.next().await.is_none());
     }
 }

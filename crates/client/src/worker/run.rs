@@ -14,7 +14,7 @@ use thalweg_proto::errors::{Reason, WireError};
 use thalweg_types::{Clock, SystemClock};
 use tokio::time::Instant;
 
-use super::{GroupBatch, LeaseId, RecordPlace, Retries, Unhandled, WorkError, Worker};
+use super::{GroupBatch, LeaseId, RecordPlace, Retries, Unhandled, WorkError, WorkItem, Worker};
 use crate::dead_letters::{DeadLetter, DeadLetters, is_permanent};
 use crate::user_record::UserRecord;
 
@@ -109,9 +109,10 @@ impl<E> Run<E> {
         handle: impl Fn(GroupRecord) -> F,
     ) -> Result<(), RunError<E>> {
         let (mut running, mut stop, mut is_stopping) = (FuturesUnordered::new(), pin!(stop), false);
-        std::mem::take(&mut self.worker.waiting).into_iter().for_each(|batch| self.add(batch));
         loop {
+            let is_paused = !is_stopping && self.worker.inbox.is_paused();
             while self.error.is_none()
+                && !is_paused
                 && running.len() < at_once.max(1)
                 && let Some(Task { lane, work, .. }) = self.start()
             {
@@ -130,21 +131,23 @@ impl<E> Run<E> {
             if is_stopping && running.is_empty() {
                 break;
             }
-            let due_at = self.lanes.due_at().filter(|_| !is_stopping && running.len() < at_once.max(1));
+            let due_at = self.lanes.due_at().filter(|_| !is_stopping && !is_paused && running.len() < at_once.max(1));
             let pause = due_at.map(|at| at.saturating_sub(self.began.elapsed()).min(SLEEP_MAX));
             tokio::select! {
                 Some((lane, ended)) = running.next() => self.finish(&lane, ended),
-                next = self.worker.inbox.next(), if !is_stopping => match next {
-                    Some(Ok(batch)) => self.add(batch),
+                next = self.worker.inbox.next(|_| true), if !is_stopping => match next {
+                    Some(Ok(WorkItem::Batch(batch))) => self.add(batch),
+                    Some(Ok(WorkItem::Shard(_))) => {}
                     Some(Err(error)) => self.error = Some(RunError::Work(error)),
                     None => is_stopping = true,
                 },
                 () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
-                () = &mut stop, if !is_stopping => {
-                    is_stopping = true;
-                    // Of each shard, the records before the last one that was begun are still handled.
-                    self.worker.leases.lock().revoke_all();
-                }
+                () = self.worker.inbox.resumed(), if is_paused => {}
+                () = &mut stop, if !is_stopping => is_stopping = true,
+            }
+            if is_stopping {
+                // Of each shard, the records before the last one that was begun are still handled.
+                self.worker.leases.lock().revoke_all();
             }
         }
         self.worker.leave().await;
@@ -203,6 +206,9 @@ impl<E> Run<E> {
                 (later(Duration::ZERO), None)
             }
         };
+        if failure.is_some() {
+            self.worker.inbox.stats.lock().failures += 1;
+        }
         let finished = self.lanes.finish(lane, answer, self.began.elapsed());
         if let Some((lease, place)) = finished.position {
             self.worker.done_up_to(lease, place);

@@ -161,7 +161,7 @@ impl AdviserApi {
         let is_missing = |shard: &u32| image.stream.visible_shard(ShardId(*shard)).is_none();
         let is_behind = request.revision > image.revision && request.held_shards.iter().any(is_missing);
         if is_behind || image.adviser_shard() != Some(tenure.shard) {
-            return Ok(AdviseResponse { shards: request.held_shards, replaced: false, only_free: true });
+            return Ok(AdviseResponse { shards: request.held_shards, only_free: true, ..AdviseResponse::default() });
         }
         let group = self.group(tenure);
         group.note_moves(&image);
@@ -188,6 +188,7 @@ impl AdviserApi {
         };
         let mut state = group.state.lock();
         let shards = state.shards(&image.stream);
+        let unavailable_shards = shards.unknown.difference(&state.known).map(|shard| shard.0).take(READS_MAX).collect();
         let now = Instant::now();
         for (member, shard) in state.members.expire(now) {
             // The conformance suite reads this line.
@@ -199,6 +200,7 @@ impl AdviserApi {
                 shards: shards.iter().map(|shard| shard.0).collect(),
                 replaced: false,
                 only_free: !state.members.may_take_over(&(&shards - &held), now),
+                unavailable_shards,
             },
             Advice::Replaced => AdviseResponse { replaced: true, ..AdviseResponse::default() },
         })

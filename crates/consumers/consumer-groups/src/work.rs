@@ -13,6 +13,7 @@ mod checkpoint;
 mod credit;
 mod delivery;
 mod lease;
+mod outages;
 mod outbox;
 mod progress;
 mod session;

@@ -30,6 +30,8 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) enum LeaseEnd {
     /// It never began. The shard may be claimed again.
     NotBegun,
+    /// It never began, because the claim failed with this error.
+    Unclaimed(String),
     /// It never began, because the group has finished the shard.
     NotNeeded,
     /// All records of the closed shard are done.

@@ -3,16 +3,17 @@
 //! Holds: what is sent and not acknowledged fits into the client's [room](super::credit), in either form.
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::time::Duration;
 
 use thalweg_client::internal::{limit_paging, while_delivering};
-use thalweg_client::{HashRange, Position, ReadPage, TailError, TailOptions, UnopenedBatch, UserRecord};
+use thalweg_client::{GroupStart, HashRange, Position, ReadPage, TailError, TailOptions, UnopenedBatch, UserRecord};
 use thalweg_proto::attributes;
 use thalweg_proto::v1::work_response::What;
-use thalweg_proto::v1::{Batch, WorkRecord};
+use thalweg_proto::v1::{Batch, Flush, WorkRecord};
 use thalweg_quotas::Flow;
 use thalweg_sql_filter::Filter;
-use thalweg_types::{BatchError, BatchSummary, SequenceNumber};
+use thalweg_types::{BatchError, BatchSummary, SequenceNumber, UnixMillis};
 use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
@@ -25,6 +26,8 @@ const BATCH_BYTES: u32 = 1024 * 1024;
 const READ_AHEAD_BYTES: u32 = 8 * 1024 * 1024;
 /// Until damaged records are asked for again.
 const DAMAGE_PAUSE: Duration = Duration::from_secs(5);
+/// A client whose credit stays exhausted for this long may be waiting for a batch that cannot fill.
+const FLUSH_AFTER: Duration = Duration::from_millis(10);
 
 /// A record and what the client gets of it.
 type Prepared = (Delivery, Option<WorkRecord>);
@@ -104,6 +107,7 @@ impl Lease {
         unopened: Vec<UnopenedBatch>,
         filter: Option<&Filter>,
     ) -> Result<(), BatchError> {
+        self.progress.lock().page_lag_ms = page.millis_behind_latest;
         if page.records.is_empty() && unopened.is_empty() && page.end.is_none() {
             return Ok(());
         }
@@ -114,6 +118,7 @@ impl Lease {
             return Ok(());
         }
         if page.end.is_some() {
+            self.flush(true);
             self.progress.lock().end_of_shard();
             self.changed.notify_one();
         }
@@ -158,6 +163,9 @@ impl Lease {
         millis_behind_latest: u64,
     ) -> Result<(), BatchError> {
         let newest = waiting.back().map_or(0, |batch| batch.arrived.0);
+        while let Some(early) = waiting.pop_front_if(|batch| self.is_early(batch.arrived)) {
+            self.deliver(early.open_with_headers()?, None, millis_behind_latest).await;
+        }
         while let Some(first) = waiting.front() {
             let Some(room) = self.outbox.room.unless_stalled(first.bytes(), self.next_room(&waiting)).await else {
                 // Single records fit into the share of their shard even if another shard keeps all common room.
@@ -201,6 +209,18 @@ impl Lease {
         true
     }
 
+    /// Whether a record precedes the group's start. For a time in the future, a shard is read from its current end.
+    fn is_early(&self, arrived: UnixMillis) -> bool {
+        let group = &self.image.group;
+        matches!(group.start, GroupStart::At(start) if arrived < start) && !group.shard_starts.contains_key(&self.shard)
+    }
+
+    fn flush(&self, is_shard_end: bool) {
+        if self.flushes {
+            self.outbox.send(What::Flush(Flush { lease: self.id, is_shard_end }));
+        }
+    }
+
     fn message_bytes_max(&self) -> u32 {
         BATCH_BYTES.min(self.outbox.room.common_bytes())
     }
@@ -212,6 +232,11 @@ impl Lease {
         let first = waiting.front().map_or(0, Waiting::bytes);
         let count = count_within(waiting, self.message_bytes_max());
         let wanted = waiting.iter().take(count).map(Waiting::bytes).sum();
+        let mut flushing = pin!(async {
+            tokio::time::sleep(FLUSH_AFTER).await;
+            self.flush(false);
+            std::future::pending::<()>().await;
+        });
         loop {
             if let Some(borrowed) = room.try_borrow(wanted) {
                 return Some((Some(borrowed), wanted));
@@ -230,6 +255,7 @@ impl Lease {
             tokio::select! {
                 borrowed = room.borrow(wanted) => return Some((borrowed.ok(), wanted)),
                 () = self.freed.notified() => {}
+                () = &mut flushing, if self.flushes => {}
             }
         }
     }
@@ -238,7 +264,7 @@ impl Lease {
     fn prepare(&self, record: UserRecord, range: &HashRange, filter: Option<&Filter>, prepared: &mut Vec<Prepared>) {
         let (number, before) = (record.sequence_number, prepared.len());
         let mut add = |record: UserRecord| {
-            if filter.is_none_or(|filter| filter.passes(record.view())) {
+            if !self.is_early(record.arrived) && filter.is_none_or(|filter| filter.passes(record.view())) {
                 prepared.push(self.sized(record));
             }
         };
@@ -248,7 +274,7 @@ impl Lease {
         }
         match prepared[before..].last_mut() {
             Some((last, _)) => last.form = Form::Record,
-            None => prepared.push((Delivery { place: (number, 0), form: Form::Unsent, bytes: 0 }, None)),
+            None => prepared.push((Delivery { place: (number, 0), form: Form::Unsent, bytes: 0, arrived_ms: 0 }, None)),
         }
     }
 
@@ -257,6 +283,7 @@ impl Lease {
         let delivery = Delivery {
             place: (record.sequence_number, record.sub_sequence_number.unwrap_or_default()),
             form: Form::Part,
+            arrived_ms: record.arrived.0,
             bytes: u32::try_from(bytes).unwrap_or(u32::MAX).min(self.outbox.room.bytes()),
         };
         let mut record = WorkRecord::from(record);
@@ -286,7 +313,7 @@ fn opened_bytes(summary: &BatchSummary) -> u32 {
 
 fn delivery_of(batch: &UnopenedBatch) -> Delivery {
     let last = batch.first.later_in_batch(batch.summary.record_count - 1);
-    Delivery { place: (last, 0), form: Form::Batch, bytes: batch.bytes() }
+    Delivery { place: (last, 0), form: Form::Batch, bytes: batch.bytes(), arrived_ms: batch.arrived.0 }
 }
 
 /// How many of the first ones have at most so many bytes; at least one.

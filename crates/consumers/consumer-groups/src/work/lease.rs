@@ -38,6 +38,8 @@ pub(super) struct Lease {
     pub(super) opens_batches: bool,
     /// Whether the client accepts records with large headers.
     pub(super) accepts_large_headers: bool,
+    /// Whether the client wants `Flush` messages.
+    pub(super) flushes: bool,
     pub(super) meter: Meter,
     pub(super) outbox: Outbox,
     pub(super) progress: Mutex<Progress>,
@@ -53,7 +55,7 @@ impl Lease {
             Ok(None) => return LeaseEnd::NotBegun,
             Err(error) => {
                 tracing::debug!(shard = %self.shard, group = self.image.group.name, %error, "cannot claim the shard");
-                return LeaseEnd::NotBegun;
+                return LeaseEnd::Unclaimed(error.to_string());
             }
         };
         if claimed.finished {

@@ -16,6 +16,8 @@ use super::credit::Credit;
 const MESSAGES_MAX: usize = 16 * 1024;
 /// While so many messages wait, no further page is read. The client chooses its credit, so that does not protect the node.
 const BACKLOG_MAX: usize = 8;
+/// Higher, so that a client on a slow network also learns its lag and problems.
+const HEARTBEAT_BACKLOG_MAX: usize = 256;
 
 /// The end of an outbox from which the connection takes the messages.
 pub(crate) struct Responses {
@@ -76,10 +78,10 @@ impl Outbox {
         }
     }
 
-    /// Only if no message waits, so that heartbeats do not fill the outbox of a client that is busy.
-    pub(super) fn send_heartbeat(&self, problem: String) {
-        if self.sender.capacity() == MESSAGES_MAX {
-            self.send(What::Heartbeat(Heartbeat { problem }));
+    /// Only if few messages wait, so that heartbeats do not fill the outbox of a client that is busy.
+    pub(super) fn send_heartbeat(&self, heartbeat: Heartbeat) {
+        if MESSAGES_MAX - self.sender.capacity() < HEARTBEAT_BACKLOG_MAX {
+            self.send(What::Heartbeat(heartbeat));
         }
     }
 

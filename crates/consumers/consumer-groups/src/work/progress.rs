@@ -53,6 +53,7 @@ pub(super) struct Delivery {
     pub(super) place: Place,
     pub(super) form: Form,
     pub(super) bytes: u32,
+    pub(super) arrived_ms: u64,
 }
 
 /// What a delivery stands for.
@@ -101,8 +102,12 @@ pub(super) struct Progress {
     newest: Option<Place>,
     done: Option<SequenceNumber>,
     acknowledged: u64,
+    /// That count when it was last seen to have risen, and the time.
+    last_progress: Option<(u64, Instant)>,
     /// Whether all records of a closed shard were delivered.
     ended: bool,
+    /// How far the last page that was read is behind the newest record.
+    pub(super) page_lag_ms: u64,
     stop: Option<Stop>,
     /// Whether the lease has ended.
     is_over: bool,
@@ -228,9 +233,23 @@ impl Progress {
         }
     }
 
-    /// How long the oldest delivered record has been waiting.
-    pub(super) fn oldest_unacked(&self, now: Instant) -> Duration {
-        self.unacked.front().map_or(Duration::ZERO, |delivered| now.duration_since(delivered.at))
+    /// How long the oldest delivered record has been the next one to acknowledge. Records are delivered in advance, so their
+    /// age would make a slow worker look stuck. It is as exact as the calls are frequent.
+    pub(super) fn oldest_unacked(&mut self, now: Instant) -> Duration {
+        if self.acknowledged > self.last_progress.map_or(0, |(count, _)| count) {
+            self.last_progress = Some((self.acknowledged, now));
+        }
+        let Some(next) = self.unacked.front() else { return Duration::ZERO };
+        now.duration_since(self.last_progress.map_or(next.at, |(_, at)| at.max(next.at)))
+    }
+
+    /// The age of the oldest unacknowledged record. A fast client has none between two pages of a backlog.
+    pub(super) fn lag_ms(&self, now_ms: u64) -> u64 {
+        self.unacked.front().map_or(self.page_lag_ms, |oldest| now_ms.saturating_sub(oldest.delivery.arrived_ms))
+    }
+
+    pub(super) fn unacked_bytes(&self) -> u64 {
+        self.unacked_bytes as u64
     }
 
     /// Ends the lease: forgets what was not acknowledged, and returns the bytes that were borrowed for it.
@@ -253,7 +272,7 @@ mod tests {
     }
 
     fn alone(index: u64) -> Delivery {
-        Delivery { place: place(index), form: Form::Record, bytes: 10 }
+        Delivery { place: place(index), form: Form::Record, bytes: 10, arrived_ms: 0 }
     }
 
     fn place(index: u64) -> Place {
@@ -264,6 +283,18 @@ mod tests {
         let mut progress = Progress::default();
         assert!(progress.deliver(indexes.iter().copied().map(alone), 10 * indexes.len(), at));
         progress
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_worker_that_slowly_acknowledges_prefetched_records_is_not_stuck() {
+        let start = Instant::now();
+        let minute = Duration::from_secs(60);
+        let mut progress = delivered(&[3, 4, 7], start);
+        assert_eq!(progress.oldest_unacked(start + minute), minute);
+        progress.acknowledge(place(3)).unwrap();
+        assert_eq!(progress.oldest_unacked(start + 2 * minute), Duration::ZERO);
+        progress.acknowledge(place(3)).unwrap();
+        assert_eq!(progress.oldest_unacked(start + 3 * minute), minute, "a repeated acknowledgement is no progress");
     }
 
     #[tokio::test(start_paused = true)]
@@ -350,7 +381,7 @@ mod tests {
     async fn each_record_of_an_unopened_batch_is_done_by_itself_and_the_last_one_frees_the_room() {
         let now = Instant::now();
         let within = |index, record| (number(index).later_in_batch(record), 0);
-        let batch = |index| Delivery { place: within(index, 9), form: Form::Batch, bytes: 100 };
+        let batch = |index| Delivery { place: within(index, 9), form: Form::Batch, bytes: 100, arrived_ms: 0 };
         let mut progress = Progress::default();
         progress.deliver([batch(3), batch(5)].into_iter(), 200, now);
         let mut acknowledge = |up_to| (progress.acknowledge(up_to), (progress.due(now).done.unwrap(), 0));

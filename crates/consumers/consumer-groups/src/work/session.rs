@@ -7,14 +7,16 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use thalweg_client::internal::KeyProblem;
+use thalweg_client::internal::{HEARTBEAT_INTERVAL, KeyProblem, read_troubles, summarize};
 use thalweg_client::{CallError, Client};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::work_request;
 use thalweg_proto::v1::work_response::What;
-use thalweg_proto::v1::{AdviseRequest, AdviseResponse, Finished, Join, Lost, MemberState, Release, WorkRequest};
+use thalweg_proto::v1::{
+    AdviseRequest, AdviseResponse, Finished, Heartbeat, Join, Lost, MemberState, Release, WorkRequest,
+};
 use thalweg_quotas::Meter;
 use thalweg_types::ShardId;
 use tokio::sync::Notify;
@@ -24,6 +26,7 @@ use tonic::Streaming;
 
 use super::checkpoint::{LeaseEnd, REVOKE_TIMEOUT};
 use super::lease::Lease;
+use super::outages::Outages;
 use super::outbox::{Outbox, Responses};
 use super::progress::Stop;
 use crate::context::{ConsumerGroupImage, Context};
@@ -40,8 +43,6 @@ const END_TIMEOUT: Duration = Duration::from_secs(5);
 const SAVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of buffered requests that are still read after a call has ended.
 const LAST_REQUESTS_MAX: usize = 16 * 1024;
-/// Well below the idle time of any proxy.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 const UNACKED_BYTES_DEFAULT: u64 = 8 * 1024 * 1024;
 const UNACKED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Most bytes of a member's name.
@@ -104,6 +105,7 @@ async fn join(
         tasks: JoinSet::new(),
         next_lease: 1,
         finished: BTreeSet::new(),
+        outages: Outages::default(),
         advising: FuturesUnordered::new(),
         report_at: Instant::now(),
         is_ending: false,
@@ -147,6 +149,7 @@ struct MemberSession {
     next_lease: u64,
     /// Shards of this generation that the member has finished.
     finished: BTreeSet<ShardId>,
+    outages: Outages,
     /// The report on its way, if there is one.
     advising: FuturesUnordered<BoxFuture<'static, Result<AdviseResponse, CallError>>>,
     report_at: Instant,
@@ -184,8 +187,16 @@ impl MemberSession {
         // A node that is cut off cannot reach the leaders, and its client can continue elsewhere in the meantime.
         let is_cut_off = reason == Some(Reason::Unavailable) && !self.is_ending;
         let outbox = self.outbox.clone();
+        let has_heartbeats = self.join.heartbeats;
+        let dismiss_at = Instant::now() + if is_cut_off { Duration::ZERO } else { END_TIMEOUT };
         let dismiss_client = async {
-            tokio::time::sleep(if is_cut_off { Duration::ZERO } else { END_TIMEOUT }).await;
+            // Without heartbeats, the client would reconnect before it learns why the call has ended.
+            while Instant::now() < dismiss_at {
+                tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+                if has_heartbeats {
+                    outbox.send_heartbeat(Heartbeat::default());
+                }
+            }
             let unconfirmed = "the cluster has not confirmed the last acknowledgements; the node keeps trying";
             outbox.fail(error.unwrap_or_else(|| WireError::new(Reason::Unavailable, unconfirmed))).await;
             std::future::pending::<()>().await;
@@ -277,7 +288,7 @@ impl MemberSession {
                     self.permit.check_group(&self.join.group)?;
                     self.start_report(MemberState::Working);
                 }
-                _ = heartbeats.tick(), if self.join.heartbeats => outbox.send_heartbeat(self.problem()),
+                _ = heartbeats.tick(), if self.join.heartbeats => outbox.send_heartbeat(self.heartbeat()),
                 changed = catalog.changed() => match changed {
                     Ok(()) => self.follow_catalog()?,
                     Err(_) => return Err(calls_ended("is stopping")),
@@ -324,9 +335,21 @@ impl MemberSession {
         }
     }
 
-    /// Names the encryption key for which a shard of the member waits; empty if none does.
-    fn problem(&self) -> String {
-        let trouble = self.reader.read_trouble().filter(|error| KeyProblem::of(error).is_some());
+    fn heartbeat(&self) -> Heartbeat {
+        let now_ms = self.context.parts.node.clock.now().0;
+        let of_reads = read_troubles(&self.reader).into_iter().map(|error| error.message);
+        Heartbeat {
+            problem: summarize(of_reads.chain(self.outages.lasting(Instant::now()))),
+            lag_ms: self.leases.values().map(|lease| lease.progress.lock().lag_ms(now_ms)).max().unwrap_or(0),
+            unacked_bytes: self.leases.values().map(|lease| lease.progress.lock().unacked_bytes()).sum(),
+            node_address: self.context.parts.address.clone(),
+        }
+    }
+
+    /// Names the encryption key for which a shard of the member waits; empty if none does. The group's health has its own
+    /// check for unavailable shards.
+    fn key_problem(&self) -> String {
+        let trouble = read_troubles(&self.reader).into_iter().find(|error| KeyProblem::of(error).is_some());
         trouble.map(|error| error.message).unwrap_or_default()
     }
 
@@ -351,7 +374,7 @@ impl MemberSession {
             address: self.context.parts.address.clone(),
             one_process: self.join.one_process,
             revision: self.image.revision,
-            problem: self.problem(),
+            problem: self.key_problem(),
         };
         let cursors = self.context.cursors(&self.image.stream.name);
         Some(Box::pin(async move { cursors.advise(request).await }))
@@ -363,6 +386,10 @@ impl MemberSession {
             Err(error) => {
                 // The member keeps what it holds.
                 tracing::debug!(group = self.join.group, %error, "cannot get the shard assignment");
+                if let Some(shard) = self.image.adviser_shard() {
+                    let problem = format!("{shard}, whose leader assigns the group's shards, is unavailable: {error}");
+                    self.outages.note(shard, problem, Instant::now());
+                }
                 return Ok(());
             }
         };
@@ -372,6 +399,11 @@ impl MemberSession {
         }
         if self.is_ending {
             return Ok(());
+        }
+        for shard in advice.unavailable_shards.into_iter().map(ShardId) {
+            let problem =
+                format!("{shard}: no leader is responding (check that a majority of its replicas are running)");
+            self.outages.note(shard, problem, Instant::now());
         }
         let wanted: BTreeSet<ShardId> = advice.shards.into_iter().map(ShardId).collect();
         for lease in self.leases.values().filter(|lease| !wanted.contains(&lease.shard)) {
@@ -390,6 +422,7 @@ impl MemberSession {
                 whole_records: self.join.whole_records,
                 opens_batches: self.join.opens_batches,
                 accepts_large_headers: self.join.accepts_large_headers,
+                flushes: self.join.flushes,
                 meter: self.meter.clone(),
                 outbox: self.outbox.clone(),
                 progress: Default::default(),
@@ -422,6 +455,10 @@ impl MemberSession {
             }
             // It is tried again with the next regular report.
             LeaseEnd::NotBegun => return,
+            LeaseEnd::Unclaimed(error) => {
+                let problem = format!("{} is unavailable: {error}", lease.shard);
+                return self.outages.note(lease.shard, problem, Instant::now());
+            }
         }
         // The shard's children, or its next owner, wait for this report.
         self.report_at = Instant::now();

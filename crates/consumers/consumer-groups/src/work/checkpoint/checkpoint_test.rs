@@ -30,7 +30,8 @@ struct Fixture {
 impl Fixture {
     fn new(setbacks: &[Option<Reason>]) -> Fixture {
         let mut progress = Progress::default();
-        let records = (1..=3).map(|index| Delivery { place: (number(index), 0), form: Form::Record, bytes: 10 });
+        let records =
+            (1..=3).map(|index| Delivery { place: (number(index), 0), form: Form::Record, bytes: 10, arrived_ms: 0 });
         progress.deliver(records, 0, Instant::now());
         Fixture {
             progress: Mutex::new(progress),
