@@ -31,7 +31,7 @@ BUILD_TESTED := $(if $(THALWEG_BIN),@true,$(BUILD) -p thalweg)
 .DEFAULT_GOAL := help
 .PHONY: help dev test test-all test-sql check-sql unsteady soak simulate simulate-known simulate-new simulate-seed chaos \
 	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
-	compare install test-postgres test-iceberg test-debezium test-video test-teams test-kafka test-kafka-applications test-roles drill \
+	compare install test-postgres test-iceberg test-debezium test-video test-retries test-teams test-kafka test-kafka-applications test-roles drill \
 	measure-compaction measure-rebuild test-encryption test-log simulate-short releases test-old-backups test-old-positions advisories \
 	manual-sizes site progress full-disks
 
@@ -73,15 +73,15 @@ test-sql: ## test the command `thalweg sql`, also beside DuckDB and with the cli
 
 test-postgres: ## test deliveries into a real PostgreSQL, also with faults (ARGS=test_postgres_keys.py)
 	$(BUILD_TESTED)
-	tests/tables/run $(TESTED) -m 'not old_release' -k 'not iceberg and not test_debezium.py' $(ARGS)
+	tests/tables/run $(TESTED) -m 'not old_release' -k 'not iceberg and not test_debezium.py and not test_mysql.py' $(ARGS)
 
 test-iceberg: ## test deliveries into Iceberg tables of a real catalog, also with faults
 	$(BUILD_TESTED)
 	tests/tables/run $(TESTED) -m 'not old_release' -k iceberg $(ARGS)
 
-test-debezium: ## mirror a PostgreSQL table through real Debezium while nodes are killed
+test-debezium: ## mirror PostgreSQL and MySQL tables through real Debezium
 	$(BUILD_TESTED)
-	tests/tables/run $(TESTED) test_debezium.py $(ARGS)
+	tests/tables/run $(TESTED) test_debezium.py test_mysql.py $(ARGS)
 
 test-video: ## test video streams with AWS's clients, ffmpeg and GStreamer, also with faults (ARGS=test_java.py)
 	$(BUILD_TESTED)
@@ -108,6 +108,10 @@ test-old-positions: releases
 	$(BUILD_TESTED)
 	THALWEG_OLD_BIN=$(abspath $(THALWEG_CACHE))/releases/542d423f/thalweg \
 		tests/tables/run $(TESTED) -k 'legacy or old_release' $(ARGS)
+
+test-retries: ## test which attempts of an AWS SDK are stored
+	$(BUILD_TESTED)
+	tests/retries/run $(TESTED) $(ARGS)
 
 test-teams: ## test that one team cannot take a small node from another (ARGS="-s -k kafka")
 	$(BUILD_TESTED)

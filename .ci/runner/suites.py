@@ -211,12 +211,13 @@ SUITES = (
     ),
     Suite(
         "sdks",
-        "the AWS CLI and the SDKs for Go, Java, JavaScript and Rust; boto3 while nodes fail",
+        "the AWS CLI and the SDKs for Go, Java, JavaScript and Rust; three of them while nodes fail",
         subject=(
             *AWS_API,
             *in_client_tests("cli", "go", "grpc", "java", "javascript", "python", "rust", "load"),
             "tests/clients/load.rs",
             "tests/clients/failover.rs",
+            "tests/clients/retries.rs",
         ),
         tools=(*LANGUAGES, "jq"),
         tests={
@@ -250,7 +251,12 @@ SUITES = (
     Suite(
         "kcl",
         "versions 1 to 3 of the Kinesis Client Library, with faults",
-        subject=(*AWS_API, "crates/base/lease-tables", *in_client_tests("kcl", "kcl.rs")),
+        subject=(
+            *AWS_API,
+            "crates/base/lease-tables",
+            "crates/consumers/consumer-groups/src/kcl",
+            *in_client_tests("kcl", "kcl.rs", "kcl_operating.rs"),
+        ),
         tools=("java",),
         tests={"kcl": EVERY_TEST},
     ),
@@ -334,6 +340,12 @@ SUITES = (
         commands=(pytest("video"),),
     ),
     # It runs alone, because it compares latencies.
+    Suite(
+        "retries",
+        "which attempts of an AWS SDK are stored, through reshards, limits and restarts",
+        subject=(*AWS_API, "crates/client", "crates/log/shard", "tests/retries", "tests/support"),
+        commands=(pytest("retries"),),
+    ),
     Suite(
         "teams",
         "one team floods or stalls each API of a small node while another team uses it",

@@ -76,6 +76,10 @@ impl Shard {
             ShardCommand::AppendMerged { arrived, ref batches } => {
                 batches.as_slice().iter().find_map(|batch| self.append(index, arrived, Some(batch.tag())))
             }
+            ShardCommand::AppendCalls { arrived, producer, sequence, .. } => {
+                self.append(index, arrived, Some(ProducerTag::consecutive(producer, sequence)))
+            }
+            ShardCommand::Attempts { .. } => None,
             // Conditions are checked when an entry is applied, so the log may contain any write.
             ShardCommand::Tables { .. } => None,
             ShardCommand::Seal { .. } => {

@@ -103,7 +103,7 @@ impl Encrypted {
 
 fn has_records(entry: &LogEntry) -> bool {
     match command_of(entry) {
-        Some(ShardCommand::Append { .. } | ShardCommand::AppendMerged { .. }) => true,
+        Some(command) if command.appended().is_some() => true,
         Some(ShardCommand::Base { .. }) => !BaseSummary::of(&entry.body).is_ok_and(|base| base.record_count == 0),
         _ => false,
     }

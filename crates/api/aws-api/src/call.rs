@@ -9,6 +9,7 @@ use thalweg_memory::Share;
 use thalweg_types::{StreamName, StreamNameError, UnixMillis};
 
 use crate::Regions;
+use crate::invocation::Invocation;
 
 /// A request that is being handled.
 #[derive(Clone, Debug)]
@@ -31,6 +32,8 @@ pub(crate) struct Call {
     pub(crate) subject: OnceLock<String>,
     /// The job that the request is about, if the subject does not name it.
     pub(crate) about: OnceLock<String>,
+    /// Set for a put whose retries the cluster can recognize.
+    pub(crate) invocation: Option<Invocation>,
 }
 
 /// Which streams a request can name.

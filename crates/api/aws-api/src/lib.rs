@@ -27,6 +27,7 @@ mod failure;
 mod firehose;
 mod gateway;
 mod http;
+mod invocation;
 mod kinesis;
 mod lambda;
 mod limits;

@@ -15,6 +15,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use thalweg_access::{AuditedCall, caller_name};
 use thalweg_aws_protocol::{ApiError, ErrorKind};
+use thalweg_catalog::FeatureLevel;
 use thalweg_proto::grant::Grant;
 use thalweg_proto::origin::{self, Origin, RequestId};
 use tracing::Instrument;
@@ -23,6 +24,8 @@ use crate::Gateway;
 use crate::authorization::signature::{self, Proof};
 use crate::authorization::tenant;
 use crate::call::{Call, RegionScope};
+use crate::http;
+use crate::invocation::Invocation;
 
 /// A service of AWS, with what the head of one request says.
 pub(crate) trait Api: Sync {
@@ -141,6 +144,8 @@ async fn answer<A: Api>(
     let signed = signed.map_err(|error| api.unidentified(&body.bytes, error))?;
     tenant::assign_connection(gateway, parts, signed.access_key.as_deref());
     let (Intent { operation, is_change, subject }, request) = api.parse(parts, body.bytes.clone())?;
+    let is_put = matches!(&*operation, "PutRecord" | "PutRecords" | "PutRecordBatch");
+    let invocation = is_put.then(|| invocation(gateway, parts, signed.named_key.as_deref(), &body.bytes)).flatten();
     let _held = A::HOLDS_BODY.then_some(body);
     let config = gateway.config();
     let region = signed.region.unwrap_or_else(|| config.region.clone());
@@ -154,6 +159,7 @@ async fn answer<A: Api>(
         now: gateway.now(),
         subject: subject.map(Into::into).unwrap_or_default(),
         about: Default::default(),
+        invocation,
     };
     let caller = if is_change { caller_name(call.principal.as_deref(), call.peer) } else { None };
     // The state of all handlers together is large.
@@ -170,6 +176,14 @@ async fn answer<A: Api>(
         );
     }
     outcome
+}
+
+fn invocation(gateway: &Gateway, parts: &Parts, access_key: Option<&str>, body: &[u8]) -> Option<Invocation> {
+    if gateway.catalog().feature_level() < FeatureLevel::SDK_RETRIES {
+        return None;
+    }
+    let nonce = gateway.ids().number() as u32;
+    http::compute(body.len(), || Invocation::of(parts, access_key.unwrap_or_default(), body, nonce))
 }
 
 /// The text of an error for a log.

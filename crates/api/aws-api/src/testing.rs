@@ -57,6 +57,7 @@ pub(crate) fn call(operation: Operation, region: &str) -> Call {
     Call {
         operation: operation.name().into(),
         subject: Default::default(),
+        invocation: None,
         about: Default::default(),
         account: ACCOUNT.into(),
         region: region.to_owned(),

@@ -201,6 +201,10 @@ impl Sources {
             None,
             shards.duplicates.get(),
         )?;
+        let help = "Records in retries of AWS SDKs that were already stored";
+        counter(to, "sdk_duplicate_records", help, None, shards.repeated_records.get())?;
+        let help = "Calls of AWS SDKs that a replica forgot early for lack of memory";
+        counter(to, "sdk_evicted_calls", help, None, shards.evicted_calls.get())?;
         counter(to, "append_records", "Records acknowledged", None, shards.append_records.get())?;
         counter(
             to,

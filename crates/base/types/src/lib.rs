@@ -11,6 +11,7 @@ mod attribute_fields;
 mod backoff;
 mod batch;
 mod bucket;
+pub mod calls;
 mod clock;
 mod encryption_key;
 mod hash_key;

@@ -69,7 +69,7 @@ impl Client {
                     batch: batch.bytes().clone(),
                     producer: Some(ProducerTag { is_retry: tag.is_retry || attempts.count > 1, ..tag.clone() }),
                     timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1),
-                    request_ids: Vec::new(),
+                    ..AppendRequest::default()
                 }
             };
             async move {

@@ -13,14 +13,13 @@ use thalweg_types::{StreamId, StreamName};
 use tokio::time::Instant;
 
 use crate::client::Client;
+use crate::internal::calls::DELIVERY_DEADLINE;
 use crate::producer::Producer;
 
 /// Maximum number of producers.
 const PRODUCERS_MAX: usize = 1_000;
 /// How long a producer is kept after its last use.
 const IDLE_MAX: Duration = Duration::from_secs(300);
-/// Less than the 10 s after which AWS SDKs give up a call, so that the caller learns the outcome.
-const DELIVERY_DEADLINE: Duration = Duration::from_secs(8);
 /// Maximum of unacknowledged bytes for one stream; beyond it requests wait.
 pub const BUFFER_BYTES: usize = 64 * 1024 * 1024;
 /// Records wait only for the previous batch of their shard, so large batches add no delay.

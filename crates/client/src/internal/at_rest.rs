@@ -65,6 +65,8 @@ pub struct WrittenAtRest {
     pub outcomes: Vec<Result<RecordPosition, ProduceError>>,
     /// How many of the records are stored encrypted.
     pub encrypted_records: usize,
+    /// The indexes of the records that another attempt of their call had stored.
+    pub repeated: Vec<usize>,
 }
 
 impl WrittenAtRest {

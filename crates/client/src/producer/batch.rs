@@ -1,11 +1,12 @@
 //! One batch for one shard: packing it, reporting the positions of its records, unpacking it again. Pure.
 //!
 //! Holds: the bytes of a batch never change between its first attempt and its last, unless the cluster refuses its
-//! attributes.
+//! attributes, or reports that it has some of its records.
 
 use std::collections::VecDeque;
 
 use thalweg_proto::origin::RequestId;
+use thalweg_types::calls::{BatchCalls, BatchCallsBuilder};
 use thalweg_types::{BatchBuilder, RecordBatch, RecordRef, SequenceNumber, ShardId};
 use tokio::time::Instant;
 
@@ -13,6 +14,7 @@ use super::headers::{self, Extras};
 use super::limits::ProducerLimits;
 use super::ticket::{Pending, Ticket};
 use super::{ProduceError, RecordPosition};
+use crate::internal::calls::RepeatedRecord;
 
 /// Largest frame of a record, without data, key and attributes.
 const FRAME_BYTES: usize = 27;
@@ -42,6 +44,7 @@ pub(super) struct Batch {
     /// Its number in the producer's sequence for this shard.
     pub(super) sequence: u64,
     pub(super) bytes: RecordBatch,
+    pub(super) calls: BatchCalls,
     tickets: Vec<Ticket>,
     /// The places of the records that got a trace, with what they had before.
     traced: Vec<(usize, Box<Extras>)>,
@@ -66,6 +69,7 @@ pub(super) fn pack(
     let mean_bytes = *queued_bytes / queue.len().max(1) + FRAME_BYTES;
     let mut tickets = Vec::with_capacity(queue.len().min(capacity.div_ceil(mean_bytes)));
     let mut traced = Vec::new();
+    let mut calls = BatchCallsBuilder::default();
     let mut has_given_attributes = false;
     while let Some(next) = queue.front() {
         let given = next.whole();
@@ -74,7 +78,8 @@ pub(super) fn pack(
             with_trace.as_ref().map_or(given, |attributes| RecordRef { attributes: attributes.view(), ..given });
         let bytes = record.counted_bytes();
         let room = tickets.is_empty() || builder.byte_count() + bytes + FRAME_BYTES <= limits.batch_bytes;
-        if !room || tickets.len() >= limits.batch_records {
+        let call = next.ticket.call();
+        if !room || tickets.len() >= limits.batch_records || call.is_some_and(|(attempt, _)| !calls.accepts(attempt)) {
             break;
         }
         let pushed = builder.push_ref(record, next.hash_key);
@@ -84,6 +89,9 @@ pub(super) fn pack(
         match pushed {
             Ok(()) => {
                 traced.extend(with_trace.and(taken.extras).map(|extras| (tickets.len(), extras)));
+                if let Some((attempt, place)) = call {
+                    calls.push(tickets.len(), attempt, place);
+                }
                 tickets.push(taken.ticket);
             }
             // The size was checked when the record was sent. If it is wrong here, only this record fails.
@@ -95,6 +103,7 @@ pub(super) fn pack(
     Some(Batch {
         sequence: 0,
         bytes,
+        calls: calls.finish(),
         tickets,
         traced,
         has_given_attributes,
@@ -149,6 +158,21 @@ impl Batch {
             let extras = before.or_else(|| Extras::of(attributes, None));
             Pending { hash_key: record.hash_key(), record, extras, ticket }
         })
+    }
+
+    /// Resolves the records that are stored already, and returns a batch of the others, if there are any.
+    pub(super) fn without_repeated(self, repeated: &[RepeatedRecord], limits: &ProducerLimits) -> Option<Batch> {
+        let Batch { sequence, perhaps_applied, .. } = self;
+        let mut repeated = repeated.iter().peekable();
+        let mut kept = VecDeque::new();
+        for (record, pending) in self.unpack().enumerate() {
+            match repeated.next_if(|repeated| repeated.record == record) {
+                Some(repeated) => pending.ticket.resolve_repeated(repeated),
+                None => kept.push_back(pending),
+            }
+        }
+        let mut bytes = kept.iter().map(Pending::counted_bytes).sum();
+        Some(Batch { sequence, perhaps_applied, ..pack(&mut kept, &mut bytes, limits, false)? })
     }
 
     /// The same batch without traces. The records that need the batch's format fail; `None` if no other one is left.

@@ -11,15 +11,19 @@
 //! producer could accept the second batch without the first. A batch that is perhaps applied is sent only to
 //! its own shard and with its own tag, until an answer settles it.
 //!
-//! Records that end without an answer (deadlines, deleted streams): [`ends`].
+//! Records that end without an answer (deadlines, deleted streams): [`ends`]. Records that another attempt of an SDK has
+//! stored: [`repeats`].
 
 mod ends;
+mod repeats;
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
 use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::v1::AppendResponse;
+use thalweg_types::calls::BatchCalls;
 use thalweg_types::{HashRange, ProducerId, RecordBatch, SequenceNumber, ShardId, is_extended};
 use tokio::time::Instant;
 
@@ -46,6 +50,7 @@ enum Phase {
 /// A batch to send.
 pub(super) struct BatchToSend {
     pub(super) batch: RecordBatch,
+    pub(super) calls: BatchCalls,
     pub(super) tag: Option<(ProducerId, u64)>,
     /// The requests that the records belong to, if the sender's task worked for a request.
     pub(super) request_ids: Vec<String>,
@@ -161,7 +166,7 @@ impl ShardQueue {
         batch.flight = SendState::Sent { request, at: now, alone };
         self.failing = false;
         let tag = limits.idempotent.then_some((self.identity, batch.sequence));
-        BatchToSend { batch: batch.bytes.clone(), tag, request_ids: batch.request_ids() }
+        BatchToSend { batch: batch.bytes.clone(), calls: batch.calls.clone(), tag, request_ids: batch.request_ids() }
     }
 
     fn find(&self, request: u64) -> Option<usize> {
@@ -169,9 +174,13 @@ impl ShardQueue {
     }
 
     /// The shard has appended a batch.
-    pub(super) fn appended(&mut self, request: u64, first: SequenceNumber, is_encrypted: bool) {
+    pub(super) fn appended(&mut self, request: u64, first: SequenceNumber, answer: &AppendResponse) {
         let Some(batch) = self.find(request).and_then(|at| self.unacked.remove(at)) else { return };
-        batch.resolve_at(self.shard, first, is_encrypted);
+        if answer.duplicate && answer.record_count as usize > batch.bytes.record_count() {
+            batch.fail(&unknown("the shard has stored a delayed copy of the batch, which had more records"));
+        } else {
+            batch.resolve_at(self.shard, first, answer.encrypted);
+        }
         self.pipelining = !self.is_empty();
         self.blocked_by = None;
         self.backoff.reset();

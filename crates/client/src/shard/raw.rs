@@ -81,7 +81,7 @@ impl RawAppender {
             batch: batch.bytes().clone(),
             producer: None,
             timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
-            request_ids: Vec::new(),
+            ..AppendRequest::default()
         };
         let outcome = node_stream.append(self.next_id.fetch_add(1, Ordering::Relaxed), request, timeout + GRACE).await;
         outcome.map_err(|error| {

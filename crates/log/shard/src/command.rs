@@ -18,6 +18,8 @@
 //!                                                     hide, recall: as a trim; index 0 recalls all hidden records
 //!                                                     delete records: start offsets, see `topic::starts`
 //!                                                     merged append: batches, see `merged`
+//!                                                     append with calls: producer u128 │ sequence u64 │ calls
+//!                                                     attempts: calls, see `thalweg_types::calls`
 //!                                                     key fence: epoch u64
 //!                                                     expire producers: index u64
 //! ```
@@ -36,6 +38,7 @@ mod merged;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thalweg_catalog::FeatureLevel;
 use thalweg_raft::{Payload, ProposeError};
+use thalweg_types::calls::BatchCalls;
 use thalweg_types::{BatchFormat, ProducerId, UnixMillis, compression, is_encrypted, is_extended};
 
 use crate::cursor::{Cursor, CursorChange, NAME_BYTES_MAX, Note, codec};
@@ -63,6 +66,8 @@ const KIND_APPEND_MERGED: u8 = 14;
 const KIND_BASE: u8 = 15;
 const KIND_KEY_FENCE: u8 = 16;
 const KIND_EXPIRE_PRODUCERS: u8 = 17;
+const KIND_APPEND_CALLS: u8 = 18;
+const KIND_ATTEMPTS: u8 = 19;
 const COMMON_BYTES: usize = 16;
 const NUMBERING_RISING: u16 = 1;
 const NUMBERING_RISING_RETRY: u16 = 3;
@@ -122,6 +127,26 @@ pub enum ShardCommand {
         arrived: UnixMillis,
         /// The producer batches.
         batches: MergedBatches,
+    },
+    /// An append whose records belong to calls of AWS SDKs.
+    AppendCalls {
+        /// As in an append.
+        arrived: UnixMillis,
+        /// Records in the batch.
+        record_count: u32,
+        /// The node's producer, which numbers its batches consecutively.
+        producer: ProducerId,
+        /// The number of the batch.
+        sequence: u64,
+        /// The calls.
+        calls: BatchCalls,
+    },
+    /// These attempts have reached the shard, in a batch that was not appended.
+    Attempts {
+        /// The calls of that batch.
+        calls: BatchCalls,
+        /// The leader's time.
+        at: UnixMillis,
     },
     /// The entry's body is a base batch of a compacted topic. It is not an append, so ordinary readers never see it.
     Base {
@@ -232,7 +257,8 @@ impl ShardCommand {
     /// The arrival time and the record count, if the entry's body is a record batch.
     pub fn appended(&self) -> Option<(UnixMillis, u32)> {
         match self {
-            ShardCommand::Append { arrived, record_count, .. } => Some((*arrived, *record_count)),
+            ShardCommand::Append { arrived, record_count, .. }
+            | ShardCommand::AppendCalls { arrived, record_count, .. } => Some((*arrived, *record_count)),
             ShardCommand::AppendMerged { arrived, batches } => Some((*arrived, batches.record_count())),
             _ => None,
         }
@@ -258,6 +284,8 @@ impl ShardCommand {
                 }
             },
             ShardCommand::AppendMerged { arrived: _, batches: _ } => (FeatureLevel::OWNERSHIP, "merged batches"),
+            ShardCommand::AppendCalls { arrived: _, record_count: _, producer: _, sequence: _, calls: _ }
+            | ShardCommand::Attempts { calls: _, at: _ } => (FeatureLevel::SDK_RETRIES, "deduplicated SDK retries"),
             ShardCommand::Base { at: _ } => (FeatureLevel::OWNERSHIP, "compacted topics"),
             ShardCommand::Tables { at: _ } => (FeatureLevel::JOBS, "lease tables"),
             ShardCommand::Seal { reshard: _, at: _ } => (FeatureLevel::FIRST, "seals"),
@@ -300,6 +328,8 @@ impl ShardCommand {
         let (kind, record_count, time) = match self {
             ShardCommand::Append { arrived, record_count, .. } => (KIND_APPEND, *record_count, *arrived),
             ShardCommand::AppendMerged { arrived, batches } => (KIND_APPEND_MERGED, batches.record_count(), *arrived),
+            ShardCommand::AppendCalls { arrived, record_count, .. } => (KIND_APPEND_CALLS, *record_count, *arrived),
+            ShardCommand::Attempts { at, .. } => (KIND_ATTEMPTS, 0, *at),
             ShardCommand::Base { at } => (KIND_BASE, 0, *at),
             ShardCommand::Tables { at } => (KIND_TABLES, 0, *at),
             ShardCommand::Seal { at, .. } => (KIND_SEAL, 0, *at),
@@ -338,6 +368,12 @@ impl ShardCommand {
                 to.put_u64_le(tag.sequence);
             }
             ShardCommand::AppendMerged { batches, .. } => batches.encode(&mut to),
+            ShardCommand::AppendCalls { producer, sequence, calls, .. } => {
+                to.put_u128_le(producer.0);
+                to.put_u64_le(*sequence);
+                to.put_slice(calls.bytes());
+            }
+            ShardCommand::Attempts { calls, .. } => to.put_slice(calls.bytes()),
             ShardCommand::Seal { reshard, .. } => to.put_u64_le(*reshard),
             ShardCommand::Place { placement, .. } => to.put_u64_le(*placement),
             ShardCommand::ExpireProducers { through, .. } => to.put_u64_le(*through),
@@ -387,6 +423,16 @@ impl ShardCommand {
                 let batches = MergedBatches::decode(head).filter(|batches| batches.record_count() == record_count);
                 let batches = batches.ok_or(CommandError("malformed merged batches"))?;
                 Ok(ShardCommand::AppendMerged { arrived: time, batches })
+            }
+            (KIND_APPEND_CALLS, 24..) => {
+                let producer = ProducerId(head.get_u128_le());
+                let sequence = head.get_u64_le();
+                let calls = BatchCalls::parse(head).ok_or(CommandError("malformed calls"))?;
+                Ok(ShardCommand::AppendCalls { arrived: time, record_count, producer, sequence, calls })
+            }
+            (KIND_ATTEMPTS, _) => {
+                let calls = BatchCalls::parse(head).ok_or(CommandError("malformed calls"))?;
+                Ok(ShardCommand::Attempts { calls, at: time })
             }
             (KIND_BASE, 0) => Ok(ShardCommand::Base { at: time }),
             (KIND_TABLES, 0) => Ok(ShardCommand::Tables { at: time }),

@@ -7,8 +7,10 @@
 //! Read in this order: [`command`] (what the log contains), [`state`] (what it means), [`append`],
 //! [`read`], [`cursor`] (positions of consumer groups), [`queue`], [`host`], [`service`]. `load` fills the shards of a
 //! restored backup, `size` counts bytes, `led_log` is what tiering uses, and `tables` lets one shard keep the lease tables.
+//! `calls` recognizes the retries of AWS SDKs.
 
 pub mod append;
+mod calls;
 pub mod command;
 pub mod cursor;
 pub mod host;
@@ -27,6 +29,7 @@ mod tables;
 mod testing;
 mod topic;
 
+pub use calls::FetchCalls;
 pub use cursor::lag::CursorStart;
 pub use host::ShardHost;
 pub use led_log::compacted::AdoptError;

@@ -58,6 +58,10 @@ pub struct Metrics {
     pub appends: Counter,
     /// Batches acknowledged that were retries of earlier ones.
     pub duplicates: Counter,
+    /// Records of SDK calls that were not written, because another attempt had stored them.
+    pub repeated_records: Counter,
+    /// SDK calls that a replica forgot within the window, for lack of memory.
+    pub evicted_calls: Counter,
     /// Records acknowledged.
     pub append_records: Counter,
     /// Bytes of batches acknowledged.

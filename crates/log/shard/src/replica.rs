@@ -8,7 +8,7 @@
 //! An idle replica takes a few hundred bytes, and has no timer and no buffer.
 
 pub(crate) mod allowance;
-mod commit;
+pub(crate) mod commit;
 pub(crate) mod compaction;
 pub(crate) mod heavy_keys;
 pub(crate) mod machine;
@@ -31,6 +31,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::append::{AppendError, Appended, Appender, NodeLimits, SubmittedAppend};
+use crate::calls::CallCheck;
 use crate::command::{EntryFacts, MergedBatches, ProducerTag, ShardCommand};
 use crate::cursor::keeper::CursorKeeper;
 use crate::queue::turns::QueueKeeper;
@@ -151,7 +152,7 @@ impl Replica {
         tag: Option<ProducerTag>,
         timeout: Duration,
     ) -> Result<Appended, AppendError> {
-        self.append_metered(batch, tag, &thalweg_quotas::Meter::default(), timeout).await
+        self.append_metered(batch, tag, &CallCheck::default(), &thalweg_quotas::Meter::default(), timeout).await
     }
 
     /// As [`Replica::append`], within the quotas of a caller.
@@ -159,11 +160,12 @@ impl Replica {
         &self,
         batch: Bytes,
         tag: Option<ProducerTag>,
+        check: &CallCheck,
         meter: &thalweg_quotas::Meter,
         timeout: Duration,
     ) -> Result<Appended, AppendError> {
         let deadline = Instant::now() + timeout;
-        self.submit_metered(batch, tag, meter, timeout).await?.outcome(deadline - Instant::now()).await.map_err(
+        self.submit_metered(batch, tag, check, meter, timeout).await?.outcome(deadline - Instant::now()).await.map_err(
             |error| match error {
                 AppendError::Timeout { .. } => AppendError::Timeout { waited: timeout },
                 error => error,
@@ -178,7 +180,7 @@ impl Replica {
         tag: Option<ProducerTag>,
         timeout: Duration,
     ) -> Result<SubmittedAppend, AppendError> {
-        self.submit_metered(batch, tag, &thalweg_quotas::Meter::default(), timeout).await
+        self.submit_metered(batch, tag, &CallCheck::default(), &thalweg_quotas::Meter::default(), timeout).await
     }
 
     /// As [`Replica::submit`], within the quotas of a caller.
@@ -186,13 +188,14 @@ impl Replica {
         &self,
         batch: Bytes,
         tag: Option<ProducerTag>,
+        check: &CallCheck,
         meter: &thalweg_quotas::Meter,
         timeout: Duration,
     ) -> Result<SubmittedAppend, AppendError> {
         if self.is_removed() {
             return Err(AppendError::NotLeader { leader: None });
         }
-        let submitted = tokio::time::timeout(timeout, self.appender.submit(batch, tag, meter)).await;
+        let submitted = tokio::time::timeout(timeout, self.appender.submit(batch, tag, check, meter)).await;
         submitted.unwrap_or(Err(AppendError::Timeout { waited: timeout }))
     }
 

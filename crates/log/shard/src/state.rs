@@ -132,10 +132,14 @@ impl ReplicatedState {
                 let facts = EntryFacts { index, arrived: *arrived, record_count: batches.record_count() };
                 self.append(facts, Tags::Merged(batches), offsets)
             }
+            ShardCommand::AppendCalls { arrived, record_count, producer, sequence, calls: _ } => {
+                let facts = EntryFacts { index, arrived: *arrived, record_count: *record_count };
+                self.append(facts, Tags::One(ProducerTag::consecutive(*producer, *sequence)), offsets)
+            }
             // It has no effect without its body: see `apply_base`.
             ShardCommand::Base { .. } => ApplyOutcome::NotUnderstood,
-            // The tables are kept beside this state.
-            ShardCommand::Tables { .. } => ApplyOutcome::Done,
+            // The tables and the calls are kept beside this state.
+            ShardCommand::Tables { .. } | ShardCommand::Attempts { .. } => ApplyOutcome::Done,
             ShardCommand::Seal { reshard, at } => {
                 self.sealed.get_or_insert(ShardSeal { index, reshard: *reshard, at: *at });
                 ApplyOutcome::Done

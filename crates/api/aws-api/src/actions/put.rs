@@ -29,6 +29,13 @@ pub(crate) enum RecordPlace {
 }
 
 impl RecordPlace {
+    fn index(self) -> usize {
+        match self {
+            RecordPlace::Only => 0,
+            RecordPlace::Entry(number) => number - 1,
+        }
+    }
+
     /// The path of one of its members, as the service writes it.
     fn member(self, name: &str) -> String {
         match self {
@@ -41,6 +48,7 @@ impl RecordPlace {
 /// Checks a record and determines its hash key. Data and partition key are moved out of the input.
 pub(crate) fn record(
     gateway: &Gateway,
+    call: &Call,
     stream: &Stream,
     input: &mut Struct,
     place: RecordPlace,
@@ -54,9 +62,14 @@ pub(crate) fn record(
     check_size(stream, &data, &partition_key, place)?;
     let explicit_hash_key = match stream.settings.distribution {
         Distribution::UserPartitionKey => explicit,
-        Distribution::Auto => Some(HashKey(gateway.ids().hash_key())),
+        Distribution::Auto => Some(drawn_hash_key(gateway, call, place.index())),
     };
     Ok(Record { partition_key, explicit_hash_key, data })
+}
+
+/// A hash key for a record that may go to any shard. A retry must reach the shard that has stored the record.
+pub(crate) fn drawn_hash_key(gateway: &Gateway, call: &Call, place: usize) -> HashKey {
+    call.invocation.map_or_else(|| HashKey(gateway.ids().hash_key()), |invocation| invocation.hash_key(place))
 }
 
 /// The partition key. Only streams that distribute records themselves accept records without one.

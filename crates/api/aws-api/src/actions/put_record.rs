@@ -15,7 +15,7 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, mut input: Struct) ->
     if let Some(number) = input.text("SequenceNumberForOrdering") {
         check_ordering(gateway, call, &stream, number).await?;
     }
-    let record = put::record(gateway, &stream, &mut input, put::RecordPlace::Only)?;
+    let record = put::record(gateway, call, &stream, &mut input, put::RecordPlace::Only)?;
     call.end_dry_run(input.flag("DryRun"))?;
     let mut written = put_records::written(gateway, call, &stream, vec![record]).await?;
     let position = written.outcomes.pop().expect("each record has an outcome")?;

@@ -21,6 +21,8 @@ use crate::{Gateway, http};
 pub(crate) struct SignatureInfo {
     /// The access key that signed the request, once the signature is verified.
     pub(crate) access_key: Option<String>,
+    /// The access key that the signature names, even if signatures are not verified.
+    pub(crate) named_key: Option<String>,
     /// The region that the signature names.
     pub(crate) region: Option<String>,
 }
@@ -70,7 +72,7 @@ pub(crate) async fn identify(
             authenticate(gateway, service, parts, || http::compute(body.len(), || BodyHash::of(body)), gateway.now())
         }
         Proof::SignedHead(hash) => authenticate(gateway, service, parts, || hash, gateway.now()),
-        Proof::Token(access_key) => return Ok(SignatureInfo { access_key, region: None }),
+        Proof::Token(access_key) => return Ok(SignatureInfo { access_key, ..SignatureInfo::default() }),
     };
     match &signed {
         Ok(SignatureInfo { access_key: None, .. }) => http::check_page(parts, &gateway.config().web_origins)?,
@@ -105,8 +107,9 @@ fn authenticate(
         return if auth == Auth::Required { Err(missing_token()) } else { Ok(SignatureInfo::default()) };
     };
     let region = authorization.region().filter(|region| !region.is_empty()).map(str::to_owned);
+    let named_key = Some(authorization.access_key().to_owned());
     if auth == Auth::Off {
-        return Ok(SignatureInfo { access_key: None, region });
+        return Ok(SignatureInfo { access_key: None, named_key, region });
     }
     let catalog = gateway.catalog();
     if let Some(expired) = expired(&catalog, authorization.access_key(), now) {
@@ -116,7 +119,7 @@ fn authenticate(
     let verify = |secret| authorization.verify_for(service, &signed, hash(), &Expected { secret, region: None, now });
     let first = verify(secrets.first().map(|secret| &**secret));
     secrets.iter().skip(1).fold(first, |outcome, other| outcome.or_else(|_| verify(Some(other))))?;
-    Ok(SignatureInfo { access_key: Some(authorization.access_key().to_owned()), region })
+    Ok(SignatureInfo { access_key: named_key.clone(), named_key, region })
 }
 
 /// The access key that a request names, whether its signature is valid or not.

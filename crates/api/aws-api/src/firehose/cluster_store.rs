@@ -18,13 +18,13 @@ use thalweg_aws_protocol::{ApiError, ErrorKind, FirehoseOperation};
 use thalweg_catalog::{Catalog, ConsumerGroup, EncryptionMode, EncryptionState, FeatureLevel, Job, JobKind, Stream};
 use thalweg_client::deliveries::{DeliverySettings, MappingSettings};
 use thalweg_client::{CreateStream, GroupStart, Refusal, StreamMode, StreamSettings};
-use thalweg_types::{HashKey, Record, StreamName};
+use thalweg_types::{Record, StreamName};
 
 use super::secrets::{self, Login};
 use super::settings::{settings, time_unit};
 use super::store::DeliveryStreams;
 use super::{ChosenPlaces, OWN_PREFIX, arn};
-use crate::actions::put::{NO_PARTITION_KEY, Written};
+use crate::actions::put::{NO_PARTITION_KEY, Written, drawn_hash_key};
 use crate::actions::{create_stream, encryption, put_records, started};
 use crate::authorization::permit::{is_listed, permit, permit_uses, uses_of};
 use crate::call::Call;
@@ -337,12 +337,12 @@ impl DeliveryStreams for ClusterStore<'_> {
             Err(error) => return Ok(Written { outcomes: vec![Err(error); records.len()], is_encrypted: is_requested }),
         };
         // Each record goes to a shard of its own choice: a delivery stream promises no order.
-        let record = |data| Record {
+        let record = |(place, data)| Record {
             partition_key: NO_PARTITION_KEY.to_owned(),
-            explicit_hash_key: Some(HashKey(self.gateway.ids().hash_key())),
+            explicit_hash_key: Some(drawn_hash_key(self.gateway, self.call, place)),
             data,
         };
-        let records = records.into_iter().map(record).collect();
+        let records = records.into_iter().enumerate().map(record).collect();
         let written = put_records::written(self.gateway, self.call, &own, records).await?;
         let ids =
             written.outcomes.into_iter().map(|outcome| outcome.map(|position| position.sequence_number.to_string()));

@@ -118,6 +118,7 @@ mod tests {
         Call {
             operation: operation.name().into(),
             subject: Default::default(),
+            invocation: None,
             about: Default::default(),
             account,
             region,

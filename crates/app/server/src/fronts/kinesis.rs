@@ -1,10 +1,14 @@
 //! The Kinesis front, which also speaks the APIs of Firehose and Kinesis Video.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use thalweg_aws_api::{Gateway, GatewayConfig, GatewayParts};
+use thalweg_client::Client;
+use thalweg_client::internal::calls::CallShard;
 use thalweg_console::ConsoleMode;
 use thalweg_consumer_groups::kcl_service;
+use thalweg_shard::FetchCalls;
 
 use super::{Front, FrontParts, HttpParts};
 use crate::Config;
@@ -15,8 +19,12 @@ use crate::metrics::kcl::KclMetrics;
 use crate::metrics::kinesis::KinesisMetrics;
 use crate::metrics::video::VideoMetrics;
 
+/// For one fetch of the calls of a closed shard. The shard host retries it.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let Some(HttpParts { config, access, dev, .. }) = parts.http else { return Front::default() };
+    parts.core.host().fetch_calls_with(fetch_calls(parts.calling.client.clone()));
     let gateway = Gateway::new(GatewayParts {
         client: parts.calling.client.clone(),
         catalog: parts.core.controller().catalog(),
@@ -35,10 +43,26 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         .http(gateway.clone().with_stop(parts.node.calls_end.clone()).router())
         .metrics(None, CallMetrics::of_kinesis(gateway.calls()))
         .metrics(Some("kinesis"), shards)
-        .service(kcl_service(parts.consumer_groups.clone(), reports.clone()))
+        .service(kcl_service(parts.kcl.clone()))
         .metrics(Some("kcl"), KclMetrics { reports: reports.clone(), shown: config.shard_metrics })
         .metrics(Some("video"), VideoMetrics(gateway))
         .task(reports.share(parts.core.id(), parts.consumer_groups.clone()))
+}
+
+fn fetch_calls(client: Client) -> FetchCalls {
+    Box::new(move |spec, shard| {
+        let client = client.clone();
+        Box::pin(async move {
+            let closed = CallShard {
+                client: &client,
+                stream: &spec.stream,
+                stream_id: spec.stream_id,
+                shard,
+                timeout: FETCH_TIMEOUT,
+            };
+            closed.table().await.map_err(|error| error.to_string())
+        })
+    })
 }
 
 fn gateway_config(config: &Config, parts: &FrontParts<'_>) -> GatewayConfig {

@@ -49,6 +49,24 @@ impl FeatureLevel {
     /// Shards pack and expire what they remember of producers, and a closed replica takes less of a node's capacity.
     pub const AGEING: FeatureLevel = FeatureLevel(6);
 
+    /// Shards remember the calls of AWS SDKs, and store a retry once.
+    pub const SDK_RETRIES: FeatureLevel = FeatureLevel(6);
+
+    /// An offset gap also covers partitions that are added later, and those whose last offset is unknown.
+    pub const COMPLETE_GAPS: FeatureLevel = FeatureLevel(6);
+
+    /// A delivery can load the compacted records of a topic.
+    pub const COMPACTED_LOADS: FeatureLevel = FeatureLevel(6);
+
+    /// The plan of a delivery lists the schemas that it could not use.
+    pub const PLANNED_SCHEMAS: FeatureLevel = FeatureLevel(6);
+
+    /// Deleting the stream of a Firehose stream deletes its connections.
+    pub const FIREHOSE_CLEANUP: FeatureLevel = FeatureLevel(6);
+
+    /// A lease table stores when its leases were last renewed.
+    pub const LEASE_ACTIVITY: FeatureLevel = FeatureLevel(6);
+
     /// The level of this version. It is not released yet.
     pub const CURRENT: FeatureLevel = FeatureLevel(6);
 

@@ -267,6 +267,7 @@ fn appended(shard: ShardId, index: usize, batch: &RecordBatch, duplicate: bool) 
         first_offset: None,
         removed_until: 0,
         encrypted: false,
+        repeated_records: Vec::new(),
     }
 }
 

@@ -347,5 +347,6 @@ fn appended(shard: ShardId, at: usize, batch: &RecordBatch, duplicate: bool) -> 
         first_offset: None,
         removed_until: 0,
         encrypted: false,
+        repeated_records: Vec::new(),
     }
 }

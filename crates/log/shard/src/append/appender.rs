@@ -14,6 +14,7 @@ use thalweg_catalog::{Catalog, FeatureLevel, ReplicaSpec};
 use thalweg_memory::{Purpose, Reservation, Share};
 use thalweg_quotas::{Flow, Meter};
 use thalweg_raft::{Group, GroupStatus};
+use thalweg_types::calls::BatchCalls;
 use thalweg_types::{BatchError, BatchOffsets, Clock, NodeId, RecordBatch, Run, UnixMillis};
 use tokio::sync::{MutexGuard, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
@@ -23,6 +24,8 @@ use super::leader_hint::{LeaderHint, WAITING_REFUSALS_MAX};
 use super::pending_append::{NOT_ALL_NEW, PendingAppend, SubmittedAppend, to_append_error, to_append_result};
 use super::sealed_answer::{SealedAnswer, leading_term};
 use super::{AppendError, Appended, admit};
+use crate::calls::CallCheck;
+use crate::calls::ancestors::Ancestors;
 use crate::command::{EntryFacts, MergedBatches, ProducerTag, ShardCommand};
 use crate::host::stream_counters::StreamCounters;
 use crate::metrics::Metrics;
@@ -54,6 +57,7 @@ pub(crate) struct NodeLimits {
     feature_level: Arc<AtomicU32>,
     catalog: parking_lot::Mutex<Option<Arc<Catalog>>>,
     pub(crate) cold: OnceLock<Arc<dyn ColdRecords>>,
+    pub(crate) ancestors: Ancestors,
 }
 
 impl NodeLimits {
@@ -71,6 +75,7 @@ impl NodeLimits {
             feature_level,
             catalog: Default::default(),
             cold: OnceLock::new(),
+            ancestors: Ancestors::new(),
         })
     }
 
@@ -122,6 +127,7 @@ struct Admitted {
     batch: RecordBatch,
     /// Set in a topic.
     tally: Option<Tally>,
+    calls: BatchCalls,
     permits: InFlightPermits,
 }
 
@@ -218,9 +224,10 @@ impl Appender {
         &self,
         batch: Bytes,
         tag: Option<ProducerTag>,
+        check: &CallCheck,
         meter: &Meter,
     ) -> Result<SubmittedAppend, AppendError> {
-        let admitted = match self.admit(RecordBatch::parse(batch)?, meter) {
+        let admitted = match self.admit(RecordBatch::parse(batch)?, check.calls.clone(), meter) {
             Err(refused) if tag.is_none() => return Err(refused),
             admitted => admitted,
         };
@@ -229,7 +236,7 @@ impl Appender {
         let order = pin!(self.order.lock());
         let mut turn = QueueTurn { appender: self, unsettled: tag, _order: None };
         turn._order = Some(order.await);
-        let submitted = self.submit_in_order(admitted, tag, meter, opens_until).await;
+        let submitted = self.submit_in_order(admitted, tag, check, meter, opens_until).await;
         if !submitted.as_ref().is_err_and(AppendError::is_temporary) {
             turn.unsettled = None;
         }
@@ -254,7 +261,7 @@ impl Appender {
         if batch.record_count() != merged.record_count() as usize {
             return Err(BatchError::Malformed("its record count differs from that of the merged batches").into());
         }
-        let admitted = self.admit(batch, &Meter::default())?;
+        let admitted = self.admit(batch, BatchCalls::default(), &Meter::default())?;
         let _order = self.order.lock().await;
         let key = self.write_key().await?;
         let term = self.leading_term()?;
@@ -281,7 +288,10 @@ impl Appender {
     /// Checks a batch, and reserves its bytes from here on. If a batch with a tag is refused, its tag is
     /// still checked in its turn, without the bytes. An earlier attempt may have been written when the
     /// limits were different.
-    fn admit(&self, batch: RecordBatch, meter: &Meter) -> Result<Admitted, AppendError> {
+    fn admit(&self, batch: RecordBatch, calls: BatchCalls, meter: &Meter) -> Result<Admitted, AppendError> {
+        if batch.record_count() < calls.record_count_min() {
+            return Err(BatchError::Malformed("it has fewer records than its calls").into());
+        }
         let spec = self.spec.borrow().clone();
         admit(&batch, &spec)?;
         let tally = spec.topic.as_ref().map(|shard| Tally::of(&batch, shard)).transpose();
@@ -298,13 +308,14 @@ impl Appender {
             self.heavy_keys.lock().get_or_insert_with(|| Box::new(HeavyKeys::new(now))).note(&batch, now);
         }
         // A batch may wait long for its turn, and only its own bytes are reserved.
-        Ok(Admitted { batch: batch.released(), tally, permits })
+        Ok(Admitted { batch: batch.released(), tally, calls, permits })
     }
 
     async fn submit_in_order(
         &self,
         admitted: Result<Admitted, AppendError>,
         tag: Option<ProducerTag>,
+        check: &CallCheck,
         meter: &Meter,
         opens_until: Instant,
     ) -> Result<SubmittedAppend, AppendError> {
@@ -313,6 +324,7 @@ impl Appender {
         }
         self.wait_until_open(opens_until).await?;
         self.wait_while_taking_over(opens_until).await;
+        self.wait_for_other_attempts(&check.calls).await;
         // A missing key matters only for a new batch: a retry still receives the outcome of its first attempt.
         let key = self.write_key().await;
         let term = self.leading_term()?;
@@ -338,12 +350,27 @@ impl Appender {
             }
             BatchDecision::Propose => {}
         }
+        if !check.repeated_records().is_empty() {
+            return Err(AppendError::Repeated);
+        }
         let admitted = admitted?;
         let key = key?;
         // Only now is the batch known to be new: a quota counts neither duplicates nor batches that are out of order.
         let stream = self.spec.borrow().stream.clone();
         meter.admit(Flow::Write, &stream, admitted.batch.counted_bytes())?;
         self.propose(term, admitted, key, tag, None).await.map(|(submitted, _)| submitted)
+    }
+
+    /// An attempt that is in flight may still fail, so only its outcome shows whether this one has to be written.
+    async fn wait_for_other_attempts(&self, calls: &BatchCalls) {
+        let outcomes = if calls.is_empty() { Vec::new() } else { self.in_flight.lock().other_attempts(calls) };
+        for mut outcome in outcomes {
+            let mut status = self.status.clone();
+            tokio::select! {
+                _ = outcome.wait_for(Option::is_some) => {}
+                _ = status.wait_for(|status| !status.leading) => {}
+            }
+        }
     }
 
     /// The answer to a batch if the shard is sealed. This is cheap while the shard takes batches.
@@ -440,7 +467,7 @@ impl Appender {
     async fn propose(
         &self,
         term: u64,
-        Admitted { batch, tally, permits }: Admitted,
+        Admitted { batch, tally, calls, permits }: Admitted,
         key: WriteKey,
         tag: Option<ProducerTag>,
         merged: Option<MergedBatches>,
@@ -462,6 +489,9 @@ impl Appender {
             let stamped = stamped.transpose()?;
             if let Some(tag) = tag {
                 in_flight.insert(tag, outcome.clone());
+            }
+            if !calls.is_empty() {
+                in_flight.insert_calls(calls.clone(), outcome.clone());
             }
             if let Some(batches) = &merged {
                 in_flight.insert_merged(batches);
@@ -488,9 +518,12 @@ impl Appender {
             permits: Some(permits),
             node_permit_until: since + APPEND_TIMEOUT_MAX,
         };
-        let command = match merged {
-            Some(batches) => ShardCommand::AppendMerged { arrived, batches },
-            None => ShardCommand::Append { arrived, record_count, tag },
+        let command = match (merged, tag) {
+            (Some(batches), _) => ShardCommand::AppendMerged { arrived, batches },
+            (None, Some(tag @ ProducerTag { producer, sequence, .. })) if !calls.is_empty() && !tag.is_rising() => {
+                ShardCommand::AppendCalls { arrived, record_count, producer, sequence, calls }
+            }
+            (None, _) => ShardCommand::Append { arrived, record_count, tag },
         };
         let plain = stamped.map_or_else(|| batch.bytes().clone(), |it| it.batch);
         let proposal = self.propose_batch(term, command, plain.clone(), key).await?;

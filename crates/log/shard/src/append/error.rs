@@ -68,6 +68,9 @@ pub enum AppendError {
         /// The sequence that has to come.
         expected: u64,
     },
+    /// Another attempt of an SDK's call has stored some of the records.
+    #[error("the shard has not yet confirmed which records of a retried call it has stored: try again")]
+    Repeated,
     /// Too many bytes are in flight.
     #[error("{scope} has reached its limit of {limit_bytes} uncommitted bytes: try again shortly")]
     Throttled {
@@ -152,7 +155,7 @@ impl AppendError {
             AppendError::OutOfOrder { .. } | AppendError::TooOld { .. } | AppendError::Closed => false,
             AppendError::Internal | AppendError::StreamFull { .. } | AppendError::QuotaFull { .. } => false,
             AppendError::NotLeader { .. } | AppendError::Throttled { .. } | AppendError::DiskFull => true,
-            AppendError::Key(_) => true,
+            AppendError::Key(_) | AppendError::Repeated => true,
             AppendError::NotUpgraded(_) | AppendError::SizeUnknown | AppendError::OverRate(_) => true,
             AppendError::Unavailable { .. } | AppendError::Timeout { .. } | AppendError::OutcomeUnknown { .. } => true,
         }

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use thalweg_types::calls::BatchCalls;
 use thalweg_types::{ProducerId, UnixMillis};
 use tokio::sync::watch;
 
@@ -41,6 +42,8 @@ pub(crate) struct InFlight {
     merged: BTreeSet<(ProducerId, u64)>,
     /// First batches of unknown producers that were refused. Later batches must not overtake them.
     refused_first: BTreeMap<ProducerId, u64>,
+    /// The batches with calls of AWS SDKs.
+    calls: Vec<(BatchCalls, OutcomeReceiver)>,
     pub(crate) offsets: Stamper,
 }
 
@@ -121,6 +124,17 @@ impl InFlight {
                 self.merged.remove(&(batch.producer, batch.sequence));
             }
         }
+    }
+
+    pub(crate) fn insert_calls(&mut self, calls: BatchCalls, outcome: OutcomeReceiver) {
+        // The sender is dropped when the batch has its outcome.
+        self.calls.retain(|(_, outcome)| outcome.has_changed().is_ok());
+        self.calls.push((calls, outcome));
+    }
+
+    /// The outcomes of the batches that contain other attempts of these calls.
+    pub(crate) fn other_attempts(&self, calls: &BatchCalls) -> Vec<OutcomeReceiver> {
+        self.calls.iter().filter(|(other, _)| other.may_repeat(calls)).map(|(_, outcome)| outcome.clone()).collect()
     }
 
     pub(crate) fn insert(&mut self, tag: ProducerTag, outcome: OutcomeReceiver) {

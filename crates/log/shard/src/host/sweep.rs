@@ -16,6 +16,7 @@ use thalweg_types::UnixMillis;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::Host;
+use crate::calls;
 use crate::load::loading_log::LoadingLog;
 use crate::replica::{Replica, retention};
 use crate::topic::index;
@@ -46,7 +47,8 @@ pub(super) async fn run(host: Arc<Host>) {
         ticks.tick().await;
         host.steady_clock.start_comparison();
         let replicas = host.replicas();
-        replicated.set(replicas.iter().map(|replica| replica.state().memory_bytes()).sum());
+        let state_bytes: usize = replicas.iter().map(|replica| replica.state().memory_bytes()).sum();
+        replicated.set(state_bytes + calls::sweep(&host.node, &replicas));
         let closed = Vec::from_iter(replicas.iter().filter(|replica| replica.spec().closed));
         host.node.options.memory.set_closed_replica_bytes(closed.len() as u64 * CLOSED_REPLICA_BYTES);
         if number.is_multiple_of(CLOSED_CACHE_SWEEPS) {
@@ -141,6 +143,7 @@ async fn sweep_retention(host: &Arc<Host>, confirmed: impl Future<Output = Vec<R
         let sweep = async {
             let trimmed = retention::sweep(&replica, &spec, now).await;
             replica.expire_producers(now).await?;
+            calls::release_checkpoint(&replica).await;
             trimmed
         };
         match tokio::time::timeout(TRIM_TIMEOUT, sweep).await {

@@ -9,10 +9,12 @@ use thalweg_catalog::FeatureLevel;
 use thalweg_lease_tables::Tables;
 use thalweg_lease_tables::limits::REQUEST_BYTES_MAX;
 use thalweg_raft::{Payload, RestoreError, StateMachine, UnknownCommand};
-use thalweg_types::{BaseSummary, BatchError, BatchFormat, BatchOffsets, UnixMillis, is_extended};
+use thalweg_types::{BaseSummary, BatchError, BatchFormat, BatchOffsets, UnixMillis, is_encrypted, is_extended};
 use tokio::sync::watch;
 
 use super::withdrawn;
+use crate::calls::SharedTable;
+use crate::calls::table::{CallEntry, CallTable, Stored};
 use crate::command::{CommandError, EntryFacts, ShardCommand};
 use crate::size::ledger::Ledger;
 use crate::state::{ApplyOutcome, ReplicatedState};
@@ -34,6 +36,7 @@ pub(crate) struct SharedState {
     tables: Mutex<TablesState>,
     /// Locked after `state`.
     ledger: Mutex<Ledger>,
+    calls: SharedTable,
     /// The feature level of the cluster, which decides what a checkpoint may contain.
     feature_level: Arc<AtomicU32>,
     state_changes: watch::Sender<u64>,
@@ -50,6 +53,7 @@ impl SharedState {
             state: Mutex::default(),
             tables: Mutex::default(),
             ledger: Mutex::default(),
+            calls: SharedTable::default(),
             feature_level,
             state_changes: watch::Sender::new(0),
             topic_readers: TopicReaders::default(),
@@ -74,6 +78,11 @@ impl SharedState {
     /// The sizes of the retained batches.
     pub(crate) fn ledger(&self) -> MutexGuard<'_, Ledger> {
         self.ledger.lock()
+    }
+
+    /// The recent calls of AWS SDKs.
+    pub(crate) fn calls(&self) -> &SharedTable {
+        &self.calls
     }
 
     /// A copy of the lease tables, which shares their memory.
@@ -205,8 +214,23 @@ impl StateMachine for ShardMachine {
         if accepted.is_some() {
             self.0.topic_readers.on_append(after_previous_batch, index, offsets);
         }
-        if !is_append && !matches!(command, ShardCommand::Cursors { .. } | ShardCommand::Queues { .. }) {
+        if !is_append
+            && !matches!(
+                command,
+                ShardCommand::Cursors { .. } | ShardCommand::Queues { .. } | ShardCommand::Attempts { .. }
+            )
+        {
             self.0.state_changes.send_modify(|count| *count += 1);
+        }
+        match command {
+            ShardCommand::AppendCalls { arrived, calls, .. } if accepted.is_some() => {
+                let stored = if is_encrypted(&payload.body) { Stored::Encrypted } else { Stored::Plain };
+                self.0.calls.lock().add(CallEntry { index, at: arrived, stored, calls });
+            }
+            ShardCommand::Attempts { calls, at } => {
+                self.0.calls.lock().add(CallEntry { index, at, stored: Stored::No, calls })
+            }
+            _ => {}
         }
         Ok(outcome.encode())
     }
@@ -215,10 +239,13 @@ impl StateMachine for ShardMachine {
         let level = self.0.feature_level();
         let saved = self.0.with_tables(self.0.with(|state| state.encode_at(level)));
         // Below this level an earlier version may be installed again, which could not read the ledger.
-        if level >= FeatureLevel::MANAGED_JOBS { self.0.ledger().save_with(saved) } else { saved }
+        let saved = if level >= FeatureLevel::MANAGED_JOBS { self.0.ledger().save_with(saved) } else { saved };
+        self.0.calls.lock().save_with(u64::MAX, saved)
     }
 
     fn restore(&mut self, checkpoint: &[u8]) -> Result<(), RestoreError> {
+        let (calls, checkpoint) = CallTable::split(checkpoint).map_err(RestoreError)?;
+        *self.0.calls.lock() = calls;
         let (ledger, rest) = Ledger::split(checkpoint).map_err(RestoreError)?;
         decode(rest).map(|saved| self.0.replace(saved, ledger))
     }
@@ -228,14 +255,23 @@ impl StateMachine for ShardMachine {
     }
 
     fn snapshot(&self) -> Bytes {
-        self.0.with_tables(self.0.with(|state| state.as_of_trim().encode_at(self.0.feature_level())))
+        let saved = self.0.with_tables(self.0.with(|state| state.as_of_trim().encode_at(self.0.feature_level())));
+        // A replica must not know a call before it has received the entry with the records.
+        let through = self.snapshot_index().unwrap_or(0);
+        self.0.calls.lock().save_with(through, saved)
     }
 
     fn install(&mut self, index: u64, snapshot: &[u8]) -> Result<(), RestoreError> {
-        decode_snapshot(index, snapshot).map(|saved| self.0.replace(saved, None))
+        let (calls, snapshot) = CallTable::split(snapshot).map_err(RestoreError)?;
+        let saved = decode_snapshot(index, snapshot)?;
+        *self.0.calls.lock() = calls;
+        self.0.replace(saved, None);
+        Ok(())
     }
 
     fn trim_early(&mut self, index: u64, snapshot: &[u8]) -> Result<(), RestoreError> {
+        // This replica has applied the entries of those calls itself.
+        let (_, snapshot) = CallTable::split(snapshot).map_err(RestoreError)?;
         let (snapshot, tables) = decode_snapshot(index, snapshot)?;
         let mut state = self.0.with(ReplicatedState::clone);
         state.trim_early(snapshot);

@@ -127,22 +127,23 @@ async fn submit(
     let api = api.clone();
     let since = Instant::now();
     let request_ids = std::mem::take(&mut append.request_ids);
-    let submitted = match api.check_append(permit, append) {
+    let submitted = match api.check_append(permit, meter, append).await {
         Err(error) => Err(error),
         Ok(append) => {
-            let submitted = append.replica.submit_metered(append.batch, append.tag, meter, append.timeout).await;
-            Ok((append.replica, append.timeout, submitted))
+            let submitted =
+                append.replica.submit_metered(append.batch, append.tag, &append.check, meter, append.timeout).await;
+            Ok((append.replica, append.check, append.timeout, submitted))
         }
     };
     async move {
         let answer = match submitted {
             Err(error) => Err(error),
-            Ok((replica, timeout, submitted)) => {
+            Ok((replica, check, timeout, submitted)) => {
                 let outcome = match submitted {
                     Ok(submitted) => submitted.outcome(timeout.saturating_sub(since.elapsed())).await,
                     Err(error) => Err(error),
                 };
-                api.append_answer(&replica, since, outcome)
+                api.append_answer(&replica, &check, since, outcome).await
             }
         };
         if let Err(error) = &answer {

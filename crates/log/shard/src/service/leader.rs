@@ -46,6 +46,12 @@ impl LeaderCheck {
         self.leader(stream, shard)
     }
 
+    /// The replica of a shard, whether it leads or not.
+    pub(super) fn any_replica(&self, shard: Option<&ShardRef>) -> Result<Arc<Replica>, WireError> {
+        let (stream, shard) = convert::shard_ref(shard)?;
+        wire::find(&self.host, &*self.directory, stream, shard)
+    }
+
     pub(super) fn read_error(&self, replica: &Replica, error: ReadError) -> WireError {
         ErrorMapper { directory: &*self.directory, spec: &replica.spec() }.read(error)
     }

@@ -12,9 +12,10 @@ use thalweg_proto::v1::partition_service_server::{PartitionService, PartitionSer
 use thalweg_proto::v1::{
     AppendMergedRequest, AppendMergedResponse, CommitOffsetsRequest, CommitOffsetsResponse, DeleteRecordsRequest,
     DeleteRecordsResponse, DescribeProducerRequest, DescribeProducerResponse, FindHighestTimeRequest,
-    FindOffsetsRequest, FindOffsetsResponse, FindTimeRequest, FindTimeResponse, ListCommitsRequest,
-    ListCommitsResponse, ListStartOffsetsRequest, ListStartOffsetsResponse, OffsetCommit, PartitionProgress,
-    PartitionRead, ProducerBatch, ProducerTag, ReadPartitionsRequest, ReadPartitionsResponse, StartOffset,
+    FindOffsetsRequest, FindOffsetsResponse, FindTimeRequest, FindTimeResponse, ListCallsRequest, ListCallsResponse,
+    ListCommitsRequest, ListCommitsResponse, ListStartOffsetsRequest, ListStartOffsetsResponse, OffsetCommit,
+    PartitionProgress, PartitionRead, ProducerBatch, ProducerTag, ReadPartitionsRequest, ReadPartitionsResponse,
+    StartOffset,
 };
 use thalweg_quotas::{Flow, Meter};
 use thalweg_types::compression::uncompressed_len;
@@ -344,6 +345,14 @@ impl PartitionService for PartitionApi {
         request: Request<AppendMergedRequest>,
     ) -> Result<Response<AppendMergedResponse>, Status> {
         Ok(Response::new(merged::append(&self.0, request.into_inner()).await?))
+    }
+
+    async fn list_calls(&self, request: Request<ListCallsRequest>) -> Result<Response<ListCallsResponse>, Status> {
+        let calls = self.0.any_replica(request.get_ref().shard.as_ref())?.sealed_calls();
+        let calls = calls
+            .ok_or_else(|| WireError::new(Reason::Unavailable, "this replica has not applied the shard's seal"))?;
+        let table = calls.lock().save_with(u64::MAX, bytes::Bytes::new());
+        Ok(Response::new(ListCallsResponse { table }))
     }
 
     async fn describe_producer(

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
+use thalweg_catalog::FeatureLevel;
 use thalweg_memory::Unsent;
 use thalweg_proto::convert;
 use thalweg_proto::errors::{Reason, WireError};
@@ -17,6 +18,7 @@ use thalweg_proto::v1::{
 };
 use thalweg_quotas::{Flow, Meter};
 use thalweg_types::BatchFormat;
+use thalweg_types::calls::BatchCalls;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
@@ -25,7 +27,8 @@ use super::metered_tail::MeteredTail;
 use super::position::Accepted;
 use super::wire::ErrorMapper;
 use super::{Directory, append_stream, position, tail_stream, wire};
-use crate::append::{APPEND_TIMEOUT_MAX, Appended};
+use crate::append::{APPEND_TIMEOUT_MAX, AppendError, Appended};
+use crate::calls::CallCheck;
 use crate::command::{Numbering, ProducerTag};
 use crate::host::ShardHost;
 use crate::read::{Batches, ReadError, StartPosition};
@@ -60,6 +63,7 @@ pub(super) struct CheckedAppend {
     pub(super) replica: Arc<Replica>,
     pub(super) batch: bytes::Bytes,
     pub(super) tag: Option<ProducerTag>,
+    pub(super) check: CallCheck,
     pub(super) timeout: Duration,
 }
 
@@ -83,9 +87,10 @@ impl RecordApi {
         wire::find(&self.host, &*self.directory, stream, shard)
     }
 
-    pub(super) fn check_append(
+    pub(super) async fn check_append(
         &self,
         permit: &CallerPermit,
+        meter: &Meter,
         request: AppendRequest,
     ) -> Result<CheckedAppend, WireError> {
         let tag = request.producer.as_ref().map(producer_tag).transpose()?;
@@ -93,22 +98,33 @@ impl RecordApi {
             0 => APPEND_TIMEOUT,
             ms => Duration::from_millis(u64::from(ms)).min(APPEND_TIMEOUT_MAX),
         };
-        Ok(CheckedAppend {
-            replica: self.replica(permit, RecordUse::Append, request.shard.as_ref())?,
-            batch: request.batch,
-            tag,
-            timeout,
-        })
+        let replica = self.replica(permit, RecordUse::Append, request.shard.as_ref())?;
+        // No quota counts the calls, so only nodes may send them. Without its calls, a batch is always written.
+        let accepts_calls = meter.is_exempt() && replica.node().feature_level() >= FeatureLevel::SDK_RETRIES;
+        let calls = if accepts_calls { BatchCalls::parse(&request.calls) } else { Some(BatchCalls::default()) };
+        let calls =
+            calls.ok_or_else(|| WireError::new(Reason::InvalidArgument, "`calls` is malformed: leave it empty"))?;
+        let check = self.host.call_check(&replica, calls).await;
+        Ok(CheckedAppend { replica, check, batch: request.batch, tag, timeout })
     }
 
     /// Counts the answer to a batch that arrived at `since`, and converts it into a message.
-    pub(super) fn append_answer(
+    pub(super) async fn append_answer(
         &self,
         replica: &Replica,
+        check: &CallCheck,
         since: Instant,
-        outcome: Result<Appended, crate::append::AppendError>,
+        outcome: Result<Appended, AppendError>,
     ) -> Result<AppendResponse, WireError> {
         let spec = replica.spec();
+        let outcome = match outcome {
+            Err(AppendError::Repeated) => match check.confirm(replica).await {
+                Ok(repeated_records) if repeated_records.is_empty() => Err(AppendError::Repeated),
+                Ok(repeated_records) => return Ok(AppendResponse { repeated_records, ..AppendResponse::default() }),
+                Err(error) => Err(error),
+            },
+            outcome => outcome,
+        };
         let appended =
             outcome.map_err(|error| ErrorMapper { directory: &*self.directory, spec: &spec }.append(error))?;
         let metrics = self.host.metrics();
@@ -123,6 +139,7 @@ impl RecordApi {
             first_offset: appended.first_offset.map(|(_, offset)| offset),
             removed_until: appended.first_offset.map_or(0, |(partition, _)| replica.removed_until(partition)),
             encrypted: appended.is_encrypted,
+            repeated_records: Vec::new(),
         })
     }
 
@@ -142,9 +159,15 @@ impl RecordApi {
         request: AppendRequest,
     ) -> Result<AppendResponse, WireError> {
         let since = Instant::now();
-        let append = self.check_append(permit, request)?;
-        let outcome = append.replica.append_metered(append.batch, append.tag, meter, append.timeout).await;
-        self.append_answer(&append.replica, since, outcome)
+        let CheckedAppend { replica, batch, tag, check, timeout } = self.check_append(permit, meter, request).await?;
+        let is_lookup = batch.is_empty() && !check.calls.is_empty();
+        let outcome = match is_lookup {
+            false => replica.append_metered(batch, tag, &check, meter, timeout).await,
+            true if !replica.is_leading() => return Err(self.read_error(&replica, replica.not_leader())),
+            true if check.repeated_records().is_empty() => return Ok(AppendResponse::default()),
+            true => Err(AppendError::Repeated),
+        };
+        self.append_answer(&replica, &check, since, outcome).await
     }
 
     async fn read_one(

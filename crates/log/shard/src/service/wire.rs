@@ -118,7 +118,7 @@ fn append_reason(error: &AppendError) -> Reason {
         AppendError::StreamFull { .. } | AppendError::QuotaFull { .. } => Reason::LimitExceeded,
         AppendError::DiskFull => Reason::DiskFull,
         AppendError::Key(_) => Reason::KeyUnavailable,
-        AppendError::Unavailable { .. } | AppendError::NotUpgraded(_) => Reason::Unavailable,
+        AppendError::Unavailable { .. } | AppendError::NotUpgraded(_) | AppendError::Repeated => Reason::Unavailable,
         AppendError::TooOld { .. } => Reason::TooOld,
         AppendError::Timeout { .. } => Reason::Timeout,
         AppendError::OutcomeUnknown { .. } => Reason::OutcomeUnknown,

@@ -151,6 +151,8 @@ impl Model {
             | ShardCommand::Queues { .. }
             | ShardCommand::Tables { .. }
             | ShardCommand::ExpireProducers { .. }
+            | ShardCommand::AppendCalls { .. }
+            | ShardCommand::Attempts { .. }
             | ShardCommand::KeyFence { .. }
             | ShardCommand::DeleteRecords { .. } => ApplyOutcome::Done,
             ShardCommand::Tier { change: TierChange::Cut { from, last, .. }, .. }

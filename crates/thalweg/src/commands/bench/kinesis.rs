@@ -19,6 +19,7 @@ mod put;
 mod requests;
 
 use std::path::PathBuf;
+use std::sync::atomic::AtomicU64;
 
 use clap::{Args, ValueEnum};
 use thalweg_aws_protocol::Format;
@@ -79,6 +80,9 @@ pub(super) struct ApiArgs {
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     #[arg(help_heading = "Kinesis API")]
     turns: u32,
+    /// Give each request an invocation ID, as AWS SDKs do, so that the cluster checks it for retries
+    #[arg(long, help_heading = "Kinesis API")]
+    invocation_ids: bool,
     /// Sign requests with this access key
     #[arg(long, env = "AWS_ACCESS_KEY_ID", hide_env_values = true, value_name = "ID", requires = "secret_key")]
     #[arg(help_heading = "Kinesis API")]
@@ -151,6 +155,8 @@ struct Target {
     access_key: String,
     secret: String,
     clock: SystemClock,
+    /// Set if requests have invocation ids.
+    next_invocation: Option<AtomicU64>,
     /// Opens connections with TLS, if the endpoint of the command asks for it.
     tls: Option<Dialler>,
 }
@@ -167,6 +173,7 @@ impl Target {
         let known = |value: &Option<String>| value.clone().unwrap_or_else(|| ANY_KEY.to_owned());
         let (access_key, secret) = (known(&api.access_key), known(&api.secret_key));
         let tls = session.client.tls().cloned().map(Dialler::for_http1_client);
-        Ok(Target { addresses, format: api.format(), access_key, secret, clock: SystemClock, tls })
+        let next_invocation = api.invocation_ids.then(AtomicU64::default);
+        Ok(Target { addresses, format: api.format(), access_key, secret, clock: SystemClock, next_invocation, tls })
     }
 }

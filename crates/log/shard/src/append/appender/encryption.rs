@@ -93,8 +93,8 @@ impl Appender {
         };
         let payload = command.to_payload(stored, self.node.feature_level())?;
         let proposal = match epoch {
-            0 => self.group.propose(payload).await,
-            // Another leader could write a fence before this replica leads again.
+            0 if !matches!(command, ShardCommand::AppendCalls { .. }) => self.group.propose(payload).await,
+            // Another leader could write a fence, or another attempt of a call, before this replica leads again.
             _ => self.group.propose_in(term, payload).await,
         };
         proposal.map_err(|error| match error {

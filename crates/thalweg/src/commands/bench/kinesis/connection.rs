@@ -3,6 +3,7 @@
 //! Holds: after a network failure, the next request opens a new connection, to the next node.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -131,6 +132,10 @@ fn signed(target: &Target, address: &str, prepared: &Prepared) -> Result<Request
     }
     for (name, value) in added {
         request = request.header(name, value);
+    }
+    if let Some(next) = &target.next_invocation {
+        request = request.header("amz-sdk-invocation-id", next.fetch_add(1, Ordering::Relaxed));
+        request = request.header("amz-sdk-request", "attempt=1");
     }
     request.body(Full::new(prepared.body.clone()))
 }
