@@ -82,7 +82,9 @@ func (n *nodes) callNode(ctx context.Context, address, method string, request, r
 func (c *connection) invoke(ctx context.Context, method string, request, response proto.Message) *Error {
 	var header, trailer metadata.MD
 	if failed := c.Invoke(ctx, method, request, response, grpc.Header(&header), grpc.Trailer(&trailer)); failed != nil {
-		return c.failure(failed, orMetadata(header, trailer))
+		err := c.failure(failed, orMetadata(header, trailer))
+		c.avoidAfter(ctx, err)
+		return err
 	}
 	return nil
 }

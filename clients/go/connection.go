@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"thalweg/internal/thalwegv1"
 )
@@ -40,7 +41,9 @@ type connection struct {
 	// Whether the node was reached. Before that, no call can have changed anything.
 	isReached atomic.Bool
 	// What to do if no certificate fits.
-	remedy atomic.Pointer[string]
+	remedy   atomic.Pointer[string]
+	watch    silenceWatch
+	endWatch context.CancelFunc
 }
 
 func (n *nodes) connect(address string) (*connection, *Error) {
@@ -55,11 +58,13 @@ func (n *nodes) connect(address string) (*connection, *Error) {
 	if n.tls != nil {
 		transport = handshakeWatch{transport, address, &made.remedy}
 	}
-	conn, err := grpc.NewClient(address,
+	conn, err := grpc.NewClient(resolverScheme+":///"+address,
+		grpc.WithResolvers(nameResolver(address)),
+		grpc.WithContextDialer(made.watch.dial),
 		grpc.WithTransportCredentials(transport),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.ForceCodecV2(newCodec())),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: 5 * time.Second}),
-		// Finds a connection whose other end is gone, while no messages are due.
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: silenceMax}),
+		// Finds a connection whose other end is gone, if that node sends no heartbeats.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 		grpc.WithUnaryInterceptor(made.authorizeUnary),
 		grpc.WithStreamInterceptor(made.authorizeStream),
@@ -74,12 +79,33 @@ func (n *nodes) connect(address string) (*connection, *Error) {
 		return nil, invalid("cannot connect to %s: %w", address, err)
 	}
 	made.ClientConn = conn
+	ctx, cancel := context.WithCancel(context.Background())
+	made.endWatch = cancel
+	go made.watch.run(ctx, func() { _ = conn.Invoke(ctx, probeMethod, &emptypb.Empty{}, &emptypb.Empty{}) })
 	return made, nil
+}
+
+func (c *connection) Close() error {
+	c.endWatch()
+	return c.ClientConn.Close()
+}
+
+// leave closes the connection of a call that has ended with `err`.
+func (c *connection) leave(ctx context.Context, err *Error) {
+	c.avoidAfter(ctx, err)
+	_ = c.Close()
+}
+
+// avoidAfter notes an error that another node may not have, unless the program has cancelled the call.
+func (c *connection) avoidAfter(ctx context.Context, err *Error) {
+	if err != nil && err.isTransient && !errors.Is(ctx.Err(), context.Canceled) {
+		avoid(c.watch.peer())
+	}
 }
 
 func (c *connection) authorize(ctx context.Context, method string) (context.Context, *Error) {
 	key := c.nodes.key
-	if c.nodes.role != nil && method != thalwegv1.SessionService_AssumeRole_FullMethodName {
+	if c.nodes.role != nil && method != thalwegv1.SessionService_AssumeRole_FullMethodName && method != probeMethod {
 		var err *Error
 		if key, err = c.nodes.role.key(ctx, c); err != nil {
 			return nil, err
@@ -108,7 +134,7 @@ func (c *connection) authorizeStream(ctx context.Context, description *grpc.Stre
 	if err != nil {
 		return nil, err
 	}
-	return open(signed, description, conn, method, options...)
+	return open(metadata.AppendToOutgoingContext(signed, "thalweg-heartbeats", "1"), description, conn, method, options...)
 }
 
 // connectionWatch notes that a connection was made.
@@ -180,6 +206,9 @@ func (c *connection) errorOf(err error, header metadata.MD) *Error {
 		reason = ErrOutcomeUnknown
 	}
 	message := said.Message()
+	if c.watch.isSilent.Load() {
+		message = "the node stopped responding"
+	}
 	switch {
 	case said.Code() == codes.Unimplemented:
 		message = fmt.Sprintf("the node at %s runs a version that does not support this call (%s): upgrade it", c.address, message)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 )
 
 // inbox has the records that the cluster has delivered to a worker, until they are acknowledged. It knows no network:
@@ -18,6 +19,11 @@ type inbox struct {
 	changed *sync.Cond
 	lanes   lanes
 	session *session
+	control *Control
+	events  events
+	// A batch waits this long for so many records.
+	batchWait    time.Duration
+	batchRecords int
 	// No records come any more. Those are left which must be handled before later ones can be acknowledged.
 	isStopping bool
 	// No records are handed out any more.
@@ -38,7 +44,7 @@ type delivery struct {
 }
 
 func newInbox(byKey bool) *inbox {
-	made := &inbox{lanes: lanes{byKey: byKey, known: map[laneID]*lane{}}}
+	made := &inbox{lanes: lanes{byKey: byKey, known: map[laneID]*lane{}}, control: &Control{}}
 	made.changed = sync.NewCond(&made.mu)
 	return made
 }
@@ -59,19 +65,43 @@ func (in *inbox) take(ctx context.Context, most int, into []*Record) (*lane, []*
 		if in.refusal != nil {
 			return nil, nil, in.refusal
 		}
+		if of := in.events.begin(); of != nil {
+			if err := in.notify(ctx, of); err != nil {
+				in.hasFailed = true
+				return nil, nil, err
+			}
+			continue
+		}
 		if lane, records := in.takeNow(most, into); lane != nil {
 			return lane, records, nil
 		}
-		if in.isStopping && !in.lanes.hasWaiting() {
+		if in.isStopping && !in.lanes.hasWaiting() && len(in.events.pending) == 0 {
 			return nil, nil, nil
 		}
 		in.changed.Wait()
 	}
 }
 
+// notify calls the listener without the lock.
+func (in *inbox) notify(ctx context.Context, of *lease) error {
+	event := of.event()
+	in.mu.Unlock()
+	defer func() {
+		in.mu.Lock()
+		in.events.end()
+		in.offer(of)
+		in.changed.Broadcast()
+	}()
+	return in.events.listener(context.WithoutCancel(ctx), event)
+}
+
 // takeNow returns no lane if no record may be handled now.
 func (in *inbox) takeNow(most int, into []*Record) (*lane, []*Record) {
 	lane, taken := in.lanes.take(most)
+	if lane != nil {
+		lane.shard = taken[0].lease.shard
+		in.events.countHandlers(lane.shard, 1)
+	}
 	records := slices.Grow(into, len(taken))
 	for _, one := range taken {
 		one.isTaken = true
@@ -86,6 +116,7 @@ func (in *inbox) takeNow(most int, into []*Record) (*lane, []*Record) {
 func (in *inbox) free(lane *lane) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	in.events.countHandlers(lane.shard, -1)
 	in.lanes.free(lane)
 	if in.isStopping {
 		in.changed.Broadcast()
@@ -105,12 +136,8 @@ func (in *inbox) stopLocked() {
 	if in.isStopping {
 		return
 	}
+	in.eachReceiving(in.handOver)
 	in.isStopping = true
-	if in.session != nil {
-		for _, one := range in.session.leases {
-			in.dropUntaken(one)
-		}
-	}
 	in.changed.Broadcast()
 }
 
@@ -161,25 +188,93 @@ func (in *inbox) begin() *session {
 	return in.session
 }
 
-// dropUntaken forgets the records behind the last one that a handler has seen. The next member gets them.
-func (in *inbox) dropUntaken(of *lease) {
+// eachReceiving visits the leases that still accept records.
+func (in *inbox) eachReceiving(visit func(*lease)) {
+	if in.session != nil {
+		for _, one := range in.session.leases {
+			if one.isReceiving() {
+				visit(one)
+			}
+		}
+	}
+}
+
+func (in *inbox) applyPauses() {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.eachReceiving(func(of *lease) {
+		if !in.mayRun(of) {
+			in.withhold(of)
+		}
+		in.offer(of)
+	})
+}
+
+func (in *inbox) mayRun(of *lease) bool { return of.isAnnounced && !in.control.isPaused(of.shard) }
+
+// offer lets handlers take the held records that are due: full batches, and after the waiting time the rest.
+func (in *inbox) offer(of *lease) {
+	switch {
+	case !in.mayRun(of):
+	case time.Now().Before(of.dueAt):
+		in.offerFirst(of, len(of.held)-len(of.held)%in.batchRecords)
+	default:
+		in.offerFirst(of, len(of.held))
+	}
+}
+
+func (in *inbox) offerFirst(of *lease, count int) {
+	if count > 0 {
+		of.unacked = append(of.unacked, of.held[:count]...)
+		in.lanes.add(of.held[:count])
+		of.held = slices.Delete(of.held, 0, count)
+		in.changed.Broadcast()
+	}
+}
+
+// handOver leaves the waiting records to the next member, except for a batch that was filling.
+func (in *inbox) handOver(of *lease) {
+	in.withhold(of)
+	if in.batchWait > 0 && in.mayRun(of) {
+		in.offerFirst(of, min(len(of.held), in.batchRecords))
+	}
+	of.isComplete = of.isComplete && len(of.held) == 0
+	of.held = nil
+	in.events.close(of)
+}
+
+// withhold takes back the records behind the last one that a handler has seen.
+func (in *inbox) withhold(of *lease) {
 	count := len(of.unacked)
 	for count > 0 && !of.unacked[count-1].isTaken {
 		count--
 	}
 	in.lanes.drop(of.unacked[count:])
+	of.held = slices.Concat(of.unacked[count:], of.held)
 	of.unacked = of.unacked[:count]
 }
 
 func (in *inbox) receive(to *lease, records []Record) {
 	deliveries := make([]delivery, len(records))
-	to.unacked = slices.Grow(to.unacked, len(records))
+	// A new batch begins with this message, unless it only adds to one that is filling.
+	if in.batchWait > 0 && (len(to.held) == 0 || len(to.held)+len(records) >= in.batchRecords) {
+		in.beginBatch(to)
+	}
 	for i := range records {
 		records[i].Shard, records[i].Token, records[i].delivery = to.shard, to.token, &deliveries[i]
 		bytes := len(records[i].Data) + records[i].attributes.memory()
 		deliveries[i] = delivery{lease: to, record: &records[i], bytes: int32(bytes)}
-		to.unacked = append(to.unacked, &deliveries[i])
+		to.held = append(to.held, &deliveries[i])
 	}
-	in.lanes.add(to.unacked[len(to.unacked)-len(records):])
-	in.changed.Broadcast()
+	in.offer(to)
+}
+
+func (in *inbox) beginBatch(of *lease) {
+	of.stopWaiting()
+	of.dueAt = time.Now().Add(in.batchWait)
+	of.timer = time.AfterFunc(in.batchWait, func() {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		in.offer(of)
+	})
 }

@@ -23,6 +23,8 @@ type lane struct {
 	isTaken   bool
 	isReady   bool
 	nextReady *lane
+	// That of the records which a handler has.
+	shard uint32
 }
 
 func (l *lanes) idOf(one *delivery) laneID {

@@ -74,6 +74,7 @@ func (m *membership) makeCalls(ctx context.Context) *Error {
 		if m.leaving.Err() != nil {
 			return nil
 		}
+		m.inbox.control.failed(err)
 		hasReached = hasReached || wasAccepted
 		attempts.hasReached = hasReached
 		if wasAccepted && time.Since(attempts.began) >= pauseMax {
@@ -102,7 +103,7 @@ func (m *membership) makeCall(ctx context.Context, address string) (wasAccepted 
 	if err != nil {
 		return false, err
 	}
-	defer conn.Close()
+	defer func() { conn.leave(m.leaving, err) }()
 	m.connection.Store(conn)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -117,20 +118,20 @@ func (m *membership) makeCall(ctx context.Context, address string) (wasAccepted 
 	// A node that accepts the call names it at once. Records may come much later.
 	header, _ := call.Header()
 	go m.noteIdleness(ctx, session)
-	isBlocked := false
+	monitor := &m.inbox.control.Monitor
+	defer monitor.disconnected()
 	for {
 		var message workMessage
 		if failed := call.RecvMsg(&message); failed != nil {
 			return len(header.Get("x-request-id")) > 0, conn.failure(failed, orMetadata(header, call.Trailer()))
 		}
+		monitor.answered(conn, len(message.records))
 		if damage := session.receive(&message); damage != nil {
 			return true, newError(ErrUnavailable, false, "the node at "+address+" sent a corrupt batch: "+damage.Error())
 		}
 		if heartbeat := message.response.GetHeartbeat(); heartbeat != nil {
-			if !isBlocked && heartbeat.GetProblem() != "" {
-				m.nodes.log.WarnContext(ctx, "thalweg: the worker is waiting", "cause", heartbeat.GetProblem())
-			}
-			isBlocked = heartbeat.GetProblem() != ""
+			conn.watch.expectsHeartbeats.Store(true)
+			monitor.heartbeat(heartbeat, m.nodes.log, "worker", m.join.GetStreamName())
 		}
 	}
 }

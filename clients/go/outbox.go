@@ -14,6 +14,8 @@ const (
 	busyRequests, busyRecords = 2, 1000
 	// A shard recognises a repeated request as long as at most 15 later ones were sent.
 	laterMax = 15
+	// It does so for this long after the request was first sent.
+	repeatsFor = 10 * time.Minute
 	// What a record needs in memory besides its data, partition key and headers.
 	recordOverhead = 256
 	// Failed records that unseenFailure looks at.
@@ -34,10 +36,9 @@ var usualSize = &thalwegv1.PutSize{Records: 2000, Bytes: 4 << 20}
 // Holds: records leave in the order in which they were added, and a request that is sent again has the same number and
 // records. Each record gets one outcome, at its deadline at the latest.
 type outbox struct {
-	stream  string
-	timeout time.Duration
-	// How long a node may be silent. The rest of a record's time is for other nodes.
-	patience   time.Duration
+	stream     string
+	timeout    time.Duration
+	monitor    Monitor
 	bytesMax   int
 	producerID []byte
 
@@ -53,7 +54,10 @@ type outbox struct {
 	waiting    []*Result
 	unanswered []*putRequest
 	bytes      int
-	// Closed when there is room, and then replaced.
+	admission  admission
+	// The records that were written, and those that have failed.
+	written, failures int64
+	// Closed when there is room; nil unless a send has found none.
 	room   chan struct{}
 	failed []*Result
 	call   *putCall
@@ -70,6 +74,9 @@ type putRequest struct {
 	// The number of records that have failed at their deadline.
 	expired int
 	wasSent bool
+	// The time and `admission.delivered` of the latest attempt.
+	sentAt          time.Time
+	deliveredBefore int64
 	// A call has ended without its answer.
 	isDoubtful bool
 }
@@ -91,8 +98,8 @@ type putCall struct {
 
 func newOutbox(stream string, timeout time.Duration, bytesMax int) *outbox {
 	made := &outbox{
-		stream: stream, timeout: timeout, patience: max(timeout/3, time.Second), bytesMax: bytesMax, producerID: make([]byte, 16),
-		due: make(chan struct{}, 1), room: make(chan struct{}), call: &putCall{}, full: usualSize,
+		stream: stream, timeout: timeout, admission: newAdmission(timeout), bytesMax: bytesMax, producerID: make([]byte, 16),
+		due: make(chan struct{}, 1), call: &putCall{}, full: usualSize,
 	}
 	// Never fails: the runtime ends the program if the system has no random numbers.
 	_, _ = rand.Read(made.producerID)
@@ -128,7 +135,10 @@ func (o *outbox) add(record *thalwegv1.PutRecord, err *Error, onlyIfRoom bool) (
 	if len(o.waiting) == 1 {
 		o.wake()
 	}
-	if o.bytes > o.bytesMax {
+	if o.bytes > o.admission.bufferBytes(o.bytesMax) {
+		if o.room == nil {
+			o.room = make(chan struct{})
+		}
 		return made, o.room
 	}
 	return made, nil
@@ -166,6 +176,7 @@ func (o *outbox) next(call *putCall) *thalwegv1.PutRequest {
 		TimeoutMs: uint32(max(1, (left - min(left/10, answerTime)).Milliseconds())),
 	}
 	request.wasSent = true
+	request.sentAt, request.deliveredBefore = time.Now(), o.admission.delivered
 	return message
 }
 
@@ -175,8 +186,9 @@ func (o *outbox) gather() *putRequest {
 		len(o.unanswered) > 0 && o.lastNumber-o.unanswered[0].message.GetNumber() >= laterMax {
 		return nil
 	}
+	bytesMax := o.admission.requestBytes(o.full.GetBytes())
 	count, bytes := 1, o.waiting[0].bytes
-	for count < min(len(o.waiting), int(o.full.GetRecords())) && bytes+o.waiting[count].bytes <= int(o.full.GetBytes()) {
+	for count < min(len(o.waiting), int(o.full.GetRecords())) && bytes+o.waiting[count].bytes <= bytesMax {
 		bytes += o.waiting[count].bytes
 		count++
 	}
@@ -184,7 +196,9 @@ func (o *outbox) gather() *putRequest {
 	message := &thalwegv1.PutRequest{Number: o.lastNumber, Records: make([]*thalwegv1.PutRecord, count)}
 	made := &putRequest{message: message, results: o.waiting[:count:count], bytes: bytes}
 	o.waiting = o.waiting[count:]
+	latest := time.Now().Add(repeatsFor)
 	for i, one := range made.results {
+		one.deadline = earliest(one.deadline, latest)
 		message.Records[i], one.record = one.record, nil
 	}
 	o.unanswered = append(o.unanswered, made)
@@ -200,7 +214,7 @@ func (o *outbox) waitsForMore() bool {
 		waitingBytes -= request.bytes
 	}
 	isBusy := len(o.unanswered) >= busyRequests && sentRecords >= busyRecords
-	return isBusy && len(o.waiting) < int(o.full.GetRecords()) && waitingBytes < int(o.full.GetBytes())
+	return isBusy && len(o.waiting) < int(o.full.GetRecords()) && waitingBytes < o.admission.requestBytes(o.full.GetBytes())
 }
 
 // outstanding returns the records without an outcome.
@@ -228,6 +242,14 @@ func (o *outbox) unseenFailure() error {
 	return nil
 }
 
+func (o *outbox) stats() Stats {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	stats := o.monitor.Stats()
+	stats.Records, stats.Failures, stats.BufferedBytes = o.written, o.failures, int64(o.bytes)
+	return stats
+}
+
 // close refuses further records.
 func (o *outbox) close() {
 	o.mu.Lock()
@@ -246,6 +268,11 @@ func (o *outbox) hasWork() bool {
 // settle gives a record its outcome.
 func (o *outbox) settle(one *Result, position Position, err *Error) {
 	one.position, one.err, one.record = position, err, nil
+	if err == nil {
+		o.written++
+	} else {
+		o.failures++
+	}
 	if err != nil && len(o.failed) < failuresKept {
 		o.failed = append(o.failed, one)
 	}
@@ -254,11 +281,10 @@ func (o *outbox) settle(one *Result, position Position, err *Error) {
 
 // free notes that so many bytes are no longer in the buffer.
 func (o *outbox) free(bytes int) {
-	wasFull := o.bytes > o.bytesMax
 	o.bytes -= bytes
-	if wasFull && o.bytes <= o.bytesMax {
+	if o.room != nil && o.bytes <= o.admission.bufferBytes(o.bytesMax) {
 		close(o.room)
-		o.room = make(chan struct{})
+		o.room = nil
 	}
 }
 

@@ -36,6 +36,7 @@ type sending struct {
 
 func newSending() sending {
 	outbox := newOutbox("orders", time.Minute, 1<<30)
+	outbox.admission.rate = 1 << 30
 	call := outbox.begin(nil)
 	call.hasWorked = true
 	return sending{outbox, call}
@@ -85,4 +86,15 @@ func TestABusyNodeGetsOnlyFullRequests(t *testing.T) {
 	s.expect(t, 1)
 	s.addRecords(1, 4<<20)
 	s.expect(t, 1)
+}
+
+func TestASentRecordFailsAsPerhapsAppliedWhenDuplicateDetectionEnds(t *testing.T) {
+	outbox := newOutbox("orders", time.Hour, 1<<20)
+	sent, _ := outbox.add(&thalwegv1.PutRecord{PartitionKey: "k"}, nil, false)
+	outbox.next(outbox.begin(func(*Error) {}))
+	unsent, _ := outbox.add(&thalwegv1.PutRecord{PartitionKey: "k"}, nil, false)
+	outbox.expire(time.Now().Add(repeatsFor))
+	if sent.err == nil || !sent.err.PerhapsApplied || unsent.err != nil {
+		t.Fatalf("the sent record has %v, and the other one %v", sent.err, unsent.err)
+	}
 }

@@ -44,6 +44,7 @@ func (o *outbox) receive(call *putCall, response *thalwegv1.PutResponse, request
 		return nil
 	}
 	call.hasWorked = true
+	o.admission.answered(request.bytes, request.deliveredBefore, time.Since(request.sentAt))
 	o.cause = nil
 	o.full = cmp.Or(response.GetAdvised(), usualSize)
 	results := response.GetResults()
@@ -98,6 +99,9 @@ func (o *outbox) end(call *putCall, err *Error, isFinal bool) {
 		return
 	}
 	o.cause = clearest(o.cause, err)
+	o.monitor.failed(err)
+	o.admission.failedCalls++
+	o.free(0)
 	// A node that refuses a call from its beginning has written nothing.
 	isDoubtful := call.hasWorked || err.isTransient || err.PerhapsApplied
 	for _, request := range o.unanswered {
@@ -106,9 +110,23 @@ func (o *outbox) end(call *putCall, err *Error, isFinal bool) {
 		}
 	}
 	clear(call.unanswered)
-	if !isFinal {
-		return
+	if isFinal {
+		o.failAll(err)
 	}
+}
+
+// abandon fails all records. Those that may have been written say so.
+func (o *outbox) abandon(err *Error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, request := range o.unanswered {
+		request.isDoubtful = request.isDoubtful || o.call.unanswered[request.message.GetNumber()]
+	}
+	o.call.again = nil
+	o.failAll(err)
+}
+
+func (o *outbox) failAll(err *Error) {
 	for len(o.unanswered) > 0 {
 		o.fail(o.unanswered[0], err)
 		o.forget(o.unanswered[0])
@@ -122,7 +140,7 @@ func (o *outbox) expire(now time.Time) time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	// What is sent meanwhile has the whole time before it.
-	next := now.Add(o.patience)
+	next := now.Add(o.admission.patience)
 	// Deadlines are in the order of the records.
 	for _, request := range slices.Clone(o.unanswered) {
 		isSent := o.call.unanswered[request.message.GetNumber()]
@@ -141,11 +159,12 @@ func (o *outbox) expire(now time.Time) time.Duration {
 		}
 	}
 	if since := o.call.silentSince; !since.IsZero() {
-		if now.Sub(since) >= o.patience {
+		if now.Sub(since) >= o.admission.patience {
 			o.call.cancel(errSilent())
+			o.admission.stalled(o.unanswered)
 			o.call.silentSince = now
 		}
-		next = earliest(next, o.call.silentSince.Add(o.patience))
+		next = earliest(next, o.call.silentSince.Add(o.admission.patience))
 	}
 	count := 0
 	for count < len(o.waiting) && !o.waiting[count].deadline.After(now) {
@@ -179,8 +198,14 @@ func earliest(a, b time.Time) time.Time {
 
 // tooLate returns the error of a record at its deadline, with the reason of the latest call if that has failed.
 func (o *outbox) tooLate(perhapsApplied bool) *Error {
-	what := fmt.Sprintf("the record was not written within %s", o.timeout)
-	switch {
+	waited := o.timeout
+	if perhapsApplied {
+		waited = min(waited, repeatsFor)
+	}
+	what := fmt.Sprintf("the record was not written within %s", waited)
+	switch explanation := o.monitor.explanation(); {
+	case explanation != "":
+		return newError(ErrTimeout, perhapsApplied, what+explanation)
 	case o.cause != nil:
 		made := newError(o.cause.Reason, perhapsApplied, fmt.Sprintf("%s: %s; check that the cluster is running, and verify the "+
 			"addresses in `Endpoints` or THALWEG_ENDPOINT", what, o.cause.Message))

@@ -14,9 +14,8 @@ import (
 )
 
 const (
-	defaultRecordTimeout = 30 * time.Second
-	// The longest time that a node tries to write a request.
-	recordTimeoutMax        = 60 * time.Second
+	defaultRecordTimeout    = 30 * time.Second
+	recordTimeoutMax        = 24 * time.Hour
 	defaultMaxBufferedBytes = 32 << 20
 	keyCharactersMax        = 256
 	recordBytesMax          = 10 << 20
@@ -34,9 +33,11 @@ type Producer struct {
 
 	// Cluster is by default the one that the environment names.
 	Cluster *Cluster
-	// Timeout is when a record has failed that is not written. Default: 30 s; at most 60 s.
+	// Timeout is when a record has failed that is not written. Default: 30 s; at most a day. Once a record was sent, it
+	// has at most ten minutes, because the cluster detects duplicates only for that long.
 	Timeout time.Duration
-	// MaxBufferedBytes bounds the records without an outcome. If there are more, Send waits. Default: 32 MiB.
+	// MaxBufferedBytes bounds the records without an outcome. If there are more, Send waits. It waits earlier if the
+	// network cannot deliver that much in time. Default: 32 MiB.
 	MaxBufferedBytes int
 	// Tracing gives each record of Send and Put the trace of its context. Default: none.
 	Tracing *Tracing
@@ -106,9 +107,20 @@ func (p *Producer) Flush(ctx context.Context) error {
 
 // Close refuses further records, and then does the same as Flush. It ends at the latest when the time of all records is
 // over.
-func (p *Producer) Close() error {
+func (p *Producer) Close() error { return p.Shutdown(context.Background()) }
+
+// Stats returns the current state, for health checks and metrics.
+func (p *Producer) Stats() Stats { return p.opened().stats() }
+
+// Shutdown is Close with a deadline: when the context is done, the records without an outcome fail.
+func (p *Producer) Shutdown(ctx context.Context) error {
 	p.opened().close()
-	err := p.Flush(context.Background())
+	err := p.Flush(ctx)
+	if ctx.Err() != nil {
+		cause := contextEnded(ctx, false)
+		cause.Message = "the producer was shut down before the record was confirmed" + p.outbox.monitor.explanation()
+		p.outbox.abandon(cause)
+	}
 	if p.cancel != nil {
 		p.cancel()
 	}
@@ -179,7 +191,7 @@ func (p *Producer) makeCalls() {
 }
 
 // makeCall writes until the call ends. It returns why it has ended.
-func (p *Producer) makeCall(address string) (*putCall, *Error) {
+func (p *Producer) makeCall(address string) (_ *putCall, err *Error) {
 	ctx, cancel := context.WithCancelCause(p.ctx)
 	defer cancel(nil)
 	state := p.outbox.begin(func(err *Error) { cancel(err) })
@@ -187,7 +199,14 @@ func (p *Producer) makeCall(address string) (*putCall, *Error) {
 	if err != nil {
 		return state, err
 	}
-	defer conn.Close()
+	defer func() {
+		// Otherwise gRPC waits for seconds to send its goodbye behind the records that the node does not read.
+		if socket := conn.watch.socket.Load(); socket != nil {
+			_ = socket.Close()
+		}
+		conn.leave(p.ctx, err)
+		p.outbox.monitor.disconnected()
+	}()
 	call, failed := thalwegv1.NewPlainRecordServiceClient(conn).PutStream(ctx)
 	if failed != nil {
 		return state, conn.failure(failed, nil)
@@ -213,7 +232,11 @@ func (p *Producer) makeCall(address string) (*putCall, *Error) {
 			}
 			return state, conn.failure(failed, orMetadata(header, call.Trailer()))
 		}
-		if err := p.outbox.receive(state, response, requestIDIn(header)); err != nil {
+		p.outbox.monitor.answered(conn, 0)
+		if heartbeat := response.GetHeartbeat(); heartbeat != nil {
+			conn.watch.expectsHeartbeats.Store(true)
+			p.outbox.monitor.heartbeat(heartbeat, p.nodes.log, "producer", p.Stream)
+		} else if err := p.outbox.receive(state, response, requestIDIn(header)); err != nil {
 			return state, err
 		}
 	}

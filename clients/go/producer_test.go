@@ -100,7 +100,8 @@ func TestRecordsGatherWhileRequestsAreUnansweredAndFewRequestsAre(t *testing.T) 
 		return nil
 	})
 	producer := closed(t, &thalweg.Producer{Stream: "orders", Cluster: cluster})
-	if _, err := producer.Put(limited(t), record("key", "first")); err != nil {
+	// It is large, so that the producer admits all later records at once.
+	if _, err := producer.Put(limited(t), record("key", string(make([]byte, 2<<20)))); err != nil {
 		t.Fatal(err)
 	}
 	for n := range 9000 {

@@ -88,6 +88,10 @@ func (w Worker) checkQueue() error {
 		return invalid(noMeaning, "Member")
 	case w.ConcurrentKeys:
 		return invalid(noMeaning, "ConcurrentKeys")
+	case w.BatchWait != 0:
+		return invalid(noMeaning, "BatchWait")
+	case w.Control != nil && w.Control.OnShard != nil:
+		return invalid(noMeaning, "OnShard")
 	case w.MaxShards != 0:
 		return invalid(noMeaning, "MaxShards")
 	case w.Visibility != 0 && (w.Visibility < visibilityMin || w.Visibility > hiddenMax):

@@ -26,6 +26,8 @@ func (l *line) call(ctx context.Context, timeout time.Duration, method string, r
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	l.connection.watch.probes.Store(true)
+	defer l.connection.watch.probes.Store(false)
 	if err := l.connection.invoke(ctx, method, request, response); err != nil {
 		l.close()
 		return err

@@ -36,6 +36,7 @@ func (q *queueWork) settleAll(line *line) {
 				q.held.forget(one)
 			}
 		}
+		q.noteBuffered()
 		if q.held.alone != nil {
 			q.arrived.Broadcast()
 		}

@@ -67,9 +67,13 @@ func startQueue(ctx context.Context, settings Worker) (*queueWork, error) {
 		lines[i] = &line{nodes: &own, attempts: attempts{addresses: found.addresses}}
 	}
 	settings.ConnectTimeout = cmp.Or(settings.ConnectTimeout, defaultConnectTimeout)
+	settings.Control = cmp.Or(settings.Control, &Control{})
 	q := &queueWork{settings: settings, began: time.Now(), log: lines[0].nodes.log.With("queue", settings.Group)}
 	q.held = held{bytesMax: cmp.Or(settings.MaxUnackedBytes, defaultUnackedBytes), receipts: map[*receipt]bool{}}
 	q.arrived.L, q.changed.L = &q.mu, &q.mu
+	if err := settings.Control.attach(q.applyPause); err != nil {
+		return nil, err
+	}
 	q.living, q.endLiving = context.WithCancel(context.WithoutCancel(ctx))
 	q.receiving, q.endReceiving = context.WithCancel(q.living)
 	q.stopping, q.stopNow = context.WithCancel(q.living)
@@ -106,6 +110,16 @@ func (q *queueWork) take(ctx context.Context, most int) ([]*Record, error) {
 	return q.held.take(q.batchLimit.of(most), time.Now()), nil
 }
 
+// applyPause lets other workers have the records that no handler has.
+func (q *queueWork) applyPause() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.settings.Control.isAllPaused() {
+		q.held.giveBackWaiting()
+	}
+	q.changed.Broadcast()
+}
+
 func (q *queueWork) presentTimeLimit() time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -123,6 +137,7 @@ func (q *queueWork) finish(record *queued, outcome rejection) {
 func (q *queueWork) rejectAll(records []*Record, cause error) {
 	outcome := rejectionOf(cause)
 	if !outcome.unhandled {
+		q.settings.Control.handlerFailed(len(records))
 		q.log.WarnContext(q.living, "thalweg: the handler failed", "record", records[0].String(), "receive",
 			records[0].ReceiveCount, "records", len(records), "cause", cause)
 	}
@@ -158,6 +173,7 @@ func (q *queueWork) leave() {
 	q.changed.Broadcast()
 	q.mu.Unlock()
 	q.calls.Wait()
+	q.settings.Control.detach()
 	if unsaved > 0 {
 		q.log.WarnContext(q.living, "thalweg: the cluster has not saved the outcomes of records, so they may be redelivered",
 			"records", unsaved)
@@ -202,6 +218,7 @@ func (q *queueWork) receiveAll(line *line) {
 			request, response)
 		q.arrive(response)
 		if err == nil {
+			q.settings.Control.answered(line.connection, 0)
 			line.attempts.worked()
 			continue
 		}
@@ -236,6 +253,11 @@ func (q *queueWork) create(line *line) (denial *Error, goesOn bool) {
 		switch actual := response.GetQueue().GetSettings().GetMaxReceives(); {
 		case err == nil:
 			line.attempts.worked()
+			q.settings.Control.answered(line.connection, 0)
+			if !response.GetExisted() {
+				q.log.WarnContext(q.living, "thalweg: created the queue, which starts at the oldest record; if it replaces a "+
+					"deleted queue, finished jobs will run again")
+			}
 			if settings.MaxReceives != nil && settings.GetMaxReceives() != actual {
 				q.log.WarnContext(q.living, "thalweg: the queue already exists; `MaxReceives` applies only to a new queue",
 					"max_receives", actual)
@@ -259,6 +281,7 @@ func (q *queueWork) pauseReceiving(line *line, err *Error) bool {
 	case err.isTransient && !line.attempts.hasReached && waited >= q.settings.ConnectTimeout:
 		q.fail(line.nodes.unavailable(err, waited, false, nil))
 	default:
+		q.settings.Control.failed(err)
 		q.log.Log(q.living, levelOf(err), "thalweg: the worker is reconnecting", "cause", err.Message)
 		line.attempts.next(q.stopping)
 		return true
@@ -271,7 +294,7 @@ func (q *queueWork) awaitRoom() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for q.stopping.Err() == nil {
-		if limit := q.held.room(q.wanted); limit > 0 {
+		if limit := q.held.room(q.wanted); limit > 0 && !q.settings.Control.isAllPaused() {
 			q.receivingSince = time.Now()
 			return limit
 		}
@@ -302,10 +325,16 @@ func (q *queueWork) arrive(response *thalwegv1.ReceiveResponse) {
 			q.log.WarnContext(q.living, "thalweg: a job is running in isolation, because earlier workers did not report its outcome")
 		}
 		q.held.arrive(received, q)
+		q.settings.Control.update(func(stats *Stats) { stats.Records += int64(len(received.GetRecords())) })
 	}
-	if q.stopping.Err() != nil {
+	q.noteBuffered()
+	if q.stopping.Err() != nil || q.settings.Control.isAllPaused() {
 		q.held.giveBackWaiting()
 	}
 	q.arrived.Broadcast()
 	q.changed.Broadcast()
+}
+
+func (q *queueWork) noteBuffered() {
+	q.settings.Control.update(func(stats *Stats) { stats.BufferedBytes = int64(q.held.bytes) })
 }

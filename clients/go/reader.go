@@ -1,6 +1,7 @@
 package thalweg
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"time"
@@ -41,6 +42,8 @@ type Reader struct {
 	// Timeout is when the reader gives up if no node answers, counted from the last answer. A reader that follows and has
 	// begun connects again for as long as it takes, and logs a warning each time. Default: 10 s.
 	Timeout time.Duration
+	// Monitor collects the reader's statistics. Default: none.
+	Monitor *Monitor
 }
 
 // Records returns the records in a loop. An error is the last element. Leaving the loop ends the call to the cluster.
@@ -68,7 +71,7 @@ func (r Reader) records(ctx context.Context, shard *uint32) iter.Seq2[*Record, e
 			return
 		}
 		request.Shard = shard
-		if err := newReading(found, request, r.Timeout).run(ctx, yield); err != nil {
+		if err := newReading(found, request, r.Timeout, cmp.Or(r.Monitor, &Monitor{})).run(ctx, yield); err != nil {
 			yield(nil, err)
 		}
 	}

@@ -23,6 +23,7 @@ import (
 type reading struct {
 	nodes    *nodes
 	attempts attempts
+	monitor  *Monitor
 	timeout  time.Duration
 	// The next request.
 	request *thalwegv1.FollowRequest
@@ -32,10 +33,10 @@ type reading struct {
 	waitingSince time.Time
 }
 
-func newReading(of *nodes, request *thalwegv1.FollowRequest, timeout time.Duration) *reading {
+func newReading(of *nodes, request *thalwegv1.FollowRequest, timeout time.Duration, monitor *Monitor) *reading {
 	return &reading{
 		nodes: of, attempts: attempts{addresses: of.addresses}, timeout: cmp.Or(timeout, defaultCallTimeout), request: request,
-		positions: map[uint32]*thalwegv1.FollowPosition{},
+		positions: map[uint32]*thalwegv1.FollowPosition{}, monitor: monitor,
 	}
 }
 
@@ -68,6 +69,8 @@ func (r *reading) run(ctx context.Context, yield func(*Record, error) bool) erro
 			cause = nil
 		}
 		r.attempts.hasReached = r.hasBegun()
+		err.Message += r.monitor.explanation()
+		r.monitor.failed(err)
 		// Reading changes nothing.
 		err.PerhapsApplied = false
 		if r.attempts.isFinal(err) {
@@ -102,7 +105,8 @@ func (r *reading) makeCall(
 	if err != nil {
 		return false, err
 	}
-	defer conn.Close()
+	defer func() { conn.leave(ctx, err) }()
+	defer r.monitor.disconnected()
 	// Ends before `ctx` if the node is silent. Records that have come are handed out all the same.
 	calling, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -119,11 +123,20 @@ func (r *reading) makeCall(
 	if failed != nil {
 		return false, r.failure(calling, conn, failed, nil)
 	}
+	hasHeartbeats := false
 	for isFirst := true; ; isFirst = false {
+		// While the program handles records, flow control may hold the heartbeats back.
+		conn.watch.expectsHeartbeats.Store(hasHeartbeats)
 		response, failed := call.Recv()
+		conn.watch.expectsHeartbeats.Store(false)
 		if failed != nil {
 			header, _ := call.Header()
 			return hasAdvanced, r.failure(calling, conn, failed, orMetadata(header, call.Trailer()))
+		}
+		r.monitor.answered(conn, len(response.GetRecords()))
+		if heartbeat := response.GetHeartbeat(); heartbeat != nil {
+			hasHeartbeats = true
+			r.monitor.heartbeat(heartbeat, r.nodes.log, "reader", r.request.GetStreamName())
 		}
 		if isFirst {
 			if err := r.begin(address, response); err != nil {

@@ -1,6 +1,10 @@
 package thalweg
 
-import "thalweg/internal/thalwegv1"
+import (
+	"time"
+
+	"thalweg/internal/thalwegv1"
+)
 
 // An eighth of the default room. A fast program would otherwise use up the room while acknowledgements are collected.
 const urgentAckBytes = 1 << 20
@@ -39,10 +43,28 @@ type lease struct {
 	// In the order of the shard, from the oldest record that is not acknowledged.
 	unacked []*delivery
 	// The newest record that is acknowledged, and whether the node has yet to hear of it.
-	acked     place
-	isAckDue  bool
-	isRevoked bool
-	hasEnded  bool
+	acked      place
+	isAckDue   bool
+	isRevoked  bool
+	isReleased bool
+	hasEnded   bool
+	// The records after `unacked`, which wait for a fuller batch until `dueAt`, or for the end of a pause.
+	held  []*delivery
+	dueAt time.Time
+	timer *time.Timer
+	// The program has had the first event, and the last one has yet to be queued.
+	isAnnounced, isOpen bool
+	// The program gets all records up to the end of the shard.
+	isComplete bool
+}
+
+func (l *lease) isReceiving() bool { return l != nil && !l.isRevoked && !l.inbox.isStopping }
+
+func (l *lease) stopWaiting() {
+	l.dueAt = time.Time{}
+	if l.timer != nil {
+		l.timer.Stop()
+	}
 }
 
 func newSession(of *inbox) *session {
@@ -62,15 +84,28 @@ func (s *session) receive(message *workMessage) error {
 		s.leases[made.GetLease()] = &lease{
 			inbox: s.inbox, session: s, id: made.GetLease(), shard: made.GetShard(), token: made.GetToken(),
 		}
+		if !s.inbox.isStopping {
+			s.inbox.events.open(s.leases[made.GetLease()])
+		}
 	case *thalwegv1.WorkResponse_Batch:
-		to := s.leases[what.Batch.GetLease()]
-		if to != nil && !to.isRevoked && !s.inbox.isStopping {
+		if to := s.leases[what.Batch.GetLease()]; to.isReceiving() {
 			s.inbox.receive(to, message.records)
+		}
+	case *thalwegv1.WorkResponse_Flush:
+		if of := s.leases[what.Flush.GetLease()]; of.isReceiving() {
+			of.stopWaiting()
+			s.inbox.offer(of)
+			if what.Flush.GetIsShardEnd() {
+				of.isComplete = true
+				s.inbox.events.close(of)
+			}
 		}
 	case *thalwegv1.WorkResponse_Revoking:
 		if revoked := s.leases[what.Revoking.GetLease()]; revoked != nil {
+			if revoked.isReceiving() {
+				s.inbox.handOver(revoked)
+			}
 			revoked.isRevoked = true
-			s.inbox.dropUntaken(revoked)
 			revoked.releaseIfHandled()
 			s.wake()
 		}
@@ -78,9 +113,12 @@ func (s *session) receive(message *workMessage) error {
 		s.isHeartbeatDue = true
 		s.wake()
 	case *thalwegv1.WorkResponse_Lost:
-		s.end(what.Lost.GetLease())
+		s.end(what.Lost.GetLease(), false)
 	case *thalwegv1.WorkResponse_Finished:
-		s.end(what.Finished.GetLease())
+		s.end(what.Finished.GetLease(), true)
+	}
+	if len(s.inbox.events.pending) > 0 || s.inbox.isStopping {
+		s.inbox.changed.Broadcast()
 	}
 	return nil
 }
@@ -154,17 +192,20 @@ func (s *session) close() {
 	s.inbox.mu.Lock()
 	defer s.inbox.mu.Unlock()
 	for id := range s.leases {
-		s.end(id)
+		s.end(id, false)
 	}
 	// Handlers may wait for records that no longer come.
 	s.inbox.changed.Broadcast()
 }
 
-func (s *session) end(id uint64) {
+func (s *session) end(id uint64, isComplete bool) {
 	if ended := s.leases[id]; ended != nil {
 		ended.hasEnded = true
 		s.inbox.lanes.drop(ended.unacked)
-		ended.unacked = nil
+		ended.unacked, ended.held = nil, nil
+		ended.isComplete = isComplete
+		ended.stopWaiting()
+		s.inbox.events.close(ended)
 		delete(s.leases, id)
 	}
 }
@@ -182,6 +223,7 @@ func notify(waiting chan<- struct{}) {
 // releaseIfHandled gives a revoked shard back as soon as no handler has a record of it.
 func (l *lease) releaseIfHandled() {
 	if l.isRevoked && len(l.unacked) == 0 {
+		l.isReleased = true
 		l.session.releases = append(l.session.releases, l.id)
 	}
 }

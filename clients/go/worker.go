@@ -1,6 +1,7 @@
 package thalweg
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -74,6 +75,12 @@ type Worker struct {
 	// TimeLimit is the time after which a job of a queue fails, and the context of its handler is cancelled. A handler
 	// that ignores this runs on without effect on the job. Default: that of the queue, if it has one.
 	TimeLimit time.Duration
+
+	// BatchWait is how long a batch of RunBatches waits until its shard has BatchRecords. The wait also ends when the shard
+	// ends or is revoked, when the worker stops, and when MaxUnackedBytes is exhausted. Default: not at all.
+	BatchWait time.Duration
+	// Control has the worker's statistics and shard events, and pauses it. Default: none.
+	Control *Control
 }
 
 // Run calls `handle` for each record until the context is done, and then returns nil. The context of `handle` has the
@@ -127,7 +134,7 @@ func (w Worker) Records(ctx context.Context) iter.Seq2[*Record, error] {
 			return
 		}
 		// One record at a time needs no order by keys, and so the loop ends with its present record.
-		inbox, leave, err := w.join(ctx, false)
+		inbox, leave, err := w.join(ctx, false, 1)
 		if err != nil {
 			yield(nil, err)
 			return
@@ -149,8 +156,8 @@ func (w Worker) Records(ctx context.Context) iter.Seq2[*Record, error] {
 }
 
 func (w Worker) run(ctx context.Context, most int, handle func(context.Context, []*Record) error) error {
-	if w.Concurrency < 0 || most < 0 {
-		return invalid("`Concurrency` and `BatchRecords` must not be negative")
+	if w.Concurrency < 0 || most < 0 || w.BatchWait < 0 {
+		return invalid("`BatchWait`, `Concurrency` and `BatchRecords` must not be negative")
 	}
 	if err := w.checkQueue(); err != nil {
 		return err
@@ -158,7 +165,7 @@ func (w Worker) run(ctx context.Context, most int, handle func(context.Context, 
 	if w.Queue {
 		return w.runQueue(ctx, most, handle)
 	}
-	inbox, leave, err := w.join(ctx, w.ConcurrentKeys)
+	inbox, leave, err := w.join(ctx, w.ConcurrentKeys, most)
 	if err != nil {
 		return err
 	}
@@ -232,6 +239,7 @@ func handleAll(
 		}
 		writes := &forwarded{Context: uncancelled}
 		if err := handle(writes, records); err != nil {
+			inbox.control.handlerFailed(len(records))
 			// The lane stays taken: its next record must not be handled before this one.
 			inbox.fail()
 			return err
@@ -250,7 +258,7 @@ func (w Worker) finish(records []*Record) {
 }
 
 // join joins the group. The returned function leaves it.
-func (w Worker) join(ctx context.Context, byKey bool) (*inbox, func(), error) {
+func (w Worker) join(ctx context.Context, byKey bool, batchRecords int) (*inbox, func(), error) {
 	if w.MaxUnackedBytes < 0 || w.MaxShards < 0 || int64(w.MaxShards) > math.MaxUint32 {
 		return nil, nil, invalid("`MaxUnackedBytes` and `MaxShards` must not be negative, and `MaxShards` must be below 2^32")
 	}
@@ -259,6 +267,14 @@ func (w Worker) join(ctx context.Context, byKey bool) (*inbox, func(), error) {
 		return nil, nil, err
 	}
 	inbox := newInbox(byKey)
+	if batchRecords > 1 {
+		inbox.batchRecords, inbox.batchWait = batchRecords, w.BatchWait
+	}
+	inbox.control = cmp.Or(w.Control, inbox.control)
+	inbox.events = events{listener: inbox.control.OnShard, handlers: map[uint32]int{}}
+	if err := inbox.control.attach(inbox.applyPauses); err != nil {
+		return nil, nil, err
+	}
 	name := w.Member
 	if name == "" {
 		name = inventMember()
@@ -277,6 +293,7 @@ func (w Worker) join(ctx context.Context, byKey bool) (*inbox, func(), error) {
 			OneProcess:      w.Member == "",
 			OpensBatches:    true,
 			Heartbeats:      true,
+			Flushes:         true,
 
 			AcceptsLargeHeaders: true,
 		},
@@ -292,6 +309,7 @@ func (w Worker) join(ctx context.Context, byKey bool) (*inbox, func(), error) {
 		endNote()
 		unwatch()
 		member.leave()
+		inbox.control.detach()
 	}, nil
 }
 

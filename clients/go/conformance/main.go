@@ -28,8 +28,15 @@ const crashCode = 70
 type command struct {
 	Do, ID, Stream, Group, Member, Key, Form string
 	Shards, Keys, Records, Bytes             int
-	PauseMS                                  int `json:"pause_ms"`
-	HandleMS                                 int `json:"handle_ms"`
+	PauseMS                                  int   `json:"pause_ms"`
+	HandleMS                                 int   `json:"handle_ms"`
+	TimeoutMS                                int   `json:"timeout_ms"`
+	CloseMS                                  int   `json:"close_ms"`
+	StartMS                                  int64 `json:"start_ms"`
+	BatchRecords                             int   `json:"batch_records"`
+	BatchWaitMS                              int   `json:"batch_wait_ms"`
+	Events                                   bool
+	Only                                     []uint32
 	Queue                                    *struct {
 		VisibilityMS int `json:"visibility_ms"`
 		MaxReceives  int `json:"max_receives"`
@@ -47,6 +54,8 @@ type agent struct {
 	commands sync.WaitGroup
 	// How to stop each worker.
 	workers map[string]context.CancelFunc
+	// What has the statistics of each command.
+	watched sync.Map
 }
 
 func main() {
@@ -90,6 +99,9 @@ func (a *agent) start(given command) {
 		ctx, stop := context.WithCancel(ctx)
 		a.workers[given.ID] = stop
 		carryOut = func() error { return a.work(ctx, given) }
+	case "pause", "resume", "stats":
+		a.control(given)
+		return
 	case "stop":
 		// The end of the worker is reported with its own id.
 		a.workers[given.ID]()
@@ -108,8 +120,27 @@ func (a *agent) start(given command) {
 	}()
 }
 
+func (a *agent) control(given command) {
+	found, _ := a.watched.LoadOrStore(given.ID, &thalweg.Monitor{})
+	switch given.Do {
+	case "pause":
+		found.(*thalweg.Control).Pause(given.Only...)
+	case "resume":
+		found.(*thalweg.Control).Resume(given.Only...)
+	}
+	stats := found.(interface{ Stats() thalweg.Stats }).Stats()
+	a.report(given, "stats", fields{
+		"node": stats.Node, "problem": stats.Problem, "retries": stats.Retries, "records": stats.Records,
+		"failures": stats.Failures, "buffered_bytes": stats.BufferedBytes, "lag_ms": stats.Lag.Milliseconds(),
+	})
+}
+
+func millis(count int) time.Duration { return time.Duration(count) * time.Millisecond }
+
 func (a *agent) follow(ctx context.Context, given command) error {
-	reader := thalweg.Reader{Stream: given.Stream, Start: time.Unix(1, 0), Follow: true, Timeout: timeout}
+	reader := thalweg.Reader{Stream: given.Stream, Start: time.UnixMilli(max(given.StartMS, 1)), Follow: true, Timeout: timeout}
+	reader.Monitor = &thalweg.Monitor{}
+	a.watched.Store(given.ID, reader.Monitor)
 	for record, err := range reader.Records(ctx) {
 		if err != nil {
 			return err
@@ -123,7 +154,8 @@ func (a *agent) follow(ctx context.Context, given command) error {
 }
 
 func (a *agent) produce(ctx context.Context, given command) error {
-	producer := thalweg.Producer{Stream: given.Stream, Timeout: timeout}
+	producer := thalweg.Producer{Stream: given.Stream, Timeout: cmp.Or(millis(given.TimeoutMS), timeout)}
+	a.watched.Store(given.ID, &producer)
 	results := make(chan *thalweg.Result, given.Records)
 	go func() {
 		defer close(results)
@@ -133,6 +165,12 @@ func (a *agent) produce(ctx context.Context, given command) error {
 				Data:         fmt.Appendf(nil, "%-*s", given.Bytes, fmt.Sprintf("%s %d", given.ID, n)),
 			})
 			time.Sleep(time.Duration(given.PauseMS) * time.Millisecond)
+		}
+		if given.CloseMS > 0 {
+			closing, cancel := context.WithTimeout(ctx, millis(given.CloseMS))
+			defer cancel()
+			// The results report the failures.
+			_ = producer.Shutdown(closing)
 		}
 	}()
 	n := 0
@@ -169,7 +207,20 @@ func (a *agent) put(ctx context.Context, given command) error {
 func (a *agent) work(ctx context.Context, given command) error {
 	worker := thalweg.Worker{
 		Stream: given.Stream, Group: given.Group, Member: given.Member,
-		Concurrency: 16, ConnectTimeout: timeout,
+		Concurrency: 16, ConnectTimeout: timeout, ManualAck: given.Form == "collect",
+		BatchRecords: given.BatchRecords, BatchWait: millis(given.BatchWaitMS), Control: &thalweg.Control{},
+	}
+	a.watched.Store(given.ID, worker.Control)
+	collected := map[uint32][]*thalweg.Record{}
+	if given.Events {
+		worker.Control.OnShard = func(_ context.Context, event thalweg.ShardEvent) error {
+			a.report(given, "shard", fields{"kind": event.Kind, "shard": event.Shard})
+			for _, record := range collected[event.Shard] {
+				record.Ack()
+			}
+			delete(collected, event.Shard)
+			return nil
+		}
 	}
 	if queue := given.Queue; queue != nil {
 		worker.Queue, worker.Group, worker.Member = true, given.Stream, ""
@@ -178,6 +229,9 @@ func (a *agent) work(ctx context.Context, given command) error {
 		worker.MaxReceives = cmp.Or(queue.MaxReceives, -1)
 	}
 	handleAll := func(_ context.Context, records []*thalweg.Record) error {
+		if given.Events {
+			a.report(given, "batch", fields{"shard": records[0].Shard, "records": len(records)})
+		}
 		for _, record := range records {
 			a.report(given, "handled", fields{
 				"shard": record.Shard, "sequence_number": record.SequenceNumber, "token": record.Token,
@@ -198,10 +252,13 @@ func (a *agent) work(ctx context.Context, given command) error {
 	case "keys":
 		worker.Concurrency, worker.ConcurrentKeys = 8, true
 		return worker.Run(ctx, handle)
-	case "loop":
+	case "loop", "collect":
 		for record, err := range worker.Records(ctx) {
 			if err != nil {
 				return err
+			}
+			if worker.ManualAck {
+				collected[record.Shard] = append(collected[record.Shard], record)
 			}
 			if err := handle(ctx, record); err != nil {
 				return err

@@ -6,18 +6,23 @@ import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.ArrayList;
 import java.util.Iterator;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Supplier;
 import thalweg.Cluster;
 import thalweg.Groups;
 import thalweg.Position;
 import thalweg.Producer;
+import thalweg.ShardEvent;
+import thalweg.Stats;
 import thalweg.StreamOptions;
 import thalweg.StreamReader;
 import thalweg.StreamRecord;
@@ -39,6 +44,7 @@ final class Agent {
     private final Gson gson = new Gson();
     private final ExecutorService commands = Executors.newCachedThreadPool();
     private final Map<String, Worker> workers = new ConcurrentHashMap<>();
+    private final Map<String, Supplier<Stats>> watched = new ConcurrentHashMap<>();
     private volatile boolean isEnding;
 
     public static void main(String[] args) throws IOException, InterruptedException {
@@ -78,6 +84,14 @@ final class Agent {
         int bytes;
         long pause_ms;
         long handle_ms;
+        long timeout_ms = TIMEOUT.toMillis();
+        long close_ms;
+        long start_ms = 1;
+        int batch_records = BATCH_RECORDS;
+        long batch_wait_ms;
+        boolean events;
+        int[] only;
+        final transient List<StreamRecord> collected = new ArrayList<>();
         Queue queue;
     }
 
@@ -103,6 +117,7 @@ final class Agent {
                 case "follow" -> follow(command);
                 case "put" -> put(command);
                 case "work" -> work(command);
+                case "pause", "resume", "stats" -> control(command);
                 case "stop" -> workers.get(command.id).stop();
                 default -> throw new IllegalArgumentException("unknown command: " + command.action);
             }
@@ -113,9 +128,36 @@ final class Agent {
         }
     }
 
+    private void control(Command command) {
+        switch (command.action) {
+            case "pause" -> workers.get(command.id).pause(command.only);
+            case "resume" -> workers.get(command.id).resume(command.only);
+            default -> {}
+        }
+        Stats stats = watched.getOrDefault(command.id, () -> new StreamReader("unused").stats()).get();
+        JsonObject event = event("stats", command);
+        event.addProperty("node", stats.node().orElse(""));
+        event.addProperty("problem", stats.problem().orElse(""));
+        event.addProperty("retries", stats.retries());
+        event.addProperty("records", stats.records());
+        event.addProperty("failures", stats.failures());
+        event.addProperty("buffered_bytes", stats.bufferedBytes());
+        event.addProperty("lag_ms", stats.lag().toMillis());
+        tell(event);
+    }
+
+    private void onShard(Command command, ShardEvent change) {
+        JsonObject event = event("shard", command);
+        event.addProperty("kind", change.kind().name().toLowerCase(Locale.ROOT));
+        event.addProperty("shard", change.shard());
+        tell(event);
+        command.collected.stream().filter(record -> record.shard() == change.shard()).forEach(StreamRecord::ack);
+    }
+
     private void follow(Command command) {
-        Instant start = Instant.ofEpochSecond(1);
+        Instant start = Instant.ofEpochMilli(command.start_ms);
         try (var reader = StreamReader.builder(command.stream).start(start).follow(true).timeout(TIMEOUT).build()) {
+            watched.put(command.id, reader::stats);
             Iterator<StreamRecord> records = reader.iterator();
             for (int i = 0; i < command.records; i++) {
                 JsonObject event = event("read", command);
@@ -127,7 +169,9 @@ final class Agent {
     }
 
     private void produce(Command command) throws InterruptedException {
-        try (Producer producer = producer(command)) {
+        Producer producer = producer(command);
+        watched.put(command.id, producer::stats);
+        try {
             for (int i = 0; i < command.records && !isEnding; i++) {
                 int n = i;
                 String text = command.id + " " + n;
@@ -144,6 +188,11 @@ final class Agent {
                                 });
                 Thread.sleep(command.pause_ms);
             }
+        } finally {
+            if (command.close_ms > 0) {
+                producer.close(Duration.ofMillis(command.close_ms));
+            }
+            producer.close();
         }
         tell("done", command);
     }
@@ -167,10 +216,10 @@ final class Agent {
     }
 
     private static Producer producer(Command command) {
-        return Producer.builder(command.stream).timeout(TIMEOUT).build();
+        return Producer.builder(command.stream).timeout(Duration.ofMillis(command.timeout_ms)).build();
     }
 
-    private static Worker worker(Command command) {
+    private Worker worker(Command command) {
         if (command.queue != null) {
             WorkerBuilder builder = Worker.builder(command.stream, command.stream);
             if (command.queue.time_limit_ms > 0) {
@@ -183,7 +232,11 @@ final class Agent {
                     .connectTimeout(TIMEOUT)
                     .build();
         }
-        return Worker.builder(command.stream, command.group)
+        WorkerBuilder builder = Worker.builder(command.stream, command.group);
+        if (command.events) {
+            builder.onShard(event -> onShard(command, event));
+        }
+        return builder.autoAck(!command.form.equals("collect"))
                 .member(command.member)
                 .threads(THREADS)
                 .concurrentKeys(command.form.equals("keys"))
@@ -193,6 +246,8 @@ final class Agent {
 
     private void work(Command command) throws InterruptedException {
         try (Worker worker = workers.get(command.id)) {
+            watched.put(command.id, worker::stats);
+            Duration wait = Duration.ofMillis(command.batch_wait_ms);
             switch (command.form) {
                 case "shards", "keys" -> worker.run(record -> handle(command, List.of(record)));
                 case "loop" -> {
@@ -200,7 +255,13 @@ final class Agent {
                         handle(command, List.of(record));
                     }
                 }
-                case "batches" -> worker.runBatches(BATCH_RECORDS, records -> handle(command, records));
+                case "collect" -> {
+                    for (StreamRecord record : worker) {
+                        handle(command, List.of(record));
+                        command.collected.add(record);
+                    }
+                }
+                case "batches" -> worker.runBatches(command.batch_records, wait, records -> handle(command, records));
                 default -> throw new IllegalArgumentException("unknown form: " + command.form);
             }
         }
@@ -208,6 +269,12 @@ final class Agent {
     }
 
     private void handle(Command command, List<StreamRecord> records) throws InterruptedException {
+        if (command.events) {
+            JsonObject event = event("batch", command);
+            event.addProperty("shard", records.get(0).shard());
+            event.addProperty("records", records.size());
+            tell(event);
+        }
         records.forEach(record -> tellHandled(command, record));
         misbehave(records.get(0).text());
         Thread.sleep(command.handle_ms);

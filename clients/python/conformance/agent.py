@@ -10,6 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
+from dataclasses import asdict
 from datetime import datetime, timezone
 from functools import partial
 from itertools import islice
@@ -26,6 +27,8 @@ _CRASH_CODE = 70
 _TIMEOUT = 60.0
 _output = threading.Lock()
 _workers: dict[str, thalweg.Worker] = {}
+_stats: dict[str, Callable[[], thalweg.Stats]] = {}
+_collected: dict[tuple[str, int], list[thalweg.Record]] = {}
 
 
 def emit(event: str, id_: str, **fields: object) -> None:
@@ -62,12 +65,15 @@ def create_group(command: Command) -> None:
 def produce(command: Command) -> None:
     """Writes numbered records in order."""
     id_ = command["id"]
-    with thalweg.Producer(command["stream"], timeout=_TIMEOUT) as producer:
+    with thalweg.Producer(command["stream"], timeout=command.get("timeout_ms", 0) / 1000 or _TIMEOUT) as producer:
+        _stats[id_] = producer.stats
         for number in range(command["records"]):
             text = f"{id_} {number}".ljust(command["bytes"])
             delivery = producer.send(f"{id_}-{number % command['keys']}", text)
             delivery.add_done_callback(partial(emit_outcome, id_, number))
             time.sleep(command["pause_ms"] / 1000)
+        if "close_ms" in command:
+            producer.close(command["close_ms"] / 1000)
 
 
 def put(command: Command) -> None:
@@ -95,8 +101,11 @@ def work(command: Command) -> None:
     """Handles records until the worker is stopped."""
     id_ = command["id"]
     worker = _workers[id_]
+    _stats[id_] = worker.stats
 
     def handle_all(records: Sequence[thalweg.Record]) -> None:
+        if command.get("events"):
+            emit("batch", id_, shard=records[0].shard, records=len(records))
         for record in records:
             emit(
                 "handled",
@@ -126,9 +135,31 @@ def work(command: Command) -> None:
                 for record in worker:
                     handle(record)
         case "batches":
-            worker.run_batches(handle_all, threads=_THREADS)
+            wait = command.get("batch_wait_ms", 0) / 1000
+            worker.run_batches(
+                handle_all, threads=_THREADS, max_records=command.get("batch_records", 1_000), max_wait=wait
+            )
+        case "collect":
+            for record in worker:
+                handle(record)
+                _collected.setdefault((id_, record.shard), []).append(record)
         case form:
             raise ValueError(f"unknown form: {form}")
+
+
+def on_shard(id_: str, event: thalweg.ShardEvent) -> None:
+    """Writes the event, and acknowledges what was collected."""
+    emit("shard", id_, kind=event.kind, shard=event.shard)
+    for record in _collected.pop((id_, event.shard), []):
+        record.ack()
+
+
+def control(command: Command) -> None:
+    """Pauses or resumes a worker if the command says so, and writes the statistics."""
+    if command["do"] != "stats":
+        getattr(_workers[command["id"]], command["do"])(*command["only"])
+    stats = _stats.get(command["id"], thalweg.Stats)()
+    emit("stats", command["id"], **asdict(stats), lag_ms=stats.lag * 1000)
 
 
 def new_worker(command: Command) -> thalweg.Worker:
@@ -146,14 +177,21 @@ def new_worker(command: Command) -> thalweg.Worker:
         )
     order: Literal["shard", "key"] = "key" if command.get("form") == "keys" else "shard"
     return thalweg.Worker(
-        command["stream"], command["group"], member=command["member"], order=order, connect_timeout=_TIMEOUT
+        command["stream"],
+        command["group"],
+        member=command["member"],
+        order=order,
+        connect_timeout=_TIMEOUT,
+        auto_ack=command.get("form") != "collect",
+        on_shard=partial(on_shard, command["id"]) if command.get("events") else None,
     )
 
 
 def follow(command: Command) -> None:
     """Reads the first records of a stream as they arrive."""
-    start = datetime.fromtimestamp(1, timezone.utc)
+    start = datetime.fromtimestamp(command.get("start_ms", 1) / 1000, timezone.utc)
     with thalweg.read(command["stream"], start=start, follow=True, timeout=_TIMEOUT) as records:
+        _stats[command["id"]] = records.stats
         for record in islice(records, command["records"]):
             emit("read", command["id"], data=record.data.decode().rstrip())
 
@@ -187,6 +225,9 @@ def main() -> None:
         command = json.loads(line)
         if command["do"] == "stop":
             _workers[command["id"]].stop()
+            continue
+        if command["do"] in ("pause", "resume", "stats"):
+            control(command)
             continue
         if command["do"] == "work":
             _workers[command["id"]] = new_worker(command)

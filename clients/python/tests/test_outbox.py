@@ -1,6 +1,8 @@
 """How records become requests."""
 
-from thalweg import _put_record
+from types import SimpleNamespace
+
+from thalweg import _outbox, _put_record
 from thalweg._http2 import Sending
 from thalweg._outbox import Outbox
 from thalweg._proto.plain_pb2 import PutRequest, PutResponse, PutResult, PutSize
@@ -9,8 +11,9 @@ from thalweg._proto.plain_pb2 import PutRequest, PutResponse, PutResult, PutSize
 class Working:
     """An outbox with a call that has worked."""
 
-    def __init__(self):
-        self.outbox = Outbox("orders", 60, 2**30)
+    def __init__(self, timeout=60):
+        self.outbox = Outbox("orders", timeout, 2**30)
+        self.outbox._admission.rate = 2**30
         self.call = self.outbox.begin_call()
         self.outbox.connected(self.call)
         self.call.has_worked = True
@@ -64,3 +67,15 @@ def test_a_busy_node_gets_only_full_requests():
     working.expect(1)
     working.add(1, 4 * 2**20)
     working.expect(1)
+
+
+def test_a_sent_record_fails_as_perhaps_applied_when_duplicate_detection_ends(monkeypatch):
+    clock = SimpleNamespace(monotonic=lambda: 0)
+    monkeypatch.setattr(_outbox, "time", clock)
+    working = Working(timeout=3600)
+    working.add(1)
+    working.expect(1)
+    working.add(1)
+    for seconds, expected in [(599, []), (600, [True]), (3599, []), (3600, [False])]:
+        clock.monotonic = lambda seconds=seconds: seconds
+        assert [error.perhaps_applied for _, error in working.outbox.expire()[0]] == expected

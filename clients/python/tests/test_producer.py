@@ -253,8 +253,8 @@ def test_a_record_that_no_stream_takes_is_refused_at_once() -> None:
     one.close()
     with pytest.raises(thalweg.InvalidRequestError, match="the producer is closed"):
         one.send("k", "a")
-    for timeout in (0, 61):
-        with pytest.raises(ValueError, match="at most 60 seconds"):
+    for timeout in (0, 86_401):
+        with pytest.raises(ValueError, match="at most 86400 seconds"):
             thalweg.Producer("orders", timeout=timeout)
 
 

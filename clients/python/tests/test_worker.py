@@ -10,6 +10,7 @@ import threading
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
+from datetime import datetime, timedelta, timezone
 
 import pytest
 from conftest import WAIT_SECONDS, DevCluster, eventually
@@ -214,6 +215,50 @@ def test_sigterm_ends_the_loop_and_the_last_record_is_acknowledged(cluster: DevC
     assert (rest, program.returncode) == ("left\n", 0)
     cluster.put(stream, ["key:c"])
     assert read(worker(cluster, stream), 1) == ["c"]
+
+
+def test_a_group_skips_the_records_before_its_future_start(cluster: DevCluster) -> None:
+    stream = cluster.stream()
+    start = datetime.now(timezone.utc) + timedelta(seconds=8)
+    nodes = thalweg.Cluster(cluster.endpoint)
+    thalweg.Groups(nodes).create(stream, "later", start=start)
+    with thalweg.Worker(stream, "later", cluster=nodes) as waiting, thalweg.Producer(stream, cluster=nodes) as producer:
+        while datetime.now(timezone.utc) < start + timedelta(seconds=1):
+            producer.send("key", "a").result()
+        assert next(waiting).arrived >= start
+
+
+THREE_WORKERS = """
+import asyncio, os, sys, threading, thalweg
+
+async def handle(record):
+    os.write(1, b"handled\\n")
+
+async def main():
+    first, second, third = (thalweg.Worker(sys.argv[1], group) for group in "abc")
+    threading.Thread(target=third.run, args=(handle,)).start()
+    await asyncio.gather(first.run_async(handle), second.run_async(handle))
+
+for group in "abc":
+    thalweg.Groups().create(sys.argv[1], group)
+asyncio.run(main())
+"""
+
+
+def test_sigterm_stops_all_workers_of_a_process(cluster: DevCluster) -> None:
+    stream = cluster.stream()
+    cluster.put(stream, ["key:a"])
+    environment = {**os.environ, "THALWEG_ENDPOINT": cluster.endpoint}
+    with subprocess.Popen(
+        [sys.executable, "-c", THREE_WORKERS, stream], env=environment, stdout=subprocess.PIPE
+    ) as program:
+        try:
+            assert program.stdout is not None
+            assert [program.stdout.readline() for _ in range(3)] == [b"handled\n"] * 3
+            program.send_signal(signal.SIGTERM)
+            assert program.wait(WAIT_SECONDS) == 0
+        finally:
+            program.kill()
 
 
 def test_a_second_worker_of_the_same_name_replaces_the_first(cluster: DevCluster) -> None:

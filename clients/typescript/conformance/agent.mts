@@ -3,9 +3,20 @@
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { Groups, Producer, read, type StreamRecord, Streams, ThalwegError, Worker } from "../src/index.js";
+import {
+  Groups,
+  Producer,
+  read,
+  type RunBatchesOptions,
+  type ShardEvent,
+  type Stats,
+  type StreamRecord,
+  Streams,
+  ThalwegError,
+  Worker,
+} from "../src/index.js";
 
-type Form = "shards" | "keys" | "loop" | "batches";
+type Form = "shards" | "keys" | "loop" | "batches" | "collect";
 interface Queue {
   visibility_ms: number;
   max_receives: number;
@@ -14,10 +25,31 @@ interface Queue {
 type Command = { id: string } & (
   | { do: "create_stream"; stream: string; shards: number }
   | { do: "create_group"; stream: string; group: string }
-  | { do: "produce"; stream: string; keys: number; records: number; bytes: number; pause_ms: number }
-  | { do: "follow"; stream: string; records: number }
+  | {
+      do: "produce";
+      stream: string;
+      keys: number;
+      records: number;
+      bytes: number;
+      pause_ms: number;
+      timeout_ms?: number;
+      close_ms?: number;
+    }
+  | { do: "follow"; stream: string; records: number; start_ms?: number }
   | { do: "put"; stream: string; key: string; bytes: number }
-  | { do: "work"; stream: string; group: string; member: string; handle_ms: number; form?: Form; queue?: Queue }
+  | {
+      do: "work";
+      stream: string;
+      group: string;
+      member: string;
+      handle_ms: number;
+      form?: Form;
+      queue?: Queue;
+      events?: boolean;
+      batch_records?: number;
+      batch_wait_ms?: number;
+    }
+  | { do: "pause" | "resume" | "stats"; only: number[] }
   | { do: "stop" }
 );
 type Of<Name> = Extract<Command, { do: Name }>;
@@ -26,6 +58,7 @@ type Of<Name> = Extract<Command, { do: Name }>;
 const TIMEOUT_MS = 60_000;
 
 const workers = new Map<string, { worker: Worker; ended: Promise<void> }>();
+const watched = new Map<string, { stats(): Stats }>();
 
 function report(id: string, event: string, fields: object = {}): void {
   process.stdout.write(`${JSON.stringify({ event, id, ...fields })}\n`);
@@ -36,17 +69,20 @@ function failure(error: unknown): object {
   return { reason: error.reason, perhaps_applied: error.perhapsApplied, message: error.message };
 }
 
-async function follow({ id, stream, records }: Of<"follow">): Promise<void> {
+async function follow({ id, stream, records, start_ms = 1 }: Of<"follow">): Promise<void> {
   let left = records;
-  for await (const record of read(stream, { start: new Date(1_000), follow: true, timeoutMs: TIMEOUT_MS })) {
+  const reader = read(stream, { start: new Date(start_ms), follow: true, timeoutMs: TIMEOUT_MS });
+  watched.set(id, reader);
+  for await (const record of reader) {
     report(id, "read", { data: record.data.toString().trimEnd() });
     left -= 1;
     if (left === 0) break;
   }
 }
 
-async function produce({ id, stream, keys, records, bytes, pause_ms }: Of<"produce">): Promise<void> {
-  const producer = new Producer(stream, { timeoutMs: TIMEOUT_MS });
+async function produce({ id, stream, keys, records, bytes, pause_ms, ...times }: Of<"produce">): Promise<void> {
+  const producer = new Producer(stream, { timeoutMs: times.timeout_ms ?? TIMEOUT_MS });
+  watched.set(id, producer);
   for (let n = 0; n < records; n += 1) {
     await producer.ready();
     producer.send({ partitionKey: `${id}-${n % keys}`, data: `${id} ${n}`.padEnd(bytes) }).then(
@@ -55,7 +91,7 @@ async function produce({ id, stream, keys, records, bytes, pause_ms }: Of<"produ
     );
     if (pause_ms > 0) await sleep(pause_ms);
   }
-  await producer.close();
+  await producer.close({ timeoutMs: times.close_ms });
 }
 
 async function put({ id, stream, key, bytes }: Of<"put">): Promise<void> {
@@ -71,6 +107,7 @@ async function put({ id, stream, key, bytes }: Of<"put">): Promise<void> {
 async function run(
   worker: Worker,
   form: Form,
+  batching: RunBatchesOptions,
   handleAll: (records: readonly StreamRecord[]) => Promise<void>,
 ): Promise<void> {
   switch (form) {
@@ -79,10 +116,11 @@ async function run(
     case "keys":
       return worker.run((record) => handleAll([record]), { order: "key", concurrency: 8 });
     case "loop":
+    case "collect":
       for await (const record of worker) await handleAll([record]);
       return;
     case "batches":
-      return worker.runBatches(handleAll);
+      return worker.runBatches(handleAll, batching);
   }
 }
 
@@ -96,10 +134,15 @@ async function misbehave(data: string): Promise<void> {
   if (data.startsWith("cancel")) throw undefined as unknown;
 }
 
-function work({ id, stream, group, member, handle_ms, form = "shards", queue }: Of<"work">): void {
+function work({ id, stream, group, member, handle_ms, form = "shards", queue, ...more }: Of<"work">): void {
+  const collected: StreamRecord[] = [];
+  const onShard = ({ kind, shard }: ShardEvent): void => {
+    report(id, "shard", { kind, shard });
+    for (const record of collected) if (record.shard === shard) record.ack();
+  };
   const options =
     queue === undefined
-      ? { member }
+      ? { member, autoAck: form !== "collect", onShard: more.events ? onShard : undefined }
       : {
           queue: true,
           visibilityMs: queue.visibility_ms,
@@ -108,6 +151,8 @@ function work({ id, stream, group, member, handle_ms, form = "shards", queue }: 
         };
   const worker = new Worker(stream, queue === undefined ? group : stream, { ...options, connectTimeoutMs: TIMEOUT_MS });
   const handleAll = async (records: readonly StreamRecord[]): Promise<void> => {
+    if (more.events) report(id, "batch", { shard: records[0]!.shard, records: records.length });
+    if (form === "collect") collected.push(...records);
     for (const { shard, sequenceNumber, token, receiveCount, partitionKey, data } of records) {
       const text = data.toString().trimEnd();
       const where = { shard, sequence_number: sequenceNumber, token: Number(token) };
@@ -119,7 +164,9 @@ function work({ id, stream, group, member, handle_ms, form = "shards", queue }: 
     if (first.data.toString().startsWith("fail")) throw new Error("as told");
     if (first.data.toString().startsWith("hopeless")) first.giveUp("as told");
   };
-  const ended = run(worker, form, handleAll).catch((error: unknown) => report(id, "error", failure(error)));
+  watched.set(id, worker);
+  const batching = { maxRecords: more.batch_records, maxWaitMs: more.batch_wait_ms };
+  const ended = run(worker, form, batching, handleAll).catch((error: unknown) => report(id, "error", failure(error)));
   workers.set(id, { worker, ended });
 }
 
@@ -131,6 +178,14 @@ async function stop(id: string): Promise<void> {
 
 async function carryOut(command: Command): Promise<void> {
   switch (command.do) {
+    case "pause":
+    case "resume":
+    case "stats": {
+      if (command.do !== "stats") workers.get(command.id)?.worker[command.do](...command.only);
+      const stats = watched.get(command.id)?.stats();
+      report(command.id, "stats", { ...stats, buffered_bytes: stats?.bufferedBytes, lag_ms: stats?.lagMs });
+      return;
+    }
     case "put":
       await put(command);
       return;

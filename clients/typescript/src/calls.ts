@@ -3,10 +3,9 @@
 import { performance } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import type { Client } from "@grpc/grpc-js";
-
 import { Backoff } from "./backoff.js";
 import { Cluster } from "./cluster.js";
+import type { Connection } from "./connection.js";
 import * as errors from "./errors.js";
 import { type Answer, callUnary, type Method } from "./unary-call.js";
 
@@ -109,7 +108,7 @@ export class Calls {
  */
 export async function callOnce<Request, Response>(
   cluster: Cluster,
-  node: { address: string; client: Client },
+  node: { address: string; client: Connection },
   method: Method<Request, Response>,
   request: Request,
   patienceMs: number,

@@ -2,9 +2,10 @@
 
 import { readFileSync } from "node:fs";
 
-import { type ChannelCredentials, type ChannelOptions, Client, credentials, Metadata } from "@grpc/grpc-js";
+import { type ChannelCredentials, type ChannelOptions, credentials, Metadata } from "@grpc/grpc-js";
 
 import { type AccessKey, authorize, findAccessKey, readAccessKey } from "./access-key.js";
+import { Connection } from "./connection.js";
 import { InvalidRequestError, messageOf } from "./errors.js";
 import { checkOptions } from "./options.js";
 import { findRole, type Role } from "./role.js";
@@ -123,15 +124,15 @@ export class Cluster {
    * Connects for one call. After `silenceMs` without a message, the node has to show that it is there.
    * @internal
    */
-  connect(address: string, silenceMs = SILENCE_MS): Client {
+  connect(address: string, silenceMs = SILENCE_MS): Connection {
     try {
       this.#channelCredentials = this.#readCredentials();
     } catch {
       // Certificates are renewed on disk. While the files cannot be used, the earlier ones serve.
     }
-    return new Client(address, this.#channelCredentials, {
+    return new Connection(address, this.#channelCredentials, {
       ...CHANNEL_OPTIONS,
-      // Finds a connection whose other end is gone, while no messages are due.
+      // Finds a connection whose other end is gone, if that node sends no heartbeats.
       "grpc.keepalive_time_ms": silenceMs,
       "grpc.keepalive_timeout_ms": silenceMs,
     });
@@ -143,6 +144,7 @@ export class Cluster {
    */
   metadata(method: string): Metadata {
     const metadata = new Metadata();
+    metadata.set("thalweg-heartbeats", "1");
     const key = this.role?.useSession() ?? this.#accessKey;
     if (key !== undefined) metadata.set("authorization", authorize(key, method));
     return metadata;

@@ -1,14 +1,9 @@
 /** A call with messages in both directions, which lasts until one side ends it. */
 
-import {
-  type CallOptions,
-  type Client,
-  type ClientDuplexStream,
-  connectivityState,
-  status as codes,
-} from "@grpc/grpc-js";
+import { type CallOptions, type ClientDuplexStream, connectivityState, status as codes } from "@grpc/grpc-js";
 
 import type { Cluster } from "./cluster.js";
+import type { Connection } from "./connection.js";
 import * as errors from "./errors.js";
 import type { Method } from "./unary-call.js";
 
@@ -21,6 +16,8 @@ interface Events<Response> {
   /** The node has accepted the call, and named it. */
   onAccepted?: () => void;
   onResponse: (response: Response) => void;
+  /** Whether the program takes responses. Otherwise flow control may hold the heartbeats back. Default: always. */
+  isReading?: () => boolean;
 }
 
 export class DuplexCall<Request, Response> {
@@ -39,7 +36,7 @@ export class DuplexCall<Request, Response> {
 
   constructor(
     cluster: Cluster,
-    client: Client,
+    client: Connection,
     address: string,
     method: Method<Request, Response>,
     events: Events<Response>,
@@ -52,7 +49,10 @@ export class DuplexCall<Request, Response> {
       const deadline = Date.now() + connectTimeoutMs;
       // The caller gets this object before the first event.
       queueMicrotask(() => this.#awaitConnection(client, address, deadline, events.onConnected));
+      const isDue = (): boolean => client.hasHeartbeats && (events.isReading?.() ?? true);
+      const unwatch = client.watch(isDue, (silence) => this.break(silence));
       const error = await this.#run(call, address, events);
+      unwatch();
       return error && cluster.role ? cluster.role.noteFailure(error) : error;
     };
     this.ended = cluster.role?.needsSession
@@ -110,7 +110,7 @@ export class DuplexCall<Request, Response> {
   }
 
   /** Does not use `waitForReady` of the client, which connects a closed client again. */
-  #awaitConnection(client: Client, address: string, deadline: number, onConnected = (): void => undefined): void {
+  #awaitConnection(client: Connection, address: string, deadline: number, onConnected = (): void => undefined): void {
     if (this.#hasEnded) return;
     const channel = client.getChannel();
     const state = channel.getConnectivityState(false);
@@ -134,7 +134,7 @@ export class DuplexCall<Request, Response> {
   }
 }
 
-function errorIfClosed(client: Client, address: string): errors.ThalwegError | undefined {
+function errorIfClosed(client: Connection, address: string): errors.ThalwegError | undefined {
   if (client.getChannel().getConnectivityState(false) !== connectivityState.SHUTDOWN) return undefined;
   return new errors.UnavailableError(`the connection to ${address} was closed`, { reason: "UNAVAILABLE" });
 }

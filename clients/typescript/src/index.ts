@@ -46,13 +46,15 @@ export {
 } from "./groups.js";
 export type { HeaderValue, NewHeaders } from "./producer/attributes.js";
 export type { Written } from "./producer/outbox.js";
-export { Producer, type ProducerOptions } from "./producer/producer.js";
+export { type CloseOptions, Producer, type ProducerOptions } from "./producer/producer.js";
 export type { NewRecord } from "./producer/record.js";
 export { type CreateQueueOptions, type DeadLetter, type Queue, type QueueDescription, Queues } from "./queues.js";
 export { read, type Reader, type ReadOptions } from "./reader/reader.js";
 export type { Header, ReadRecord } from "./record.js";
+export type { Stats } from "./stats.js";
 export { type CreateStreamOptions, type Stream, Streams } from "./streams.js";
 export { type CreateTriggerOptions, type Trigger, type TriggerDescription, Triggers } from "./triggers.js";
+export type { ShardEvent } from "./worker/event.js";
 export type { Order } from "./worker/order.js";
 export type { RetryOptions, StreamRecord } from "./worker/record.js";
 export { type RunBatchesOptions, type RunOptions, Worker, type WorkerOptions } from "./worker/worker.js";

@@ -7,7 +7,7 @@ import type { AdminOptions, CallOptions } from "./calls.js";
 import type { ClusterOptions } from "./cluster.js";
 import { InvalidRequestError } from "./errors.js";
 import type { CreateGroupOptions } from "./groups.js";
-import type { ProducerOptions } from "./producer/producer.js";
+import type { CloseOptions, ProducerOptions } from "./producer/producer.js";
 import type { CreateQueueOptions } from "./queues.js";
 import type { ReadOptions } from "./reader/reader.js";
 import type { CreateStreamOptions } from "./streams.js";
@@ -99,6 +99,7 @@ const OPTIONS = {
     visibilityMs: NUMBER,
     maxReceives: NUMBER,
     timeLimitMs: NUMBER,
+    onShard: FUNCTION,
   } satisfies Kinds<WorkerOptions>,
   read: {
     start: TIME,
@@ -112,7 +113,7 @@ const OPTIONS = {
     signal: SIGNAL,
   } satisfies Kinds<ReadOptions>,
   run,
-  runBatches: { ...run, maxRecords: NUMBER } satisfies Kinds<RunBatchesOptions>,
+  runBatches: { ...run, maxRecords: NUMBER, maxWaitMs: MILLIS } satisfies Kinds<RunBatchesOptions>,
   "create of a stream": {
     ...call,
     shards: COUNT,
@@ -150,6 +151,7 @@ const OPTIONS = {
     maxAgeMs: MILLIS,
     halve: BOOLEAN,
   } satisfies Kinds<CreateTriggerOptions>,
+  close: { timeoutMs: MILLIS } satisfies Kinds<CloseOptions>,
   retry: { afterMs: NUMBER } satisfies Kinds<RetryOptions>,
   "the call": call,
 };

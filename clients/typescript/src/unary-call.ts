@@ -1,7 +1,8 @@
 /** One attempt of a call with one request and one response. */
 
-import type { Client, Metadata } from "@grpc/grpc-js";
+import type { Metadata } from "@grpc/grpc-js";
 
+import type { Connection } from "./connection.js";
 import * as errors from "./errors.js";
 
 /** A method as the generated code describes it. */
@@ -22,14 +23,15 @@ export type Answer<Response> = { response: Response } | { error: errors.ThalwegE
  * @internal
  */
 export async function callUnary<Request, Response>(
-  { address, client }: { address: string; client: Client },
+  { address, client }: { address: string; client: Connection },
   method: Method<Request, Response>,
   request: Request,
   { metadata, deadline, signal }: { metadata: Metadata; deadline: number; signal: AbortSignal | undefined },
 ): Promise<Answer<Response>> {
   let cancel = (): void => undefined;
+  let unwatch = (): void => undefined;
   try {
-    return await new Promise((resolve) => {
+    const answer = await new Promise<Answer<Response>>((resolve) => {
       const call = client.makeUnaryRequest(
         method.path,
         method.requestSerialize,
@@ -44,8 +46,20 @@ export async function callUnary<Request, Response>(
       );
       cancel = () => call.cancel();
       signal?.addEventListener("abort", cancel);
+      // Other calls may rightly take long on a node that is too busy for a probe.
+      const isOfQueue = method.path.includes(".QueueService/");
+      unwatch = client.watch(
+        () => isOfQueue,
+        (error) => {
+          resolve({ error });
+          cancel();
+        },
+      );
     });
+    if ("error" in answer && !signal?.aborted) client.avoidAfter(answer.error);
+    return answer;
   } finally {
+    unwatch();
     signal?.removeEventListener("abort", cancel);
   }
 }

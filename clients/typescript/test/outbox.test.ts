@@ -20,7 +20,15 @@ function answer(request: Request | undefined, advised?: PutSize): void {
   assert.ok(request);
   const results = request.pending.map(() => ({ shard: 0, sequenceNumber: "1", failure: undefined }));
   outbox.answer(
-    { number: request.number, results, refused: undefined, advised, keepsHeaders: true, keepsKafkaFields: true },
+    {
+      number: request.number,
+      results,
+      refused: undefined,
+      heartbeat: undefined,
+      advised,
+      keepsHeaders: true,
+      keepsKafkaFields: true,
+    },
     undefined,
   );
 }
@@ -47,4 +55,10 @@ test("a busy node gets only full requests", () => {
   assert.equal(outbox.next()?.pending.length, 1);
   add(1, 4 << 20);
   assert.equal(outbox.next()?.pending.length, 1);
+});
+
+test("the deadline of a sent record ends with the duplicate detection", () => {
+  void outbox.add(PutRecord.create({ partitionKey: "k" }), 3_600_000);
+  assert.equal(outbox.next(Infinity, 600_000)?.perhapsApplied, true);
+  assert.equal(outbox.nextDeadline, 600_000);
 });

@@ -49,7 +49,7 @@ const record = (number: number, key = "key"): { partitionKey: string; data: stri
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, number) => number);
 
 test("each record gets its own result, and records of one moment leave together", async () => {
-  const one = producer();
+  const one = producer({ timeoutMs: 60_000 });
   const written = await Promise.all(numbers(5_000).map((number) => one.send(record(number))));
   assert.deepEqual(
     written.map(({ sequenceNumber }) => Number(sequenceNumber)),
@@ -57,7 +57,7 @@ test("each record gets its own result, and records of one moment leave together"
   );
   assert.deepEqual(
     node.requests.map((request) => request.records.length),
-    [2_000, 2_000, 1_000],
+    [1_553, 2_000, 1_447], "the first request is smaller",
   );
   assert.ok(node.requests.every((request) => !request.isRetry && request.timeoutMs > 25_000));
 });
@@ -120,7 +120,7 @@ test("few requests follow one that is unanswered, so that the cluster still know
 });
 
 test("a large record travels alone, and others by bytes", async () => {
-  const one = producer();
+  const one = producer({ timeoutMs: 60_000 });
   const data = (mib: number): { partitionKey: string; data: Buffer } => ({
     partitionKey: "key",
     data: Buffer.alloc(mib * 1024 * 1024),
@@ -128,7 +128,7 @@ test("a large record travels alone, and others by bytes", async () => {
   await Promise.all([1, 1, 1, 9, 1].map((mib) => one.send(data(mib))));
   assert.deepEqual(
     node.requests.map((request) => request.records.length),
-    [3, 1, 1],
+    [1, 2, 1, 1], "the first request is smaller",
   );
 });
 
@@ -222,6 +222,7 @@ test("a node that is cut off and gives up on all records is left", async () => {
         results,
         refused: undefined,
         advised: undefined,
+        heartbeat: undefined,
         keepsHeaders: true,
         keepsKafkaFields: true,
       };
@@ -408,4 +409,18 @@ test("`close` waits for all results, and a producer without records holds no cal
   await eventually(() => node.openCalls === 0);
   await forgotten.send(record(4));
   assert.equal(log.records.length, 3);
+});
+
+test("sends beyond the buffer cause one warning, and sends after `ready` none", async () => {
+  const lines: string[] = [];
+  const cluster = new Cluster({ endpoints: node.endpoint, log: (line) => lines.push(line) });
+  const small = producer({ cluster, bufferBytes: 1_000 });
+  const records = Array.from({ length: 20 }, () => ({ partitionKey: "k", data: "x".repeat(500) }));
+  await small.sendAll(records);
+  assert.equal(lines.length, 0);
+  await Promise.all(records.map((record) => small.send(record)));
+  assert.deepEqual(
+    lines.map((line) => line.includes("await `ready`")),
+    [true],
+  );
 });

@@ -223,7 +223,7 @@ test("a closed worker leaves no listener on its signal", async () => {
 
 test("a heartbeat is answered once", () => {
   const scene = new Scene("shard");
-  scene.receive({ $case: "heartbeat", value: { problem: "" } });
-  assert.deepEqual(scene.session.takeRequests(), [{ what: { $case: "heartbeat", value: { problem: "" } } }]);
+  scene.receive({ $case: "heartbeat", value: { problem: "", lagMs: 0n, unackedBytes: 0n, nodeAddress: "" } });
+  assert.deepEqual(scene.session.takeRequests(), [{ what: { $case: "heartbeat", value: { problem: "", lagMs: 0n, unackedBytes: 0n, nodeAddress: "" } } }]);
   assert.deepEqual(scene.session.takeRequests(), []);
 });

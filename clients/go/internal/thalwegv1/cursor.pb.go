@@ -1385,9 +1385,11 @@ type AdviseResponse struct {
 	Replaced bool `protobuf:"varint,2,opt,name=replaced,proto3" json:"replaced,omitempty"`
 	// The adviser has just begun, and may not know of all shards that the earlier one has given out. The member claims only
 	// those that are free.
-	OnlyFree      bool `protobuf:"varint,3,opt,name=only_free,json=onlyFree,proto3" json:"only_free,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OnlyFree bool `protobuf:"varint,3,opt,name=only_free,json=onlyFree,proto3" json:"only_free,omitempty"`
+	// Some of the shards that no member gets, because their leaders do not report the group's position.
+	UnavailableShards []uint32 `protobuf:"varint,4,rep,packed,name=unavailable_shards,json=unavailableShards,proto3" json:"unavailable_shards,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *AdviseResponse) Reset() {
@@ -1439,6 +1441,13 @@ func (x *AdviseResponse) GetOnlyFree() bool {
 		return x.OnlyFree
 	}
 	return false
+}
+
+func (x *AdviseResponse) GetUnavailableShards() []uint32 {
+	if x != nil {
+		return x.UnavailableShards
+	}
+	return nil
 }
 
 type ListMembersRequest struct {
@@ -2015,11 +2024,12 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\vone_process\x18\f \x01(\bR\n" +
 	"oneProcess\x12\x1a\n" +
 	"\brevision\x18\r \x01(\x04R\brevision\x12\x18\n" +
-	"\aproblem\x18\x0e \x01(\tR\aproblem\"a\n" +
+	"\aproblem\x18\x0e \x01(\tR\aproblem\"\x90\x01\n" +
 	"\x0eAdviseResponse\x12\x16\n" +
 	"\x06shards\x18\x01 \x03(\rR\x06shards\x12\x1a\n" +
 	"\breplaced\x18\x02 \x01(\bR\breplaced\x12\x1b\n" +
-	"\tonly_free\x18\x03 \x01(\bR\bonlyFree\"{\n" +
+	"\tonly_free\x18\x03 \x01(\bR\bonlyFree\x12-\n" +
+	"\x12unavailable_shards\x18\x04 \x03(\rR\x11unavailableShards\"{\n" +
 	"\x12ListMembersRequest\x129\n" +
 	"\radviser_shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\fadviserShard\x12*\n" +
 	"\x05group\x18\x02 \x01(\v2\x14.thalweg.v1.GroupRefR\x05group\"H\n" +

@@ -1312,12 +1312,14 @@ type Join struct {
 	// The member can open record batches itself, also compressed ones. It may then get `unopened` in place of `records`,
 	// which saves the node most of its work, and the network what compression has saved.
 	OpensBatches bool `protobuf:"varint,8,opt,name=opens_batches,json=opensBatches,proto3" json:"opens_batches,omitempty"`
-	// The node sends a Heartbeat every second, and the member sends them as often, also while its handler runs.
+	// The node sends a Heartbeat at least every second, and the member answers each, also while its handler runs.
 	Heartbeats bool `protobuf:"varint,9,opt,name=heartbeats,proto3" json:"heartbeats,omitempty"`
 	// The member accepts records with large headers, as record.proto defines them. Otherwise it gets fewer headers.
 	AcceptsLargeHeaders bool `protobuf:"varint,10,opt,name=accepts_large_headers,json=acceptsLargeHeaders,proto3" json:"accepts_large_headers,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// The node sends Flush messages. For members that collect records before they acknowledge them.
+	Flushes       bool `protobuf:"varint,11,opt,name=flushes,proto3" json:"flushes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Join) Reset() {
@@ -1420,11 +1422,24 @@ func (x *Join) GetAcceptsLargeHeaders() bool {
 	return false
 }
 
-// Keeps a proxy from ending the call as idle. It has no other effect.
+func (x *Join) GetFlushes() bool {
+	if x != nil {
+		return x.Flushes
+	}
+	return false
+}
+
+// Shows that its sender is alive, and keeps a proxy from ending the call as idle. After the first heartbeat, a client that
+// receives no byte for 3 s should continue on another node. Only nodes set the fields.
 type Heartbeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Set by the node while it cannot read a shard of the member, for example because an encryption key is missing. For logs.
-	Problem       string `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Why records of this call are waiting, such as a shard without a quorum, a quota or a missing key. For logs and errors.
+	Problem string `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The lag of the shard that is furthest behind. For a member, that is the age of the oldest unacknowledged record.
+	LagMs uint64 `protobuf:"varint,2,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`
+	// Only for a member: how much of `max_unacked_bytes` is in use, and the advertised address of the node.
+	UnackedBytes  uint64 `protobuf:"varint,3,opt,name=unacked_bytes,json=unackedBytes,proto3" json:"unacked_bytes,omitempty"`
+	NodeAddress   string `protobuf:"bytes,4,opt,name=node_address,json=nodeAddress,proto3" json:"node_address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1466,6 +1481,82 @@ func (x *Heartbeat) GetProblem() string {
 	return ""
 }
 
+func (x *Heartbeat) GetLagMs() uint64 {
+	if x != nil {
+		return x.LagMs
+	}
+	return 0
+}
+
+func (x *Heartbeat) GetUnackedBytes() uint64 {
+	if x != nil {
+		return x.UnackedBytes
+	}
+	return 0
+}
+
+func (x *Heartbeat) GetNodeAddress() string {
+	if x != nil {
+		return x.NodeAddress
+	}
+	return ""
+}
+
+// No further records of the lease come before some are acknowledged, so the member should not wait for a fuller batch.
+type Flush struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Lease uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	// All records of the closed shard were delivered, and its children wait for their acknowledgement. Otherwise
+	// `max_unacked_bytes` is exhausted.
+	IsShardEnd    bool `protobuf:"varint,2,opt,name=is_shard_end,json=isShardEnd,proto3" json:"is_shard_end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Flush) Reset() {
+	*x = Flush{}
+	mi := &file_thalweg_v1_groups_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Flush) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Flush) ProtoMessage() {}
+
+func (x *Flush) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_groups_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Flush.ProtoReflect.Descriptor instead.
+func (*Flush) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *Flush) GetLease() uint64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
+}
+
+func (x *Flush) GetIsShardEnd() bool {
+	if x != nil {
+		return x.IsShardEnd
+	}
+	return false
+}
+
 // This record of the lease and all before it are handled. An acknowledgement of a lease that has ended has no effect.
 type Ack struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1481,7 +1572,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[17]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1493,7 +1584,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[17]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1506,7 +1597,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{17}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Ack) GetLease() uint64 {
@@ -1541,7 +1632,7 @@ type Release struct {
 
 func (x *Release) Reset() {
 	*x = Release{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[18]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1553,7 +1644,7 @@ func (x *Release) String() string {
 func (*Release) ProtoMessage() {}
 
 func (x *Release) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[18]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1566,7 +1657,7 @@ func (x *Release) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Release.ProtoReflect.Descriptor instead.
 func (*Release) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{18}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Release) GetLease() uint64 {
@@ -1588,6 +1679,7 @@ type WorkResponse struct {
 	//	*WorkResponse_Committed
 	//	*WorkResponse_Finished
 	//	*WorkResponse_Heartbeat
+	//	*WorkResponse_Flush
 	What          isWorkResponse_What `protobuf_oneof:"what"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1595,7 +1687,7 @@ type WorkResponse struct {
 
 func (x *WorkResponse) Reset() {
 	*x = WorkResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[19]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1607,7 +1699,7 @@ func (x *WorkResponse) String() string {
 func (*WorkResponse) ProtoMessage() {}
 
 func (x *WorkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[19]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1620,7 +1712,7 @@ func (x *WorkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkResponse.ProtoReflect.Descriptor instead.
 func (*WorkResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{19}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *WorkResponse) GetWhat() isWorkResponse_What {
@@ -1693,6 +1785,15 @@ func (x *WorkResponse) GetHeartbeat() *Heartbeat {
 	return nil
 }
 
+func (x *WorkResponse) GetFlush() *Flush {
+	if x != nil {
+		if x, ok := x.What.(*WorkResponse_Flush); ok {
+			return x.Flush
+		}
+	}
+	return nil
+}
+
 type isWorkResponse_What interface {
 	isWorkResponse_What()
 }
@@ -1725,6 +1826,10 @@ type WorkResponse_Heartbeat struct {
 	Heartbeat *Heartbeat `protobuf:"bytes,7,opt,name=heartbeat,proto3,oneof"`
 }
 
+type WorkResponse_Flush struct {
+	Flush *Flush `protobuf:"bytes,8,opt,name=flush,proto3,oneof"`
+}
+
 func (*WorkResponse_Leased) isWorkResponse_What() {}
 
 func (*WorkResponse_Batch) isWorkResponse_What() {}
@@ -1738,6 +1843,8 @@ func (*WorkResponse_Committed) isWorkResponse_What() {}
 func (*WorkResponse_Finished) isWorkResponse_What() {}
 
 func (*WorkResponse_Heartbeat) isWorkResponse_What() {}
+
+func (*WorkResponse_Flush) isWorkResponse_What() {}
 
 // The member owns a shard from here on.
 type Leased struct {
@@ -1755,7 +1862,7 @@ type Leased struct {
 
 func (x *Leased) Reset() {
 	*x = Leased{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[20]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1767,7 +1874,7 @@ func (x *Leased) String() string {
 func (*Leased) ProtoMessage() {}
 
 func (x *Leased) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[20]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1780,7 +1887,7 @@ func (x *Leased) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leased.ProtoReflect.Descriptor instead.
 func (*Leased) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{20}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Leased) GetLease() uint64 {
@@ -1827,7 +1934,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[21]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1839,7 +1946,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[21]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1852,7 +1959,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{21}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Batch) GetLease() uint64 {
@@ -1898,7 +2005,7 @@ type UnopenedBatch struct {
 
 func (x *UnopenedBatch) Reset() {
 	*x = UnopenedBatch{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[22]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1910,7 +2017,7 @@ func (x *UnopenedBatch) String() string {
 func (*UnopenedBatch) ProtoMessage() {}
 
 func (x *UnopenedBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[22]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1923,7 +2030,7 @@ func (x *UnopenedBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnopenedBatch.ProtoReflect.Descriptor instead.
 func (*UnopenedBatch) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{22}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *UnopenedBatch) GetFirstSequenceNumber() string {
@@ -1978,7 +2085,7 @@ type WorkRecord struct {
 
 func (x *WorkRecord) Reset() {
 	*x = WorkRecord{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[23]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1990,7 +2097,7 @@ func (x *WorkRecord) String() string {
 func (*WorkRecord) ProtoMessage() {}
 
 func (x *WorkRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[23]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2003,7 +2110,7 @@ func (x *WorkRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkRecord.ProtoReflect.Descriptor instead.
 func (*WorkRecord) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{23}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WorkRecord) GetSequenceNumber() string {
@@ -2110,7 +2217,7 @@ type Header struct {
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2122,7 +2229,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[24]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2135,7 +2242,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{24}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Header) GetName() string {
@@ -2164,7 +2271,7 @@ type Revoking struct {
 
 func (x *Revoking) Reset() {
 	*x = Revoking{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2176,7 +2283,7 @@ func (x *Revoking) String() string {
 func (*Revoking) ProtoMessage() {}
 
 func (x *Revoking) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[25]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2189,7 +2296,7 @@ func (x *Revoking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoking.ProtoReflect.Descriptor instead.
 func (*Revoking) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{25}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Revoking) GetLease() uint64 {
@@ -2217,7 +2324,7 @@ type Lost struct {
 
 func (x *Lost) Reset() {
 	*x = Lost{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2229,7 +2336,7 @@ func (x *Lost) String() string {
 func (*Lost) ProtoMessage() {}
 
 func (x *Lost) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[26]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2242,7 +2349,7 @@ func (x *Lost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lost.ProtoReflect.Descriptor instead.
 func (*Lost) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{26}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Lost) GetLease() uint64 {
@@ -2271,7 +2378,7 @@ type Committed struct {
 
 func (x *Committed) Reset() {
 	*x = Committed{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2283,7 +2390,7 @@ func (x *Committed) String() string {
 func (*Committed) ProtoMessage() {}
 
 func (x *Committed) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[27]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2296,7 +2403,7 @@ func (x *Committed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Committed.ProtoReflect.Descriptor instead.
 func (*Committed) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{27}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Committed) GetLease() uint64 {
@@ -2323,7 +2430,7 @@ type Finished struct {
 
 func (x *Finished) Reset() {
 	*x = Finished{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2335,7 +2442,7 @@ func (x *Finished) String() string {
 func (*Finished) ProtoMessage() {}
 
 func (x *Finished) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[28]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2348,7 +2455,7 @@ func (x *Finished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finished.ProtoReflect.Descriptor instead.
 func (*Finished) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{28}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Finished) GetLease() uint64 {
@@ -2369,7 +2476,7 @@ type PeekDeadLettersRequest struct {
 
 func (x *PeekDeadLettersRequest) Reset() {
 	*x = PeekDeadLettersRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2381,7 +2488,7 @@ func (x *PeekDeadLettersRequest) String() string {
 func (*PeekDeadLettersRequest) ProtoMessage() {}
 
 func (x *PeekDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[29]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2394,7 +2501,7 @@ func (x *PeekDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*PeekDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{29}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PeekDeadLettersRequest) GetQueue() string {
@@ -2421,7 +2528,7 @@ type PeekDeadLettersResponse struct {
 
 func (x *PeekDeadLettersResponse) Reset() {
 	*x = PeekDeadLettersResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2433,7 +2540,7 @@ func (x *PeekDeadLettersResponse) String() string {
 func (*PeekDeadLettersResponse) ProtoMessage() {}
 
 func (x *PeekDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[30]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2446,7 +2553,7 @@ func (x *PeekDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*PeekDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{30}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PeekDeadLettersResponse) GetLetters() []*PeekedDeadLetter {
@@ -2470,7 +2577,7 @@ type PeekedDeadLetter struct {
 
 func (x *PeekedDeadLetter) Reset() {
 	*x = PeekedDeadLetter{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2482,7 +2589,7 @@ func (x *PeekedDeadLetter) String() string {
 func (*PeekedDeadLetter) ProtoMessage() {}
 
 func (x *PeekedDeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[31]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2495,7 +2602,7 @@ func (x *PeekedDeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekedDeadLetter.ProtoReflect.Descriptor instead.
 func (*PeekedDeadLetter) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{31}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PeekedDeadLetter) GetSequenceNumber() string {
@@ -2540,7 +2647,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2552,7 +2659,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[32]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2565,7 +2672,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{32}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *QueueSettings) GetVisibilityMs() uint64 {
@@ -2595,7 +2702,7 @@ type QueueTiming struct {
 
 func (x *QueueTiming) Reset() {
 	*x = QueueTiming{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2607,7 +2714,7 @@ func (x *QueueTiming) String() string {
 func (*QueueTiming) ProtoMessage() {}
 
 func (x *QueueTiming) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[33]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2620,7 +2727,7 @@ func (x *QueueTiming) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueTiming.ProtoReflect.Descriptor instead.
 func (*QueueTiming) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{33}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *QueueTiming) GetDelayMs() uint64 {
@@ -2657,7 +2764,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2669,7 +2776,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[34]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2682,7 +2789,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{34}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Queue) GetName() string {
@@ -2774,7 +2881,7 @@ type CreateQueueRequest struct {
 
 func (x *CreateQueueRequest) Reset() {
 	*x = CreateQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2786,7 +2893,7 @@ func (x *CreateQueueRequest) String() string {
 func (*CreateQueueRequest) ProtoMessage() {}
 
 func (x *CreateQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[35]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2799,7 +2906,7 @@ func (x *CreateQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateQueueRequest.ProtoReflect.Descriptor instead.
 func (*CreateQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{35}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CreateQueueRequest) GetQueue() string {
@@ -2862,7 +2969,7 @@ type CreateQueueResponse struct {
 
 func (x *CreateQueueResponse) Reset() {
 	*x = CreateQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2874,7 +2981,7 @@ func (x *CreateQueueResponse) String() string {
 func (*CreateQueueResponse) ProtoMessage() {}
 
 func (x *CreateQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[36]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2887,7 +2994,7 @@ func (x *CreateQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateQueueResponse.ProtoReflect.Descriptor instead.
 func (*CreateQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{36}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CreateQueueResponse) GetQueue() *Queue {
@@ -2917,7 +3024,7 @@ type UpdateQueueRequest struct {
 
 func (x *UpdateQueueRequest) Reset() {
 	*x = UpdateQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2929,7 +3036,7 @@ func (x *UpdateQueueRequest) String() string {
 func (*UpdateQueueRequest) ProtoMessage() {}
 
 func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[37]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2942,7 +3049,7 @@ func (x *UpdateQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueRequest.ProtoReflect.Descriptor instead.
 func (*UpdateQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{37}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *UpdateQueueRequest) GetQueue() string {
@@ -2989,7 +3096,7 @@ type UpdateQueueResponse struct {
 
 func (x *UpdateQueueResponse) Reset() {
 	*x = UpdateQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3001,7 +3108,7 @@ func (x *UpdateQueueResponse) String() string {
 func (*UpdateQueueResponse) ProtoMessage() {}
 
 func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[38]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3014,7 +3121,7 @@ func (x *UpdateQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateQueueResponse.ProtoReflect.Descriptor instead.
 func (*UpdateQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{38}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *UpdateQueueResponse) GetQueue() *Queue {
@@ -3035,7 +3142,7 @@ type PauseQueueRequest struct {
 
 func (x *PauseQueueRequest) Reset() {
 	*x = PauseQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3047,7 +3154,7 @@ func (x *PauseQueueRequest) String() string {
 func (*PauseQueueRequest) ProtoMessage() {}
 
 func (x *PauseQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[39]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3060,7 +3167,7 @@ func (x *PauseQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseQueueRequest.ProtoReflect.Descriptor instead.
 func (*PauseQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{39}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PauseQueueRequest) GetQueue() string {
@@ -3086,7 +3193,7 @@ type PauseQueueResponse struct {
 
 func (x *PauseQueueResponse) Reset() {
 	*x = PauseQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3098,7 +3205,7 @@ func (x *PauseQueueResponse) String() string {
 func (*PauseQueueResponse) ProtoMessage() {}
 
 func (x *PauseQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[40]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3111,7 +3218,7 @@ func (x *PauseQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseQueueResponse.ProtoReflect.Descriptor instead.
 func (*PauseQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{40}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PauseQueueResponse) GetQueue() *Queue {
@@ -3132,7 +3239,7 @@ type DescribeQueueRequest struct {
 
 func (x *DescribeQueueRequest) Reset() {
 	*x = DescribeQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3144,7 +3251,7 @@ func (x *DescribeQueueRequest) String() string {
 func (*DescribeQueueRequest) ProtoMessage() {}
 
 func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[41]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3157,7 +3264,7 @@ func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueRequest.ProtoReflect.Descriptor instead.
 func (*DescribeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{41}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DescribeQueueRequest) GetQueue() string {
@@ -3189,7 +3296,7 @@ type DescribeQueueResponse struct {
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3201,7 +3308,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[42]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3214,7 +3321,7 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{42}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DescribeQueueResponse) GetQueue() *Queue {
@@ -3267,7 +3374,7 @@ type QueueCounts struct {
 
 func (x *QueueCounts) Reset() {
 	*x = QueueCounts{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3279,7 +3386,7 @@ func (x *QueueCounts) String() string {
 func (*QueueCounts) ProtoMessage() {}
 
 func (x *QueueCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[43]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3292,7 +3399,7 @@ func (x *QueueCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueCounts.ProtoReflect.Descriptor instead.
 func (*QueueCounts) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{43}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *QueueCounts) GetVisible() uint64 {
@@ -3354,7 +3461,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3366,7 +3473,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[44]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3379,7 +3486,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{44}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListQueuesRequest) GetStreamName() string {
@@ -3398,7 +3505,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3410,7 +3517,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[45]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3423,7 +3530,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{45}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListQueuesResponse) GetQueues() []*Queue {
@@ -3443,7 +3550,7 @@ type SeekQueueRequest struct {
 
 func (x *SeekQueueRequest) Reset() {
 	*x = SeekQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3455,7 +3562,7 @@ func (x *SeekQueueRequest) String() string {
 func (*SeekQueueRequest) ProtoMessage() {}
 
 func (x *SeekQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[46]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3468,7 +3575,7 @@ func (x *SeekQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekQueueRequest.ProtoReflect.Descriptor instead.
 func (*SeekQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{46}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SeekQueueRequest) GetQueue() string {
@@ -3494,7 +3601,7 @@ type SeekQueueResponse struct {
 
 func (x *SeekQueueResponse) Reset() {
 	*x = SeekQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3506,7 +3613,7 @@ func (x *SeekQueueResponse) String() string {
 func (*SeekQueueResponse) ProtoMessage() {}
 
 func (x *SeekQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[47]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3519,7 +3626,7 @@ func (x *SeekQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekQueueResponse.ProtoReflect.Descriptor instead.
 func (*SeekQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{47}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SeekQueueResponse) GetQueue() *Queue {
@@ -3538,7 +3645,7 @@ type DeleteQueueRequest struct {
 
 func (x *DeleteQueueRequest) Reset() {
 	*x = DeleteQueueRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3550,7 +3657,7 @@ func (x *DeleteQueueRequest) String() string {
 func (*DeleteQueueRequest) ProtoMessage() {}
 
 func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[48]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3563,7 +3670,7 @@ func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQueueRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{48}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DeleteQueueRequest) GetQueue() string {
@@ -3581,7 +3688,7 @@ type DeleteQueueResponse struct {
 
 func (x *DeleteQueueResponse) Reset() {
 	*x = DeleteQueueResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3593,7 +3700,7 @@ func (x *DeleteQueueResponse) String() string {
 func (*DeleteQueueResponse) ProtoMessage() {}
 
 func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[49]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3606,7 +3713,7 @@ func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQueueResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{49}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{50}
 }
 
 type ReceiveRequest struct {
@@ -3631,7 +3738,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3643,7 +3750,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[50]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3656,7 +3763,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{50}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ReceiveRequest) GetQueue() string {
@@ -3724,7 +3831,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3736,7 +3843,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[51]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3749,7 +3856,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{51}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReceiveResponse) GetRecords() []*ReceivedRecord {
@@ -3803,7 +3910,7 @@ type ReceivedRecord struct {
 
 func (x *ReceivedRecord) Reset() {
 	*x = ReceivedRecord{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3815,7 +3922,7 @@ func (x *ReceivedRecord) String() string {
 func (*ReceivedRecord) ProtoMessage() {}
 
 func (x *ReceivedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[52]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3828,7 +3935,7 @@ func (x *ReceivedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceivedRecord.ProtoReflect.Descriptor instead.
 func (*ReceivedRecord) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{52}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReceivedRecord) GetReceipt() string {
@@ -3893,7 +4000,7 @@ type AckRequest struct {
 
 func (x *AckRequest) Reset() {
 	*x = AckRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3905,7 +4012,7 @@ func (x *AckRequest) String() string {
 func (*AckRequest) ProtoMessage() {}
 
 func (x *AckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[53]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3918,7 +4025,7 @@ func (x *AckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckRequest.ProtoReflect.Descriptor instead.
 func (*AckRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{53}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AckRequest) GetQueue() string {
@@ -3955,7 +4062,7 @@ type ExtendRequest struct {
 
 func (x *ExtendRequest) Reset() {
 	*x = ExtendRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[54]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3967,7 +4074,7 @@ func (x *ExtendRequest) String() string {
 func (*ExtendRequest) ProtoMessage() {}
 
 func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[54]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3980,7 +4087,7 @@ func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRequest.ProtoReflect.Descriptor instead.
 func (*ExtendRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{54}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ExtendRequest) GetQueue() string {
@@ -4029,7 +4136,7 @@ type RejectRequest struct {
 
 func (x *RejectRequest) Reset() {
 	*x = RejectRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[55]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4041,7 +4148,7 @@ func (x *RejectRequest) String() string {
 func (*RejectRequest) ProtoMessage() {}
 
 func (x *RejectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[55]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4054,7 +4161,7 @@ func (x *RejectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectRequest.ProtoReflect.Descriptor instead.
 func (*RejectRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{55}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RejectRequest) GetQueue() string {
@@ -4110,7 +4217,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[56]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4122,7 +4229,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[56]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4135,7 +4242,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{56}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RestoreRequest) GetQueue() string {
@@ -4162,7 +4269,7 @@ type ReceiptsResponse struct {
 
 func (x *ReceiptsResponse) Reset() {
 	*x = ReceiptsResponse{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[57]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4174,7 +4281,7 @@ func (x *ReceiptsResponse) String() string {
 func (*ReceiptsResponse) ProtoMessage() {}
 
 func (x *ReceiptsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[57]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4187,7 +4294,7 @@ func (x *ReceiptsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiptsResponse.ProtoReflect.Descriptor instead.
 func (*ReceiptsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{57}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReceiptsResponse) GetFailed() []*FailedReceipt {
@@ -4209,7 +4316,7 @@ type FailedReceipt struct {
 
 func (x *FailedReceipt) Reset() {
 	*x = FailedReceipt{}
-	mi := &file_thalweg_v1_groups_proto_msgTypes[58]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4221,7 +4328,7 @@ func (x *FailedReceipt) String() string {
 func (*FailedReceipt) ProtoMessage() {}
 
 func (x *FailedReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_groups_proto_msgTypes[58]
+	mi := &file_thalweg_v1_groups_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4234,7 +4341,7 @@ func (x *FailedReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedReceipt.ProtoReflect.Descriptor instead.
 func (*FailedReceipt) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{58}
+	return file_thalweg_v1_groups_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *FailedReceipt) GetIndex() uint32 {
@@ -4353,7 +4460,7 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\x03ack\x18\x02 \x01(\v2\x0f.thalweg.v1.AckH\x00R\x03ack\x12/\n" +
 	"\arelease\x18\x03 \x01(\v2\x13.thalweg.v1.ReleaseH\x00R\arelease\x125\n" +
 	"\theartbeat\x18\x04 \x01(\v2\x15.thalweg.v1.HeartbeatH\x00R\theartbeatB\x06\n" +
-	"\x04what\"\xdf\x02\n" +
+	"\x04what\"\xf9\x02\n" +
 	"\x04Join\x12\x1f\n" +
 	"\vstream_name\x18\x01 \x01(\tR\n" +
 	"streamName\x12\x14\n" +
@@ -4370,15 +4477,23 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"heartbeats\x18\t \x01(\bR\n" +
 	"heartbeats\x122\n" +
 	"\x15accepts_large_headers\x18\n" +
-	" \x01(\bR\x13acceptsLargeHeaders\"%\n" +
+	" \x01(\bR\x13acceptsLargeHeaders\x12\x18\n" +
+	"\aflushes\x18\v \x01(\bR\aflushes\"\x84\x01\n" +
 	"\tHeartbeat\x12\x18\n" +
-	"\aproblem\x18\x01 \x01(\tR\aproblem\"`\n" +
+	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x15\n" +
+	"\x06lag_ms\x18\x02 \x01(\x04R\x05lagMs\x12#\n" +
+	"\runacked_bytes\x18\x03 \x01(\x04R\funackedBytes\x12!\n" +
+	"\fnode_address\x18\x04 \x01(\tR\vnodeAddress\"?\n" +
+	"\x05Flush\x12\x14\n" +
+	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12 \n" +
+	"\fis_shard_end\x18\x02 \x01(\bR\n" +
+	"isShardEnd\"`\n" +
 	"\x03Ack\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x13\n" +
 	"\x05up_to\x18\x02 \x01(\tR\x04upTo\x12.\n" +
 	"\x13sub_sequence_number\x18\x03 \x01(\rR\x11subSequenceNumber\"\x1f\n" +
 	"\aRelease\x12\x14\n" +
-	"\x05lease\x18\x01 \x01(\x04R\x05lease\"\xed\x02\n" +
+	"\x05lease\x18\x01 \x01(\x04R\x05lease\"\x98\x03\n" +
 	"\fWorkResponse\x12,\n" +
 	"\x06leased\x18\x01 \x01(\v2\x12.thalweg.v1.LeasedH\x00R\x06leased\x12)\n" +
 	"\x05batch\x18\x02 \x01(\v2\x11.thalweg.v1.BatchH\x00R\x05batch\x122\n" +
@@ -4386,7 +4501,8 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\x04lost\x18\x04 \x01(\v2\x10.thalweg.v1.LostH\x00R\x04lost\x125\n" +
 	"\tcommitted\x18\x05 \x01(\v2\x15.thalweg.v1.CommittedH\x00R\tcommitted\x122\n" +
 	"\bfinished\x18\x06 \x01(\v2\x14.thalweg.v1.FinishedH\x00R\bfinished\x125\n" +
-	"\theartbeat\x18\a \x01(\v2\x15.thalweg.v1.HeartbeatH\x00R\theartbeatB\x06\n" +
+	"\theartbeat\x18\a \x01(\v2\x15.thalweg.v1.HeartbeatH\x00R\theartbeat\x12)\n" +
+	"\x05flush\x18\b \x01(\v2\x11.thalweg.v1.FlushH\x00R\x05flushB\x06\n" +
 	"\x04what\"f\n" +
 	"\x06Leased\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x14\n" +
@@ -4645,7 +4761,7 @@ func file_thalweg_v1_groups_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_groups_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_thalweg_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_thalweg_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_thalweg_v1_groups_proto_goTypes = []any{
 	(GroupShardState)(0),            // 0: thalweg.v1.GroupShardState
 	(ReceiptFailure)(0),             // 1: thalweg.v1.ReceiptFailure
@@ -4666,53 +4782,54 @@ var file_thalweg_v1_groups_proto_goTypes = []any{
 	(*WorkRequest)(nil),             // 16: thalweg.v1.WorkRequest
 	(*Join)(nil),                    // 17: thalweg.v1.Join
 	(*Heartbeat)(nil),               // 18: thalweg.v1.Heartbeat
-	(*Ack)(nil),                     // 19: thalweg.v1.Ack
-	(*Release)(nil),                 // 20: thalweg.v1.Release
-	(*WorkResponse)(nil),            // 21: thalweg.v1.WorkResponse
-	(*Leased)(nil),                  // 22: thalweg.v1.Leased
-	(*Batch)(nil),                   // 23: thalweg.v1.Batch
-	(*UnopenedBatch)(nil),           // 24: thalweg.v1.UnopenedBatch
-	(*WorkRecord)(nil),              // 25: thalweg.v1.WorkRecord
-	(*Header)(nil),                  // 26: thalweg.v1.Header
-	(*Revoking)(nil),                // 27: thalweg.v1.Revoking
-	(*Lost)(nil),                    // 28: thalweg.v1.Lost
-	(*Committed)(nil),               // 29: thalweg.v1.Committed
-	(*Finished)(nil),                // 30: thalweg.v1.Finished
-	(*PeekDeadLettersRequest)(nil),  // 31: thalweg.v1.PeekDeadLettersRequest
-	(*PeekDeadLettersResponse)(nil), // 32: thalweg.v1.PeekDeadLettersResponse
-	(*PeekedDeadLetter)(nil),        // 33: thalweg.v1.PeekedDeadLetter
-	(*QueueSettings)(nil),           // 34: thalweg.v1.QueueSettings
-	(*QueueTiming)(nil),             // 35: thalweg.v1.QueueTiming
-	(*Queue)(nil),                   // 36: thalweg.v1.Queue
-	(*CreateQueueRequest)(nil),      // 37: thalweg.v1.CreateQueueRequest
-	(*CreateQueueResponse)(nil),     // 38: thalweg.v1.CreateQueueResponse
-	(*UpdateQueueRequest)(nil),      // 39: thalweg.v1.UpdateQueueRequest
-	(*UpdateQueueResponse)(nil),     // 40: thalweg.v1.UpdateQueueResponse
-	(*PauseQueueRequest)(nil),       // 41: thalweg.v1.PauseQueueRequest
-	(*PauseQueueResponse)(nil),      // 42: thalweg.v1.PauseQueueResponse
-	(*DescribeQueueRequest)(nil),    // 43: thalweg.v1.DescribeQueueRequest
-	(*DescribeQueueResponse)(nil),   // 44: thalweg.v1.DescribeQueueResponse
-	(*QueueCounts)(nil),             // 45: thalweg.v1.QueueCounts
-	(*ListQueuesRequest)(nil),       // 46: thalweg.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),      // 47: thalweg.v1.ListQueuesResponse
-	(*SeekQueueRequest)(nil),        // 48: thalweg.v1.SeekQueueRequest
-	(*SeekQueueResponse)(nil),       // 49: thalweg.v1.SeekQueueResponse
-	(*DeleteQueueRequest)(nil),      // 50: thalweg.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),     // 51: thalweg.v1.DeleteQueueResponse
-	(*ReceiveRequest)(nil),          // 52: thalweg.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),         // 53: thalweg.v1.ReceiveResponse
-	(*ReceivedRecord)(nil),          // 54: thalweg.v1.ReceivedRecord
-	(*AckRequest)(nil),              // 55: thalweg.v1.AckRequest
-	(*ExtendRequest)(nil),           // 56: thalweg.v1.ExtendRequest
-	(*RejectRequest)(nil),           // 57: thalweg.v1.RejectRequest
-	(*RestoreRequest)(nil),          // 58: thalweg.v1.RestoreRequest
-	(*ReceiptsResponse)(nil),        // 59: thalweg.v1.ReceiptsResponse
-	(*FailedReceipt)(nil),           // 60: thalweg.v1.FailedReceipt
-	nil,                             // 61: thalweg.v1.Queue.TagsEntry
-	nil,                             // 62: thalweg.v1.CreateQueueRequest.TagsEntry
-	nil,                             // 63: thalweg.v1.UpdateQueueRequest.SetTagsEntry
-	(*GroupMember)(nil),             // 64: thalweg.v1.GroupMember
-	(*PartitionLag)(nil),            // 65: thalweg.v1.PartitionLag
+	(*Flush)(nil),                   // 19: thalweg.v1.Flush
+	(*Ack)(nil),                     // 20: thalweg.v1.Ack
+	(*Release)(nil),                 // 21: thalweg.v1.Release
+	(*WorkResponse)(nil),            // 22: thalweg.v1.WorkResponse
+	(*Leased)(nil),                  // 23: thalweg.v1.Leased
+	(*Batch)(nil),                   // 24: thalweg.v1.Batch
+	(*UnopenedBatch)(nil),           // 25: thalweg.v1.UnopenedBatch
+	(*WorkRecord)(nil),              // 26: thalweg.v1.WorkRecord
+	(*Header)(nil),                  // 27: thalweg.v1.Header
+	(*Revoking)(nil),                // 28: thalweg.v1.Revoking
+	(*Lost)(nil),                    // 29: thalweg.v1.Lost
+	(*Committed)(nil),               // 30: thalweg.v1.Committed
+	(*Finished)(nil),                // 31: thalweg.v1.Finished
+	(*PeekDeadLettersRequest)(nil),  // 32: thalweg.v1.PeekDeadLettersRequest
+	(*PeekDeadLettersResponse)(nil), // 33: thalweg.v1.PeekDeadLettersResponse
+	(*PeekedDeadLetter)(nil),        // 34: thalweg.v1.PeekedDeadLetter
+	(*QueueSettings)(nil),           // 35: thalweg.v1.QueueSettings
+	(*QueueTiming)(nil),             // 36: thalweg.v1.QueueTiming
+	(*Queue)(nil),                   // 37: thalweg.v1.Queue
+	(*CreateQueueRequest)(nil),      // 38: thalweg.v1.CreateQueueRequest
+	(*CreateQueueResponse)(nil),     // 39: thalweg.v1.CreateQueueResponse
+	(*UpdateQueueRequest)(nil),      // 40: thalweg.v1.UpdateQueueRequest
+	(*UpdateQueueResponse)(nil),     // 41: thalweg.v1.UpdateQueueResponse
+	(*PauseQueueRequest)(nil),       // 42: thalweg.v1.PauseQueueRequest
+	(*PauseQueueResponse)(nil),      // 43: thalweg.v1.PauseQueueResponse
+	(*DescribeQueueRequest)(nil),    // 44: thalweg.v1.DescribeQueueRequest
+	(*DescribeQueueResponse)(nil),   // 45: thalweg.v1.DescribeQueueResponse
+	(*QueueCounts)(nil),             // 46: thalweg.v1.QueueCounts
+	(*ListQueuesRequest)(nil),       // 47: thalweg.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),      // 48: thalweg.v1.ListQueuesResponse
+	(*SeekQueueRequest)(nil),        // 49: thalweg.v1.SeekQueueRequest
+	(*SeekQueueResponse)(nil),       // 50: thalweg.v1.SeekQueueResponse
+	(*DeleteQueueRequest)(nil),      // 51: thalweg.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),     // 52: thalweg.v1.DeleteQueueResponse
+	(*ReceiveRequest)(nil),          // 53: thalweg.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),         // 54: thalweg.v1.ReceiveResponse
+	(*ReceivedRecord)(nil),          // 55: thalweg.v1.ReceivedRecord
+	(*AckRequest)(nil),              // 56: thalweg.v1.AckRequest
+	(*ExtendRequest)(nil),           // 57: thalweg.v1.ExtendRequest
+	(*RejectRequest)(nil),           // 58: thalweg.v1.RejectRequest
+	(*RestoreRequest)(nil),          // 59: thalweg.v1.RestoreRequest
+	(*ReceiptsResponse)(nil),        // 60: thalweg.v1.ReceiptsResponse
+	(*FailedReceipt)(nil),           // 61: thalweg.v1.FailedReceipt
+	nil,                             // 62: thalweg.v1.Queue.TagsEntry
+	nil,                             // 63: thalweg.v1.CreateQueueRequest.TagsEntry
+	nil,                             // 64: thalweg.v1.UpdateQueueRequest.SetTagsEntry
+	(*GroupMember)(nil),             // 65: thalweg.v1.GroupMember
+	(*PartitionLag)(nil),            // 66: thalweg.v1.PartitionLag
 }
 var file_thalweg_v1_groups_proto_depIdxs = []int32{
 	2,  // 0: thalweg.v1.Group.start:type_name -> thalweg.v1.GroupStart
@@ -4727,91 +4844,92 @@ var file_thalweg_v1_groups_proto_depIdxs = []int32{
 	2,  // 9: thalweg.v1.DescribeGroupRequest.if_moved_to:type_name -> thalweg.v1.GroupStart
 	8,  // 10: thalweg.v1.DescribeGroupRequest.if_shard_moved_to:type_name -> thalweg.v1.ShardStart
 	3,  // 11: thalweg.v1.DescribeGroupResponse.group:type_name -> thalweg.v1.Group
-	64, // 12: thalweg.v1.DescribeGroupResponse.members:type_name -> thalweg.v1.GroupMember
+	65, // 12: thalweg.v1.DescribeGroupResponse.members:type_name -> thalweg.v1.GroupMember
 	15, // 13: thalweg.v1.DescribeGroupResponse.shards:type_name -> thalweg.v1.GroupShard
-	65, // 14: thalweg.v1.DescribeGroupResponse.partitions:type_name -> thalweg.v1.PartitionLag
+	66, // 14: thalweg.v1.DescribeGroupResponse.partitions:type_name -> thalweg.v1.PartitionLag
 	0,  // 15: thalweg.v1.GroupShard.state:type_name -> thalweg.v1.GroupShardState
 	17, // 16: thalweg.v1.WorkRequest.join:type_name -> thalweg.v1.Join
-	19, // 17: thalweg.v1.WorkRequest.ack:type_name -> thalweg.v1.Ack
-	20, // 18: thalweg.v1.WorkRequest.release:type_name -> thalweg.v1.Release
+	20, // 17: thalweg.v1.WorkRequest.ack:type_name -> thalweg.v1.Ack
+	21, // 18: thalweg.v1.WorkRequest.release:type_name -> thalweg.v1.Release
 	18, // 19: thalweg.v1.WorkRequest.heartbeat:type_name -> thalweg.v1.Heartbeat
-	22, // 20: thalweg.v1.WorkResponse.leased:type_name -> thalweg.v1.Leased
-	23, // 21: thalweg.v1.WorkResponse.batch:type_name -> thalweg.v1.Batch
-	27, // 22: thalweg.v1.WorkResponse.revoking:type_name -> thalweg.v1.Revoking
-	28, // 23: thalweg.v1.WorkResponse.lost:type_name -> thalweg.v1.Lost
-	29, // 24: thalweg.v1.WorkResponse.committed:type_name -> thalweg.v1.Committed
-	30, // 25: thalweg.v1.WorkResponse.finished:type_name -> thalweg.v1.Finished
+	23, // 20: thalweg.v1.WorkResponse.leased:type_name -> thalweg.v1.Leased
+	24, // 21: thalweg.v1.WorkResponse.batch:type_name -> thalweg.v1.Batch
+	28, // 22: thalweg.v1.WorkResponse.revoking:type_name -> thalweg.v1.Revoking
+	29, // 23: thalweg.v1.WorkResponse.lost:type_name -> thalweg.v1.Lost
+	30, // 24: thalweg.v1.WorkResponse.committed:type_name -> thalweg.v1.Committed
+	31, // 25: thalweg.v1.WorkResponse.finished:type_name -> thalweg.v1.Finished
 	18, // 26: thalweg.v1.WorkResponse.heartbeat:type_name -> thalweg.v1.Heartbeat
-	25, // 27: thalweg.v1.Batch.records:type_name -> thalweg.v1.WorkRecord
-	24, // 28: thalweg.v1.Batch.unopened:type_name -> thalweg.v1.UnopenedBatch
-	26, // 29: thalweg.v1.WorkRecord.headers:type_name -> thalweg.v1.Header
-	33, // 30: thalweg.v1.PeekDeadLettersResponse.letters:type_name -> thalweg.v1.PeekedDeadLetter
-	34, // 31: thalweg.v1.Queue.settings:type_name -> thalweg.v1.QueueSettings
-	2,  // 32: thalweg.v1.Queue.start:type_name -> thalweg.v1.GroupStart
-	61, // 33: thalweg.v1.Queue.tags:type_name -> thalweg.v1.Queue.TagsEntry
-	35, // 34: thalweg.v1.Queue.timing:type_name -> thalweg.v1.QueueTiming
-	34, // 35: thalweg.v1.CreateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
-	2,  // 36: thalweg.v1.CreateQueueRequest.start:type_name -> thalweg.v1.GroupStart
-	62, // 37: thalweg.v1.CreateQueueRequest.tags:type_name -> thalweg.v1.CreateQueueRequest.TagsEntry
-	35, // 38: thalweg.v1.CreateQueueRequest.timing:type_name -> thalweg.v1.QueueTiming
-	36, // 39: thalweg.v1.CreateQueueResponse.queue:type_name -> thalweg.v1.Queue
-	34, // 40: thalweg.v1.UpdateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
-	63, // 41: thalweg.v1.UpdateQueueRequest.set_tags:type_name -> thalweg.v1.UpdateQueueRequest.SetTagsEntry
-	35, // 42: thalweg.v1.UpdateQueueRequest.timing:type_name -> thalweg.v1.QueueTiming
-	36, // 43: thalweg.v1.UpdateQueueResponse.queue:type_name -> thalweg.v1.Queue
-	36, // 44: thalweg.v1.PauseQueueResponse.queue:type_name -> thalweg.v1.Queue
-	36, // 45: thalweg.v1.DescribeQueueResponse.queue:type_name -> thalweg.v1.Queue
-	45, // 46: thalweg.v1.DescribeQueueResponse.counts:type_name -> thalweg.v1.QueueCounts
-	36, // 47: thalweg.v1.ListQueuesResponse.queues:type_name -> thalweg.v1.Queue
-	2,  // 48: thalweg.v1.SeekQueueRequest.start:type_name -> thalweg.v1.GroupStart
-	36, // 49: thalweg.v1.SeekQueueResponse.queue:type_name -> thalweg.v1.Queue
-	54, // 50: thalweg.v1.ReceiveResponse.records:type_name -> thalweg.v1.ReceivedRecord
-	25, // 51: thalweg.v1.ReceivedRecord.records:type_name -> thalweg.v1.WorkRecord
-	60, // 52: thalweg.v1.ReceiptsResponse.failed:type_name -> thalweg.v1.FailedReceipt
-	1,  // 53: thalweg.v1.FailedReceipt.failure:type_name -> thalweg.v1.ReceiptFailure
-	4,  // 54: thalweg.v1.GroupService.CreateGroup:input_type -> thalweg.v1.CreateGroupRequest
-	13, // 55: thalweg.v1.GroupService.DescribeGroup:input_type -> thalweg.v1.DescribeGroupRequest
-	6,  // 56: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
-	9,  // 57: thalweg.v1.GroupService.SeekGroup:input_type -> thalweg.v1.SeekGroupRequest
-	11, // 58: thalweg.v1.GroupService.DeleteGroup:input_type -> thalweg.v1.DeleteGroupRequest
-	16, // 59: thalweg.v1.GroupService.Work:input_type -> thalweg.v1.WorkRequest
-	37, // 60: thalweg.v1.QueueService.CreateQueue:input_type -> thalweg.v1.CreateQueueRequest
-	39, // 61: thalweg.v1.QueueService.UpdateQueue:input_type -> thalweg.v1.UpdateQueueRequest
-	41, // 62: thalweg.v1.QueueService.PauseQueue:input_type -> thalweg.v1.PauseQueueRequest
-	43, // 63: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
-	46, // 64: thalweg.v1.QueueService.ListQueues:input_type -> thalweg.v1.ListQueuesRequest
-	48, // 65: thalweg.v1.QueueService.SeekQueue:input_type -> thalweg.v1.SeekQueueRequest
-	50, // 66: thalweg.v1.QueueService.DeleteQueue:input_type -> thalweg.v1.DeleteQueueRequest
-	52, // 67: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
-	55, // 68: thalweg.v1.QueueService.Ack:input_type -> thalweg.v1.AckRequest
-	56, // 69: thalweg.v1.QueueService.Extend:input_type -> thalweg.v1.ExtendRequest
-	57, // 70: thalweg.v1.QueueService.Reject:input_type -> thalweg.v1.RejectRequest
-	58, // 71: thalweg.v1.QueueService.Restore:input_type -> thalweg.v1.RestoreRequest
-	31, // 72: thalweg.v1.QueueService.PeekDeadLetters:input_type -> thalweg.v1.PeekDeadLettersRequest
-	5,  // 73: thalweg.v1.GroupService.CreateGroup:output_type -> thalweg.v1.CreateGroupResponse
-	14, // 74: thalweg.v1.GroupService.DescribeGroup:output_type -> thalweg.v1.DescribeGroupResponse
-	7,  // 75: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
-	10, // 76: thalweg.v1.GroupService.SeekGroup:output_type -> thalweg.v1.SeekGroupResponse
-	12, // 77: thalweg.v1.GroupService.DeleteGroup:output_type -> thalweg.v1.DeleteGroupResponse
-	21, // 78: thalweg.v1.GroupService.Work:output_type -> thalweg.v1.WorkResponse
-	38, // 79: thalweg.v1.QueueService.CreateQueue:output_type -> thalweg.v1.CreateQueueResponse
-	40, // 80: thalweg.v1.QueueService.UpdateQueue:output_type -> thalweg.v1.UpdateQueueResponse
-	42, // 81: thalweg.v1.QueueService.PauseQueue:output_type -> thalweg.v1.PauseQueueResponse
-	44, // 82: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
-	47, // 83: thalweg.v1.QueueService.ListQueues:output_type -> thalweg.v1.ListQueuesResponse
-	49, // 84: thalweg.v1.QueueService.SeekQueue:output_type -> thalweg.v1.SeekQueueResponse
-	51, // 85: thalweg.v1.QueueService.DeleteQueue:output_type -> thalweg.v1.DeleteQueueResponse
-	53, // 86: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
-	59, // 87: thalweg.v1.QueueService.Ack:output_type -> thalweg.v1.ReceiptsResponse
-	59, // 88: thalweg.v1.QueueService.Extend:output_type -> thalweg.v1.ReceiptsResponse
-	59, // 89: thalweg.v1.QueueService.Reject:output_type -> thalweg.v1.ReceiptsResponse
-	59, // 90: thalweg.v1.QueueService.Restore:output_type -> thalweg.v1.ReceiptsResponse
-	32, // 91: thalweg.v1.QueueService.PeekDeadLetters:output_type -> thalweg.v1.PeekDeadLettersResponse
-	73, // [73:92] is the sub-list for method output_type
-	54, // [54:73] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	19, // 27: thalweg.v1.WorkResponse.flush:type_name -> thalweg.v1.Flush
+	26, // 28: thalweg.v1.Batch.records:type_name -> thalweg.v1.WorkRecord
+	25, // 29: thalweg.v1.Batch.unopened:type_name -> thalweg.v1.UnopenedBatch
+	27, // 30: thalweg.v1.WorkRecord.headers:type_name -> thalweg.v1.Header
+	34, // 31: thalweg.v1.PeekDeadLettersResponse.letters:type_name -> thalweg.v1.PeekedDeadLetter
+	35, // 32: thalweg.v1.Queue.settings:type_name -> thalweg.v1.QueueSettings
+	2,  // 33: thalweg.v1.Queue.start:type_name -> thalweg.v1.GroupStart
+	62, // 34: thalweg.v1.Queue.tags:type_name -> thalweg.v1.Queue.TagsEntry
+	36, // 35: thalweg.v1.Queue.timing:type_name -> thalweg.v1.QueueTiming
+	35, // 36: thalweg.v1.CreateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
+	2,  // 37: thalweg.v1.CreateQueueRequest.start:type_name -> thalweg.v1.GroupStart
+	63, // 38: thalweg.v1.CreateQueueRequest.tags:type_name -> thalweg.v1.CreateQueueRequest.TagsEntry
+	36, // 39: thalweg.v1.CreateQueueRequest.timing:type_name -> thalweg.v1.QueueTiming
+	37, // 40: thalweg.v1.CreateQueueResponse.queue:type_name -> thalweg.v1.Queue
+	35, // 41: thalweg.v1.UpdateQueueRequest.settings:type_name -> thalweg.v1.QueueSettings
+	64, // 42: thalweg.v1.UpdateQueueRequest.set_tags:type_name -> thalweg.v1.UpdateQueueRequest.SetTagsEntry
+	36, // 43: thalweg.v1.UpdateQueueRequest.timing:type_name -> thalweg.v1.QueueTiming
+	37, // 44: thalweg.v1.UpdateQueueResponse.queue:type_name -> thalweg.v1.Queue
+	37, // 45: thalweg.v1.PauseQueueResponse.queue:type_name -> thalweg.v1.Queue
+	37, // 46: thalweg.v1.DescribeQueueResponse.queue:type_name -> thalweg.v1.Queue
+	46, // 47: thalweg.v1.DescribeQueueResponse.counts:type_name -> thalweg.v1.QueueCounts
+	37, // 48: thalweg.v1.ListQueuesResponse.queues:type_name -> thalweg.v1.Queue
+	2,  // 49: thalweg.v1.SeekQueueRequest.start:type_name -> thalweg.v1.GroupStart
+	37, // 50: thalweg.v1.SeekQueueResponse.queue:type_name -> thalweg.v1.Queue
+	55, // 51: thalweg.v1.ReceiveResponse.records:type_name -> thalweg.v1.ReceivedRecord
+	26, // 52: thalweg.v1.ReceivedRecord.records:type_name -> thalweg.v1.WorkRecord
+	61, // 53: thalweg.v1.ReceiptsResponse.failed:type_name -> thalweg.v1.FailedReceipt
+	1,  // 54: thalweg.v1.FailedReceipt.failure:type_name -> thalweg.v1.ReceiptFailure
+	4,  // 55: thalweg.v1.GroupService.CreateGroup:input_type -> thalweg.v1.CreateGroupRequest
+	13, // 56: thalweg.v1.GroupService.DescribeGroup:input_type -> thalweg.v1.DescribeGroupRequest
+	6,  // 57: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
+	9,  // 58: thalweg.v1.GroupService.SeekGroup:input_type -> thalweg.v1.SeekGroupRequest
+	11, // 59: thalweg.v1.GroupService.DeleteGroup:input_type -> thalweg.v1.DeleteGroupRequest
+	16, // 60: thalweg.v1.GroupService.Work:input_type -> thalweg.v1.WorkRequest
+	38, // 61: thalweg.v1.QueueService.CreateQueue:input_type -> thalweg.v1.CreateQueueRequest
+	40, // 62: thalweg.v1.QueueService.UpdateQueue:input_type -> thalweg.v1.UpdateQueueRequest
+	42, // 63: thalweg.v1.QueueService.PauseQueue:input_type -> thalweg.v1.PauseQueueRequest
+	44, // 64: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
+	47, // 65: thalweg.v1.QueueService.ListQueues:input_type -> thalweg.v1.ListQueuesRequest
+	49, // 66: thalweg.v1.QueueService.SeekQueue:input_type -> thalweg.v1.SeekQueueRequest
+	51, // 67: thalweg.v1.QueueService.DeleteQueue:input_type -> thalweg.v1.DeleteQueueRequest
+	53, // 68: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
+	56, // 69: thalweg.v1.QueueService.Ack:input_type -> thalweg.v1.AckRequest
+	57, // 70: thalweg.v1.QueueService.Extend:input_type -> thalweg.v1.ExtendRequest
+	58, // 71: thalweg.v1.QueueService.Reject:input_type -> thalweg.v1.RejectRequest
+	59, // 72: thalweg.v1.QueueService.Restore:input_type -> thalweg.v1.RestoreRequest
+	32, // 73: thalweg.v1.QueueService.PeekDeadLetters:input_type -> thalweg.v1.PeekDeadLettersRequest
+	5,  // 74: thalweg.v1.GroupService.CreateGroup:output_type -> thalweg.v1.CreateGroupResponse
+	14, // 75: thalweg.v1.GroupService.DescribeGroup:output_type -> thalweg.v1.DescribeGroupResponse
+	7,  // 76: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
+	10, // 77: thalweg.v1.GroupService.SeekGroup:output_type -> thalweg.v1.SeekGroupResponse
+	12, // 78: thalweg.v1.GroupService.DeleteGroup:output_type -> thalweg.v1.DeleteGroupResponse
+	22, // 79: thalweg.v1.GroupService.Work:output_type -> thalweg.v1.WorkResponse
+	39, // 80: thalweg.v1.QueueService.CreateQueue:output_type -> thalweg.v1.CreateQueueResponse
+	41, // 81: thalweg.v1.QueueService.UpdateQueue:output_type -> thalweg.v1.UpdateQueueResponse
+	43, // 82: thalweg.v1.QueueService.PauseQueue:output_type -> thalweg.v1.PauseQueueResponse
+	45, // 83: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
+	48, // 84: thalweg.v1.QueueService.ListQueues:output_type -> thalweg.v1.ListQueuesResponse
+	50, // 85: thalweg.v1.QueueService.SeekQueue:output_type -> thalweg.v1.SeekQueueResponse
+	52, // 86: thalweg.v1.QueueService.DeleteQueue:output_type -> thalweg.v1.DeleteQueueResponse
+	54, // 87: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
+	60, // 88: thalweg.v1.QueueService.Ack:output_type -> thalweg.v1.ReceiptsResponse
+	60, // 89: thalweg.v1.QueueService.Extend:output_type -> thalweg.v1.ReceiptsResponse
+	60, // 90: thalweg.v1.QueueService.Reject:output_type -> thalweg.v1.ReceiptsResponse
+	60, // 91: thalweg.v1.QueueService.Restore:output_type -> thalweg.v1.ReceiptsResponse
+	33, // 92: thalweg.v1.QueueService.PeekDeadLetters:output_type -> thalweg.v1.PeekDeadLettersResponse
+	74, // [74:93] is the sub-list for method output_type
+	55, // [55:74] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_groups_proto_init() }
@@ -4837,7 +4955,7 @@ func file_thalweg_v1_groups_proto_init() {
 		(*WorkRequest_Release)(nil),
 		(*WorkRequest_Heartbeat)(nil),
 	}
-	file_thalweg_v1_groups_proto_msgTypes[19].OneofWrappers = []any{
+	file_thalweg_v1_groups_proto_msgTypes[20].OneofWrappers = []any{
 		(*WorkResponse_Leased)(nil),
 		(*WorkResponse_Batch)(nil),
 		(*WorkResponse_Revoking)(nil),
@@ -4845,20 +4963,21 @@ func file_thalweg_v1_groups_proto_init() {
 		(*WorkResponse_Committed)(nil),
 		(*WorkResponse_Finished)(nil),
 		(*WorkResponse_Heartbeat)(nil),
+		(*WorkResponse_Flush)(nil),
 	}
-	file_thalweg_v1_groups_proto_msgTypes[23].OneofWrappers = []any{}
 	file_thalweg_v1_groups_proto_msgTypes[24].OneofWrappers = []any{}
-	file_thalweg_v1_groups_proto_msgTypes[32].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[25].OneofWrappers = []any{}
 	file_thalweg_v1_groups_proto_msgTypes[33].OneofWrappers = []any{}
-	file_thalweg_v1_groups_proto_msgTypes[50].OneofWrappers = []any{}
-	file_thalweg_v1_groups_proto_msgTypes[55].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[34].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[51].OneofWrappers = []any{}
+	file_thalweg_v1_groups_proto_msgTypes[56].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_groups_proto_rawDesc), len(file_thalweg_v1_groups_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   62,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -201,7 +201,9 @@ type AppendRequest struct {
 	// How long the client waits, in milliseconds; 0 means the server's default (10 s).
 	TimeoutMs uint32 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	// Ids of the requests whose records are in the batch, for the node's log. They have no other effect.
-	RequestIds    []string `protobuf:"bytes,5,rep,name=request_ids,json=requestIds,proto3" json:"request_ids,omitempty"`
+	RequestIds []string `protobuf:"bytes,5,rep,name=request_ids,json=requestIds,proto3" json:"request_ids,omitempty"`
+	// Only for nodes: the calls of AWS SDKs that the records belong to. Without `batch`, Append only looks them up.
+	Calls         []byte `protobuf:"bytes,6,opt,name=calls,proto3" json:"calls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -271,6 +273,13 @@ func (x *AppendRequest) GetRequestIds() []string {
 	return nil
 }
 
+func (x *AppendRequest) GetCalls() []byte {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
 type AppendResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Sequence number of the first record, in decimal. Record i of the batch, counted from 0, has this
@@ -287,9 +296,11 @@ type AppendResponse struct {
 	// With `first_offset`: all records of that partition below this offset have expired or were deleted. It may be too low.
 	RemovedUntil uint64 `protobuf:"varint,6,opt,name=removed_until,json=removedUntil,proto3" json:"removed_until,omitempty"`
 	// Whether the batch is encrypted at rest.
-	Encrypted     bool `protobuf:"varint,7,opt,name=encrypted,proto3" json:"encrypted,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Encrypted bool `protobuf:"varint,7,opt,name=encrypted,proto3" json:"encrypted,omitempty"`
+	// Only for a request with `calls`. If this is not empty, the batch was NOT appended, and no other field is set.
+	RepeatedRecords []*RepeatedRecord `protobuf:"bytes,8,rep,name=repeated_records,json=repeatedRecords,proto3" json:"repeated_records,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *AppendResponse) Reset() {
@@ -371,6 +382,76 @@ func (x *AppendResponse) GetEncrypted() bool {
 	return false
 }
 
+func (x *AppendResponse) GetRepeatedRecords() []*RepeatedRecord {
+	if x != nil {
+		return x.RepeatedRecords
+	}
+	return nil
+}
+
+// A record that another attempt of its call has stored.
+type RepeatedRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its index in the batch of the request.
+	Record uint32 `protobuf:"varint,1,opt,name=record,proto3" json:"record,omitempty"`
+	// Its position, in this shard or in an ancestor.
+	SequenceNumber string `protobuf:"bytes,2,opt,name=sequence_number,json=sequenceNumber,proto3" json:"sequence_number,omitempty"`
+	Encrypted      bool   `protobuf:"varint,3,opt,name=encrypted,proto3" json:"encrypted,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *RepeatedRecord) Reset() {
+	*x = RepeatedRecord{}
+	mi := &file_thalweg_v1_record_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RepeatedRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RepeatedRecord) ProtoMessage() {}
+
+func (x *RepeatedRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_record_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RepeatedRecord.ProtoReflect.Descriptor instead.
+func (*RepeatedRecord) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *RepeatedRecord) GetRecord() uint32 {
+	if x != nil {
+		return x.Record
+	}
+	return 0
+}
+
+func (x *RepeatedRecord) GetSequenceNumber() string {
+	if x != nil {
+		return x.SequenceNumber
+	}
+	return ""
+}
+
+func (x *RepeatedRecord) GetEncrypted() bool {
+	if x != nil {
+		return x.Encrypted
+	}
+	return false
+}
+
 type AppendStreamRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Chosen by the client; the response contains the same id.
@@ -382,7 +463,7 @@ type AppendStreamRequest struct {
 
 func (x *AppendStreamRequest) Reset() {
 	*x = AppendStreamRequest{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[4]
+	mi := &file_thalweg_v1_record_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -394,7 +475,7 @@ func (x *AppendStreamRequest) String() string {
 func (*AppendStreamRequest) ProtoMessage() {}
 
 func (x *AppendStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[4]
+	mi := &file_thalweg_v1_record_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -407,7 +488,7 @@ func (x *AppendStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendStreamRequest.ProtoReflect.Descriptor instead.
 func (*AppendStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{4}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AppendStreamRequest) GetRequestId() uint64 {
@@ -438,7 +519,7 @@ type AppendStreamResponse struct {
 
 func (x *AppendStreamResponse) Reset() {
 	*x = AppendStreamResponse{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[5]
+	mi := &file_thalweg_v1_record_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -450,7 +531,7 @@ func (x *AppendStreamResponse) String() string {
 func (*AppendStreamResponse) ProtoMessage() {}
 
 func (x *AppendStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[5]
+	mi := &file_thalweg_v1_record_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -463,7 +544,7 @@ func (x *AppendStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendStreamResponse.ProtoReflect.Descriptor instead.
 func (*AppendStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{5}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AppendStreamResponse) GetRequestId() uint64 {
@@ -532,7 +613,7 @@ type AppendFailure struct {
 
 func (x *AppendFailure) Reset() {
 	*x = AppendFailure{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[6]
+	mi := &file_thalweg_v1_record_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -544,7 +625,7 @@ func (x *AppendFailure) String() string {
 func (*AppendFailure) ProtoMessage() {}
 
 func (x *AppendFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[6]
+	mi := &file_thalweg_v1_record_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -557,7 +638,7 @@ func (x *AppendFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendFailure.ProtoReflect.Descriptor instead.
 func (*AppendFailure) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{6}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AppendFailure) GetCode() int32 {
@@ -613,7 +694,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[7]
+	mi := &file_thalweg_v1_record_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -625,7 +706,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[7]
+	mi := &file_thalweg_v1_record_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -638,7 +719,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{7}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Position) GetAt() isPosition_At {
@@ -778,7 +859,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[8]
+	mi := &file_thalweg_v1_record_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -790,7 +871,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[8]
+	mi := &file_thalweg_v1_record_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -803,7 +884,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{8}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadRequest) GetShard() *ShardRef {
@@ -886,7 +967,7 @@ type StoredBatch struct {
 
 func (x *StoredBatch) Reset() {
 	*x = StoredBatch{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[9]
+	mi := &file_thalweg_v1_record_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +979,7 @@ func (x *StoredBatch) String() string {
 func (*StoredBatch) ProtoMessage() {}
 
 func (x *StoredBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[9]
+	mi := &file_thalweg_v1_record_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +992,7 @@ func (x *StoredBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBatch.ProtoReflect.Descriptor instead.
 func (*StoredBatch) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{9}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StoredBatch) GetIndex() uint64 {
@@ -978,7 +1059,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[10]
+	mi := &file_thalweg_v1_record_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -990,7 +1071,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[10]
+	mi := &file_thalweg_v1_record_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1003,7 +1084,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReadResponse) GetBatches() []*StoredBatch {
@@ -1096,7 +1177,7 @@ type ShardBase struct {
 
 func (x *ShardBase) Reset() {
 	*x = ShardBase{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[11]
+	mi := &file_thalweg_v1_record_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1108,7 +1189,7 @@ func (x *ShardBase) String() string {
 func (*ShardBase) ProtoMessage() {}
 
 func (x *ShardBase) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[11]
+	mi := &file_thalweg_v1_record_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1121,7 +1202,7 @@ func (x *ShardBase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardBase.ProtoReflect.Descriptor instead.
 func (*ShardBase) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ShardBase) GetCutIndex() uint64 {
@@ -1181,7 +1262,7 @@ type TieredRecords struct {
 
 func (x *TieredRecords) Reset() {
 	*x = TieredRecords{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[12]
+	mi := &file_thalweg_v1_record_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1193,7 +1274,7 @@ func (x *TieredRecords) String() string {
 func (*TieredRecords) ProtoMessage() {}
 
 func (x *TieredRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[12]
+	mi := &file_thalweg_v1_record_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1206,7 +1287,7 @@ func (x *TieredRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TieredRecords.ProtoReflect.Descriptor instead.
 func (*TieredRecords) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TieredRecords) GetFolder() string {
@@ -1247,7 +1328,7 @@ type ChargeRequest struct {
 
 func (x *ChargeRequest) Reset() {
 	*x = ChargeRequest{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[13]
+	mi := &file_thalweg_v1_record_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1259,7 +1340,7 @@ func (x *ChargeRequest) String() string {
 func (*ChargeRequest) ProtoMessage() {}
 
 func (x *ChargeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[13]
+	mi := &file_thalweg_v1_record_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1272,7 +1353,7 @@ func (x *ChargeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChargeRequest.ProtoReflect.Descriptor instead.
 func (*ChargeRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ChargeRequest) GetShard() *ShardRef {
@@ -1321,7 +1402,7 @@ type ChargeResponse struct {
 
 func (x *ChargeResponse) Reset() {
 	*x = ChargeResponse{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[14]
+	mi := &file_thalweg_v1_record_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1333,7 +1414,7 @@ func (x *ChargeResponse) String() string {
 func (*ChargeResponse) ProtoMessage() {}
 
 func (x *ChargeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[14]
+	mi := &file_thalweg_v1_record_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1346,7 +1427,7 @@ func (x *ChargeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChargeResponse.ProtoReflect.Descriptor instead.
 func (*ChargeResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChargeResponse) GetRefusedRecords() []uint32 {
@@ -1373,7 +1454,7 @@ type ShardEnd struct {
 
 func (x *ShardEnd) Reset() {
 	*x = ShardEnd{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[15]
+	mi := &file_thalweg_v1_record_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1385,7 +1466,7 @@ func (x *ShardEnd) String() string {
 func (*ShardEnd) ProtoMessage() {}
 
 func (x *ShardEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[15]
+	mi := &file_thalweg_v1_record_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1398,7 +1479,7 @@ func (x *ShardEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardEnd.ProtoReflect.Descriptor instead.
 func (*ShardEnd) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ShardEnd) GetChildShards() []uint32 {
@@ -1437,7 +1518,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[16]
+	mi := &file_thalweg_v1_record_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1449,7 +1530,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[16]
+	mi := &file_thalweg_v1_record_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1462,7 +1543,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{16}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TailRequest) GetShard() *ShardRef {
@@ -1539,7 +1620,7 @@ type TailResponse struct {
 
 func (x *TailResponse) Reset() {
 	*x = TailResponse{}
-	mi := &file_thalweg_v1_record_proto_msgTypes[17]
+	mi := &file_thalweg_v1_record_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1551,7 +1632,7 @@ func (x *TailResponse) String() string {
 func (*TailResponse) ProtoMessage() {}
 
 func (x *TailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_record_proto_msgTypes[17]
+	mi := &file_thalweg_v1_record_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1564,7 +1645,7 @@ func (x *TailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailResponse.ProtoReflect.Descriptor instead.
 func (*TailResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{17}
+	return file_thalweg_v1_record_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TailResponse) GetPage() *ReadResponse {
@@ -1588,7 +1669,7 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"producerId\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x19\n" +
 	"\bhas_gaps\x18\x03 \x01(\bR\ahasGaps\x12\x19\n" +
-	"\bis_retry\x18\x04 \x01(\bR\aisRetry\"\xc6\x01\n" +
+	"\bis_retry\x18\x04 \x01(\bR\aisRetry\"\xdc\x01\n" +
 	"\rAppendRequest\x12*\n" +
 	"\x05shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\x05shard\x12\x14\n" +
 	"\x05batch\x18\x02 \x01(\fR\x05batch\x123\n" +
@@ -1596,7 +1677,8 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ms\x18\x04 \x01(\rR\ttimeoutMs\x12\x1f\n" +
 	"\vrequest_ids\x18\x05 \x03(\tR\n" +
-	"requestIds\"\xa0\x02\n" +
+	"requestIds\x12\x14\n" +
+	"\x05calls\x18\x06 \x01(\fR\x05calls\"\xe7\x02\n" +
 	"\x0eAppendResponse\x122\n" +
 	"\x15first_sequence_number\x18\x01 \x01(\tR\x13firstSequenceNumber\x12!\n" +
 	"\frecord_count\x18\x02 \x01(\rR\vrecordCount\x12\x1d\n" +
@@ -1605,8 +1687,13 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\tduplicate\x18\x04 \x01(\bR\tduplicate\x12&\n" +
 	"\ffirst_offset\x18\x05 \x01(\x04H\x00R\vfirstOffset\x88\x01\x01\x12#\n" +
 	"\rremoved_until\x18\x06 \x01(\x04R\fremovedUntil\x12\x1c\n" +
-	"\tencrypted\x18\a \x01(\bR\tencryptedB\x0f\n" +
-	"\r_first_offset\"g\n" +
+	"\tencrypted\x18\a \x01(\bR\tencrypted\x12E\n" +
+	"\x10repeated_records\x18\b \x03(\v2\x1a.thalweg.v1.RepeatedRecordR\x0frepeatedRecordsB\x0f\n" +
+	"\r_first_offset\"o\n" +
+	"\x0eRepeatedRecord\x12\x16\n" +
+	"\x06record\x18\x01 \x01(\rR\x06record\x12'\n" +
+	"\x0fsequence_number\x18\x02 \x01(\tR\x0esequenceNumber\x12\x1c\n" +
+	"\tencrypted\x18\x03 \x01(\bR\tencrypted\"g\n" +
 	"\x13AppendStreamRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\x04R\trequestId\x121\n" +
@@ -1723,62 +1810,64 @@ func file_thalweg_v1_record_proto_rawDescGZIP() []byte {
 	return file_thalweg_v1_record_proto_rawDescData
 }
 
-var file_thalweg_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_thalweg_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_thalweg_v1_record_proto_goTypes = []any{
 	(*ShardRef)(nil),             // 0: thalweg.v1.ShardRef
 	(*ProducerTag)(nil),          // 1: thalweg.v1.ProducerTag
 	(*AppendRequest)(nil),        // 2: thalweg.v1.AppendRequest
 	(*AppendResponse)(nil),       // 3: thalweg.v1.AppendResponse
-	(*AppendStreamRequest)(nil),  // 4: thalweg.v1.AppendStreamRequest
-	(*AppendStreamResponse)(nil), // 5: thalweg.v1.AppendStreamResponse
-	(*AppendFailure)(nil),        // 6: thalweg.v1.AppendFailure
-	(*Position)(nil),             // 7: thalweg.v1.Position
-	(*ReadRequest)(nil),          // 8: thalweg.v1.ReadRequest
-	(*StoredBatch)(nil),          // 9: thalweg.v1.StoredBatch
-	(*ReadResponse)(nil),         // 10: thalweg.v1.ReadResponse
-	(*ShardBase)(nil),            // 11: thalweg.v1.ShardBase
-	(*TieredRecords)(nil),        // 12: thalweg.v1.TieredRecords
-	(*ChargeRequest)(nil),        // 13: thalweg.v1.ChargeRequest
-	(*ChargeResponse)(nil),       // 14: thalweg.v1.ChargeResponse
-	(*ShardEnd)(nil),             // 15: thalweg.v1.ShardEnd
-	(*TailRequest)(nil),          // 16: thalweg.v1.TailRequest
-	(*TailResponse)(nil),         // 17: thalweg.v1.TailResponse
-	nil,                          // 18: thalweg.v1.AppendFailure.MetadataEntry
-	(*ShardLimits)(nil),          // 19: thalweg.v1.ShardLimits
+	(*RepeatedRecord)(nil),       // 4: thalweg.v1.RepeatedRecord
+	(*AppendStreamRequest)(nil),  // 5: thalweg.v1.AppendStreamRequest
+	(*AppendStreamResponse)(nil), // 6: thalweg.v1.AppendStreamResponse
+	(*AppendFailure)(nil),        // 7: thalweg.v1.AppendFailure
+	(*Position)(nil),             // 8: thalweg.v1.Position
+	(*ReadRequest)(nil),          // 9: thalweg.v1.ReadRequest
+	(*StoredBatch)(nil),          // 10: thalweg.v1.StoredBatch
+	(*ReadResponse)(nil),         // 11: thalweg.v1.ReadResponse
+	(*ShardBase)(nil),            // 12: thalweg.v1.ShardBase
+	(*TieredRecords)(nil),        // 13: thalweg.v1.TieredRecords
+	(*ChargeRequest)(nil),        // 14: thalweg.v1.ChargeRequest
+	(*ChargeResponse)(nil),       // 15: thalweg.v1.ChargeResponse
+	(*ShardEnd)(nil),             // 16: thalweg.v1.ShardEnd
+	(*TailRequest)(nil),          // 17: thalweg.v1.TailRequest
+	(*TailResponse)(nil),         // 18: thalweg.v1.TailResponse
+	nil,                          // 19: thalweg.v1.AppendFailure.MetadataEntry
+	(*ShardLimits)(nil),          // 20: thalweg.v1.ShardLimits
 }
 var file_thalweg_v1_record_proto_depIdxs = []int32{
 	0,  // 0: thalweg.v1.AppendRequest.shard:type_name -> thalweg.v1.ShardRef
 	1,  // 1: thalweg.v1.AppendRequest.producer:type_name -> thalweg.v1.ProducerTag
-	2,  // 2: thalweg.v1.AppendStreamRequest.append:type_name -> thalweg.v1.AppendRequest
-	3,  // 3: thalweg.v1.AppendStreamResponse.appended:type_name -> thalweg.v1.AppendResponse
-	6,  // 4: thalweg.v1.AppendStreamResponse.failed:type_name -> thalweg.v1.AppendFailure
-	18, // 5: thalweg.v1.AppendFailure.metadata:type_name -> thalweg.v1.AppendFailure.MetadataEntry
-	0,  // 6: thalweg.v1.ReadRequest.shard:type_name -> thalweg.v1.ShardRef
-	7,  // 7: thalweg.v1.ReadRequest.position:type_name -> thalweg.v1.Position
-	9,  // 8: thalweg.v1.ReadResponse.batches:type_name -> thalweg.v1.StoredBatch
-	15, // 9: thalweg.v1.ReadResponse.end:type_name -> thalweg.v1.ShardEnd
-	12, // 10: thalweg.v1.ReadResponse.tiered:type_name -> thalweg.v1.TieredRecords
-	11, // 11: thalweg.v1.ReadResponse.base:type_name -> thalweg.v1.ShardBase
-	0,  // 12: thalweg.v1.ChargeRequest.shard:type_name -> thalweg.v1.ShardRef
-	19, // 13: thalweg.v1.ChargeRequest.limits:type_name -> thalweg.v1.ShardLimits
-	0,  // 14: thalweg.v1.TailRequest.shard:type_name -> thalweg.v1.ShardRef
-	7,  // 15: thalweg.v1.TailRequest.position:type_name -> thalweg.v1.Position
-	10, // 16: thalweg.v1.TailResponse.page:type_name -> thalweg.v1.ReadResponse
-	2,  // 17: thalweg.v1.RecordService.Append:input_type -> thalweg.v1.AppendRequest
-	4,  // 18: thalweg.v1.RecordService.AppendStream:input_type -> thalweg.v1.AppendStreamRequest
-	8,  // 19: thalweg.v1.RecordService.Read:input_type -> thalweg.v1.ReadRequest
-	16, // 20: thalweg.v1.RecordService.Tail:input_type -> thalweg.v1.TailRequest
-	13, // 21: thalweg.v1.RecordService.Charge:input_type -> thalweg.v1.ChargeRequest
-	3,  // 22: thalweg.v1.RecordService.Append:output_type -> thalweg.v1.AppendResponse
-	5,  // 23: thalweg.v1.RecordService.AppendStream:output_type -> thalweg.v1.AppendStreamResponse
-	10, // 24: thalweg.v1.RecordService.Read:output_type -> thalweg.v1.ReadResponse
-	17, // 25: thalweg.v1.RecordService.Tail:output_type -> thalweg.v1.TailResponse
-	14, // 26: thalweg.v1.RecordService.Charge:output_type -> thalweg.v1.ChargeResponse
-	22, // [22:27] is the sub-list for method output_type
-	17, // [17:22] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	4,  // 2: thalweg.v1.AppendResponse.repeated_records:type_name -> thalweg.v1.RepeatedRecord
+	2,  // 3: thalweg.v1.AppendStreamRequest.append:type_name -> thalweg.v1.AppendRequest
+	3,  // 4: thalweg.v1.AppendStreamResponse.appended:type_name -> thalweg.v1.AppendResponse
+	7,  // 5: thalweg.v1.AppendStreamResponse.failed:type_name -> thalweg.v1.AppendFailure
+	19, // 6: thalweg.v1.AppendFailure.metadata:type_name -> thalweg.v1.AppendFailure.MetadataEntry
+	0,  // 7: thalweg.v1.ReadRequest.shard:type_name -> thalweg.v1.ShardRef
+	8,  // 8: thalweg.v1.ReadRequest.position:type_name -> thalweg.v1.Position
+	10, // 9: thalweg.v1.ReadResponse.batches:type_name -> thalweg.v1.StoredBatch
+	16, // 10: thalweg.v1.ReadResponse.end:type_name -> thalweg.v1.ShardEnd
+	13, // 11: thalweg.v1.ReadResponse.tiered:type_name -> thalweg.v1.TieredRecords
+	12, // 12: thalweg.v1.ReadResponse.base:type_name -> thalweg.v1.ShardBase
+	0,  // 13: thalweg.v1.ChargeRequest.shard:type_name -> thalweg.v1.ShardRef
+	20, // 14: thalweg.v1.ChargeRequest.limits:type_name -> thalweg.v1.ShardLimits
+	0,  // 15: thalweg.v1.TailRequest.shard:type_name -> thalweg.v1.ShardRef
+	8,  // 16: thalweg.v1.TailRequest.position:type_name -> thalweg.v1.Position
+	11, // 17: thalweg.v1.TailResponse.page:type_name -> thalweg.v1.ReadResponse
+	2,  // 18: thalweg.v1.RecordService.Append:input_type -> thalweg.v1.AppendRequest
+	5,  // 19: thalweg.v1.RecordService.AppendStream:input_type -> thalweg.v1.AppendStreamRequest
+	9,  // 20: thalweg.v1.RecordService.Read:input_type -> thalweg.v1.ReadRequest
+	17, // 21: thalweg.v1.RecordService.Tail:input_type -> thalweg.v1.TailRequest
+	14, // 22: thalweg.v1.RecordService.Charge:input_type -> thalweg.v1.ChargeRequest
+	3,  // 23: thalweg.v1.RecordService.Append:output_type -> thalweg.v1.AppendResponse
+	6,  // 24: thalweg.v1.RecordService.AppendStream:output_type -> thalweg.v1.AppendStreamResponse
+	11, // 25: thalweg.v1.RecordService.Read:output_type -> thalweg.v1.ReadResponse
+	18, // 26: thalweg.v1.RecordService.Tail:output_type -> thalweg.v1.TailResponse
+	15, // 27: thalweg.v1.RecordService.Charge:output_type -> thalweg.v1.ChargeResponse
+	23, // [23:28] is the sub-list for method output_type
+	18, // [18:23] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_record_proto_init() }
@@ -1788,11 +1877,11 @@ func file_thalweg_v1_record_proto_init() {
 	}
 	file_thalweg_v1_stream_proto_init()
 	file_thalweg_v1_record_proto_msgTypes[3].OneofWrappers = []any{}
-	file_thalweg_v1_record_proto_msgTypes[5].OneofWrappers = []any{
+	file_thalweg_v1_record_proto_msgTypes[6].OneofWrappers = []any{
 		(*AppendStreamResponse_Appended)(nil),
 		(*AppendStreamResponse_Failed)(nil),
 	}
-	file_thalweg_v1_record_proto_msgTypes[7].OneofWrappers = []any{
+	file_thalweg_v1_record_proto_msgTypes[8].OneofWrappers = []any{
 		(*Position_TrimHorizon)(nil),
 		(*Position_Latest)(nil),
 		(*Position_AtSequenceNumber)(nil),
@@ -1806,7 +1895,7 @@ func file_thalweg_v1_record_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_record_proto_rawDesc), len(file_thalweg_v1_record_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,15 +25,20 @@ class DemoError(Exception):
     """A step has failed."""
 
 
+def find_binary() -> str:
+    """The path of the command `thalweg`."""
+    binary = shutil.which(os.environ.get("THALWEG_BIN", "thalweg"))
+    if binary is None:
+        raise DemoError("cannot find the command `thalweg`: put it on the PATH, or name its file in THALWEG_BIN")
+    return os.path.abspath(binary)
+
+
 class System:
     """All processes of the example, with their data and logs in one folder. `stack` ends them."""
 
     def __init__(self, folder: Path, stack: ExitStack) -> None:
         """Starts the cluster."""
-        binary = shutil.which(os.environ.get("THALWEG_BIN", "thalweg"))
-        if binary is None:
-            raise DemoError("cannot find the command `thalweg`: put it on the PATH, or name its file in THALWEG_BIN")
-        self._binary = os.path.abspath(binary)
+        self._binary = find_binary()
         self._folder, self._stack = folder, stack
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self._analyzed: dict[str, float] = {}

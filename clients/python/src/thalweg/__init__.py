@@ -37,11 +37,13 @@ from thalweg._errors import (
 )
 from thalweg._groups import Group, GroupDescription, Groups, Member, ShardProgress, Start
 from thalweg._headers import Header
+from thalweg._monitor import Stats
 from thalweg._producer import Producer
 from thalweg._queues import DeadLetter, Queue, QueueDescription, Queues
 from thalweg._reader import Reader, read
 from thalweg._record import ReadRecord
 from thalweg._session import Record
+from thalweg._shards import ShardEvent
 from thalweg._streams import Stream, Streams
 from thalweg._triggers import Trigger, TriggerDescription, Triggers
 from thalweg._worker import Worker
@@ -71,8 +73,10 @@ __all__ = [
     "ReadRecord",
     "Reader",
     "Record",
+    "ShardEvent",
     "ShardProgress",
     "Start",
+    "Stats",
     "Stream",
     "StreamNotFoundError",
     "Streams",

@@ -8,7 +8,6 @@ Holds: no lock and no thread is needed, so that a call works after a fork, while
 from __future__ import annotations
 
 import os
-import random
 import selectors
 import socket
 import ssl
@@ -20,7 +19,7 @@ from typing import Protocol
 
 from google.protobuf.message import Message
 
-from thalweg import _errors, _fork, _tls
+from thalweg import _addresses, _errors, _fork, _tls
 from thalweg._errors import ThalwegError
 from thalweg._http2 import Sending, Stream
 from thalweg._incoming import ProtocolError
@@ -28,8 +27,10 @@ from thalweg._incoming import ProtocolError
 _USER_AGENT = "thalweg-python"
 #: The time for one attempt to connect.
 CONNECT_SECONDS = 5.0
-#: The usual time without a byte.
-SILENCE_SECONDS = 10.0
+#: A node is left after this time without a byte. A PING may have to wait behind large requests.
+SILENCE_SECONDS = 20.0
+#: The same for a node that sends heartbeats, or to which nothing large is on its way.
+SHORT_SILENCE_SECONDS = 3.0
 # gRPC has room for eight digits.
 _TIMEOUT_MILLIS_MAX = 99_999_999
 _READ_BYTES = 256 * 1024
@@ -47,7 +48,7 @@ class Limits:
     deadline: Callable[[], float | None] = lambda: None
     #: Whether the program has room for further messages. Call `wake` when it has some again.
     has_room: Callable[[], bool] = lambda: True
-    #: After this time without a byte, the node gets a PING, and has the same time to answer.
+    #: After this time without a byte, the node is left. It gets a PING after a third of the time.
     silence_seconds: Callable[[], float] = lambda: SILENCE_SECONDS
     #: When the source has a message without a `wake`, by the monotonic clock.
     source_due: Callable[[], float | None] = lambda: None
@@ -84,9 +85,15 @@ class Connection:
         self._wake_sender.setblocking(False)
         self._is_cancelled = False
         self._stream: Stream | None = None
-        #: When the last bytes of the node came, and whether it owes the answer to a PING.
+        #: When the last bytes of the node came, and since when it owes the answer to a PING.
         self._received_at = 0.0
-        self._is_pinged = False
+        self._pinged_at: float | None = None
+        self._has_received = False
+        #: Set by the caller at the first heartbeat.
+        self.has_heartbeats = False
+        self._target: object = None
+        #: The numeric address that the connection leads to.
+        self.peer = address
         _fork.watch(self)
 
     def __enter__(self) -> Connection:
@@ -118,6 +125,11 @@ class Connection:
         self._method, self._timeout = method, timeout
         self._stream.begin_next(self._request_headers(deadline))
 
+    def avoid(self, error: ThalwegError) -> None:
+        """Lets later connections prefer the other addresses of the name, if another node may not have this error."""
+        if _errors.is_transient(error):
+            _addresses.avoid(self._target)
+
     def wake(self) -> None:
         """Asks for messages to send again. May be called from any thread."""
         # If the socket is full, the thread wakes anyway.
@@ -146,25 +158,25 @@ class Connection:
         host, _, port = self.address.rpartition(":")
         host = host.strip("[]")
         try:
-            found = socket.getaddrinfo(host, int(port), type=socket.SOCK_STREAM)
+            found = _addresses.resolve(host, int(port))
         except (OSError, UnicodeError) as error:
             raise self._connect_error(f"cannot find `{host}`: {error}") from None
-        # A name may stand for all nodes. Clients spread over them, and find another one when they connect again.
-        families = [one[0] for one in found]
-        found.sort(key=lambda one: (families.index(one[0]), random.random()))
         cause: ThalwegError | None = None
         for place, (family, kind, protocol, _, target) in enumerate(found):
             now = time.monotonic()
             # An address that does not answer leaves time for the next one.
-            until = now + (deadline - now) / (len(found) - place)
+            until = now + min((deadline - now) / (len(found) - place), SHORT_SILENCE_SECONDS)
             try:
                 self._socket = socket.socket(family, kind, protocol)
                 self._socket.setblocking(False)
                 self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 self._dial(target, host, until)
                 self._stream = Stream(headers)
+                self._target = target
+                self.peer = f"[{target[0]}]:{port}" if family == socket.AF_INET6 else f"{target[0]}:{port}"
                 return
             except OSError as error:
+                _addresses.avoid(target)
                 cause = self._connect_error(str(error))
                 if self._socket is not None:
                     self._socket.close()
@@ -174,16 +186,18 @@ class Connection:
         """Sends the messages of `source`, and returns those of the node until it ends the call without an error."""
         stream = self._stream
         assert stream is not None, "it is connected"
-        self._received_at, self._is_pinged = time.monotonic(), False
+        self._received_at, self._pinged_at = time.monotonic(), None
         while stream.end is None:
             _take_from(source, stream)
             if limits.has_room():
                 stream.give_room()
             try:
                 is_sent = self._write(stream)
+                read_at = time.monotonic()
                 content = self._read()
                 if content is not None:
-                    self._received_at, self._is_pinged = time.monotonic(), False
+                    self._received_at, self._pinged_at = time.monotonic(), None
+                    self._has_received = True
                     stream.receive(content)
             except ssl.SSLError as error:
                 # A node refuses the certificate of the client with the first answer.
@@ -193,7 +207,7 @@ class Connection:
             while stream.messages:
                 yield stream.messages.popleft()
             if content is None:
-                self._wait_for_node(stream, limits, for_writing=not is_sent)
+                self._wait_for_node(stream, limits, read_at, for_writing=not is_sent)
             elif self._is_cancelled:
                 raise self._timeout_error()
         if stream.end.code:
@@ -202,18 +216,21 @@ class Connection:
                 raise self._signer._note_refusal(failure)
             raise failure
 
-    def _wait_for_node(self, stream: Stream, limits: Limits, *, for_writing: bool) -> None:
+    def _wait_for_node(self, stream: Stream, limits: Limits, now: float, *, for_writing: bool) -> None:
         """Waits until there may be something to do. Raises an error if the node is silent for too long."""
-        now, deadline, silence = time.monotonic(), limits.deadline(), limits.silence_seconds()
+        deadline, silence = limits.deadline(), limits.silence_seconds()
+        if self.has_heartbeats or not self._has_received:
+            silence = min(silence, SHORT_SILENCE_SECONDS)
         if deadline is not None and now >= deadline:
             raise self._timeout_error()
-        if now - self._received_at >= 2 * silence:
-            raise self._lost_error("the node stopped responding")
-        if now - self._received_at >= silence and not self._is_pinged:
-            self._is_pinged = True
+        # The time counts from the PING, so that a pause of this process is not held against the node.
+        until = self._received_at + silence / 3 if self._pinged_at is None else self._pinged_at + silence * 2 / 3
+        if now >= until:
+            if self._pinged_at is not None:
+                raise self._lost_error("the node stopped responding")
+            self._pinged_at = time.monotonic()
             stream.ping()
             return
-        until = self._received_at + silence * (2 if self._is_pinged else 1)
         self._wait(min(until, deadline or until, limits.source_due() or until), for_writing=for_writing)
 
     def _dial(self, target: object, host: str, deadline: float) -> None:
@@ -249,7 +266,7 @@ class Connection:
         metadata = [] if self._signer is None else list(self._signer._sign(self.address, self._method, deadline))
         if self._timeout is not None:
             metadata.append(("grpc-timeout", f"{int(min(max(self._timeout * 1000, 1), _TIMEOUT_MILLIS_MAX))}m"))
-        return [*names, *fixed, *metadata]
+        return [*names, *fixed, ("thalweg-heartbeats", "1"), *metadata]
 
     def _write(self, stream: Stream) -> bool:
         """Sends what the network takes. Returns whether this was all."""
@@ -310,10 +327,16 @@ class Connection:
         return _errors.from_reason("TIMEOUT", message, perhaps_applied=was_sent)
 
 
-def ask(connection: Connection, request: Message, deadline: float) -> bytes:
+def ask(connection: Connection, request: Message, deadline: float, silence: float = SILENCE_SECONDS) -> bytes:
     """Sends the request of a call that has begun, and returns its answer."""
     requests = iter([request.SerializeToString()])
-    responses = list(connection.exchange(lambda: next(requests, Sending.FINISHED), Limits(lambda: deadline)))
+    limits = Limits(lambda: deadline, silence_seconds=lambda: silence)
+    try:
+        responses = list(connection.exchange(lambda: next(requests, Sending.FINISHED), limits))
+    except ThalwegError as error:
+        if not connection._is_cancelled:
+            connection.avoid(error)
+        raise
     if not responses:
         message = f"the node at {connection.address} closed the call without a response"
         raise _errors.from_reason("OUTCOME_UNKNOWN", message, perhaps_applied=True)

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import os
 import threading
+import time
 from collections.abc import Callable
 from concurrent import futures
 from concurrent.futures import Future
@@ -132,12 +133,14 @@ def settle(outcomes: Outcomes) -> None:
         _tell(delivery, outcome)
 
 
-def wait_for_all(deliveries: list[Delivery]) -> None:
-    """Waits until each has its outcome."""
+def wait_for_all(deliveries: list[Delivery], deadline: float | None = None) -> None:
+    """Waits until each has its outcome, or until the deadline by the monotonic clock."""
     # Most of the earlier ones have theirs when the last one has.
     for delivery in reversed(deliveries):
         if delivery._outcome is None:
-            futures.wait([delivery])
+            timeout = None if deadline is None else min(deadline - time.monotonic(), threading.TIMEOUT_MAX)
+            if futures.wait([delivery], timeout).not_done:
+                return
 
 
 def _tell(future: Future[Position], outcome: Position | ThalwegError) -> None:

@@ -94,8 +94,9 @@ class Awaiter:
 
     def close(self) -> None:
         """Ends the event loop."""
-        if self._loop is not None and self._thread is not None:
-            self._loop.call_soon_threadsafe(self._loop.stop)
+        loop, self._loop = self._loop, None
+        if loop is not None and self._thread is not None:
+            loop.call_soon_threadsafe(loop.stop)
             self._thread.join(_CLOSE_SECONDS)
 
     def _wait(self, result: Awaitable[object], overdue: Future[None] | None) -> None:

@@ -19,9 +19,11 @@ from thalweg._cluster import Cluster
 from thalweg._connection import CONNECT_SECONDS, SILENCE_SECONDS, Connection, Limits
 from thalweg._errors import ThalwegError
 from thalweg._groups import GroupDescription, Groups
+from thalweg._monitor import Monitor, Stats
 from thalweg._pace import Pace
 from thalweg._proto.groups_pb2 import Join, WorkResponse
 from thalweg._session import LaneName, Record, Session
+from thalweg._shards import Shards
 
 _METHOD = "/thalweg.v1.GroupService/Work"
 # How long the cluster may take to save the last acknowledgements when the worker leaves.
@@ -44,6 +46,7 @@ class Membership:
         on_change: Callable[[], None],
         *,
         by_key: bool,
+        shards: Shards,
     ) -> None:
         """Calls `on_change`, with the lock held, when `take` may return something else than before.
 
@@ -55,6 +58,8 @@ class Membership:
         self._lock = lock
         self._on_change = on_change
         self._by_key = by_key
+        self._shards = shards
+        self.monitor = Monitor("worker")
         self._thread = threading.Thread(target=self._work, name="thalweg-worker", daemon=True)
         #: Ends the pause between two calls.
         self._leaving = threading.Event()
@@ -79,9 +84,22 @@ class Membership:
             return self._session.take(busy, limit) if self._session is not None else []
 
     def has_waiting(self) -> bool:
-        """Whether there are records that are not handed out, also in busy lanes."""
+        """Whether there are records that are not handed out, also in busy lanes, or events."""
         with self._lock:
-            return self._session is not None and self._session.has_waiting()
+            return bool(self._shards.events) or (self._session is not None and self._session.has_waiting())
+
+    def set_paused(self, shards: tuple[int, ...], *, is_paused: bool) -> None:
+        """Pauses or resumes these shards; without any, all."""
+        if not all(isinstance(shard, int) for shard in shards):
+            raise TypeError(f"{shards!r} are not shard numbers: pass each number as its own argument")
+        with self._lock:
+            self._shards.set_paused(shards, is_paused=is_paused)
+            if self._session is not None:
+                self._session.apply_pauses()
+
+    def stats(self) -> Stats:
+        """The current state."""
+        return self.monitor.stats()
 
     def stop(self) -> None:
         """Leaves only records to take that come before one that is handed out."""
@@ -124,6 +142,7 @@ class Membership:
             was_accepted, error = self._make_call(attempts)
             if self._leaving.is_set():
                 return
+            self.monitor.failed(error)
             now = time.monotonic()
             if was_accepted:
                 attempts.reached()
@@ -141,7 +160,9 @@ class Membership:
         """Works until the call ends. Returns whether the node had accepted the call, and why it has ended."""
         address = attempts.address
         with self._cluster._connect(address, _METHOD) as connection:
-            session = Session(self._join, self._lock, self._on_change, connection.wake, by_key=self._by_key)
+            session = Session(
+                self._join, self._lock, self._on_change, connection.wake, by_key=self._by_key, shards=self._shards
+            )
             with self._lock:
                 self._connection, self._session = connection, session
                 if self._is_stopping:
@@ -153,18 +174,27 @@ class Membership:
 
             def silence_seconds() -> float:
                 # A node that hangs leaves a new worker time for the next one.
-                return SILENCE_SECONDS if connection.is_accepted else min(SILENCE_SECONDS, self._connect_timeout / 4)
+                return SILENCE_SECONDS if connection.is_accepted else min(SILENCE_SECONDS, self._connect_timeout / 2)
 
             limits = Limits(silence_seconds=silence_seconds, source_due=pace.due)
             try:
                 connection.connect(time.monotonic() + CONNECT_SECONDS)
-                for response in connection.exchange(pace.next_message, limits):
-                    session.receive(WorkResponse.FromString(response))
+                for content in connection.exchange(pace.next_message, limits):
+                    response = WorkResponse.FromString(content)
+                    self.monitor.answered(connection.peer)
+                    self.monitor.records += len(response.batch.records)
+                    if response.HasField("heartbeat"):
+                        connection.has_heartbeats = True
+                        self.monitor.heartbeat(response.heartbeat)
+                    session.receive(response)
                 error = ThalwegError(f"the node at {address} ended the call", reason="UNAVAILABLE")
             except ThalwegError as failure:
                 error = failure
+                connection.avoid(error)
             finally:
-                session.end()
+                with self._lock:
+                    session.end()
+                    self._on_change()
             # A node that accepts the call names it at once. Records may come much later.
             return connection.is_accepted, error
 

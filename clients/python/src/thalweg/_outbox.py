@@ -21,10 +21,12 @@ from itertools import chain, islice
 from operator import attrgetter
 
 from thalweg import _errors, _fork
+from thalweg._admission import Admission
 from thalweg._delivery import Delivery, Outcomes, Position, keep
 from thalweg._errors import CertificateError, ThalwegError, UnavailableError
 from thalweg._headers import NO_ATTRIBUTES, Attributes
 from thalweg._http2 import Sending
+from thalweg._monitor import Monitor, Stats
 from thalweg._proto.error_pb2 import Error
 from thalweg._proto.plain_pb2 import PutFailure, PutRequest, PutResponse, PutSize
 
@@ -36,6 +38,8 @@ _BUSY_REQUESTS = 2
 _BUSY_RECORDS = 1_000
 # A shard recognises a repeated request as long as at most so many later ones were sent.
 _LATER_MAX = 15
+# It does so for this long after the request was first sent.
+_REPEAT_SECONDS = 600.0
 # Failed records that `unseen_failures` looks at.
 _FAILURES_KEPT = 1_000
 # A node gives up this long before the deadline, so that its answer arrives in time. It names the cause.
@@ -47,7 +51,17 @@ _bytes_of = attrgetter("_bytes")
 class _Request:
     """Records that travel together."""
 
-    __slots__ = ("deliveries", "expired", "is_doubtful", "message", "number", "size", "was_sent")
+    __slots__ = (
+        "delivered_before",
+        "deliveries",
+        "expired",
+        "is_doubtful",
+        "message",
+        "number",
+        "sent_at",
+        "size",
+        "was_sent",
+    )
 
     def __init__(self, number: int, message: bytes, deliveries: list[Delivery]) -> None:
         self.number = number
@@ -59,6 +73,9 @@ class _Request:
         #: How many of the records have failed at their deadline.
         self.expired = 0
         self.was_sent = False
+        #: The time and `Admission.delivered` of the latest attempt.
+        self.sent_at = 0.0
+        self.delivered_before = 0
         #: Whether a call has ended without its answer.
         self.is_doubtful = False
 
@@ -92,9 +109,12 @@ class Outbox:
         """Each record has `timeout` seconds."""
         self._stream = stream
         self._timeout = timeout
-        #: How long a node may be silent. The rest of a record's time is for other nodes.
-        self._patience = max(timeout / 3, 1.0)
+        self._admission = Admission(timeout)
+        self._patience = self._admission.patience
         self._max_buffered_bytes = max_buffered_bytes
+        #: Above this, a blocking send waits.
+        self._limit = min(max_buffered_bytes, self._admission.buffer_bytes())
+        self.monitor = Monitor("producer")
         self._producer_id = secrets.token_bytes(16)
         self._last_number = 0
         self._full = _USUAL_SIZE
@@ -146,7 +166,11 @@ class Outbox:
 
     def has_room(self) -> bool:
         """Whether the program may send more."""
-        return self._buffered_bytes <= self._max_buffered_bytes
+        return self._buffered_bytes <= self._limit
+
+    def stats(self) -> Stats:
+        """The current state."""
+        return self.monitor.stats(self._buffered_bytes)
 
     def wait_for_room(self, delivery: Delivery) -> None:
         """Waits until there is room, or the record has its outcome."""
@@ -226,6 +250,8 @@ class Outbox:
                     call._silent_since = time.monotonic()
                 message = _repeated(request) if request.was_sent else request.message
                 request.was_sent = True
+                request.sent_at = time.monotonic()
+                request.delivered_before = self._admission.delivered
                 return message
             return Sending.NONE_YET
 
@@ -247,6 +273,7 @@ class Outbox:
                 outcomes = self._fail(request, error)
             else:
                 call.has_worked = True
+                self._admission.answered(request.size, request.delivered_before, time.monotonic() - request.sent_at)
                 self._cause = None
                 self._full = response.advised if response.HasField("advised") else _USUAL_SIZE
                 # The constructor of a named tuple takes twice as long.
@@ -282,10 +309,19 @@ class Outbox:
             if not is_unsent and (call.has_worked or _errors.is_transient(error) or error.perhaps_applied):
                 for number in call._unanswered:
                     self._unanswered[number].is_doubtful = True
-            if not is_final:
-                return []
+            call._unanswered.clear()
+            if self._buffered_bytes:
+                self.monitor.failed(error)
+            self._admission.failed()
+            self._free(0)
+            return self.fail_all(error) if is_final else []
+
+    def fail_all(self, error: ThalwegError) -> Outcomes:
+        """Fails all records. Those that may have been written say so."""
+        with self._lock:
             outcomes: Outcomes = []
             for request in list(self._unanswered.values()):
+                request.is_doubtful |= request.number in self._call._unanswered
                 outcomes += self._fail(request, error)
                 self._forget(request)
             outcomes += [(delivery, error) for delivery in self._take_waiting(lambda _: True)]
@@ -318,6 +354,7 @@ class Outbox:
             if (since := self._call._silent_since) is not None:
                 if now - since >= self._patience:
                     is_stuck = True
+                    self._admission.stalled(sum(request.size for request in self._unanswered.values()))
                     # The call ends soon.
                     since = self._call._silent_since = now
                 deadlines.append(since + self._patience)
@@ -328,7 +365,7 @@ class Outbox:
     def _gather(self) -> _Request | None:
         """The next request, with all that is waiting and fits."""
         taken: list[Delivery] = []
-        left = self._full.bytes
+        left = self._request_bytes()
         for delivery in islice(self._waiting, self._full.records):
             left -= delivery._bytes
             if left < 0 and taken:
@@ -339,6 +376,9 @@ class Outbox:
         deliveries = self._keep(taken)
         if not deliveries:
             return None
+        if deliveries[-1]._deadline > (latest := time.monotonic() + _REPEAT_SECONDS):
+            for delivery in deliveries:
+                delivery._deadline = min(delivery._deadline, latest)
         self._last_number += 1
         head = PutRequest(stream_name=self._stream, producer_id=self._producer_id, number=self._last_number)
         head.timeout_ms = _timeout_ms(deliveries)
@@ -349,6 +389,9 @@ class Outbox:
         request = _Request(self._last_number, b"".join(parts), deliveries)
         self._unanswered[request.number] = request
         return request
+
+    def _request_bytes(self) -> int:
+        return min(self._full.bytes, self._admission.request_bytes())
 
     def _may_gather(self) -> bool:
         oldest = next(iter(self._unanswered), self._last_number)
@@ -362,7 +405,7 @@ class Outbox:
         sent = self._unanswered.values()
         is_busy = len(sent) >= _BUSY_REQUESTS and sum(len(request.deliveries) for request in sent) >= _BUSY_RECORDS
         waiting_bytes = self._buffered_bytes - sum(request.size for request in sent)
-        return is_busy and len(self._waiting) < self._full.records and waiting_bytes < self._full.bytes
+        return is_busy and len(self._waiting) < self._full.records and waiting_bytes < self._request_bytes()
 
     def _fail(self, request: _Request, error: ThalwegError) -> Outcomes:
         """The same error for all records of a request that is refused."""
@@ -378,6 +421,7 @@ class Outbox:
 
     def _free(self, number: int) -> None:
         self._buffered_bytes -= number
+        self._limit = min(self._max_buffered_bytes, self._admission.buffer_bytes())
         if self.has_room():
             self._room.notify_all()
             waiting, self._on_room = self._on_room, []
@@ -402,16 +446,20 @@ class Outbox:
 
     def _noted(self, outcomes: Outcomes) -> Outcomes:
         self._latest[threading.get_ident()] = outcomes
-        self._failed += [delivery for delivery, outcome in outcomes if type(outcome) is not Position]
+        failed = [delivery for delivery, outcome in outcomes if type(outcome) is not Position]
+        self._failed += failed
+        self.monitor.failures += len(failed)
+        self.monitor.records += len(outcomes) - len(failed)
         return outcomes
 
     def _timeout_error(self, *, perhaps_applied: bool) -> ThalwegError:
         cause = f": {self._cause}" if self._cause is not None else ""
         outcome = "may or may not have been written" if perhaps_applied else "was not written"
-        message = (
-            f"no node has confirmed the record within {self._timeout:g} s, so it {outcome}{cause}; check that the "
-            "cluster is running, and verify the addresses in `endpoints` or THALWEG_ENDPOINT"
+        seconds = min(self._timeout, _REPEAT_SECONDS) if perhaps_applied else self._timeout
+        remedy = self.monitor.explanation() or (
+            "; check that the cluster is running, and verify the addresses in `endpoints` or THALWEG_ENDPOINT"
         )
+        message = f"no node has confirmed the record within {seconds:g} s, so it {outcome}{cause}{remedy}"
         request_id = self._cause.request_id if self._cause is not None else ""
         return UnavailableError(message, reason="TIMEOUT", perhaps_applied=perhaps_applied, request_id=request_id)
 

@@ -26,9 +26,11 @@ class Pace:
         self._pause_until = 0.0
         self._has_sent = False
         self._is_holding = False
+        self._batch_due: float | None = None
 
     def next_message(self) -> bytes | Sending:
         """The next message for the node."""
+        self._batch_due = self._session.offer_due()
         self._is_holding = self._clock() < self._pause_until and not self._session.is_urgent()
         if self._is_holding:
             return Sending.NONE_YET
@@ -42,4 +44,4 @@ class Pace:
 
     def due(self) -> float | None:
         """When `next_message` has to be called again, even if nothing else happens."""
-        return self._pause_until if self._is_holding else None
+        return self._pause_until if self._is_holding else self._batch_due

@@ -22,14 +22,14 @@ from thalweg._cluster import Cluster
 from thalweg._delivery import Delivery, Position
 from thalweg._errors import InvalidRequestError, ThalwegError
 from thalweg._headers import Attributes, Headers
+from thalweg._monitor import Stats
 from thalweg._record import ReadRecord
 from thalweg._sender import Sender
 
 _KEY_CHARACTERS_MAX = 256
 _RECORD_BYTES_MAX = 10 * 1024 * 1024
 _HASH_KEYS = 2**128
-# The longest time that a node tries to write a request.
-_TIMEOUT_MAX_SECONDS = 60.0
+_TIMEOUT_MAX_SECONDS = 86_400.0
 
 _log = logging.getLogger("thalweg")
 
@@ -57,8 +57,10 @@ class Producer:
         """Connects with the first record.
 
         cluster: by default the one that the environment names.
-        timeout: seconds after which a record has failed if it is not written. At most 60.
-        max_buffered_bytes: most bytes of records without an outcome. From then on, `send` waits.
+        timeout: seconds after which a record has failed if it is not written. At most a day. Once a record
+            was sent, it has at most ten minutes, because the cluster detects duplicates only for that long.
+        max_buffered_bytes: most bytes of records without an outcome. From then on, `send` waits. It waits earlier if
+            the network cannot deliver that much in time.
         """
         if not 0 < timeout <= _TIMEOUT_MAX_SECONDS:
             raise ValueError(
@@ -202,17 +204,29 @@ class Producer:
         """As `flush`, for coroutines."""
         await asyncio.to_thread(self.flush)
 
-    def close(self) -> None:
-        """Refuses further records, and then does the same as `flush`."""
-        self._close(is_failing=False)
+    def close(self, timeout: float | None = None) -> None:
+        """Refuses further records, and then does the same as `flush`.
 
-    def _close(self, *, is_failing: bool) -> None:
+        timeout: seconds after which the records without an outcome fail. Default: they have their own timeout.
+        """
+        self._close(timeout, is_failing=False)
+
+    async def close_async(self, timeout: float | None = None) -> None:
+        """As `close`, for coroutines."""
+        await asyncio.to_thread(self.close, timeout)
+
+    def stats(self) -> Stats:
+        """The current state, for health checks and metrics."""
+        sender = self._senders.get(os.getpid())
+        return Stats() if sender is None else sender.outbox.stats()
+
+    def _close(self, timeout: float | None = None, *, is_failing: bool) -> None:
         self._is_closed = True
         sender = self._senders.get(os.getpid())
         if sender is None:
             return
         try:
-            sender.close()
+            sender.close(timeout)
         except ThalwegError as error:
             if not is_failing:
                 raise

@@ -11,6 +11,7 @@ from types import TracebackType
 
 from thalweg._calls import millis_of
 from thalweg._cluster import Cluster
+from thalweg._monitor import Stats
 from thalweg._proto.groups_pb2 import GroupStart
 from thalweg._proto.plain_pb2 import FollowEnd, FollowRequest, FollowResponse
 from thalweg._reading import Reading
@@ -160,6 +161,10 @@ class Reader:
         for found in await self._reading.waiting.wait_for_async(self._next_now):
             return found
         raise StopAsyncIteration
+
+    def stats(self) -> Stats:
+        """The current state, for health checks and metrics. May be called from any thread."""
+        return self._reading.stats()
 
     def close(self) -> None:
         """Ends reading at once, and with it a loop that waits for a record. May be called from any thread."""

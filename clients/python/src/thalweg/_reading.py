@@ -21,6 +21,7 @@ from thalweg._cluster import Cluster
 from thalweg._connection import CONNECT_SECONDS, SILENCE_SECONDS, Connection, Limits
 from thalweg._errors import ThalwegError
 from thalweg._http2 import Sending
+from thalweg._monitor import Monitor, Stats
 from thalweg._proto.plain_pb2 import FollowPosition, FollowRequest, FollowResponse
 from thalweg._waiting import Waiting
 
@@ -45,6 +46,7 @@ class Reading:
         self._cluster = cluster
         self._request = request
         self._timeout = timeout
+        self._monitor = Monitor(f"reader of `{request.stream_name}`")
         self._follows = not request.HasField("end")
         #: How far each shard was read.
         self._positions: dict[int, FollowPosition] = {}
@@ -127,6 +129,10 @@ class Reading:
                 self._connection.cancel()
             self.waiting.wake_all()
 
+    def stats(self) -> Stats:
+        """The current state."""
+        return self._monitor.stats(self._waiting_bytes)
+
     def _has_room(self) -> bool:
         return self._waiting_bytes < _WAITING_BYTES_MAX
 
@@ -146,7 +152,7 @@ class Reading:
 
     def _silence_seconds(self) -> float:
         # A node that hangs leaves time for the next one.
-        return min(SILENCE_SECONDS, self._timeout / 4) if self._is_limited() else SILENCE_SECONDS
+        return min(SILENCE_SECONDS, self._timeout / 2) if self._is_limited() else SILENCE_SECONDS
 
     def _work(self) -> None:
         failure: BaseException | None = None
@@ -156,6 +162,7 @@ class Reading:
         except BaseException as error:
             failure = error
         with self.lock:
+            self._monitor.node = None
             self._has_ended, self._error = True, failure
             self.waiting.wake_all()
 
@@ -172,6 +179,8 @@ class Reading:
             if self._has_advanced or (attempts.has_reached and now - began >= PAUSE_MAX_SECONDS):
                 attempts.worked()
                 cause = None
+            error.args = (f"{error}{self._monitor.explanation()}",)
+            self._monitor.failed(error)
             # Reading changes nothing.
             error.perhaps_applied = False
             if attempts.is_final(error, now):
@@ -206,12 +215,19 @@ class Reading:
                 connection.connect(min(time.monotonic() + CONNECT_SECONDS, self._deadline() or float("inf")))
                 for content in connection.exchange(partial(next, requests, Sending.FINISHED), limits):
                     response = FollowResponse.FromString(content)
+                    self._monitor.answered(connection.peer)
+                    if response.HasField("heartbeat"):
+                        connection.has_heartbeats = True
+                        self._monitor.heartbeat(response.heartbeat)
+                        continue
                     if is_first:
                         self._begin(response, address)
                         attempts.reached()
                         is_first = False
                     self._add(response, len(content))
             except ThalwegError as error:
+                if not self._is_closed:
+                    connection.avoid(error)
                 return error
         is_complete = not self._follows or self._request.HasField("shard")
         if is_complete and not is_first:
@@ -240,6 +256,7 @@ class Reading:
                     kept.CopyFrom(position)
                     self._has_advanced, self._waiting_since = True, time.monotonic()
             if response.records:
+                self._monitor.records += len(response.records)
                 self._responses.append((response, size))
                 self._waiting_bytes += size
                 self.waiting.wake_all()

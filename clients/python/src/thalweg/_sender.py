@@ -24,6 +24,8 @@ from thalweg._proto.plain_pb2 import PutResponse
 _METHOD = "/thalweg.v1.PlainRecordService/PutStream"
 # How long the threads may take to end. Only functions that futures call may still run then.
 _END_SECONDS = 10.0
+# The same if `close` has a timeout. The lookup of a host name cannot be interrupted.
+_BOUNDED_END_SECONDS = 0.2
 
 _log = logging.getLogger("thalweg")
 
@@ -75,10 +77,16 @@ class Sender:
         for failure in self.outbox.unseen_failures():
             raise failure
 
-    def close(self) -> None:
+    def close(self, timeout: float | None) -> None:
         """Refuses further records, waits for the others, and ends the threads."""
         self.outbox.close()
         try:
+            if timeout is not None:
+                wait_for_all(self.outbox.outstanding(), time.monotonic() + timeout)
+                message = f"the producer was closed, and the record was not confirmed within {timeout:g} s"
+                settle(
+                    self.outbox.fail_all(_errors.from_reason("TIMEOUT", message + self.outbox.monitor.explanation()))
+                )
             self.flush()
         finally:
             self._forget_exit()
@@ -87,7 +95,7 @@ class Sender:
                 self._current.cancel()
             for thread in self._threads:
                 if thread is not threading.current_thread():
-                    thread.join(_END_SECONDS)
+                    thread.join(_END_SECONDS if timeout is None else _BOUNDED_END_SECONDS)
 
     def _flush_at_exit(self) -> None:
         """A program that ends without `close` must not lose records."""
@@ -107,6 +115,7 @@ class Sender:
             call = self.outbox.begin_call(connection.wake)
             with connection:
                 error = self._make_call(call, connection)
+            self.outbox.monitor.node = None
             if connection.is_accepted:
                 attempts.reached()
             if call.has_worked:
@@ -117,6 +126,7 @@ class Sender:
                 # The stream or the access key may be created before the next record, and a node may learn of it late.
                 attempts.worked()
             elif not self._closing.is_set():
+                connection.avoid(error)
                 _log.log(_errors.log_level(error), "the producer lost its connection: %s", error)
             self._closing.wait(attempts.next_pause())
 
@@ -128,9 +138,14 @@ class Sender:
         try:
             connection.connect(time.monotonic() + CONNECT_SECONDS)
             self.outbox.connected(call)
-            for response in connection.exchange(partial(self.outbox.next_request, call)):
-                request_id = connection.headers.get("x-request-id", "")
-                settle(self.outbox.receive(call, PutResponse.FromString(response), request_id))
+            for content in connection.exchange(partial(self.outbox.next_request, call)):
+                response = PutResponse.FromString(content)
+                self.outbox.monitor.answered(connection.peer)
+                if response.HasField("heartbeat"):
+                    connection.has_heartbeats = True
+                    self.outbox.monitor.heartbeat(response.heartbeat)
+                else:
+                    settle(self.outbox.receive(call, response, connection.headers.get("x-request-id", "")))
             return _errors.from_reason("UNAVAILABLE", f"the node at {connection.address} ended the call")
         except ThalwegError as error:
             return error

@@ -8,8 +8,8 @@ ended are not handed out.
 
 from __future__ import annotations
 
-import logging
 import threading
+import time
 from collections import deque
 from collections.abc import Callable, Sequence
 
@@ -17,8 +17,7 @@ from thalweg._errors import InvalidRequestError
 from thalweg._http2 import Sending
 from thalweg._proto.groups_pb2 import Ack, Batch, Heartbeat, Join, Release, WorkRecord, WorkRequest, WorkResponse
 from thalweg._record import ReadRecord
-
-_log = logging.getLogger("thalweg")
+from thalweg._shards import Shards
 
 
 class Record(ReadRecord):
@@ -88,8 +87,6 @@ def acknowledge(records: Sequence[Record]) -> None:
 class Lease:
     """One shard in the hands of this worker."""
 
-    __slots__ = ("id", "is_revoked", "lanes", "session", "shard", "token", "unacked")
-
     def __init__(self, session: Session, lease_id: int, shard: int, token: int) -> None:
         """Begins without records."""
         self.session = session
@@ -101,6 +98,15 @@ class Lease:
         #: Those of them that are not handed out.
         self.lanes: dict[LaneName, Lane] = {}
         self.is_revoked = False
+        #: The records after `unacked`, which wait for a fuller batch until `due_at`, or for the end of a pause.
+        self.held: list[Record] = []
+        self.due_at = 0.0
+        #: Whether the program has had the first event, and whether the last one has yet to be queued.
+        self.is_announced = False
+        self.is_open = False
+        #: Whether the program gets all records up to the end of the shard.
+        self.is_complete = False
+        self.has_ended = False
 
 
 #: The shard, and the partition key if only its records have to stay in order.
@@ -135,6 +141,7 @@ class Session:
         wake: Callable[[], None] = lambda: None,
         *,
         by_key: bool,
+        shards: Shards | None = None,
     ) -> None:
         """Calls `on_arrival` when there may be a record to take, and `wake` when there is a request to send.
 
@@ -143,6 +150,7 @@ class Session:
         self._lock = lock
         self._on_arrival = on_arrival
         self._by_key = by_key
+        self._shards = shards or Shards()
         self._wake = wake
         self._join: Join | None = join
         self._leases: dict[int, Lease] = {}
@@ -152,7 +160,6 @@ class Session:
         self._acks: dict[int, Record] = {}
         self._releases: list[int] = []
         self._is_heartbeat_due = False
-        self._is_blocked = False
         self._is_stopping = False
         self._is_leaving = False
         self._has_ended = False
@@ -185,24 +192,53 @@ class Session:
             if kind == "leased":
                 leased = response.leased
                 self._leases[leased.lease] = Lease(self, leased.lease, leased.shard, leased.token)
-            elif kind == "batch":
-                lease = self._leases.get(response.batch.lease)
-                if lease is not None and not lease.is_revoked and not self._is_stopping:
-                    self._take_batch(lease, response.batch)
+                if not self._is_stopping:
+                    self._shards.open(self._leases[leased.lease])
+            elif kind == "batch" and (lease := self._receiving(response.batch.lease)):
+                self._take_batch(lease, response.batch)
+            elif kind == "flush" and (lease := self._receiving(response.flush.lease)):
+                lease.due_at = 0.0
+                self.offer(lease)
+                if response.flush.is_shard_end:
+                    lease.is_complete = True
+                    self._shards.close(lease)
             elif kind == "revoking":
                 self._revoke(response.revoking.lease)
             elif kind == "lost":
                 self._end(response.lost.lease)
             elif kind == "finished":
-                self._end(response.finished.lease)
+                self._end(response.finished.lease, is_complete=True)
             elif kind == "heartbeat":
-                if response.heartbeat.problem and not self._is_blocked:
-                    _log.warning("the worker is waiting: %s", response.heartbeat.problem)
-                self._is_blocked = bool(response.heartbeat.problem)
                 # Only as an answer, because an older node refuses it.
                 self._is_heartbeat_due = True
                 self._wake()
             # `committed` needs no answer, and later versions may send further messages.
+            if self._shards.events or self._is_stopping:
+                self._on_arrival()
+
+    def offer(self, lease: Lease) -> None:
+        """Lets handlers take the held records that are due: full batches, and after the waiting time the rest."""
+        if self._shards.may_run(lease):
+            rest = len(lease.held) % self._shards.max_records if time.monotonic() < lease.due_at else 0
+            self._offer_first(lease, len(lease.held) - rest)
+
+    def offer_due(self) -> float | None:
+        """Offers the batches that have waited long enough. Returns when the next one has."""
+        if not self._shards.max_wait:
+            return None
+        with self._lock:
+            now = time.monotonic()
+            holding = [lease for lease in self._leases.values() if lease.held]
+            for lease in holding:
+                self.offer(lease)
+            return min((lease.due_at for lease in holding if lease.due_at > now), default=None)
+
+    def apply_pauses(self) -> None:
+        """Follows a change of the paused shards. The caller holds the lock."""
+        for lease in filter(None, map(self._receiving, self._leases)):
+            if not self._shards.may_run(lease):
+                self._withhold(lease)
+            self.offer(lease)
 
     def take(self, busy: set[LaneName], limit: int) -> list[Record]:
         """The next records, at most `limit`, of a lane that is not in `busy`. Empty if there are none."""
@@ -236,7 +272,7 @@ class Session:
                 self._acks[lease.id] = unacked.popleft()
             else:
                 self.acknowledge([done])
-            if not ready or self._is_stopping:
+            if not ready or self._is_stopping or self._shards.events:
                 return None
             lane = ready[0]
             record = lane.waiting.popleft()
@@ -285,9 +321,9 @@ class Session:
     def stop(self) -> None:
         """Drops the records that the next owners of the shards get, and accepts no more."""
         with self._lock:
+            for lease in filter(None, map(self._receiving, self._leases)):
+                self._hand_over(lease)
             self._is_stopping = True
-            for lease in self._leases.values():
-                self._drop_untaken(lease)
 
     def leave(self) -> None:
         """Sends what is acknowledged, and then closes this side of the call."""
@@ -300,21 +336,36 @@ class Session:
         with self._lock:
             self._has_ended = True
             self._ready.clear()
-            self._leases.clear()
+            for lease_id in list(self._leases):
+                self._end(lease_id)
 
     def after_fork(self) -> None:
         """Leaves the shards to the parent process."""
         self._is_foreign = True
         self.end()
 
+    def _receiving(self, lease_id: int) -> Lease | None:
+        """The lease, if it still accepts records."""
+        lease = self._leases.get(lease_id)
+        return None if lease is None or lease.is_revoked or self._is_stopping else lease
+
     def _take_batch(self, lease: Lease, batch: Batch) -> None:
         messages, behind = batch.records, batch.millis_behind_latest
-        records = [Record(lease, messages, place, behind) for place in range(len(messages))]
+        # A new batch begins with this message, unless it only adds to one that is filling.
+        if not 0 < len(lease.held) < self._shards.max_records - len(messages):
+            lease.due_at = time.monotonic() + self._shards.max_wait
+        lease.held += [Record(lease, messages, place, behind) for place in range(len(messages))]
+        self.offer(lease)
+
+    def _offer_first(self, lease: Lease, count: int) -> None:
+        if not count:
+            return
+        records, lease.held = lease.held[:count], lease.held[count:]
         lease.unacked += records
         if self._by_key:
             for record in records:
                 self._lane(lease, record).waiting.append(record)
-        elif records:
+        else:
             self._lane(lease, records[0]).waiting += records
         self._on_arrival()
 
@@ -331,17 +382,29 @@ class Session:
         """Another member gets the shard."""
         lease = self._leases.get(lease_id)
         if lease is not None:
+            if self._receiving(lease_id):
+                self._hand_over(lease)
             lease.is_revoked = True
-            self._drop_untaken(lease)
             self._release_if_handled(lease)
 
-    def _drop_untaken(self, lease: Lease) -> None:
-        """Forgets the records after the last one that is handed out. The next owner of the shard gets them.
+    def _hand_over(self, lease: Lease) -> None:
+        """Leaves the waiting records to the next owner of the shard, except for a batch that was filling."""
+        self._withhold(lease)
+        if self._shards.max_wait and self._shards.may_run(lease):
+            self._offer_first(lease, min(len(lease.held), self._shards.max_records))
+        lease.is_complete &= not lease.held
+        lease.held = []
+        self._shards.close(lease)
+
+    def _withhold(self, lease: Lease) -> None:
+        """Takes back the records after the last one that is handed out.
 
         Earlier ones are still handled here. Otherwise that one would come again, since acknowledgements have no gaps.
         """
+        untaken = []
         while lease.unacked and not lease.unacked[-1]._is_taken:
-            lease.lanes[lane_name(lease.unacked.pop(), by_key=self._by_key)].waiting.pop()
+            untaken.append(lease.lanes[lane_name(lease.unacked.pop(), by_key=self._by_key)].waiting.pop())
+        lease.held[:0] = reversed(untaken)
         lease.lanes = {name: lane for name, lane in lease.lanes.items() if lane.waiting}
         self._ready = deque(lane for lane in self._ready if lane.waiting)
 
@@ -351,11 +414,15 @@ class Session:
             self._wake()
             del self._leases[lease.id]
 
-    def _end(self, lease_id: int) -> None:
+    def _end(self, lease_id: int, *, is_complete: bool = False) -> None:
         lease = self._leases.pop(lease_id, None)
         if lease is not None:
             self._forget_waiting(lease)
             self._acks.pop(lease_id, None)
+            lease.held = []
+            lease.has_ended = True
+            lease.is_complete = is_complete
+            self._shards.close(lease)
 
     def _forget_waiting(self, lease: Lease) -> None:
         if lease.lanes:

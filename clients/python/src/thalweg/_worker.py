@@ -7,41 +7,36 @@ or those of a partition key, one after the other, also when a new call delivers 
 from __future__ import annotations
 
 import asyncio
+import inspect
 import logging
-import os
-import secrets
-import signal
-import socket
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from functools import partial
-from types import FrameType, TracebackType
+from types import TracebackType
 from typing import Literal
 
-from thalweg import _exit, _fork, _forwarded, _tracing
+from thalweg import _exit, _fork, _forwarded, _sigterm, _tracing
 from thalweg._cluster import Cluster
 from thalweg._handler import Awaiter, HandlerCancelledError, finish
 from thalweg._membership import Membership
+from thalweg._monitor import Stats
 from thalweg._proto.groups_pb2 import Join
 from thalweg._queue.batch_limit import BatchLimit
-from thalweg._queue.held import HIDDEN_SECONDS_MAX
 from thalweg._queue.jobs import Jobs, reject
-from thalweg._queue.work import VISIBILITY_SECONDS_MIN, QueueOptions, QueueWork
+from thalweg._queue.work import QueueOptions, QueueWork
 from thalweg._session import LaneName, Record, acknowledge, lane_name
+from thalweg._shards import ShardEvent, Shards
 from thalweg._waiting import Waiting
+from thalweg._worker_settings import check_limits, check_queue, check_wait, unused_name
 
 # How long `close` waits for handlers. Containers are often killed after 30 s.
 _HANDLING_SECONDS = 25.0
 # After this time, the log tells why a worker that stops has not left.
 _EXPLAIN_SECONDS = 3.0
 
-# The cluster accepts names of 128 bytes.
-_HOST_CHARACTERS = 100
-
-_RECEIVES_MAX = 1_000
 _UNACKED_BYTES = 8 * 1024 * 1024
 
 _log = logging.getLogger("thalweg")
@@ -86,6 +81,7 @@ class Worker:
         visibility: float | None = None,
         max_receives: int | None = None,
         time_limit: float | None = None,
+        on_shard: Callable[[ShardEvent], object] | None = None,
     ) -> None:
         """Joins the group with the first record that is asked for, or at the beginning of `with`.
 
@@ -103,7 +99,8 @@ class Worker:
             stream. Otherwise the packed ones come.
         connect_timeout: seconds after which the worker gives up if it has not reached any node. Once it has, it
             connects again for as long as it takes.
-        stop_on_sigterm: whether SIGTERM calls `stop`, if the main thread reads and the program has no other handler.
+        stop_on_sigterm: whether SIGTERM calls `stop`, if the main thread reads from any worker and the program has no
+            other handler.
         queue: whether `group` names a queue. The worker creates it if it is missing. `member`, `order` and `max_shards`
             have no meaning then.
         visibility: seconds after which the records of a queue come again if their worker has died. A worker that lives
@@ -111,6 +108,8 @@ class Worker:
         max_receives: after so many receives, a record of a new queue becomes a dead letter; with 0, never. Default: 6.
         time_limit: seconds after which a job of a queue fails. A coroutine is cancelled then. A function is called in
             another thread, where it runs on without effect on the job. Default: that of the queue, if it has one.
+        on_shard: called like a handler, before the first and after the last record of each shard. A program that
+            collects records has to acknowledge them when their shard is revoked or has ended.
         """
         if order not in ("shard", "key"):
             raise ValueError(f"`order` is {order!r}, but must be 'shard' or 'key'")
@@ -118,13 +117,14 @@ class Worker:
         if not isinstance(queue, bool):
             raise TypeError(f"`queue` is {queue!r}, but must be True or False: the second argument names the queue")
         if queue:
-            _check_queue(
+            check_queue(
                 visibility,
                 max_receives,
                 time_limit,
                 member=member is not None,
                 order=order != "shard",
                 max_shards=max_shards != 0,
+                on_shard=on_shard is not None,
             )
             self._queue = QueueOptions(
                 stream=stream,
@@ -141,18 +141,20 @@ class Worker:
         self._join = Join(
             stream_name=stream,
             group=group,
-            member=member if member is not None else _unused_name(),
+            member=member if member is not None else unused_name(),
             max_unacked_bytes=max_unacked_bytes,
             max_shards=max_shards,
             whole_records=whole_records,
             one_process=member is None,
             heartbeats=True,
+            flushes=True,
             accepts_large_headers=True,
         )
         self._cluster = cluster or Cluster()
         self._connect_timeout = connect_timeout
         self._by_key = order == "key"
         self._auto_ack = auto_ack
+        self._on_shard = on_shard
         self._stop_on_sigterm = stop_on_sigterm
 
         self._is_in_with = False
@@ -164,16 +166,23 @@ class Worker:
         self._lock = threading.RLock()
         #: Woken when there may be a record, and when the work ends.
         self._waiting = Waiting(self._lock)
+        self._shards = Shards(has_listener=self._on_shard is not None)
+        self._awaiter = Awaiter(is_thorough=self._auto_ack)
         self._source: Membership | QueueWork
         if self._queue is not None:
             self._source = QueueWork(self._cluster, self._queue, self._lock, self._waiting)
         else:
             wake = self._waiting.wake_all
             self._source = Membership(
-                self._cluster, self._join, self._connect_timeout, self._lock, wake, by_key=self._by_key
+                self._cluster,
+                self._join,
+                self._connect_timeout,
+                self._lock,
+                wake,
+                by_key=self._by_key,
+                shards=self._shards,
             )
         self._is_started = False
-        self._is_read_in_main_thread = False
         self._is_stopping = False
         #: No records are handed out any more.
         self._has_ended = False
@@ -193,11 +202,10 @@ class Worker:
     def after_fork(self) -> None:
         """Leaves the shards to the parent process. If this process uses the worker too, it is one of its own."""
         self._source.after_fork()
-        if signal.getsignal(signal.SIGTERM) == self._on_sigterm:
-            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        _sigterm.forget(self._stop_aloud)
         if self._is_started or self._join.one_process:
             # The parent has the name.
-            self._join.member = _unused_name()
+            self._join.member = unused_name()
             self._join.one_process = True
         if not self._has_ended:
             self._reset()
@@ -294,15 +302,20 @@ class Worker:
         *,
         threads: int = 1,
         max_records: int = 1_000,
+        max_wait: float = 0.0,
     ) -> None:
         """As `run`, with all records of a shard that have arrived, at most `max_records`.
 
-        They are acknowledged together. With `order="key"`, they have the same partition key. In a queue, they are
+        A batch waits up to `max_wait` seconds until its shard has `max_records`. The wait also ends when the shard ends
+        or is revoked, when the worker stops, and when `max_unacked_bytes` is exhausted.
+
+        Its records are acknowledged together. With `order="key"`, they have the same key. In a queue, they are
         any that are visible, and an exception gives back all that have no outcome yet. A record's last retry,
         and any after its first, is a batch by itself.
         """
-        _check_limits(threads, max_records, "threads")
-        awaiter = Awaiter(is_thorough=self._auto_ack)
+        check_limits(threads, max_records, "threads")
+        self._set_batching(max_records, max_wait)
+        awaiter = self._awaiter
         jobs = self._jobs(threads)
         handle_all = partial(self._handle_all, partial(awaiter.call, handle), max_records, jobs)
         try:
@@ -318,6 +331,11 @@ class Worker:
             self._end_run()
             self.close()
         self._raise_write_failure()
+
+    def _set_batching(self, max_records: int, max_wait: float) -> None:
+        check_wait(max_wait, is_queue=self._queue is not None)
+        self._shards.max_records = max_records
+        self._shards.max_wait = max_wait
 
     def _jobs(self, handlers: int) -> Jobs:
         return Jobs(handlers, self._source.batch_limit if isinstance(self._source, QueueWork) else BatchLimit())
@@ -338,10 +356,16 @@ class Worker:
         await self.run_batches_async(lambda records: handle(records[0]), tasks=tasks, max_records=1)
 
     async def run_batches_async(
-        self, handle: Callable[[Sequence[Record]], Awaitable[object]], *, tasks: int = 1, max_records: int = 1_000
+        self,
+        handle: Callable[[Sequence[Record]], Awaitable[object]],
+        *,
+        tasks: int = 1,
+        max_records: int = 1_000,
+        max_wait: float = 0.0,
     ) -> None:
         """As `run_batches`, with a coroutine function and tasks instead of threads."""
-        _check_limits(tasks, max_records, "tasks")
+        check_limits(tasks, max_records, "tasks")
+        self._set_batching(max_records, max_wait)
         try:
             self._begin_reading()
             self._has_handlers = True
@@ -364,6 +388,18 @@ class Worker:
             if failure is not None:
                 raise HandlerCancelledError if isinstance(failure, asyncio.CancelledError) else failure
         self._raise_write_failure()
+
+    def pause(self, *shards: int) -> None:
+        """Hands out no further records of these shards; without any, of all. The worker keeps its shards."""
+        self._source.set_paused(shards, is_paused=True)
+
+    def resume(self, *shards: int) -> None:
+        """Undoes `pause` for these shards; without any, for all. Both may be called from any thread."""
+        self._source.set_paused(shards, is_paused=False)
+
+    def stats(self) -> Stats:
+        """The current state, for health checks and metrics. May be called from any thread."""
+        return self._source.stats()
 
     def stop(self) -> None:
         """Ends the loop, or `run`, after the records that are being handled. May be called from any thread.
@@ -417,12 +453,15 @@ class Worker:
             # Each write ends within the timeout of its producer.
             self._waiting.wait_for(lambda: not self._unstored or None)
             self._source.leave()
+            self._source.monitor.node = None
+        if not self._has_handlers:
+            self._awaiter.close()
         self._forget_exit()
-        self._restore_signal()
+        _sigterm.forget(self._stop_aloud)
 
     async def _close_async(self) -> None:
         await asyncio.to_thread(self.close)
-        self._restore_signal()
+        _sigterm.forget(self._stop_aloud)
 
     def _start(self) -> None:
         with self._lock:
@@ -436,28 +475,14 @@ class Worker:
     def _begin_reading(self) -> None:
         """Joins the group. Handles SIGTERM from now on if this is the main thread."""
         self._start()
-        # Otherwise SIGTERM would not end a program whose main thread does something else.
-        if not self._is_read_in_main_thread and threading.current_thread() is threading.main_thread():
-            self._is_read_in_main_thread = True
-            if self._stop_on_sigterm and signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
-                signal.signal(signal.SIGTERM, self._on_sigterm)
-
-    def _on_sigterm(self, number: int, frame: FrameType | None) -> None:
-        # A second signal ends the process at once.
-        self._restore_signal()
-        # This thread may be inside of the lock, in the middle of a change.
-        threading.Thread(target=self._stop_aloud, daemon=True).start()
+        if self._stop_on_sigterm and not self._is_stopping:
+            _sigterm.watch(self._stop_aloud)
 
     def _stop_aloud(self) -> None:
         self.stop()
         time.sleep(_EXPLAIN_SECONDS)
         if not self._has_ended:
             _log.warning("the worker will stop when its handlers have returned; a second signal exits immediately")
-
-    def _restore_signal(self) -> None:
-        is_main = threading.current_thread() is threading.main_thread()
-        if is_main and signal.getsignal(signal.SIGTERM) == self._on_sigterm:
-            signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
     def _step(self) -> Record | None:
         """The next record of a loop that acknowledges by itself, if one has arrived."""
@@ -516,10 +541,12 @@ class Worker:
         if self._queue is not None and self._last is not None and isinstance(error, Exception):
             self._last.retry(error)
 
-    def _take_now(self, membership: Membership, limit: int, reserve: bool) -> list[Record] | None:
+    def _take_now(self, membership: Membership, limit: int, reserve: bool) -> list[Record] | ShardEvent | None:
         """The next records, `None` if there are none yet, and an empty list if no more will be handed out."""
         if self._has_ended or (self._is_stopping and not membership.has_waiting()):
             return []
+        if event := self._shards.begin_event(self._busy):
+            return event
         records = membership.take(self._busy, limit)
         if records and reserve:
             self._busy.add(lane_name(records[0], by_key=self._by_key))
@@ -529,13 +556,38 @@ class Worker:
         """Waits for records. Returns none when the worker stops. `reserve` keeps their lane for this thread."""
         if isinstance(source := self._source, QueueWork):
             return source.take(limit)
-        return self._waiting.wait_for(lambda: self._take_now(source, limit, reserve))
+        take = partial(self._take_now, source, limit, reserve)
+        while isinstance(taken := self._waiting.wait_for(take), ShardEvent):
+            with self._notifying() as on_shard:
+                self._awaiter.call(on_shard, taken)
+        return taken
 
     async def _take_async(self, limit: int, *, reserve: bool = False) -> Sequence[Record]:
         """As `_take`. If the task is cancelled, no record is lost."""
         if isinstance(source := self._source, QueueWork):
             return await source.take_async(limit)
-        return await self._waiting.wait_for_async(lambda: self._take_now(source, limit, reserve))
+        take = partial(self._take_now, source, limit, reserve)
+        while isinstance(taken := await self._waiting.wait_for_async(take), ShardEvent):
+            with self._notifying() as on_shard:
+                if inspect.isawaitable(result := on_shard(taken)):
+                    await result
+        return taken
+
+    @contextmanager
+    def _notifying(self) -> Iterator[Callable[[ShardEvent], object]]:
+        """Surrounds a call of the listener. An exception stops the worker, like that of a handler."""
+        assert self._on_shard is not None, "there is an event"
+        self._handling_threads.add(threading.get_ident())
+        try:
+            yield self._on_shard
+        except BaseException:
+            self._end()
+            raise
+        finally:
+            self._handling_threads.discard(threading.get_ident())
+            with self._lock:
+                self._shards.end_event()
+                self._waiting.wake_all()
 
     def _free(self, records: Sequence[Record]) -> None:
         """Lets the next records of the lane be handled."""
@@ -564,6 +616,8 @@ class Worker:
             if self._auto_ack:
                 self._acknowledge(records, forwarded.take())
         except BaseException as error:
+            with self._lock:
+                self._source.monitor.failures += len(records)
             if self._queue is not None and reject(records, error):
                 return
             if self._queue is None and not isinstance(error, Exception):
@@ -608,36 +662,3 @@ class Worker:
                     await jobs.call_async(partial(call, records), records, self._source.time_limit)
                 else:
                     await call(records)
-
-
-def _unused_name() -> str:
-    """Differs for each worker. Processes in containers may share the name of the host and their number."""
-    return f"{socket.gethostname()[:_HOST_CHARACTERS]}-{os.getpid()}-{secrets.token_hex(4)}"
-
-
-def _check_queue(
-    visibility: float | None, max_receives: int | None, time_limit: float | None, **is_given: bool
-) -> None:
-    for name, given in is_given.items():
-        if given:
-            raise ValueError(
-                f"`{name}` cannot be used with `queue=True`, because a queue delivers any record to any worker: "
-                "remove it"
-            )
-    if visibility is not None and not VISIBILITY_SECONDS_MIN <= visibility <= HIDDEN_SECONDS_MAX:
-        raise ValueError(
-            f"`visibility` is {visibility!r}, but must be from {VISIBILITY_SECONDS_MIN} to {HIDDEN_SECONDS_MAX} seconds"
-        )
-    if time_limit is not None and not 0 < time_limit <= HIDDEN_SECONDS_MAX:
-        raise ValueError(
-            f"`time_limit` is {time_limit!r}, but must be above 0 and at most {HIDDEN_SECONDS_MAX} seconds"
-        )
-    if max_receives is not None and not (isinstance(max_receives, int) and 0 <= max_receives <= _RECEIVES_MAX):
-        raise ValueError(f"`max_receives` is {max_receives!r}, but must be a whole number from 0 to {_RECEIVES_MAX}")
-
-
-def _check_limits(handlers: int, max_records: int, name: str) -> None:
-    if handlers < 1:
-        raise ValueError(f"`{name}` must be at least 1")
-    if max_records < 1:
-        raise ValueError("`max_records` must be at least 1")

@@ -38,7 +38,7 @@ export interface Written {
 interface Pending {
   readonly message: PutRecord;
   readonly bytes: number;
-  readonly deadline: number;
+  deadline: number;
   readonly resolve: (written: Written) => void;
   readonly reject: (error: ThalwegError) => void;
   request: Request | undefined;
@@ -51,6 +51,7 @@ interface Pending {
 export interface Request {
   readonly number: bigint;
   readonly pending: readonly Pending[];
+  readonly bytes: number;
   /** When its last record fails. */
   readonly deadline: number;
   wasSent: boolean;
@@ -64,6 +65,9 @@ export interface Request {
 export type Expired = (request: Request | undefined) => ThalwegError;
 
 export class Outbox {
+  /** The records that have got a result, and those of them that have failed. */
+  settled = 0;
+  failures = 0;
   readonly #onSettled: () => void;
   /** All records without a result, in order. Settled ones in the middle are removed when they reach the front. */
   readonly #pending = new Denque<Pending>();
@@ -77,7 +81,7 @@ export class Outbox {
   /** Of the records that are in no request. */
   #waitingBytes = 0;
 
-  /** Calls `onSettled` when `bytes` or `nextDeadline` have changed because records got their results. */
+  /** Calls `onSettled` when `bytes` or `nextDeadline` have changed because records got their results, and after a call. */
   constructor(onSettled: () => void) {
     this.#onSettled = onSettled;
   }
@@ -111,9 +115,12 @@ export class Outbox {
     });
   }
 
-  /** The next request to send, with as many records as are waiting and fit. */
-  next(): Request | undefined {
-    const request = this.#repeated.shift() ?? (this.#mayBegin() && !this.#waitsForMore() ? this.#gather() : undefined);
+  /** The next request to send, with as many records as are waiting and fit. They fail at `latest`, if not before. */
+  next(bytesMax = Infinity, latest = Infinity): Request | undefined {
+    const bytes = Math.min(bytesMax, this.#full.bytes);
+    const request =
+      this.#repeated.shift() ??
+      (this.#mayBegin() && !this.#waitsForMore(bytes) ? this.#gather(bytes, latest) : undefined);
     if (request === undefined) return undefined;
     request.wasPerhapsApplied = request.perhapsApplied;
     request.perhapsApplied = true;
@@ -183,6 +190,7 @@ export class Outbox {
       if (hasExpired(request)) this.#unanswered.delete(request.number);
       else this.#repeated.push(request);
     }
+    this.#onSettled();
   }
 
   /** Ends the records whose time is over. Returns whether a request is still unanswered after all its records. */
@@ -214,18 +222,19 @@ export class Outbox {
    * Whether the node is busy and the next request is not full. It would wait for its turn at the node, and each request
    * costs the cluster a batch in each of its shards.
    */
-  #waitsForMore(): boolean {
+  #waitsForMore(bytesMax: number): boolean {
     const sentRecords = [...this.#unanswered.values()].reduce((sum, request) => sum + request.pending.length, 0);
     const isBusy = this.#unanswered.size >= BUSY.requests && sentRecords >= BUSY.records;
-    return isBusy && this.#waiting.length < this.#full.records && this.#waitingBytes < this.#full.bytes;
+    return isBusy && this.#waiting.length < this.#full.records && this.#waitingBytes < bytesMax;
   }
 
-  #gather(): Request | undefined {
+  #gather(bytesMax: number, latest: number): Request | undefined {
     const pending: Pending[] = [];
     let bytes = 0;
     for (let next = this.#waiting.peekFront(); next; next = this.#waiting.peekFront()) {
+      if (pending.length > 0 && (bytes + next.bytes > bytesMax || pending.length === this.#full.records)) break;
       bytes += next.bytes;
-      if (pending.length > 0 && (bytes > this.#full.bytes || pending.length === this.#full.records)) break;
+      next.deadline = Math.min(next.deadline, latest);
       pending.push(next);
       this.#waiting.shift();
       this.#waitingBytes -= next.bytes;
@@ -234,7 +243,7 @@ export class Outbox {
     if (last === undefined) return undefined;
     this.#lastNumber += 1n;
     const state = { wasSent: false, perhapsApplied: false, wasPerhapsApplied: false };
-    const request = { number: this.#lastNumber, pending, deadline: last.deadline, ...state };
+    const request = { number: this.#lastNumber, pending, bytes, deadline: last.deadline, ...state };
     for (const one of pending) one.request = request;
     this.#unanswered.set(request.number, request);
     return request;
@@ -243,12 +252,14 @@ export class Outbox {
   #reject(pending: Pending, error: ThalwegError): void {
     if (pending.isSettled) return;
     this.#settle(pending);
+    this.failures += 1;
     pending.reject(error);
   }
 
   #settle(pending: Pending): void {
     if (pending.isSettled) return;
     pending.isSettled = true;
+    this.settled += 1;
     this.#bytes -= pending.bytes;
     if (pending.request === undefined) this.#waitingBytes -= pending.bytes;
   }

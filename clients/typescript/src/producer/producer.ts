@@ -7,22 +7,35 @@ import { forgetProducer, watchProducer } from "../ending.js";
 import { InvalidRequestError, UnavailableError } from "../errors.js";
 import { Forwarded } from "../forwarded.js";
 import { checkNames, checkOptions } from "../options.js";
+import type { Stats } from "../stats.js";
+import { Admission } from "./admission.js";
 import { Outbox, type Written } from "./outbox.js";
 import { type NewRecord, toMessage } from "./record.js";
 import { Sender } from "./sender.js";
 
-/** How long the nodes try at most. */
-const TIMEOUT_MAX_MS = 60_000;
+const TIMEOUT_MAX_MS = 86_400_000;
+/** A deadline comes closer when its record is sent, so the timer must not sleep for long. */
+const EXPIRY_CHECK_MS = 60_000;
+const FULL_WARNING_MS = 60_000;
+
+/** Options of `Producer.close`. */
+export interface CloseOptions {
+  /** After this time, the records without a result fail. Default: they have their own timeout. */
+  timeoutMs?: number | undefined;
+}
 
 /** Options of a producer. */
 export interface ProducerOptions {
   /** Default: the cluster that the environment names. */
   cluster?: Cluster | undefined;
-  /** When a record without a result has failed: at most 60,000. Default: 30,000. */
+  /**
+   * When a record without a result has failed: at most a day. Once it was sent, it has at most ten minutes, because the
+   * cluster detects duplicates only for that long. Default: 30,000.
+   */
   timeoutMs?: number | undefined;
   /** Records without a result that `ready` lets into memory. Default: 32 MiB. */
   bufferBytes?: number | undefined;
-  /** What `send` does when the buffer is full: let the record wait for the others, or fail at once. Default: `wait`. */
+  /** What `send` does when the buffer is full: accept the record with a warning, or fail at once. Default: `wait`. */
   whenFull?: "wait" | "fail" | undefined;
 }
 
@@ -44,6 +57,7 @@ export class Producer implements AsyncDisposable {
   readonly #whenFull: "wait" | "fail";
   readonly #outbox = new Outbox(() => this.#onSettled());
   readonly #sender: Sender;
+  readonly #admission: Admission;
   /** For the end of the program. */
   readonly #busy = { flush: () => this.flush(), reportLoss: () => this.#reportLoss() };
   readonly #stream: string;
@@ -52,6 +66,7 @@ export class Producer implements AsyncDisposable {
   #waiting: (() => void)[] = [];
   #hasExpiryTimer = false;
   #isClosed = false;
+  #warnAt = 0;
 
   /** Connects with the first record. */
   constructor(stream: string, options: ProducerOptions = {}) {
@@ -67,7 +82,8 @@ export class Producer implements AsyncDisposable {
     this.#timeoutMs = timeoutMs;
     this.#bufferBytes = bufferBytes;
     this.#whenFull = whenFull;
-    this.#sender = new Sender(cluster, stream, this.#outbox, Math.max(timeoutMs / 3, 1000));
+    this.#admission = new Admission(timeoutMs);
+    this.#sender = new Sender(cluster, stream, this.#outbox, this.#admission);
   }
 
   /**
@@ -89,6 +105,7 @@ export class Producer implements AsyncDisposable {
         { reason: "THROTTLED" },
       );
     }
+    if (this.#outbox.bytes >= this.#bufferBytes) this.#warnOfOverflow();
     if (this.#outbox.bytes === 0) watchProducer(this.#busy);
     const written = this.#outbox.add(message, performance.now() + this.#timeoutMs);
     this.#scheduleExpiry();
@@ -119,9 +136,9 @@ export class Producer implements AsyncDisposable {
     return count;
   }
 
-  /** Resolves when there is room in the buffer. */
+  /** Resolves when there is room in the buffer, and the network can deliver one more record in time. */
   async ready(): Promise<void> {
-    while (this.#outbox.bytes >= this.#bufferBytes) {
+    while (!this.#hasRoom()) {
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
     }
   }
@@ -132,15 +149,44 @@ export class Producer implements AsyncDisposable {
   }
 
   /** Waits for the results of all records, and closes the connection. Takes no more records. */
-  async close(): Promise<void> {
+  async close(options?: CloseOptions): Promise<void> {
+    // As a listener, this method gets other arguments, such as the name of a signal.
+    const timeoutMs = options?.timeoutMs;
+    checkOptions("close", { timeoutMs });
     this.#isClosed = true;
+    const timer = setTimeout(() => this.#abandon(), Math.min(timeoutMs ?? Infinity, TIMEOUT_MAX_MS));
     await this.flush();
+    clearTimeout(timer);
     this.#sender.close();
   }
 
   /** Closes the producer at the end of `await using`. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
+  }
+
+  /** The current state, for health checks and metrics. */
+  stats(): Stats {
+    const { bytes, settled, failures } = this.#outbox;
+    return { ...this.#sender.monitor.stats(bytes), records: settled - failures, failures };
+  }
+
+  #hasRoom(): boolean {
+    return this.#outbox.bytes < Math.min(this.#bufferBytes, this.#admission.bufferBytes);
+  }
+
+  #warnOfOverflow(): void {
+    if (performance.now() < this.#warnAt) return;
+    this.#warnAt = performance.now() + FULL_WARNING_MS;
+    this.#log(
+      `the producer of \`${this.#stream}\` has exceeded \`bufferBytes\` (${this.#bufferBytes}), and its memory is not ` +
+        'bounded: await `ready` before each `send`, use `sendAll`, or set `whenFull: "fail"`',
+    );
+  }
+
+  #abandon(): void {
+    const message = `the producer was closed before the record was confirmed${this.#sender.monitor.explanation}`;
+    this.#outbox.fail("all", (perhapsApplied) => new UnavailableError(message, { reason: "TIMEOUT", perhapsApplied }));
   }
 
   #reportLoss(): void {
@@ -153,7 +199,7 @@ export class Producer implements AsyncDisposable {
 
   #onSettled(): void {
     if (this.#outbox.bytes === 0) forgetProducer(this.#busy);
-    if (this.#outbox.bytes >= this.#bufferBytes) return;
+    if (!this.#hasRoom()) return;
     const waiting = this.#waiting;
     this.#waiting = [];
     for (const resolve of waiting) resolve();
@@ -166,7 +212,7 @@ export class Producer implements AsyncDisposable {
     this.#hasExpiryTimer = true;
     // Answers that have arrived while the program was busy are read before `setImmediate`.
     const expire = (): unknown => setImmediate(() => this.#expire());
-    setTimeout(expire, Math.max(1, next - performance.now())).unref();
+    setTimeout(expire, Math.min(Math.max(1, next - performance.now()), EXPIRY_CHECK_MS)).unref();
   }
 
   #expire(): void {

@@ -8,18 +8,19 @@ import { randomBytes } from "node:crypto";
 import { performance } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import type { Client } from "@grpc/grpc-js";
-
 import { Backoff } from "../backoff.js";
 import type { Cluster } from "../cluster.js";
 import { DuplexCall } from "../duplex-call.js";
+import type { Connection } from "../connection.js";
 import * as errors from "../errors.js";
+import { Monitor } from "../monitor.js";
 import {
   PlainRecordServiceService,
   type PutRequest,
   type PutResponse,
   type PutResult,
 } from "../proto/thalweg/v1/plain.js";
+import type { Admission } from "./admission.js";
 import type { Outbox, Request } from "./outbox.js";
 
 /** How long a call stays open without records. An open call keeps the process alive. */
@@ -28,12 +29,17 @@ const IDLE_MS = 1_000;
 const REFUSAL_MAX_MS = 2_000;
 /** The node gives up this much before the records' deadline, so that its answer with the cause arrives in time. */
 const ANSWER_MARGIN_MS = 500;
+/** The cluster recognises a repeated request for this long after it was first sent. */
+const REPEATS_MS = 600_000;
+/** A ping waits behind the requests on a slow line, so it needs more time than they do. */
+const PING_MS = 60_000;
 
 export class Sender {
+  readonly monitor: Monitor;
   readonly #cluster: Cluster;
   readonly #stream: string;
   readonly #outbox: Outbox;
-  readonly #patienceMs: number;
+  readonly #admission: Admission;
   readonly #producerId = randomBytes(16);
   readonly #addresses: string[];
   readonly #backoff = new Backoff();
@@ -43,7 +49,7 @@ export class Sender {
   #hasReached = false;
   #isRunning = false;
   #isPumpScheduled = false;
-  #client: Client | undefined;
+  #client: Connection | undefined;
   /** The open call, once its node is connected. Before that, records cannot leave, and are not marked as sent. */
   #call: DuplexCall<PutRequest, PutResponse> | undefined;
   /** Requests of this call without an answer. */
@@ -60,9 +66,9 @@ export class Sender {
   /** Why the newest attempts have failed. */
   #lastError: errors.ThalwegError | undefined;
 
-  /** Another node gets the records when this one has not answered for `patienceMs`. */
-  constructor(cluster: Cluster, stream: string, outbox: Outbox, patienceMs: number) {
-    this.#patienceMs = patienceMs;
+  constructor(cluster: Cluster, stream: string, outbox: Outbox, admission: Admission) {
+    this.monitor = new Monitor("producer", cluster.log);
+    this.#admission = admission;
     this.#cluster = cluster;
     this.#stream = stream;
     this.#outbox = outbox;
@@ -81,9 +87,14 @@ export class Sender {
     });
   }
 
-  /** Why a record has no result after `ms`, for its error. */
-  expired(request: Request | undefined, ms: number): errors.ThalwegError {
+  /** Why a record has no result after `timeoutMs`, for its error. */
+  expired(request: Request | undefined, timeoutMs: number): errors.ThalwegError {
     const perhapsApplied = request?.perhapsApplied ?? false;
+    const ms = request === undefined ? timeoutMs : Math.min(timeoutMs, REPEATS_MS);
+    if (this.monitor.explanation !== "") {
+      const explained = `not confirmed within ${ms / 1000} s${this.monitor.explanation}`;
+      return new errors.UnavailableError(explained, { reason: "TIMEOUT", perhapsApplied });
+    }
     if (this.#lastError !== undefined) {
       return errors.unavailable(this.#cluster.addresses, this.#lastError, ms, perhapsApplied);
     }
@@ -96,6 +107,7 @@ export class Sender {
 
   /** Goes to another node, because this one has left a request without an answer for too long. */
   leaveNode(): void {
+    this.#admission.stalled();
     const message = `no answer from ${this.#addresses[0]} in time`;
     this.#call?.break(new errors.UnavailableError(message, { reason: "TIMEOUT", perhapsApplied: true }));
   }
@@ -112,7 +124,10 @@ export class Sender {
     this.#isRunning = true;
     while (this.#outbox.bytes > 0) {
       const error = await this.#makeCall(this.#addresses[0]!);
+      this.monitor.ended(this.#outbox.nextDeadline === undefined ? undefined : error);
       if (error === undefined || this.#closing.signal.aborted) continue;
+      this.#admission.failed();
+      this.#client?.avoidAfter(error);
       this.#client?.close();
       this.#client = undefined;
       this.#isNodeProven = false;
@@ -139,7 +154,7 @@ export class Sender {
   /** Sends requests until the call ends. Returns why, or nothing if all was answered. */
   async #makeCall(address: string): Promise<errors.ThalwegError | undefined> {
     this.#hasAnswered = false;
-    const client = (this.#client ??= this.#cluster.connect(address));
+    const client = (this.#client ??= this.#cluster.connect(address, PING_MS));
     const call = new DuplexCall(this.#cluster, client, address, PlainRecordServiceService.putStream, {
       onConnected: () => {
         this.#call = call;
@@ -148,6 +163,9 @@ export class Sender {
       },
       onAccepted: () => (this.#hasReached = true),
       onResponse: (response) => {
+        this.monitor.answered(client, response.heartbeat);
+        if (response.heartbeat !== undefined) return;
+        this.#admission.answered(response.number, performance.now());
         this.#onTheirWay -= 1;
         this.#receive(response);
         this.#pump();
@@ -165,10 +183,11 @@ export class Sender {
 
   #pump(): void {
     while (this.#call?.isWritable && (this.#isNodeProven || this.#onTheirWay === 0)) {
-      const request = this.#outbox.next();
+      const request = this.#outbox.next(this.#admission.requestBytes, performance.now() + REPEATS_MS);
       if (request === undefined) return;
       this.#call.write(this.#toMessage(request));
       request.wasSent = true;
+      this.#admission.sent(request.number, request.bytes, performance.now());
       this.#onTheirWay += 1;
       if (this.#onTheirWay === 1) this.#watch();
     }
@@ -183,7 +202,10 @@ export class Sender {
     } else {
       const now = performance.now();
       this.#silentSince ??= now;
-      this.#timer = setTimeout(() => this.leaveNode(), Math.max(1, this.#silentSince + this.#patienceMs - now));
+      this.#timer = setTimeout(
+        () => this.leaveNode(),
+        Math.max(1, this.#silentSince + this.#admission.patienceMs - now),
+      );
     }
     clearTimeout(this.#refusalTimer);
     if (this.#isNodeProven || this.#onTheirWay === 0) return;

@@ -51,7 +51,7 @@ export class Held {
   readonly #receipts = new Set<Receipt>();
   readonly #settling = new Set<Receipt>();
   #waiting: Queued[] = [];
-  #bytes = 0;
+  bytes = 0;
   #alone: Receipt | undefined;
 
   /** Asks for no records while it has `bytesMax`. Calls `onOutcome` when there is one to send. */
@@ -71,7 +71,7 @@ export class Held {
 
   /** How many records to receive if idle handlers want so many. */
   room(wanted: number): number {
-    const isBehind = this.hasWaiting || this.#bytes >= this.#bytesMax || this.#settling.size >= CALL_RECORDS_MAX;
+    const isBehind = this.hasWaiting || this.bytes >= this.#bytesMax || this.#settling.size >= CALL_RECORDS_MAX;
     return isBehind || this.#alone !== undefined ? 0 : Math.min(wanted, CALL_RECORDS_MAX);
   }
 
@@ -88,7 +88,7 @@ export class Held {
     };
     this.#receipts.add(receipt);
     if (alone) this.#alone = receipt;
-    this.#bytes += receipt.bytes;
+    this.bytes += receipt.bytes;
     for (const message of records) {
       let isDone = false;
       const finish = (rejection?: Rejection): void => {
@@ -159,7 +159,7 @@ export class Held {
   forget(receipt: Receipt): void {
     this.#receipts.delete(receipt);
     if (receipt === this.#alone) this.#alone = undefined;
-    this.#bytes -= receipt.bytes;
+    this.bytes -= receipt.bytes;
   }
 
   /** The receipts that have to stay hidden. */

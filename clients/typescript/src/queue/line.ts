@@ -1,19 +1,21 @@
 /** Calls that follow each other on one connection, and go to the next node after a failure. */
 
-import type { Client } from "@grpc/grpc-js";
-
 import { Attempts } from "../attempts.js";
 import { callOnce } from "../calls.js";
 import type { Cluster } from "../cluster.js";
+import type { Connection } from "../connection.js";
+import type { Monitor } from "../monitor.js";
 import type { Answer, Method } from "../unary-call.js";
 
 export class Line {
   readonly attempts: Attempts;
   readonly #cluster: Cluster;
+  readonly #monitor: Monitor | undefined;
   readonly #closing = new AbortController();
-  #node: { address: string; client: Client } | undefined;
+  #node: { address: string; client: Connection } | undefined;
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: Cluster, monitor?: Monitor) {
+    this.#monitor = monitor;
     this.#cluster = cluster;
     this.attempts = new Attempts(cluster.shuffledAddresses());
   }
@@ -26,10 +28,13 @@ export class Line {
   ): Promise<Answer<Response>> {
     const { address } = this.attempts;
     if (this.#node?.address !== address) this.#disconnect();
-    this.#node ??= { address, client: this.#cluster.connect(address) };
-    const answer = await callOnce(this.#cluster, this.#node, method, request, patienceMs, this.#closing.signal);
+    const node = (this.#node ??= { address, client: this.#cluster.connect(address) });
+    const answer = await callOnce(this.#cluster, node, method, request, patienceMs, this.#closing.signal);
     if ("error" in answer) this.#disconnect();
-    else this.attempts.hasReached = true;
+    else {
+      this.attempts.hasReached = true;
+      this.#monitor?.answered(node.client);
+    }
     return answer;
   }
 
@@ -40,6 +45,7 @@ export class Line {
   }
 
   #disconnect(): void {
+    this.#monitor?.ended();
     this.#node?.client.close();
     this.#node = undefined;
   }

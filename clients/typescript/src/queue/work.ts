@@ -14,6 +14,7 @@ import { performance } from "node:perf_hooks";
 
 import type { Cluster } from "../cluster.js";
 import * as errors from "../errors.js";
+import type { Monitor } from "../monitor.js";
 import {
   type FailedReceipt,
   QueueServiceService as service,
@@ -42,6 +43,8 @@ const FULL_WARNING_MS = 60_000;
 /** What the program has asked for. */
 export interface QueueOptions {
   cluster: Cluster;
+  monitor: Monitor;
+  isPaused: () => boolean;
   stream: string;
   queue: string;
   visibilityMs: number | undefined;
@@ -82,7 +85,7 @@ export class QueueWork {
     this.#options = options;
     this.#onArrival = onArrival;
     this.#held = new Held(options.maxUnackedBytes, () => this.#changes.notify());
-    this.#receiving = new Line(options.cluster);
+    this.#receiving = new Line(options.cluster, options.monitor);
     this.#settling = new Line(options.cluster);
     this.#extending = new Line(options.cluster);
     this.ended = new Promise((resolve, reject) => {
@@ -93,6 +96,16 @@ export class QueueWork {
 
   get hasWaiting(): boolean {
     return this.#held.hasWaiting;
+  }
+
+  get bufferedBytes(): number {
+    return this.#held.bytes;
+  }
+
+  /** While the worker is paused, other workers get the records that no handler has. */
+  applyPauses(): void {
+    if (this.#options.isPaused()) this.#held.giveBackWaiting();
+    this.#changes.notify();
   }
 
   /** The next records for a handler. */
@@ -137,7 +150,7 @@ export class QueueWork {
     const visibilityMs = toBigInt(this.#options.visibilityMs);
     const denial = await this.#create();
     while (!this.#isStopping) {
-      const limit = this.#held.room(this.#wanted);
+      const limit = this.#held.room(this.#options.isPaused() ? 0 : this.#wanted);
       if (limit === 0) {
         await this.#changes.next();
         continue;
@@ -180,6 +193,12 @@ export class QueueWork {
       const answer = await this.#receiving.call(service.createQueue, request, patienceMs);
       if ("response" in answer) {
         this.#receiving.attempts.worked();
+        if (!answer.response.existed) {
+          this.#log(
+            `created the queue \`${queue}\`, which starts at the oldest record; if it replaces a deleted queue, ` +
+              "finished jobs will run again",
+          );
+        }
         const actual = answer.response.queue?.settings?.maxReceives;
         if (maxReceives !== undefined && maxReceives !== actual) {
           this.#log(
@@ -203,6 +222,7 @@ export class QueueWork {
     if (this.#isStopping) return;
     const { cluster, connectTimeoutMs } = this.#options;
     const [{ attempts }, now] = [this.#receiving, performance.now()];
+    this.#options.monitor.ended(error);
     if (attempts.isFinal(error, now)) throw error;
     // A refusal is either outdated, or thrown soon.
     if (errors.isTransient(error)) {
@@ -234,7 +254,8 @@ export class QueueWork {
     this.#visibilityMs = Math.max(Number(visibilityMs), VISIBILITY_MIN_MS);
     this.#extendAt = Math.min(this.#held.size > 0 ? this.#extendAt : Infinity, now + this.#extensionMs);
     for (const received of records) this.#held.arrive(received);
-    if (this.#isStopping) this.#held.giveBackWaiting();
+    for (const received of records) this.#options.monitor.records += received.records.length;
+    if (this.#isStopping || this.#options.isPaused()) this.#held.giveBackWaiting();
     this.#onArrival();
   }
 

@@ -6,6 +6,7 @@ import { checkNames, checkOptions } from "../options.js";
 import type { GroupStart } from "../proto/thalweg/v1/groups.js";
 import type { FollowEnd } from "../proto/thalweg/v1/plain.js";
 import { delayOf, ReadRecord } from "../record.js";
+import type { Stats } from "../stats.js";
 import { Reading } from "./reading.js";
 
 const LAST_MAX = 100_000;
@@ -113,6 +114,11 @@ export class Reader implements AsyncIterableIterator<ReadRecord, undefined>, Asy
    */
   async ready(): Promise<void> {
     await this.#reading.begun();
+  }
+
+  /** The current state, for health checks and metrics. */
+  stats(): Stats {
+    return this.#reading.stats();
   }
 
   /** The next record. */

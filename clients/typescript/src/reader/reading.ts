@@ -12,12 +12,14 @@ import { PAUSE_MAX_MS } from "../backoff.js";
 import type { Cluster } from "../cluster.js";
 import { CONNECT_TIMEOUT_MS, DuplexCall } from "../duplex-call.js";
 import * as errors from "../errors.js";
+import { Monitor } from "../monitor.js";
 import {
   type FollowPosition,
   type FollowRequest,
   type FollowResponse,
   PlainRecordServiceService,
 } from "../proto/thalweg/v1/plain.js";
+import type { Stats } from "../stats.js";
 import { Gate } from "./gate.js";
 
 /**
@@ -29,6 +31,7 @@ const WAITING_BYTES_MAX = 1024 * 1024;
 
 export class Reading {
   readonly #cluster: Cluster;
+  readonly #monitor: Monitor;
   readonly #request: FollowRequest;
   readonly #timeoutMs: number;
   /** How far each shard was read. */
@@ -58,7 +61,13 @@ export class Reading {
   constructor(cluster: Cluster, request: FollowRequest, timeoutMs: number) {
     this.#cluster = cluster;
     this.#request = request;
+    this.#monitor = new Monitor(`reader of \`${request.streamName}\``, cluster.log);
     this.#timeoutMs = timeoutMs;
+  }
+
+  /** The current state, for health checks and metrics. */
+  stats(): Stats {
+    return this.#monitor.stats(this.#waitingBytes);
   }
 
   get follows(): boolean {
@@ -177,6 +186,9 @@ export class Reading {
     this.#hasAdvanced = false;
     let isFirst = true as boolean;
     const onResponse = (response: FollowResponse): void => {
+      this.#monitor.answered(client, response.heartbeat);
+      if (response.heartbeat !== undefined) return;
+      this.#monitor.records += response.records.length;
       if (isFirst && !this.#begin(response, address, call)) return;
       isFirst = false;
       attempts.hasReached = true;
@@ -188,7 +200,7 @@ export class Reading {
       client,
       address,
       PlainRecordServiceService.follow,
-      { onResponse },
+      { onResponse, isReading: () => this.#hasRoom() },
       options,
     );
     this.#call = call;
@@ -199,6 +211,12 @@ export class Reading {
     clearTimeout(this.#timer);
     this.#call = undefined;
     client.close();
+    const isFailure = error !== undefined && !this.#closing.signal.aborted;
+    if (isFailure) {
+      error.message += this.#monitor.explanation;
+      client.avoidAfter(error);
+    }
+    this.#monitor.ended(isFailure ? error : undefined);
     if (error !== undefined) return error;
     // The end of a shard that is followed is the end of the reading.
     const isComplete = !isFirst && (!this.follows || this.#request.shard !== undefined);

@@ -9,10 +9,12 @@ import type { Cluster } from "../cluster.js";
 import { DuplexCall } from "../duplex-call.js";
 import * as errors from "../errors.js";
 import { Groups } from "../groups.js";
+import type { Monitor } from "../monitor.js";
 import { GroupServiceService, type Join, type WorkRequest, type WorkResponse } from "../proto/thalweg/v1/groups.js";
 import { reasonsOfIdleness } from "./idle.js";
 import type { Lanes } from "./lanes.js";
 import { Session } from "./session.js";
+import type { Shards } from "./shards.js";
 
 /** How long the cluster may take to save the last acknowledgements when the worker leaves. */
 const LEAVE_TIMEOUT_MS = 10_000;
@@ -24,8 +26,8 @@ export interface MembershipOptions {
   join: Join;
   connectTimeoutMs: number;
   lanes: Lanes;
-  /** Called when `lanes` may have new records. */
-  onArrival: () => void;
+  shards: Shards;
+  monitor: Monitor;
 }
 
 export class Membership {
@@ -48,6 +50,10 @@ export class Membership {
   stop(): void {
     this.#isStopping = true;
     this.#session?.stop();
+  }
+
+  applyPauses(): void {
+    this.#session?.applyPauses();
   }
 
   /** Leaves the group, and waits until the cluster has saved the acknowledgements. */
@@ -90,24 +96,21 @@ export class Membership {
 
   /** Works until the call ends. Returns whether the node had accepted the call, and the error that has ended it. */
   async #makeCall(address: string): Promise<{ wasAccepted: boolean; error: errors.ThalwegError | undefined }> {
-    const { cluster, join, lanes, onArrival } = this.#options;
-    const session = new Session(lanes, () => this.#scheduleFlush());
+    const { cluster, join, lanes, shards, monitor } = this.#options;
+    const session = new Session(lanes, () => this.#scheduleFlush(), shards);
     const client = cluster.connect(address);
     let wasAccepted = false;
-    let isBlocked = false;
     this.#session = session;
     if (this.#isStopping) session.stop();
     this.#call = new DuplexCall(cluster, client, address, GroupServiceService.work, {
       // A node that accepts the call names it at once. Records may come much later.
       onAccepted: () => (wasAccepted = true),
       onResponse: (response) => {
-        if (response.what?.$case === "heartbeat") {
-          const { problem } = response.what.value;
-          if (!isBlocked && problem !== "") cluster.log(`the worker is waiting: ${problem}`);
-          isBlocked = problem !== "";
-        }
+        const { what } = response;
+        monitor.answered(client, what?.$case === "heartbeat" ? what.value : undefined);
+        if (what?.$case === "batch") monitor.records += what.value.records.length;
         session.receive(response);
-        onArrival();
+        shards.wake();
       },
     });
     this.#call.write({ what: { $case: "join", value: join } });
@@ -116,6 +119,9 @@ export class Membership {
     clearInterval(noting);
     this.#call = undefined;
     session.end();
+    monitor.ended(error);
+    if (error !== undefined) client.avoidAfter(error);
+    shards.wake();
     client.close();
     return { wasAccepted, error };
   }

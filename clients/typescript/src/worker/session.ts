@@ -7,10 +7,11 @@
 
 import Denque from "denque";
 
-import type { Ack, WorkRecord, WorkRequest, WorkResponse } from "../proto/thalweg/v1/groups.js";
+import { type Ack, type Batch, Heartbeat, type WorkRequest, type WorkResponse } from "../proto/thalweg/v1/groups.js";
 import { delayOf } from "../record.js";
 import type { Lanes } from "./lanes.js";
 import { StreamRecord } from "./record.js";
+import { Shards } from "./shards.js";
 
 /** A record on its way through the worker. */
 export interface Delivery {
@@ -21,17 +22,36 @@ export interface Delivery {
 }
 
 /** One shard in the hands of this worker. */
-interface Lease {
+export class Lease {
+  readonly session: Session;
   readonly id: bigint;
   readonly shard: number;
   readonly token: bigint;
   /** What is delivered, from the oldest record that is not acknowledged. */
-  readonly open: Denque<Delivery>;
-  isRevoked: boolean;
+  readonly open = new Denque<Delivery>();
+  /** The records after `open`, which wait for a fuller batch while there is a timer, or for the end of a pause. */
+  held: Delivery[] = [];
+  timer: NodeJS.Timeout | undefined;
+  /** Whether the program has had the first event, and whether the last one has yet to be queued. */
+  isAnnounced = false;
+  isOpen = false;
+  /** Whether the program gets all records up to the end of the shard. */
+  isComplete = false;
+  isRevoked = false;
+  isReleased = false;
+  hasEnded = false;
+
+  constructor(session: Session, { lease, shard, token }: { lease: bigint; shard: number; token: bigint }) {
+    this.session = session;
+    this.id = lease;
+    this.shard = shard;
+    this.token = token;
+  }
 }
 
 export class Session {
   readonly #lanes: Lanes;
+  readonly #shards: Shards;
   readonly #onRequest: () => void;
   readonly #leases = new Map<bigint, Lease>();
   /** The newest acknowledgement of each lease that is not sent yet. */
@@ -41,7 +61,8 @@ export class Session {
   #isStopping = false;
 
   /** Adds the records to `lanes`, and calls `onRequest` when `takeRequests` may return something. */
-  constructor(lanes: Lanes, onRequest: () => void) {
+  constructor(lanes: Lanes, onRequest: () => void, shards = new Shards()) {
+    this.#shards = shards;
     this.#lanes = lanes;
     this.#onRequest = onRequest;
   }
@@ -55,14 +76,17 @@ export class Session {
     const what = response.what;
     switch (what?.$case) {
       case "leased": {
-        const { lease: id, shard, token } = what.value;
-        this.#leases.set(id, { id, shard, token, open: new Denque(), isRevoked: false });
+        const lease = new Lease(this, what.value);
+        this.#leases.set(lease.id, lease);
+        if (!this.#isStopping) this.#shards.open(lease);
         break;
       }
-      case "batch": {
+      case "batch":
+      case "flush": {
         const lease = this.#leases.get(what.value.lease);
-        if (lease === undefined || lease.isRevoked || this.#isStopping) break;
-        for (const record of what.value.records) this.#deliver(lease, record, delayOf(record, what.value));
+        if (lease === undefined || !this.#isReceiving(lease)) break;
+        if (what.$case === "batch") this.#deliver(lease, what.value);
+        else this.#flush(lease, what.value.isShardEnd);
         break;
       }
       case "revoking":
@@ -75,7 +99,7 @@ export class Session {
         break;
       case "lost":
       case "finished":
-        this.#endLease(what.value.lease);
+        this.#endLease(what.value.lease, what.$case === "finished");
         break;
       // `committed` needs no answer, and later versions may send further messages.
     }
@@ -87,15 +111,29 @@ export class Session {
     const releases = this.#releases.map((lease) => ({ $case: "release" as const, value: { lease } }));
     this.#acks = new Map();
     this.#releases = [];
-    const heartbeats = this.#isHeartbeatDue ? [{ $case: "heartbeat" as const, value: { problem: "" } }] : [];
+    const heartbeats = this.#isHeartbeatDue ? [{ $case: "heartbeat" as const, value: Heartbeat.create() }] : [];
     this.#isHeartbeatDue = false;
     return [...acks, ...releases, ...heartbeats].map((what) => ({ what }));
   }
 
   /** Drops the records that the next owners of the shards get, and accepts no more. */
   stop(): void {
+    for (const lease of this.#leases.values()) if (this.#isReceiving(lease)) this.#handOver(lease);
     this.#isStopping = true;
-    for (const lease of this.#leases.values()) this.#dropUnseen(lease);
+  }
+
+  /** Follows a change of the paused shards. */
+  applyPauses(): void {
+    for (const lease of this.#leases.values()) {
+      if (this.#isReceiving(lease) && !this.#shards.mayRun(lease)) this.#withhold(lease);
+      this.offer(lease);
+    }
+  }
+
+  /** Lets handlers take the held records that are due: full batches, and after the waiting time the rest. */
+  offer(lease: Lease): void {
+    const rest = lease.timer === undefined ? 0 : lease.held.length % this.#shards.maxRecords;
+    if (this.#shards.mayRun(lease)) this.#offerFirst(lease, lease.held.length - rest);
   }
 
   /** Notes that the call has ended. Its records are delivered again by the next one. */
@@ -103,11 +141,42 @@ export class Session {
     for (const id of [...this.#leases.keys()]) this.#endLease(id);
   }
 
-  #deliver(lease: Lease, message: WorkRecord, millisBehindLatest: number): void {
-    const record = new StreamRecord(message, millisBehindLatest, lease, () => this.#acknowledge(delivery));
-    const delivery: Delivery = { record, lease, isHandedOut: false, isDone: false };
-    lease.open.push(delivery);
-    this.#lanes.add(delivery);
+  #isReceiving(lease: Lease): boolean {
+    return !lease.isRevoked && !this.#isStopping;
+  }
+
+  #deliver(lease: Lease, batch: Batch): void {
+    const { maxRecords, maxWaitMs, wake } = this.#shards;
+    // A new batch begins with this message, unless it only adds to one that is filling.
+    if (maxWaitMs > 0 && (lease.held.length === 0 || lease.held.length + batch.records.length >= maxRecords)) {
+      clearTimeout(lease.timer);
+      lease.timer = setTimeout(() => {
+        this.#flush(lease, false);
+        wake();
+      }, maxWaitMs);
+    }
+    for (const message of batch.records) {
+      const record = new StreamRecord(message, delayOf(message, batch), lease, () => this.#acknowledge(delivery));
+      const delivery: Delivery = { record, lease, isHandedOut: false, isDone: false };
+      lease.held.push(delivery);
+    }
+    this.offer(lease);
+  }
+
+  #flush(lease: Lease, isShardEnd: boolean): void {
+    clearTimeout(lease.timer);
+    lease.timer = undefined;
+    this.offer(lease);
+    if (!isShardEnd) return;
+    lease.isComplete = true;
+    this.#shards.close(lease);
+  }
+
+  #offerFirst(lease: Lease, count: number): void {
+    for (const delivery of lease.held.splice(0, count)) {
+      lease.open.push(delivery);
+      this.#lanes.add(delivery);
+    }
   }
 
   #acknowledge(delivery: Delivery): void {
@@ -128,34 +197,51 @@ export class Session {
   #revoke(id: bigint): void {
     const lease = this.#leases.get(id);
     if (lease === undefined) return;
+    if (this.#isReceiving(lease)) this.#handOver(lease);
     lease.isRevoked = true;
-    this.#dropUnseen(lease);
     this.#releaseIfDone(lease);
     this.#onRequest();
   }
 
+  /** Leaves the waiting records to the next owner of the shard, except for a batch that was filling. */
+  #handOver(lease: Lease): void {
+    this.#withhold(lease);
+    if (this.#shards.maxWaitMs > 0 && this.#shards.mayRun(lease)) this.#offerFirst(lease, this.#shards.maxRecords);
+    lease.isComplete &&= lease.held.length === 0;
+    lease.held = [];
+    this.#shards.close(lease);
+  }
+
   /**
-   * Forgets the records after the last one that a handler has seen. The next owner of the shard gets them. Earlier ones
-   * are still handled, so that nothing is delivered twice.
+   * Takes back the records after the last one that a handler has seen. Earlier ones are still handled, so that nothing is
+   * delivered twice.
    */
-  #dropUnseen(lease: Lease): void {
+  #withhold(lease: Lease): void {
     const dropped = new Set<Delivery>();
     for (let last = lease.open.peekBack(); last && !last.isHandedOut; last = lease.open.peekBack()) {
       dropped.add(last);
       lease.open.pop();
     }
     this.#lanes.drop(dropped);
+    lease.held = [...dropped].reverse().concat(lease.held);
   }
 
   #releaseIfDone(lease: Lease): void {
-    if (lease.isRevoked && lease.open.isEmpty()) this.#releases.push(lease.id);
+    lease.isReleased = lease.isRevoked && lease.open.isEmpty();
+    if (lease.isReleased) this.#releases.push(lease.id);
   }
 
-  #endLease(id: bigint): void {
+  #endLease(id: bigint, isComplete = false): void {
     const lease = this.#leases.get(id);
     if (lease === undefined) return;
     this.#leases.delete(id);
     this.#acks.delete(id);
     this.#lanes.drop(new Set(lease.open.toArray().filter((delivery) => !delivery.isHandedOut)));
+    clearTimeout(lease.timer);
+    lease.open.clear();
+    lease.held = [];
+    lease.hasEnded = true;
+    lease.isComplete = isComplete;
+    this.#shards.close(lease);
   }
 }

@@ -11,23 +11,28 @@ import { Cluster } from "../cluster.js";
 import { unlessEnding, watchWorker } from "../ending.js";
 import { InvalidRequestError } from "../errors.js";
 import { Forwarded } from "../forwarded.js";
+import { Monitor } from "../monitor.js";
 import { checkHandler, checkNames, checkOptions } from "../options.js";
 import { HIDDEN_MAX_MS, RECEIVES_MAX, refuseForQueue, VISIBILITY_MIN_MS, within } from "../queue/options.js";
 import { TimeLimit } from "../queue/time-limit.js";
 import { type QueueOptions, QueueWork } from "../queue/work.js";
+import type { Stats } from "../stats.js";
 import { handleInTrace } from "../tracing.js";
 import { refusingCallbacks } from "./callbacks.js";
+import type { ShardEvent } from "./event.js";
 import { Lanes } from "./lanes.js";
 import { inventMember } from "./member.js";
 import { Membership } from "./membership.js";
 import type { Order } from "./order.js";
 import type { StreamRecord } from "./record.js";
 import { finishResult, isMisuse } from "./result.js";
+import { Shards } from "./shards.js";
 
 /** How long `close` waits for handlers. Containers are often killed after 30 s. */
 const HANDLING_MAX_MS = 25_000;
 /** After this time, the log tells why a worker that a signal stops has not left. */
 const EXPLAIN_MS = 3_000;
+const WAIT_MAX_MS = 86_400_000;
 
 /** A record for the program. */
 interface Delivery {
@@ -96,6 +101,11 @@ export interface WorkerOptions {
    * effect on the job. Default: that of the queue, if it has one.
    */
   timeLimitMs?: number | undefined;
+  /**
+   * Is called and awaited before the first and after the last record of each shard. A program that collects records has to
+   * acknowledge them when their shard is revoked or has ended. An error stops the worker.
+   */
+  onShard?: ((event: ShardEvent) => unknown) | undefined;
 }
 
 /** How `Worker.run` calls its handler. */
@@ -115,6 +125,11 @@ export interface RunBatchesOptions {
   concurrency?: number | undefined;
   /** Most records of a batch. Default: 1,000. */
   maxRecords?: number | undefined;
+  /**
+   * How long a batch waits until its shard has `maxRecords`. The wait also ends when the shard ends or is revoked, when the
+   * worker stops, and when `maxUnackedBytes` is exhausted. Default: 0.
+   */
+  maxWaitMs?: number | undefined;
   /**
    * With `shard`, a batch has the records of a shard, and its batches are handled one after the other. With `key`, the
    * same holds for a partition key. Default: `shard`.
@@ -179,14 +194,19 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
       oneProcess: options.member === undefined,
       opensBatches: false,
       heartbeats: true,
+      flushes: true,
       acceptsLargeHeaders: true,
     };
-    this.#options = { cluster, join, connectTimeoutMs };
+    const monitor = new Monitor("worker", cluster.log);
+    const shards = new Shards(() => this.#wake(), options.onShard);
+    this.#options = { cluster, join, connectTimeoutMs, monitor, shards };
     const { visibilityMs, maxReceives, timeLimitMs } = options;
     if (options.queue) {
-      refuseForQueue({ member: options.member, maxShards: options.maxShards });
+      refuseForQueue({ member: options.member, maxShards: options.maxShards, onShard: options.onShard });
       this.#queueOptions = {
         cluster,
+        monitor,
+        isPaused: () => shards.areAllPaused,
         stream,
         queue: group,
         visibilityMs: within(VISIBILITY_MIN_MS, HIDDEN_MAX_MS, "visibilityMs", visibilityMs),
@@ -249,9 +269,27 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
     checkHandler(handle);
     if (this.#autoAck) handle = refusingCallbacks(handle);
     checkOptions("runBatches", options);
-    const { concurrency = 16, maxRecords = 1_000, order } = options;
+    const { concurrency = 16, maxRecords = 1_000, maxWaitMs = 0, order } = options;
+    if (this.#queueOptions !== undefined && maxWaitMs > 0) refuseForQueue({ maxWaitMs });
+    within(0, WAIT_MAX_MS, "maxWaitMs", maxWaitMs);
+    if (!this.#hasBegun) Object.assign(this.#options.shards, { maxRecords, maxWaitMs });
     const handleBatch = (batch: Delivery[]): unknown => handle(batch.map((delivery) => delivery.record));
     await this.#handleAll(handleBatch, order, atLeast(1, "maxRecords", maxRecords), concurrency);
+  }
+
+  /** Hands out no further records of these shards; without any, of all. The worker keeps its shards. */
+  pause(...shards: number[]): void {
+    this.#setPaused(shards, true);
+  }
+
+  /** Undoes `pause` for these shards; without any, for all. */
+  resume(...shards: number[]): void {
+    this.#setPaused(shards, false);
+  }
+
+  /** The current state, for health checks and metrics. */
+  stats(): Stats {
+    return this.#options.monitor.stats(this.#queue?.bufferedBytes);
   }
 
   /**
@@ -295,6 +333,14 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
     await this.close();
   }
 
+  #setPaused(shards: number[], isPaused: boolean): void {
+    if (this.#queueOptions !== undefined) refuseForQueue({ shards: shards[0] });
+    for (const shard of shards) atLeast(0, "shard", shard);
+    this.#options.shards.setPaused(shards, isPaused);
+    this.#source?.applyPauses();
+    this.#wake();
+  }
+
   async #leave(): Promise<void> {
     this.#end();
     this.#ignoreSignal();
@@ -334,7 +380,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
       const onArrival = (): void => this.#wake();
       this.#source =
         this.#queueOptions === undefined
-          ? new Membership({ ...this.#options, lanes, onArrival })
+          ? new Membership({ ...this.#options, lanes })
           : new QueueWork(this.#queueOptions, onArrival);
       if (this.#stopOnSignal) {
         this.#ignoreEnd = watchWorker({ stop: () => this.stop(), leave: () => this.#leaveWhenHandled() });
@@ -349,7 +395,13 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
 
   async *#iterate(supply: Supply): AsyncGenerator<StreamRecord, undefined> {
     try {
-      while (!this.#isStopping || this.#queue?.hasWaiting) {
+      const { shards } = this.#options;
+      while (!this.#isStopping || this.#queue?.hasWaiting || (shards.hasEvents && !this.#hasEnded)) {
+        const notify = shards.takeEvent();
+        if (notify !== undefined) {
+          await notify();
+          continue;
+        }
         const [delivery] = supply.take(1);
         this.#queue?.want(delivery === undefined ? 1 : 0);
         if (delivery === undefined) {
@@ -368,6 +420,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
   }
 
   #onFailure(batch: Delivery[], error: unknown): void {
+    this.#options.monitor.failures += batch.length;
     if (this.#queue === undefined || isMisuse(error)) {
       this.#failure ??= { error };
       this.#end();
@@ -419,7 +472,16 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
     const supply = this.#start(order);
     const timeLimit = new TimeLimit(concurrency);
     let running = 0;
+    const { shards } = this.#options;
+    const notifyNext = async (notify: () => Promise<void>): Promise<void> => {
+      running += 1;
+      await notify().catch((error: unknown) => this.#onFailure([], error));
+      running -= 1;
+      this.#wake();
+    };
     const handleNext = async (batch: Delivery[]): Promise<void> => {
+      const { shard } = batch[0]!.record;
+      shards.countHandlers(shard, 1);
       const writes = new Forwarded();
       const call = (): unknown => this.#call(handle, batch, writes);
       const limitMs = this.#queue?.timeLimitMs ?? 0;
@@ -436,6 +498,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
         // Before the lane is free: its next record must not be handled before this one.
         this.#onFailure(batch, error);
       }
+      shards.countHandlers(shard, -1);
       writes.end();
       supply.free?.(batch[0]!);
       running -= 1;
@@ -445,6 +508,11 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
       this.#wake = () => {
         const size = this.#queue?.timeLimitMs ? Math.min(most, timeLimit.batchLimit.records) : most;
         while (!this.#hasEnded && running < concurrency) {
+          const notify = shards.takeEvent();
+          if (notify !== undefined) {
+            void notifyNext(notify);
+            continue;
+          }
           const batch = supply.take(size);
           if (batch.length === 0) break;
           running += 1;

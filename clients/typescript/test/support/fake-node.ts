@@ -110,7 +110,7 @@ export class FakeNode {
         number: request.number,
         results: this.log.write(request),
         refused: undefined,
-        advised: undefined,
+        advised: undefined, heartbeat: undefined,
         keepsHeaders: false,
         keepsKafkaFields: false,
       });
@@ -238,7 +238,7 @@ export class FollowedNode {
       isFinished: false,
       skipRecords: 0,
     });
-    const response = { records: [], millisBehindLatest: 0n, streamId: 7n, ends: [] };
+    const response = { records: [], heartbeat: undefined, millisBehindLatest: 0n, streamId: 7n, ends: [] };
     const counts = this.shards.map((texts) => texts.length);
     const ends = request.end?.positions.length ? request.end.positions.map((end) => Number(end.nextIndex)) : counts;
     const at = request.start?.at?.$case === "latest" ? [...counts] : counts.map(() => 0);
@@ -329,7 +329,7 @@ export function refusal(request: PutRequest, reason: keyof typeof Error_Reason, 
     number: request.number,
     results: [],
     refused,
-    advised: undefined,
+    advised: undefined, heartbeat: undefined,
     keepsHeaders: false,
     keepsKafkaFields: false,
   };

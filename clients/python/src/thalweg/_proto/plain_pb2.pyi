@@ -3,7 +3,8 @@ from thalweg._proto import groups_pb2 as _groups_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -27,7 +28,7 @@ class PutRecord(_message.Message):
     binary_key: bytes
     is_tombstone: bool
     has_null_key: bool
-    def __init__(self, partition_key: _Optional[str] = ..., data: _Optional[bytes] = ..., explicit_hash_key: _Optional[str] = ..., headers: _Optional[_Iterable[_Union[_groups_pb2.Header, _Mapping]]] = ..., producer_time_ms: _Optional[int] = ..., traceparent: _Optional[str] = ..., binary_key: _Optional[bytes] = ..., is_tombstone: bool = ..., has_null_key: bool = ...) -> None: ...
+    def __init__(self, partition_key: _Optional[str] = ..., data: _Optional[bytes] = ..., explicit_hash_key: _Optional[str] = ..., headers: _Optional[_Iterable[_Union[_groups_pb2.Header, _Mapping]]] = ..., producer_time_ms: _Optional[int] = ..., traceparent: _Optional[str] = ..., binary_key: _Optional[bytes] = ..., is_tombstone: _Optional[bool] = ..., has_null_key: _Optional[bool] = ...) -> None: ...
 
 class PutRequest(_message.Message):
     __slots__ = ("stream_name", "records", "producer_id", "number", "is_retry", "timeout_ms")
@@ -43,23 +44,25 @@ class PutRequest(_message.Message):
     number: int
     is_retry: bool
     timeout_ms: int
-    def __init__(self, stream_name: _Optional[str] = ..., records: _Optional[_Iterable[_Union[PutRecord, _Mapping]]] = ..., producer_id: _Optional[bytes] = ..., number: _Optional[int] = ..., is_retry: bool = ..., timeout_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, stream_name: _Optional[str] = ..., records: _Optional[_Iterable[_Union[PutRecord, _Mapping]]] = ..., producer_id: _Optional[bytes] = ..., number: _Optional[int] = ..., is_retry: _Optional[bool] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
 
 class PutResponse(_message.Message):
-    __slots__ = ("number", "results", "refused", "advised", "keeps_headers", "keeps_kafka_fields")
+    __slots__ = ("number", "results", "refused", "advised", "keeps_headers", "keeps_kafka_fields", "heartbeat")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
     REFUSED_FIELD_NUMBER: _ClassVar[int]
     ADVISED_FIELD_NUMBER: _ClassVar[int]
     KEEPS_HEADERS_FIELD_NUMBER: _ClassVar[int]
     KEEPS_KAFKA_FIELDS_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     number: int
     results: _containers.RepeatedCompositeFieldContainer[PutResult]
     refused: PutFailure
     advised: PutSize
     keeps_headers: bool
     keeps_kafka_fields: bool
-    def __init__(self, number: _Optional[int] = ..., results: _Optional[_Iterable[_Union[PutResult, _Mapping]]] = ..., refused: _Optional[_Union[PutFailure, _Mapping]] = ..., advised: _Optional[_Union[PutSize, _Mapping]] = ..., keeps_headers: bool = ..., keeps_kafka_fields: bool = ...) -> None: ...
+    heartbeat: _groups_pb2.Heartbeat
+    def __init__(self, number: _Optional[int] = ..., results: _Optional[_Iterable[_Union[PutResult, _Mapping]]] = ..., refused: _Optional[_Union[PutFailure, _Mapping]] = ..., advised: _Optional[_Union[PutSize, _Mapping]] = ..., keeps_headers: _Optional[bool] = ..., keeps_kafka_fields: _Optional[bool] = ..., heartbeat: _Optional[_Union[_groups_pb2.Heartbeat, _Mapping]] = ...) -> None: ...
 
 class PutSize(_message.Message):
     __slots__ = ("records", "bytes")
@@ -87,7 +90,7 @@ class PutFailure(_message.Message):
     reason: _error_pb2.Error.Reason
     message: str
     perhaps_applied: bool
-    def __init__(self, reason: _Optional[_Union[_error_pb2.Error.Reason, str]] = ..., message: _Optional[str] = ..., perhaps_applied: bool = ...) -> None: ...
+    def __init__(self, reason: _Optional[_Union[_error_pb2.Error.Reason, str]] = ..., message: _Optional[str] = ..., perhaps_applied: _Optional[bool] = ...) -> None: ...
 
 class FollowPosition(_message.Message):
     __slots__ = ("shard", "next_index", "is_finished", "skip_records")
@@ -99,7 +102,7 @@ class FollowPosition(_message.Message):
     next_index: int
     is_finished: bool
     skip_records: int
-    def __init__(self, shard: _Optional[int] = ..., next_index: _Optional[int] = ..., is_finished: bool = ..., skip_records: _Optional[int] = ...) -> None: ...
+    def __init__(self, shard: _Optional[int] = ..., next_index: _Optional[int] = ..., is_finished: _Optional[bool] = ..., skip_records: _Optional[int] = ...) -> None: ...
 
 class FollowEnd(_message.Message):
     __slots__ = ("now", "at_timestamp_ms", "positions")
@@ -109,7 +112,7 @@ class FollowEnd(_message.Message):
     now: bool
     at_timestamp_ms: int
     positions: _containers.RepeatedCompositeFieldContainer[FollowPosition]
-    def __init__(self, now: bool = ..., at_timestamp_ms: _Optional[int] = ..., positions: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ...) -> None: ...
+    def __init__(self, now: _Optional[bool] = ..., at_timestamp_ms: _Optional[int] = ..., positions: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ...) -> None: ...
 
 class FollowRequest(_message.Message):
     __slots__ = ("stream_name", "start", "shard", "positions", "stream_id", "whole_records", "last", "end", "filter")
@@ -131,21 +134,23 @@ class FollowRequest(_message.Message):
     last: int
     end: FollowEnd
     filter: str
-    def __init__(self, stream_name: _Optional[str] = ..., start: _Optional[_Union[_groups_pb2.GroupStart, _Mapping]] = ..., shard: _Optional[int] = ..., positions: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ..., stream_id: _Optional[int] = ..., whole_records: bool = ..., last: _Optional[int] = ..., end: _Optional[_Union[FollowEnd, _Mapping]] = ..., filter: _Optional[str] = ...) -> None: ...
+    def __init__(self, stream_name: _Optional[str] = ..., start: _Optional[_Union[_groups_pb2.GroupStart, _Mapping]] = ..., shard: _Optional[int] = ..., positions: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ..., stream_id: _Optional[int] = ..., whole_records: _Optional[bool] = ..., last: _Optional[int] = ..., end: _Optional[_Union[FollowEnd, _Mapping]] = ..., filter: _Optional[str] = ...) -> None: ...
 
 class FollowResponse(_message.Message):
-    __slots__ = ("records", "positions", "millis_behind_latest", "stream_id", "ends")
+    __slots__ = ("records", "positions", "millis_behind_latest", "stream_id", "ends", "heartbeat")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     POSITIONS_FIELD_NUMBER: _ClassVar[int]
     MILLIS_BEHIND_LATEST_FIELD_NUMBER: _ClassVar[int]
     STREAM_ID_FIELD_NUMBER: _ClassVar[int]
     ENDS_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[_groups_pb2.WorkRecord]
     positions: _containers.RepeatedCompositeFieldContainer[FollowPosition]
     millis_behind_latest: int
     stream_id: int
     ends: _containers.RepeatedCompositeFieldContainer[FollowPosition]
-    def __init__(self, records: _Optional[_Iterable[_Union[_groups_pb2.WorkRecord, _Mapping]]] = ..., positions: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ..., millis_behind_latest: _Optional[int] = ..., stream_id: _Optional[int] = ..., ends: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ...) -> None: ...
+    heartbeat: _groups_pb2.Heartbeat
+    def __init__(self, records: _Optional[_Iterable[_Union[_groups_pb2.WorkRecord, _Mapping]]] = ..., positions: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ..., millis_behind_latest: _Optional[int] = ..., stream_id: _Optional[int] = ..., ends: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ..., heartbeat: _Optional[_Union[_groups_pb2.Heartbeat, _Mapping]] = ...) -> None: ...
 
 class SeekPartitionRequest(_message.Message):
     __slots__ = ("stream_name", "partition", "offset", "last")

@@ -2,7 +2,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -308,7 +309,7 @@ class StreamEncryption(_message.Message):
     is_starting: bool
     needed_keys: _containers.RepeatedCompositeFieldContainer[EncryptionKeyVersion]
     has_plain_records: bool
-    def __init__(self, key: _Optional[_Union[EncryptionKeyVersion, _Mapping]] = ..., is_starting: bool = ..., needed_keys: _Optional[_Iterable[_Union[EncryptionKeyVersion, _Mapping]]] = ..., has_plain_records: bool = ...) -> None: ...
+    def __init__(self, key: _Optional[_Union[EncryptionKeyVersion, _Mapping]] = ..., is_starting: _Optional[bool] = ..., needed_keys: _Optional[_Iterable[_Union[EncryptionKeyVersion, _Mapping]]] = ..., has_plain_records: _Optional[bool] = ...) -> None: ...
 
 class EncryptionKeyVersion(_message.Message):
     __slots__ = ("name", "fingerprint")
@@ -378,7 +379,7 @@ class CreateStreamRequest(_message.Message):
     record_bytes_max: int
     settings: StreamSettings
     kinesis_rules: bool
-    def __init__(self, name: _Optional[str] = ..., shard_count: _Optional[int] = ..., replication: _Optional[int] = ..., retention_hours: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., record_bytes_max: _Optional[int] = ..., settings: _Optional[_Union[StreamSettings, _Mapping]] = ..., kinesis_rules: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., shard_count: _Optional[int] = ..., replication: _Optional[int] = ..., retention_hours: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., record_bytes_max: _Optional[int] = ..., settings: _Optional[_Union[StreamSettings, _Mapping]] = ..., kinesis_rules: _Optional[bool] = ...) -> None: ...
 
 class CreateStreamResponse(_message.Message):
     __slots__ = ("stream",)
@@ -394,7 +395,7 @@ class DeleteStreamRequest(_message.Message):
     name: str
     with_consumers: bool
     stream_id: int
-    def __init__(self, name: _Optional[str] = ..., with_consumers: bool = ..., stream_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., with_consumers: _Optional[bool] = ..., stream_id: _Optional[int] = ...) -> None: ...
 
 class DeleteStreamResponse(_message.Message):
     __slots__ = ()
@@ -448,7 +449,7 @@ class ListShardsResponse(_message.Message):
     HAS_MORE_FIELD_NUMBER: _ClassVar[int]
     shards: _containers.RepeatedCompositeFieldContainer[Shard]
     has_more: bool
-    def __init__(self, shards: _Optional[_Iterable[_Union[Shard, _Mapping]]] = ..., has_more: bool = ...) -> None: ...
+    def __init__(self, shards: _Optional[_Iterable[_Union[Shard, _Mapping]]] = ..., has_more: _Optional[bool] = ...) -> None: ...
 
 class SplitShardRequest(_message.Message):
     __slots__ = ("name", "shard_id", "new_starting_hash_key", "kinesis_rules", "stream_id")
@@ -462,7 +463,7 @@ class SplitShardRequest(_message.Message):
     new_starting_hash_key: str
     kinesis_rules: bool
     stream_id: int
-    def __init__(self, name: _Optional[str] = ..., shard_id: _Optional[str] = ..., new_starting_hash_key: _Optional[str] = ..., kinesis_rules: bool = ..., stream_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., shard_id: _Optional[str] = ..., new_starting_hash_key: _Optional[str] = ..., kinesis_rules: _Optional[bool] = ..., stream_id: _Optional[int] = ...) -> None: ...
 
 class SplitShardResponse(_message.Message):
     __slots__ = ("children",)
@@ -482,7 +483,7 @@ class MergeShardsRequest(_message.Message):
     adjacent_shard_id: str
     kinesis_rules: bool
     stream_id: int
-    def __init__(self, name: _Optional[str] = ..., shard_id: _Optional[str] = ..., adjacent_shard_id: _Optional[str] = ..., kinesis_rules: bool = ..., stream_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., shard_id: _Optional[str] = ..., adjacent_shard_id: _Optional[str] = ..., kinesis_rules: _Optional[bool] = ..., stream_id: _Optional[int] = ...) -> None: ...
 
 class MergeShardsResponse(_message.Message):
     __slots__ = ("child",)
@@ -500,7 +501,7 @@ class UpdateShardCountRequest(_message.Message):
     target_shard_count: int
     kinesis_rules: bool
     stream_id: int
-    def __init__(self, name: _Optional[str] = ..., target_shard_count: _Optional[int] = ..., kinesis_rules: bool = ..., stream_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., target_shard_count: _Optional[int] = ..., kinesis_rules: _Optional[bool] = ..., stream_id: _Optional[int] = ...) -> None: ...
 
 class UpdateShardCountResponse(_message.Message):
     __slots__ = ("current_shard_count", "target_shard_count")
@@ -552,7 +553,7 @@ class UpdateStreamRequest(_message.Message):
     patch: StreamPatch
     kinesis_rules: bool
     stream_id: int
-    def __init__(self, name: _Optional[str] = ..., patch: _Optional[_Union[StreamPatch, _Mapping]] = ..., kinesis_rules: bool = ..., stream_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., patch: _Optional[_Union[StreamPatch, _Mapping]] = ..., kinesis_rules: _Optional[bool] = ..., stream_id: _Optional[int] = ...) -> None: ...
 
 class UpdateStreamResponse(_message.Message):
     __slots__ = ("stream",)

@@ -154,7 +154,7 @@ class Held:
     def __init__(self, bytes_max: int) -> None:
         """Asks for no records while it has `bytes_max`."""
         self._bytes_max = bytes_max
-        self._bytes = 0
+        self.bytes = 0
         #: In the order of their arrival.
         self._receipts: dict[Receipt, None] = {}
         self._waiting: deque[QueueRecord] = deque()
@@ -168,7 +168,7 @@ class Held:
 
     def room(self, wanted: int) -> int:
         """How many records to receive if idle handlers want so many."""
-        is_behind = self._waiting or self._bytes >= self._bytes_max or len(self._settling) >= CALL_RECORDS_MAX
+        is_behind = self._waiting or self.bytes >= self._bytes_max or len(self._settling) >= CALL_RECORDS_MAX
         return 0 if is_behind or self.alone is not None else min(wanted, CALL_RECORDS_MAX)
 
     def arrive(self, received: ReceivedRecord, finish: Finish) -> None:
@@ -177,7 +177,7 @@ class Held:
         self._receipts[receipt] = None
         if received.alone:
             self.alone = receipt
-        self._bytes += receipt.bytes
+        self.bytes += receipt.bytes
         self._waiting.extend(QueueRecord(receipt, received.shard, one, finish) for one in received.records)
         if not received.records:
             self._settling.append(receipt)
@@ -252,7 +252,7 @@ class Held:
         del self._receipts[receipt]
         if receipt is self.alone:
             self.alone = None
-        self._bytes -= receipt.bytes
+        self.bytes -= receipt.bytes
 
     def extendable(self) -> list[Receipt]:
         """The receipts that have to stay hidden."""

@@ -10,7 +10,7 @@ from google.protobuf.message import Message
 from thalweg import _errors
 from thalweg._attempts import Attempts
 from thalweg._cluster import Cluster
-from thalweg._connection import CONNECT_SECONDS, Connection, ask
+from thalweg._connection import CONNECT_SECONDS, SHORT_SILENCE_SECONDS, Connection, ask
 from thalweg._errors import ThalwegError
 
 _Response = TypeVar("_Response", bound=Message)
@@ -28,6 +28,8 @@ class Line:
         self._cluster = cluster
         self._connection: Connection | None = None
         self._used_at = 0.0
+        #: The address of the node that answered last.
+        self.peer = ""
         self._is_cancelled = False
 
     def call(self, name: str, request: Message, response: type[_Response], timeout: float) -> _Response:
@@ -35,11 +37,12 @@ class Line:
         now = time.monotonic()
         try:
             connection = self._begin(f"/thalweg.v1.QueueService/{name}", timeout)
-            answer = response.FromString(ask(connection, request, now + timeout))
+            answer = response.FromString(ask(connection, request, now + timeout, SHORT_SILENCE_SECONDS))
         except ThalwegError:
             self.close()
             raise
         self._used_at = time.monotonic()
+        self.peer = connection.peer
         self.attempts.reached()
         return answer
 

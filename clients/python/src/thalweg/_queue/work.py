@@ -23,6 +23,7 @@ from functools import partial
 from thalweg import _errors
 from thalweg._cluster import Cluster
 from thalweg._errors import InvalidRequestError, PermissionDeniedError, QueueNotFoundError, ThalwegError
+from thalweg._monitor import Monitor, Stats
 from thalweg._proto import groups_pb2 as proto
 from thalweg._queue.batch_limit import BatchLimit
 from thalweg._queue.held import CALL_RECORDS_MAX, Held, QueueRecord, Receipt, Rejection, overdue_reason
@@ -83,6 +84,8 @@ class QueueWork:
         self._warn_at = 0.0
         self._error: BaseException | None = None
         self._is_stopping = False
+        self._is_paused = False
+        self.monitor = Monitor("worker")
         self._has_ended = False
         self._has_left = False
         #: Whether this is the copy of a child process.
@@ -119,6 +122,20 @@ class QueueWork:
             self._is_stopping = True
             self._held.give_back_waiting()
             self._changed.notify_all()
+
+    def set_paused(self, shards: tuple[int, ...], *, is_paused: bool) -> None:
+        """Stops or resumes receiving. Other workers get the records that no handler has."""
+        if shards:
+            raise ValueError("the worker of a queue has no shards: call `pause` and `resume` without arguments")
+        with self._lock:
+            self._is_paused = is_paused
+            if is_paused:
+                self._held.give_back_waiting()
+            self._changed.notify_all()
+
+    def stats(self) -> Stats:
+        """The current state."""
+        return self.monitor.stats(self._held.bytes)
 
     def end(self) -> None:
         """Hands out no more records."""
@@ -220,6 +237,7 @@ class QueueWork:
                 self._pause_receiving(error, began)
             else:
                 self._receiving.attempts.worked()
+                self.monitor.answered(self._receiving.peer)
                 self._arrive(response)
 
     def _create(self, began: float) -> ThalwegError | None:
@@ -241,6 +259,13 @@ class QueueWork:
                 self._pause_receiving(error, began)
                 continue
             self._receiving.attempts.worked()
+            self.monitor.answered(self._receiving.peer)
+            if not created.existed:
+                _log.warning(
+                    "created the queue `%s`, which starts at the oldest record; if it replaces a deleted queue, "
+                    "finished jobs will run again",
+                    options.queue,
+                )
             if options.max_receives not in (None, actual := created.queue.settings.max_receives):
                 message = (
                     "queue `%s` already exists with a maximum of %d receives: `max_receives` applies only to a new "
@@ -255,6 +280,7 @@ class QueueWork:
         attempts, now, timeout = self._receiving.attempts, time.monotonic(), self._options.connect_timeout
         if self._is_stopping:
             return
+        self.monitor.failed(error)
         if attempts.is_final(error, now):
             raise error
         if _errors.is_transient(error) and not attempts.has_reached and now - began >= timeout:
@@ -267,7 +293,8 @@ class QueueWork:
         """The limit of a Receive that begins now; 0 when the worker stops."""
         with self._lock:
             while not self._is_stopping:
-                if limit := self._held.room(sum(map(self._batch_records, self._wanted.values()))):
+                wanted = 0 if self._is_paused else sum(map(self._batch_records, self._wanted.values()))
+                if limit := self._held.room(wanted):
                     self._receiving_since = time.monotonic()
                     return limit
                 self._changed.wait()
@@ -284,7 +311,8 @@ class QueueWork:
                 self._extend_at = min(self._extend_at, due) if self._held else due
             for received in response.records:
                 self._held.arrive(received, self._finish)
-            if self._is_stopping:
+                self.monitor.records += len(received.records)
+            if self._is_stopping or self._is_paused:
                 self._held.give_back_waiting()
             self._handlers.wake_all()
             self._changed.notify_all()

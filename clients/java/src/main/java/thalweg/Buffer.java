@@ -18,6 +18,8 @@ final class Buffer implements PutCall.Events {
     /** How often the end of the process tells for what it waits. A container may be killed meanwhile. */
     private static final Duration EXIT_NOTICE = Duration.ofSeconds(3);
 
+    final Monitor monitor;
+
     private final String stream;
     private final long memoryMax;
     private final Outbox outbox;
@@ -63,6 +65,7 @@ final class Buffer implements PutCall.Events {
         this.stream = stream;
         this.memoryMax = memoryMax;
         this.outbox = new Outbox(timeout);
+        this.monitor = outbox.monitor;
         this.sender = sender.apply(this);
         this.guard =
                 new ExitGuard(lock, () -> !outbox.isEmpty() || results.areDue(), results::hasUnseen, this::finish);
@@ -112,7 +115,7 @@ final class Buffer implements PutCall.Events {
         try {
             checkOpen();
             record.accept();
-            results.complete(List.of(record.failed(failure)));
+            complete(List.of(record.failed(failure)));
             guard.hold();
         } finally {
             lock.unlock();
@@ -141,13 +144,27 @@ final class Buffer implements PutCall.Events {
         results.unseenFailure().ifPresent(Errors::throwHere);
     }
 
-    /** Accepts no more records, and then does the same as {@link #flush}. If interrupted, the records fail. */
-    void close() {
+    Stats stats() {
+        lock.lock();
+        try {
+            return monitor.stats(outbox.memory());
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    /** Accepts no more records, and then flushes. The records fail after the timeout, or if interrupted. */
+    void close(Optional<Duration> timeout) {
         lock.lock();
         try {
             isClosing = true;
             changed.signal();
             settled.signalAll();
+            if (timeout.isPresent()) {
+                awaitSettled(outbox.newest(), TimeUnit.NANOSECONDS.convert(timeout.get()));
+                String why = monitor.explanation().map(text -> "; " + text).orElse("");
+                fail(Errors.local("TIMEOUT", "the producer was closed before the record was confirmed" + why));
+            }
         } finally {
             lock.unlock();
         }
@@ -195,6 +212,7 @@ final class Buffer implements PutCall.Events {
                 }
                 long connectLeft = call.connectNanosLeft(now);
                 if (outbox.isSilent(now) || connectLeft <= 0) {
+                    outbox.stalled();
                     call.fail(Errors.create("TIMEOUT", "no answer from " + call.node() + " in time", true, ""));
                 } else {
                     long idleAt = outbox.isEmpty() ? IDLE_TIMEOUT.toNanos() : Long.MAX_VALUE;
@@ -220,6 +238,11 @@ final class Buffer implements PutCall.Events {
             // A node that refuses a call from its beginning has written nothing.
             boolean isRefused = error.isPresent() && !Errors.isTransient(error.get()) && !error.get().perhapsApplied();
             outbox.onEnd(isRefused && !hasAnswered);
+            if (error.isPresent() && !outbox.isEmpty()) {
+                monitor.failed(error.get());
+                outbox.admission.failed();
+                settled.signalAll();
+            }
             return hasAnswered;
         } finally {
             lock.unlock();
@@ -252,7 +275,7 @@ final class Buffer implements PutCall.Events {
     void fail(ThalwegException error) {
         lock.lock();
         try {
-            results.complete(outbox.fail(error));
+            complete(outbox.fail(error));
             changed.signal();
             settled.signalAll();
         } finally {
@@ -285,7 +308,7 @@ final class Buffer implements PutCall.Events {
             Outbox.Answer answer = outbox.answer(response, requestId, System.nanoTime());
             answer.broken().ifPresentOrElse(call::fail, () -> cause = Optional.empty());
             hasReached = true;
-            results.complete(answer.outcomes());
+            complete(answer.outcomes());
             changed.signal();
             settled.signalAll();
         } finally {
@@ -305,7 +328,7 @@ final class Buffer implements PutCall.Events {
 
     /** Returns why the record gets no room, or nothing if there is some. */
     private Optional<ThalwegException> awaitRoom(PendingRecord record, boolean waits) {
-        if (outside.isEmpty() && hasRoom(record)) {
+        if (outside.isEmpty() && hasRoom(record, waits)) {
             return Optional.empty();
         }
         if (!waits) {
@@ -316,7 +339,7 @@ final class Buffer implements PutCall.Events {
         }
         outside.add(record);
         try {
-            while (!isClosing && (outside.peek() != record || !hasRoom(record))) {
+            while (!isClosing && (outside.peek() != record || !hasRoom(record, waits))) {
                 long left = record.deadline - System.nanoTime();
                 if (left <= 0) {
                     return Optional.of(outbox.tooLate(cause, false));
@@ -333,7 +356,10 @@ final class Buffer implements PutCall.Events {
         }
     }
 
-    private boolean hasRoom(PendingRecord record) {
+    private boolean hasRoom(PendingRecord record, boolean waits) {
+        if (waits && outbox.memory() > outbox.admission.bufferBytes()) {
+            return false;
+        }
         return outbox.memory() == 0 || outbox.memory() + record.memory() <= memoryMax;
     }
 
@@ -395,6 +421,12 @@ final class Buffer implements PutCall.Events {
         System.err.println("thalweg: stream `" + stream + "`: " + text);
     }
 
+    private void complete(List<PendingRecord.Outcome> outcomes) {
+        long failed = outcomes.stream().filter(outcome -> outcome.failure() != null).count();
+        monitor.count(outcomes.size() - failed, failed);
+        results.complete(outcomes);
+    }
+
     private void checkOpen() {
         if (isClosing) {
             throw new IllegalStateException("the producer is closed");
@@ -404,7 +436,7 @@ final class Buffer implements PutCall.Events {
     private void expire(long now) {
         List<PendingRecord.Outcome> outcomes = outbox.expire(now, cause);
         if (!outcomes.isEmpty()) {
-            results.complete(outcomes);
+            complete(outcomes);
             settled.signalAll();
         }
     }

@@ -5,6 +5,7 @@ import io.grpc.InsecureChannelCredentials;
 import io.grpc.ManagedChannel;
 import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
 import io.grpc.netty.shaded.io.netty.channel.ChannelOption;
+import java.net.InetSocketAddress;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -81,35 +82,45 @@ public final class Cluster {
         return shuffled;
     }
 
-    /** Callbacks of calls run in the thread that reads from the connection: they must not block. */
+    /** For calls that appear in no statistics. */
     ManagedChannel connect(Endpoint node) {
+        return connect(node, new Monitor("client"));
+    }
+
+    /** Callbacks of calls run in the thread that reads from the connection: they must not block. */
+    ManagedChannel connect(Endpoint node, Monitor monitor) {
         String host = node.host().replaceAll("[\\[\\]]", "");
+        Optional<InetSocketAddress> address = Addresses.choose(host, node.port());
         NettyChannelBuilder builder =
-                builder(host, node.port())
+                builder(address.orElseGet(() -> InetSocketAddress.createUnresolved(host, node.port())))
                         .directExecutor()
                         .disableRetry()
                         .maxInboundMessageSize(RESPONSE_BYTES_MAX)
                         .withOption(ChannelOption.CONNECT_TIMEOUT_MILLIS, (int) CONNECT_TIMEOUT.toMillis())
-                        // Finds a connection whose other end is gone, while no messages are due.
+                        // Finds a connection whose other end is gone, if that node sends no heartbeats.
                         .keepAliveTime(KEEP_ALIVE_SECONDS, TimeUnit.SECONDS)
                         .keepAliveTimeout(KEEP_ALIVE_SECONDS, TimeUnit.SECONDS)
                         .proxyDetector(target -> null)
                         .userAgent("thalweg-java");
+        if (address.isEmpty()) {
+            return builder.intercept(new UnknownHost()).build();
+        }
+        NodeWatch watch = new NodeWatch(node, address.get(), monitor);
+        builder.intercept(watch);
         signer.ifPresent(builder::intercept);
         role.ifPresent(one -> builder.intercept(one.interceptor(this, node)));
-        UnknownHost.check(host).ifPresent(builder::intercept);
-        return builder.build();
+        return watch.watching(builder.build());
     }
 
     /** Certificates are renewed on disk. While their files cannot be used, the earlier ones serve. */
-    private NettyChannelBuilder builder(String host, int port) {
+    private NettyChannelBuilder builder(InetSocketAddress address) {
         try {
             ChannelCredentials renewed = transports.get();
-            NettyChannelBuilder builder = NettyChannelBuilder.forAddress(host, port, renewed);
+            NettyChannelBuilder builder = NettyChannelBuilder.forAddress(address, renewed);
             transport = renewed;
             return builder;
         } catch (IllegalArgumentException unusable) {
-            return NettyChannelBuilder.forAddress(host, port, transport);
+            return NettyChannelBuilder.forAddress(address, transport);
         }
     }
 

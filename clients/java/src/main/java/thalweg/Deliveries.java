@@ -35,7 +35,7 @@ final class Deliveries {
     private final Source source;
     private final Optional<Thread> shutdownHook;
 
-    /** The threads that handle records. */
+    /** The threads that handle records or wait for some. A stop may leave them a last batch, and events. */
     private final Set<Thread> handling = new HashSet<>();
 
     /** Groups of records that are handled, but for what their handler has sent. */
@@ -82,11 +82,14 @@ final class Deliveries {
         lock.lock();
         try {
             source.want(wanted);
+            handling.add(Thread.currentThread());
             while (!hasEnded && (!isStopping || source.hasWaiting())) {
                 source.error().ifPresent(Errors::throwHere);
+                if (source.notifyListener()) {
+                    continue;
+                }
                 List<StreamRecord> records = source.take(batchRecords(max));
                 if (!records.isEmpty()) {
-                    handling.add(Thread.currentThread());
                     Forwarded.begin();
                     return records;
                 }
@@ -96,11 +99,50 @@ final class Deliveries {
         } catch (InterruptedException interrupted) {
             Thread.currentThread().interrupt();
             stop();
+        } catch (RuntimeException | Error thrown) {
+            handling.remove(Thread.currentThread());
+            throw thrown;
         } finally {
             source.want(-wanted);
             lock.unlock();
         }
         return List.of();
+    }
+
+    void setBatching(int records, Duration wait) {
+        lock.lock();
+        try {
+            source.setBatching(records, wait);
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    void setPaused(int[] shards, boolean isPaused) {
+        lock.lock();
+        try {
+            source.setPaused(shards, isPaused);
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    Stats stats() {
+        lock.lock();
+        try {
+            return source.monitor().stats(source.bufferedBytes());
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    private boolean isHandling() {
+        lock.lock();
+        try {
+            return handling.contains(Thread.currentThread());
+        } finally {
+            lock.unlock();
+        }
     }
 
     private int batchRecords(int max) {
@@ -151,6 +193,7 @@ final class Deliveries {
 
     /** Gives back the records of a handler that has failed. Returns false if the worker has to stop instead. */
     boolean reject(List<StreamRecord> records, Throwable cause) {
+        source.monitor().count(0, records.size());
         boolean isInterrupted = cause instanceof InterruptedException || Thread.currentThread().isInterrupted();
         // After such an error, as when the memory is used up, the next jobs would fail without their fault.
         boolean isFatal = cause instanceof VirtualMachineError && !(cause instanceof StackOverflowError);
@@ -220,6 +263,10 @@ final class Deliveries {
 
     /** Leaves the group, when the handlers of other threads have returned. */
     void close() {
+        if (isHandling()) {
+            // Other threads would wait for what follows the records of this one.
+            end();
+        }
         rest();
         stop();
         awaitHandlers(Optional.of(HANDLERS_TIMEOUT));

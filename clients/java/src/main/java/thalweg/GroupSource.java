@@ -3,14 +3,16 @@ package thalweg;
 import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.locks.ReentrantLock;
-import thalweg.proto.v1.Join;
 
 /** The records of the shards that a worker has in its consumer group. */
 final class GroupSource implements Source {
     private final ReentrantLock lock;
     private final Runnable wake;
     private final Lanes lanes;
+    private final Shards shards;
+    private final Optional<Worker.Handler<ShardEvent, ?>> listener;
     private final Membership membership;
 
     /** That of the present call. */
@@ -21,11 +23,13 @@ final class GroupSource implements Source {
     /**
      * @param wake lets the handlers look for records again
      */
-    GroupSource(Cluster cluster, Join join, Duration connectTimeout, Lanes lanes, ReentrantLock lock, Runnable wake) {
+    GroupSource(Cluster cluster, WorkerBuilder settings, ReentrantLock lock, Runnable wake) {
         this.lock = lock;
         this.wake = wake;
-        this.lanes = lanes;
-        this.membership = new Membership(cluster, join, connectTimeout, this::newSession, wake);
+        this.lanes = new Lanes(settings.isByKey);
+        this.listener = settings.onShard;
+        this.shards = new Shards(listener.isPresent());
+        this.membership = new Membership(cluster, settings.join(), settings.connectTimeout, this::newSession, wake);
     }
 
     @Override
@@ -40,17 +44,60 @@ final class GroupSource implements Source {
 
     @Override
     public List<StreamRecord> take(int max) {
-        return lanes.take(max);
+        List<StreamRecord> taken = lanes.take(max);
+        if (!taken.isEmpty()) {
+            shards.countHandlers(taken.get(0).shard(), 1);
+        }
+        return taken;
+    }
+
+    @Override
+    public Monitor monitor() {
+        return membership.monitor;
+    }
+
+    @Override
+    public void setBatching(int records, Duration wait) {
+        shards.batchRecords = records;
+        shards.batchWaitNanos = wait.toNanos();
+    }
+
+    @Override
+    public void setPaused(int[] numbers, boolean isPaused) {
+        shards.setPaused(numbers, isPaused);
+        session.ifPresent(Session::applyPauses);
+    }
+
+    @Override
+    public boolean notifyListener() {
+        Optional<ShardEvent> event = shards.beginEvent();
+        if (event.isEmpty()) {
+            return false;
+        }
+        lock.unlock();
+        try {
+            listener.orElseThrow().handle(event.get());
+            return true;
+        } catch (RuntimeException unchecked) {
+            throw unchecked;
+        } catch (Exception checked) {
+            throw new CompletionException(checked);
+        } finally {
+            lock.lock();
+            shards.endEvent();
+            wake.run();
+        }
     }
 
     @Override
     public void free(StreamRecord record) {
+        shards.countHandlers(record.shard(), -1);
         lanes.free(record);
     }
 
     @Override
     public boolean hasWaiting() {
-        return session.map(Session::hasWaiting).orElse(false);
+        return shards.hasEvents() || session.map(Session::hasWaiting).orElse(false);
     }
 
     @Override
@@ -67,7 +114,7 @@ final class GroupSource implements Source {
     private Session newSession() {
         lock.lock();
         try {
-            Session made = new Session(lock, lanes, wake);
+            Session made = new Session(lock, lanes, shards, wake);
             session = Optional.of(made);
             if (isStopping) {
                 made.stop();

@@ -49,7 +49,7 @@ final class Held {
     private final Set<Receipt> receipts = new LinkedHashSet<>();
     private final Set<Receipt> settling = new LinkedHashSet<>();
     private final ArrayDeque<StreamRecord> waiting = new ArrayDeque<>();
-    private long bytes;
+    long bytes;
     private Optional<Receipt> alone = Optional.empty();
 
     /** Asks for no records while it has so many bytes. */

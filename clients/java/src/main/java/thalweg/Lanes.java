@@ -41,6 +41,11 @@ final class Lanes {
         makeReady(lane);
     }
 
+    /** Removes a record that no handler has got. */
+    void withdraw(StreamRecord record) {
+        lanes.get(id(record)).waiting.removeLastOccurrence(record);
+    }
+
     /** The next records of a lane, which is busy until {@link #free} is called. Empty if no lane is ready. */
     List<StreamRecord> take(int max) {
         List<StreamRecord> taken = new ArrayList<>(Math.min(max, 16));
@@ -49,7 +54,7 @@ final class Lanes {
             lane.isReady = false;
             while (taken.size() < max && !lane.waiting.isEmpty()) {
                 StreamRecord record = lane.waiting.poll();
-                if (!record.isDropped && !record.lease().hasEnded) {
+                if (!record.lease().hasEnded) {
                     record.isTaken = true;
                     taken.add(record);
                 }

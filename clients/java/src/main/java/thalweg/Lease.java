@@ -17,12 +17,35 @@ final class Lease {
     /** Whether another member is about to get the shard. */
     boolean isRevoked;
 
+    boolean isReleased;
     boolean hasEnded;
+
+    /** The records after {@link #unacked}, which wait for a fuller batch or for the end of a pause. */
+    final ArrayDeque<StreamRecord> held = new ArrayDeque<>();
+
+    /** Until when they wait for a fuller batch, in the time of {@link System#nanoTime}. */
+    long dueAt = System.nanoTime();
+
+    /** Whether the program has had the first event. */
+    boolean isAnnounced;
+
+    /** Whether the last event has yet to be queued. */
+    boolean isOpen;
+
+    /** Whether the program gets all records up to the end of the shard. */
+    boolean isComplete;
 
     Lease(Session session, long id, int shard, long token) {
         this.session = session;
         this.id = id;
         this.shard = shard;
         this.token = token;
+    }
+
+    boolean hasUntaken() {
+        if (hasEnded || unacked.isEmpty()) {
+            return !held.isEmpty();
+        }
+        return !held.isEmpty() || !unacked.peekLast().isTaken || unacked.stream().anyMatch(record -> !record.isTaken);
     }
 }

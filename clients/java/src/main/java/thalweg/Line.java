@@ -10,6 +10,7 @@ import java.util.Optional;
 /** The calls of one thread on one connection. They go to the next node after a failure. */
 final class Line {
     private final Cluster cluster;
+    final Monitor monitor = new Monitor("worker");
     private final List<Endpoint> nodes;
     private final Backoff backoff = new Backoff();
 
@@ -76,7 +77,7 @@ final class Line {
             throw Errors.local("UNAVAILABLE", "the worker has stopped");
         }
         if (channel == null) {
-            channel = cluster.connect(nodes.get(0));
+            channel = cluster.connect(nodes.get(0), monitor);
         }
         return channel;
     }

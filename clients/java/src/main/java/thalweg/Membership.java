@@ -28,6 +28,8 @@ final class Membership {
 
     private static final Logger LOG = System.getLogger("thalweg");
 
+    final Monitor monitor = new Monitor("worker");
+
     private final Cluster cluster;
     private final Join join;
     private final Duration connectTimeout;
@@ -138,7 +140,7 @@ final class Membership {
         while (!isLeaving()) {
             long callBegan = System.nanoTime();
             session = sessions.get();
-            WorkCall current = new WorkCall(cluster, nodes.get(0), session);
+            WorkCall current = new WorkCall(cluster, nodes.get(0), session, monitor);
             call = current;
             if (isLeaving()) {
                 current.leave();
@@ -147,6 +149,7 @@ final class Membership {
             if (isLeaving()) {
                 return;
             }
+            monitor.failed(ended);
             hasReached |= current.wasAccepted();
             if (current.wasAccepted() && hasPassed(Backoff.MAX, callBegan)) {
                 // The call has worked. Others have only been refused later.

@@ -24,8 +24,8 @@ import thalweg.proto.v1.PutSize;
  * first for a passing reason has not written later ones.
  */
 final class Outbox {
-    /** A node may be silent for this long at least. */
-    private static final Duration SILENCE_MIN = Duration.ofSeconds(1);
+    /** The cluster recognises a repeated request for this long after it was first sent. */
+    private static final Duration REPEATS_FOR = Duration.ofMinutes(10);
 
     /** That of a full request unless the node advises another. A larger record has a request of its own. */
     static final PutSize USUAL_SIZE = PutSize.newBuilder().setRecords(2000).setBytes(4 << 20).build();
@@ -39,6 +39,9 @@ final class Outbox {
 
     /** A shard recognises a repeated request while at most this many later ones were sent. */
     static final int LATER_MAX = 15;
+
+    final Admission admission;
+    final Monitor monitor = new Monitor("producer");
 
     private final Duration timeout;
     private final ArrayDeque<PendingRecord> gathering = new ArrayDeque<>();
@@ -70,6 +73,7 @@ final class Outbox {
      */
     Outbox(Duration timeout) {
         this.timeout = timeout;
+        this.admission = new Admission(timeout);
     }
 
     boolean isEmpty() {
@@ -120,16 +124,18 @@ final class Outbox {
             return Optional.empty();
         }
         Optional<PutBatch> again = unanswered.stream().filter(batch -> !batch.isOnCall).findFirst();
-        Optional<PutBatch> next = again.or(this::gather);
+        Optional<PutBatch> next = again.or(() -> gather(now));
         next.ifPresent(
                 batch -> {
                     batch.isOnCall = true;
+                    batch.sentAt = now;
+                    batch.deliveredBefore = admission.delivered;
                     silentSince = silentSince.or(() -> Optional.of(now));
                 });
         return next;
     }
 
-    private Optional<PutBatch> gather() {
+    private Optional<PutBatch> gather(long now) {
         if (!unanswered.isEmpty() && lastNumber - unanswered.peek().number >= LATER_MAX || waitsForMore()) {
             return Optional.empty();
         }
@@ -137,10 +143,12 @@ final class Outbox {
         long bytes = 0;
         while (!gathering.isEmpty() && records.size() < full.getRecords()) {
             bytes += gathering.peek().bytes;
-            if (bytes > full.getBytes() && !records.isEmpty()) {
+            if (isAboveFull(records.size() + 1, bytes) && !records.isEmpty()) {
                 break;
             }
-            records.add(takeGathered());
+            PendingRecord record = takeGathered();
+            record.deadline = now + Math.min(record.deadline - now, REPEATS_FOR.toNanos());
+            records.add(record);
         }
         if (records.isEmpty()) {
             return Optional.empty();
@@ -157,7 +165,11 @@ final class Outbox {
     private boolean waitsForMore() {
         int sentRecords = unanswered.stream().mapToInt(batch -> batch.records.size()).sum();
         boolean isBusy = unanswered.size() >= BUSY_REQUESTS && sentRecords >= BUSY_RECORDS;
-        return isBusy && gathering.size() < full.getRecords() && gatheringBytes < full.getBytes();
+        return isBusy && gathering.size() < full.getRecords() && !isAboveFull(gathering.size(), gatheringBytes + 1);
+    }
+
+    private boolean isAboveFull(long records, long bytes) {
+        return bytes > full.getBytes() || bytes + records * PendingRecord.OVERHEAD_BYTES > admission.requestBytes();
     }
 
     private PendingRecord takeGathered() {
@@ -190,6 +202,7 @@ final class Outbox {
                             .formatted(response.getResultsCount(), batch.records.size());
             return new Answer(List.of(), Optional.of(Errors.create("INTERNAL", message, true, requestId)));
         }
+        admission.answered(batch, now);
         full = response.hasAdvised() ? response.getAdvised() : USUAL_SIZE;
         boolean canWrite =
                 response.getResultsList().stream()
@@ -277,7 +290,9 @@ final class Outbox {
                         ? "the record was not confirmed within %s, and may have been written: %s"
                         : "the record was not written within %s: %s";
         String requestId = cause.map(ThalwegException::requestId).orElse("");
-        return Errors.create("TIMEOUT", form.formatted(Errors.seconds(timeout), why), isPerhapsApplied, requestId);
+        Duration waited = isPerhapsApplied && timeout.compareTo(REPEATS_FOR) > 0 ? REPEATS_FOR : timeout;
+        String message = form.formatted(Errors.seconds(waited), monitor.explanation().orElse(why));
+        return Errors.create("TIMEOUT", message, isPerhapsApplied, requestId);
     }
 
     /** Ends all records. */
@@ -316,10 +331,13 @@ final class Outbox {
                 .orElse(Duration.ofMinutes(1).toNanos());
     }
 
-    /** When a node that owes an answer was silent for a third of a record's time. The rest is for other nodes. */
+    /** Notes that a call was left because of {@link #isSilent}. */
+    void stalled() {
+        admission.stalled(unanswered.stream().mapToLong(batch -> batch.memory).sum());
+    }
+
     private Optional<Long> silenceEnds() {
-        long silence = Math.max(timeout.dividedBy(3).toNanos(), SILENCE_MIN.toNanos());
-        return silentSince.filter(since -> isAnswerDue()).map(since -> since + silence);
+        return silentSince.filter(since -> isAnswerDue()).map(since -> since + admission.patienceNanos());
     }
 
     private boolean isAnswerDue() {
@@ -342,7 +360,7 @@ final class Outbox {
 
     private void remove(PutBatch batch) {
         unanswered.remove(batch);
-        batch.records.forEach(record -> memory -= record.memory());
+        memory -= batch.memory;
     }
 
     private static List<Outcome> outcomes(PutBatch batch, Function<PendingRecord, Outcome> outcome) {

@@ -6,12 +6,12 @@ import thalweg.proto.v1.PutRecord;
 /** A record that a producer has accepted, until its result is known. */
 final class PendingRecord {
     /** What a small record takes besides its data and key. */
-    private static final int OVERHEAD_BYTES = 256;
+    static final int OVERHEAD_BYTES = 256;
 
     final PutRecord message;
 
     /** In the time of {@link System#nanoTime}. */
-    final long deadline;
+    long deadline;
 
     /** Data, partition key and headers. */
     final int bytes;

@@ -1,6 +1,7 @@
 package thalweg;
 
 import java.math.BigInteger;
+import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import thalweg.proto.v1.PutRecord;
@@ -70,7 +71,7 @@ public final class Producer implements AutoCloseable {
     }
 
     /**
-     * Writes a record. Waits only while the buffer is full.
+     * Writes a record. Waits only while the buffer is full, or holds as much as the network delivers in time.
      *
      * @param partitionKey 1 to 256 characters; records of one key stay in order
      * @param data the data, which is copied
@@ -128,7 +129,26 @@ public final class Producer implements AutoCloseable {
      */
     @Override
     public void close() {
-        buffer.close();
+        buffer.close(Optional.empty());
+    }
+
+    /**
+     * As {@link #close()}, with a deadline.
+     *
+     * @param timeout after this time, the records without a result fail
+     * @throws ThalwegException if a record has failed, and the program has not asked for its result
+     */
+    public void close(Duration timeout) {
+        buffer.close(Optional.of(timeout));
+    }
+
+    /**
+     * The current state, for health checks and metrics. May be called from any thread.
+     *
+     * @return a snapshot
+     */
+    public Stats stats() {
+        return buffer.stats();
     }
 
     /** Why no cluster can accept the record. */

@@ -9,7 +9,7 @@ import thalweg.proto.v1.PutRequest;
 /** Settings of a {@link Producer}. */
 public final class ProducerBuilder {
     private static final Duration TIMEOUT_MIN = Duration.ofMillis(1);
-    private static final Duration TIMEOUT_MAX = Duration.ofMinutes(1);
+    private static final Duration TIMEOUT_MAX = Duration.ofDays(1);
     private static final int ID_BYTES = 16;
 
     private final String stream;
@@ -38,13 +38,14 @@ public final class ProducerBuilder {
      * How long a record may take. Then it has failed, and {@link ThalwegException#perhapsApplied} tells whether it may
      * be written all the same.
      *
-     * @param timeout by default 30 s; at most 60 s
+     * @param timeout by default 30 s; at most a day. Once a record was sent, it has at most ten minutes, because the
+     *     cluster detects duplicates only for that long
      * @return this builder
      */
     public ProducerBuilder timeout(Duration timeout) {
         if (timeout.compareTo(TIMEOUT_MIN) < 0 || timeout.compareTo(TIMEOUT_MAX) > 0) {
             throw new IllegalArgumentException(
-                    "the timeout is " + Errors.seconds(timeout) + ": use 0.001 s to 60 s");
+                    "the timeout is " + Errors.seconds(timeout) + ": use 0.001 s to 24 hours");
         }
         this.timeout = timeout;
         return this;

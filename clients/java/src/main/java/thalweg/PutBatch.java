@@ -10,6 +10,12 @@ final class PutBatch {
 
     final long number;
     final List<PendingRecord> records;
+    final long memory;
+
+    /** The time and {@link Admission#delivered} of the latest attempt. */
+    long sentAt;
+
+    long deliveredBefore;
 
     /** Whether the request was sent by the present call. */
     boolean isOnCall;
@@ -26,6 +32,7 @@ final class PutBatch {
     PutBatch(long number, List<PendingRecord> records) {
         this.number = number;
         this.records = records;
+        this.memory = records.stream().mapToLong(PendingRecord::memory).sum();
     }
 
     boolean hasExpired() {

@@ -31,10 +31,10 @@ final class PutCall extends ClientCall.Listener<PutResponse> {
         void onChange();
     }
 
-    PutCall(Cluster cluster, Endpoint node, Events events) {
+    PutCall(Cluster cluster, Endpoint node, Events events, Monitor monitor) {
         this.node = node;
         this.events = events;
-        this.channel = cluster.connect(node);
+        this.channel = cluster.connect(node, monitor);
         this.call = channel.newCall(PlainRecordServiceGrpc.getPutStreamMethod(), CallOptions.DEFAULT);
     }
 
@@ -72,7 +72,7 @@ final class PutCall extends ClientCall.Listener<PutResponse> {
     }
 
     void close() {
-        call.cancel("the producer needs the call no more", null);
+        call.cancel("the producer needs the call no more", error);
         channel.shutdownNow();
     }
 

@@ -7,7 +7,7 @@ import java.util.Collections;
 import java.util.List;
 import java.util.Optional;
 import thalweg.proto.v1.CreateQueueRequest;
-import thalweg.proto.v1.Queue;
+import thalweg.proto.v1.CreateQueueResponse;
 import thalweg.proto.v1.QueueServiceGrpc;
 import thalweg.proto.v1.QueueSettings;
 import thalweg.proto.v1.ReceiveRequest;
@@ -57,6 +57,7 @@ final class QueueSource implements Source {
     private long began;
 
     private long warnAt;
+    private boolean isPaused;
 
     QueueSource(Cluster cluster, CreateQueueRequest creation, boolean areWhole, Duration timeout, QueueState state) {
         this.cluster = cluster;
@@ -86,6 +87,30 @@ final class QueueSource implements Source {
     @Override
     public Optional<ThalwegException> error() {
         return state.error;
+    }
+
+    @Override
+    public Monitor monitor() {
+        return receiving.monitor;
+    }
+
+    @Override
+    public long bufferedBytes() {
+        return state.held.bytes;
+    }
+
+    @Override
+    public void setBatching(int records, Duration wait) {
+        WorkerBuilder.refuseForQueue("maxWait", !wait.isZero());
+    }
+
+    @Override
+    public void setPaused(int[] shards, boolean paused) {
+        WorkerBuilder.refuseForQueue("shards", shards.length > 0);
+        state.change(() -> isPaused = paused);
+        if (paused) {
+            state.held.giveBackWaiting();
+        }
     }
 
     @Override
@@ -196,8 +221,15 @@ final class QueueSource implements Source {
         QueueSettings chosen = creation.getSettings();
         while (!state.isStopping) {
             try {
-                Queue queue = receiving.call(QueueServiceGrpc.getCreateQueueMethod(), creation, patience).getQueue();
-                int actual = queue.getSettings().getMaxReceives();
+                CreateQueueResponse created =
+                        receiving.call(QueueServiceGrpc.getCreateQueueMethod(), creation, patience);
+                if (!created.getExisted()) {
+                    String message =
+                            "created the queue `{0}`, which starts at the oldest record; if it replaces a deleted "
+                                    + "queue, finished jobs will run again";
+                    LOG.log(Level.WARNING, message, creation.getQueue());
+                }
+                int actual = created.getQueue().getSettings().getMaxReceives();
                 receiving.worked();
                 if (chosen.hasMaxReceives() && chosen.getMaxReceives() != actual) {
                     String message =
@@ -224,6 +256,7 @@ final class QueueSource implements Source {
         if (Thread.currentThread().isInterrupted()) {
             throw Errors.local("UNAVAILABLE", "the worker's thread was interrupted, possibly by a build tool");
         }
+        receiving.monitor.failed(error);
         if (receiving.isFinal(error)) {
             throw error;
         }
@@ -239,7 +272,7 @@ final class QueueSource implements Source {
     /** The limit of a Receive that begins now; 0 when the worker stops. */
     private int awaitRoom() {
         while (!state.isStopping) {
-            int limit = state.held.room(wanted);
+            int limit = state.held.room(isPaused ? 0 : wanted);
             if (limit > 0) {
                 receivingSince = Optional.of(System.nanoTime());
                 return limit;
@@ -279,7 +312,7 @@ final class QueueSource implements Source {
             state.extendAt = due;
         }
         response.getRecordsList().forEach(received -> state.held.arrive(received, this::finish));
-        if (state.isStopping) {
+        if (state.isStopping || isPaused) {
             state.held.giveBackWaiting();
         }
     }

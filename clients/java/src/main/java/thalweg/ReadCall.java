@@ -29,6 +29,7 @@ final class ReadCall extends ClientCall.Listener<FollowResponse> {
     record Event(Optional<FollowResponse> response, Optional<ThalwegException> error) {}
 
     private final Endpoint node;
+    private final Monitor monitor;
     private final ManagedChannel channel;
     private final ClientCall<FollowRequest, FollowResponse> call;
 
@@ -38,9 +39,10 @@ final class ReadCall extends ClientCall.Listener<FollowResponse> {
     private volatile String requestId = "";
 
     /** Makes the call. */
-    ReadCall(Cluster cluster, Endpoint node, FollowRequest request) {
+    ReadCall(Cluster cluster, Endpoint node, FollowRequest request, Monitor monitor) {
+        this.monitor = monitor;
         this.node = node;
-        this.channel = cluster.connect(node);
+        this.channel = cluster.connect(node, monitor);
         this.call = channel.newCall(PlainRecordServiceGrpc.getFollowMethod(), CallOptions.DEFAULT);
         call.start(this, new Metadata());
         call.request(RESPONSES_AHEAD);
@@ -65,8 +67,10 @@ final class ReadCall extends ClientCall.Listener<FollowResponse> {
 
     /** In place of an event, the end of a call to a silent node. */
     Event silence() {
-        String silent = "no answer from " + node + " in time";
-        return new Event(Optional.empty(), Optional.of(Errors.local("TIMEOUT", silent)));
+        String cause = monitor.explanation().map(text -> "; " + text).orElse("");
+        ThalwegException error = Errors.local("TIMEOUT", "no answer from " + node + " in time" + cause);
+        call.cancel("the node is silent", error);
+        return new Event(Optional.empty(), Optional.of(error));
     }
 
     private Event requestNext(Event taken) {

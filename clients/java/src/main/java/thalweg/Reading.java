@@ -28,6 +28,7 @@ final class Reading implements Iterator<StreamRecord> {
     private static final Logger LOG = System.getLogger("thalweg");
 
     private final Cluster cluster;
+    private final Monitor monitor;
     private final List<Endpoint> nodes;
     private final Duration timeout;
     private final Consumer<Reading> onEnd;
@@ -64,7 +65,8 @@ final class Reading implements Iterator<StreamRecord> {
     /**
      * @param onEnd runs when no call is open any more
      */
-    Reading(Cluster cluster, FollowRequest first, Duration timeout, Consumer<Reading> onEnd) {
+    Reading(Cluster cluster, FollowRequest first, Duration timeout, Monitor monitor, Consumer<Reading> onEnd) {
+        this.monitor = monitor;
         this.cluster = cluster;
         this.nodes = cluster.shuffled();
         this.request = first.toBuilder();
@@ -187,8 +189,8 @@ final class Reading implements Iterator<StreamRecord> {
         callBegan = System.nanoTime();
         hasAdvanced = false;
         isFirst = true;
-        ReadCall made =
-                new ReadCall(cluster, nodes.get(0), request.clone().addAllPositions(positions.values()).build());
+        FollowRequest next = request.clone().addAllPositions(positions.values()).build();
+        ReadCall made = new ReadCall(cluster, nodes.get(0), next, monitor);
         call = Optional.of(made);
         if (isClosed()) {
             made.cancel();
@@ -248,6 +250,7 @@ final class Reading implements Iterator<StreamRecord> {
             refusedSince = Optional.empty();
             cause = Optional.empty();
         }
+        monitor.failed(error);
         unfit = error.isOfTls ? unfit + 1 : 0;
         boolean mayPass = Errors.isTransient(error) || error.isOfTls;
         if (!mayPass) {

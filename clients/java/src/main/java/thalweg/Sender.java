@@ -85,7 +85,7 @@ final class Sender implements Runnable {
 
     /** Sends what there is, until the call breaks. Returns why, or nothing if there are no records for long. */
     private Optional<ThalwegException> makeCall(Endpoint node) {
-        PutCall call = new PutCall(cluster, node, buffer);
+        PutCall call = new PutCall(cluster, node, buffer, buffer.monitor);
         try {
             call.start();
             for (Optional<PutBatch> batch = buffer.next(call); batch.isPresent(); batch = buffer.next(call)) {

@@ -1,7 +1,5 @@
 package thalweg;
 
-import java.lang.System.Logger;
-import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
@@ -11,6 +9,7 @@ import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
 import thalweg.proto.v1.Ack;
 import thalweg.proto.v1.Batch;
+import thalweg.proto.v1.Flush;
 import thalweg.proto.v1.Heartbeat;
 import thalweg.proto.v1.Leased;
 import thalweg.proto.v1.Release;
@@ -24,10 +23,9 @@ import thalweg.proto.v1.WorkResponse;
  * <p>Holds: an acknowledgement is sent only when all earlier records of its lease are handled.
  */
 final class Session {
-    private static final Logger LOG = System.getLogger("thalweg");
-
     private final ReentrantLock lock;
     private final Lanes lanes;
+    private final Shards shards;
     private final Runnable onArrival;
 
     /** Signalled when there is a message to send, and at the end. */
@@ -40,7 +38,6 @@ final class Session {
 
     private final List<Long> releases = new ArrayList<>();
     private boolean isHeartbeatDue;
-    private boolean isBlocked;
     private boolean isStopping;
     private boolean isLeaving;
     private boolean hasEnded;
@@ -49,9 +46,10 @@ final class Session {
      * @param lock guards the session, the lanes, and the worker's waiting for records
      * @param onArrival runs with the lock held, when there may be a record to take
      */
-    Session(ReentrantLock lock, Lanes lanes, Runnable onArrival) {
+    Session(ReentrantLock lock, Lanes lanes, Shards shards, Runnable onArrival) {
         this.lock = lock;
         this.lanes = lanes;
+        this.shards = shards;
         this.onArrival = onArrival;
         this.outgoing = lock.newCondition();
     }
@@ -67,8 +65,10 @@ final class Session {
     Outgoing awaitOutgoing() throws InterruptedException {
         lock.lockInterruptibly();
         try {
+            long nanos = offerDue();
             while (acks.isEmpty() && releases.isEmpty() && !isHeartbeatDue && !isLeaving && !hasEnded) {
-                outgoing.await();
+                outgoing.awaitNanos(nanos);
+                nanos = offerDue();
             }
             List<WorkRequest> messages = new ArrayList<>();
             acks.values().forEach(ack -> messages.add(WorkRequest.newBuilder().setAck(ack).build()));
@@ -93,20 +93,19 @@ final class Session {
                 case LEASED -> begin(response.getLeased());
                 case BATCH -> add(response.getBatch());
                 case REVOKING -> revoke(leases.get(response.getRevoking().getLease()));
-                case LOST -> end(response.getLost().getLease());
-                case FINISHED -> end(response.getFinished().getLease());
+                case LOST -> end(response.getLost().getLease(), false);
+                case FINISHED -> end(response.getFinished().getLease(), true);
+                case FLUSH -> flush(response.getFlush());
                 case HEARTBEAT -> {
-                    String problem = response.getHeartbeat().getProblem();
-                    if (!isBlocked && !problem.isEmpty()) {
-                        LOG.log(Level.WARNING, "the worker is waiting: {0}", problem);
-                    }
-                    isBlocked = !problem.isEmpty();
                     // Only as an answer, because an older node refuses it.
                     isHeartbeatDue = true;
                     outgoing.signalAll();
                 }
                 // `committed` needs no answer, and later versions may send further messages.
                 default -> {}
+            }
+            if (shards.hasEvents() || isStopping) {
+                onArrival.run();
             }
         } finally {
             lock.unlock();
@@ -138,8 +137,8 @@ final class Session {
     void stop() {
         lock.lock();
         try {
+            leases.values().stream().filter(this::isReceiving).forEach(this::handOver);
             isStopping = true;
-            leases.values().forEach(Session::dropUntaken);
         } finally {
             lock.unlock();
         }
@@ -147,9 +146,25 @@ final class Session {
 
     /** Whether there are records that no handler has got. The caller holds the lock. */
     boolean hasWaiting() {
-        return leases.values().stream()
-                .flatMap(lease -> lease.unacked.stream())
-                .anyMatch(record -> !record.isTaken);
+        return leases.values().stream().anyMatch(Lease::hasUntaken);
+    }
+
+    /** Follows a change of the paused shards. The caller holds the lock. */
+    void applyPauses() {
+        for (Lease lease : leases.values()) {
+            if (isReceiving(lease) && !shards.mayRun(lease)) {
+                withhold(lease);
+            }
+            offer(lease);
+        }
+    }
+
+    /** Lets handlers take the held records that are due: full batches, and after the waiting time the rest. */
+    void offer(Lease lease) {
+        if (shards.mayRun(lease)) {
+            int rest = System.nanoTime() - lease.dueAt < 0 ? lease.held.size() % shards.batchRecords : 0;
+            offerFirst(lease, lease.held.size() - rest);
+        }
     }
 
     /** Whether the worker has a shard. */
@@ -178,8 +193,8 @@ final class Session {
         lock.lock();
         try {
             hasEnded = true;
-            leases.values().forEach(lease -> lease.hasEnded = true);
-            leases.clear();
+            List.copyOf(leases.keySet()).forEach(id -> end(id, false));
+            onArrival.run();
             outgoing.signalAll();
         } finally {
             lock.unlock();
@@ -188,21 +203,71 @@ final class Session {
 
     private void begin(Leased leased) {
         leases.put(leased.getLease(), new Lease(this, leased.getLease(), leased.getShard(), leased.getToken()));
+        if (!isStopping) {
+            shards.open(leases.get(leased.getLease()));
+        }
+    }
+
+    private boolean isReceiving(Lease lease) {
+        return lease != null && !lease.isRevoked && !isStopping;
     }
 
     private void add(Batch batch) {
         Lease lease = leases.get(batch.getLease());
-        if (lease == null || lease.isRevoked || isStopping || batch.getRecordsCount() == 0) {
+        if (!isReceiving(lease) || batch.getRecordsCount() == 0) {
             return;
+        }
+        // A new batch begins with this message, unless it only adds to one that is filling.
+        boolean isNew = lease.held.isEmpty() || lease.held.size() + batch.getRecordsCount() >= shards.batchRecords;
+        if (isNew && shards.batchWaitNanos > 0) {
+            lease.dueAt = System.nanoTime() + shards.batchWaitNanos;
+            outgoing.signalAll();
         }
         WorkRecord last = batch.getRecords(batch.getRecordsCount() - 1);
         long behind = batch.getMillisBehindLatest();
         for (WorkRecord message : batch.getRecordsList()) {
-            StreamRecord record = new StreamRecord(lease, message, millisBehindLatest(behind, message, last));
+            lease.held.add(new StreamRecord(lease, message, millisBehindLatest(behind, message, last)));
+        }
+        offer(lease);
+    }
+
+    private void offerFirst(Lease lease, int count) {
+        for (int i = 0; i < count; i++) {
+            StreamRecord record = lease.held.remove();
             lease.unacked.add(record);
             lanes.add(record);
         }
-        onArrival.run();
+        if (count > 0) {
+            onArrival.run();
+        }
+    }
+
+    /** Offers the batches that have waited long enough. Returns the nanoseconds until the next one has. */
+    private long offerDue() {
+        long next = Long.MAX_VALUE;
+        if (shards.batchWaitNanos > 0) {
+            for (Lease lease : leases.values()) {
+                long left = lease.dueAt - System.nanoTime();
+                if (left > 0) {
+                    next = Math.min(next, left);
+                } else {
+                    offer(lease);
+                }
+            }
+        }
+        return next;
+    }
+
+    private void flush(Flush flush) {
+        Lease lease = leases.get(flush.getLease());
+        if (isReceiving(lease)) {
+            lease.dueAt = System.nanoTime();
+            offer(lease);
+            if (flush.getIsShardEnd()) {
+                lease.isComplete = true;
+                shards.close(lease);
+            }
+        }
     }
 
     /**
@@ -218,33 +283,51 @@ final class Session {
         if (lease == null) {
             return;
         }
+        if (isReceiving(lease)) {
+            handOver(lease);
+        }
         lease.isRevoked = true;
-        dropUntaken(lease);
         releaseIfHandled(lease);
         outgoing.signalAll();
     }
 
+    /** Leaves the waiting records to the next owner of the shard, except for a batch that was filling. */
+    private void handOver(Lease lease) {
+        withhold(lease);
+        if (shards.batchWaitNanos > 0 && shards.mayRun(lease)) {
+            offerFirst(lease, Math.min(lease.held.size(), shards.batchRecords));
+        }
+        lease.isComplete &= lease.held.isEmpty();
+        lease.held.clear();
+        shards.close(lease);
+    }
+
     /**
-     * Forgets the records after the last one that a handler has got. The next owner of the shard gets them. The records
-     * before that are still handled here: otherwise it would be delivered again, since acknowledgements have no gaps.
+     * Takes back the records after the last one that a handler has got. The records before that are still handled here:
+     * otherwise it would be delivered again, since acknowledgements have no gaps.
      */
-    private static void dropUntaken(Lease lease) {
+    private void withhold(Lease lease) {
         while (!lease.unacked.isEmpty() && !lease.unacked.peekLast().isTaken) {
-            lease.unacked.pollLast().isDropped = true;
+            lanes.withdraw(lease.unacked.peekLast());
+            lease.held.addFirst(lease.unacked.pollLast());
         }
     }
 
     private void releaseIfHandled(Lease lease) {
         if (lease.isRevoked && lease.unacked.isEmpty()) {
+            lease.isReleased = true;
             releases.add(lease.id);
         }
     }
 
-    private void end(long id) {
+    private void end(long id, boolean isComplete) {
         Lease lease = leases.remove(id);
         if (lease != null) {
             lease.hasEnded = true;
             acks.remove(id);
+            lease.isComplete = isComplete;
+            lease.held.clear();
+            shards.close(lease);
         }
     }
 

@@ -18,6 +18,24 @@ interface Source {
     /** Notes that idle handlers wait for so many more records; or fewer, if the number is negative. */
     default void want(int more) {}
 
+    Monitor monitor();
+
+    /** The size of the records that the node does not count. */
+    default long bufferedBytes() {
+        return 0;
+    }
+
+    /** Lets a batch wait for so many records. */
+    void setBatching(int records, Duration wait);
+
+    /** Pauses or resumes these shards; without any, all. */
+    void setPaused(int[] shards, boolean isPaused);
+
+    /** Calls the program's listener if an event is due, without the lock. Returns whether one was. */
+    default boolean notifyListener() {
+        return false;
+    }
+
     /** The next records for a handler. Empty if there are none. */
     List<StreamRecord> take(int max);
 
@@ -29,7 +47,7 @@ interface Source {
     /** Lets the records follow that have to wait for this one. */
     default void free(StreamRecord record) {}
 
-    /** Whether there are records that are not handed out. */
+    /** Whether there are records or events that are not handed out. */
     boolean hasWaiting();
 
     /** Gives back the records of a handler that has failed. Returns false if the worker has to stop instead. */

@@ -32,6 +32,7 @@ public final class StreamReader implements Iterable<StreamRecord>, AutoCloseable
     private final Cluster cluster;
     private final FollowRequest request;
     private final Duration timeout;
+    private final Monitor monitor = new Monitor("reader");
 
     /** Those that have not ended. */
     private final Set<Reading> readings = ConcurrentHashMap.newKeySet();
@@ -73,7 +74,7 @@ public final class StreamReader implements Iterable<StreamRecord>, AutoCloseable
      */
     @Override
     public Iterator<StreamRecord> iterator() {
-        Reading made = new Reading(cluster, request, timeout, readings::remove);
+        Reading made = new Reading(cluster, request, timeout, monitor, readings::remove);
         readings.add(made);
         if (isClosed) {
             made.close();
@@ -90,6 +91,15 @@ public final class StreamReader implements Iterable<StreamRecord>, AutoCloseable
         int characteristics = Spliterator.ORDERED | Spliterator.NONNULL;
         return StreamSupport.stream(Spliterators.spliteratorUnknownSize(iterator(), characteristics), false)
                 .onClose(this::close);
+    }
+
+    /**
+     * The current state, for health checks and metrics. May be called from any thread.
+     *
+     * @return a snapshot
+     */
+    public Stats stats() {
+        return monitor.stats(0);
     }
 
     /**

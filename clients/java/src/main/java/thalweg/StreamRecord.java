@@ -27,9 +27,6 @@ public final class StreamRecord {
 
     boolean isHandled;
 
-    /** Whether no handler gets it, since the next owner of the shard will. */
-    boolean isDropped;
-
     StreamRecord(Lease lease, WorkRecord message, long millisBehindLatest) {
         this(lease, null, message, millisBehindLatest);
     }

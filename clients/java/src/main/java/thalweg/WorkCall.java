@@ -28,10 +28,10 @@ final class WorkCall extends ClientCall.Listener<WorkResponse> {
     private volatile String requestId = "";
     private boolean isCancelled;
 
-    WorkCall(Cluster cluster, Endpoint node, Session session) {
+    WorkCall(Cluster cluster, Endpoint node, Session session, Monitor monitor) {
         this.node = node;
         this.session = session;
-        this.channel = cluster.connect(node);
+        this.channel = cluster.connect(node, monitor);
         this.call = channel.newCall(GroupServiceGrpc.getWorkMethod(), CallOptions.DEFAULT);
     }
 

@@ -1,5 +1,6 @@
 package thalweg;
 
+import java.time.Duration;
 import java.util.Iterator;
 import java.util.List;
 import java.util.NoSuchElementException;
@@ -165,11 +166,57 @@ public final class Worker implements Iterable<StreamRecord>, AutoCloseable {
      * @throws E if the handler does
      */
     public <E extends Exception> void runBatches(int maxRecords, Handler<List<StreamRecord>, E> handler) throws E {
+        runBatches(maxRecords, Duration.ZERO, handler);
+    }
+
+    /**
+     * As {@link #runBatches(int, Handler)}, but a batch waits until its shard has {@code maxRecords}. The wait also
+     * ends when the shard ends or is revoked, when the worker stops, and when {@code maxUnackedBytes} is exhausted.
+     *
+     * @param maxRecords most records that the handler gets
+     * @param maxWait how long the first record of a batch waits; at most a day, and zero for a queue
+     * @param handler called by each of the threads
+     * @param <E> what the handler may throw
+     * @throws E if the handler does
+     */
+    public <E extends Exception> void runBatches(
+            int maxRecords, Duration maxWait, Handler<List<StreamRecord>, E> handler) throws E {
+        if (maxWait.isNegative() || maxWait.compareTo(Duration.ofDays(1)) > 0) {
+            throw new IllegalArgumentException("`maxWait` is " + maxWait + ", but must be from 0 to 24 hours");
+        }
         if (maxRecords < 1) {
             throw new IllegalArgumentException("`maxRecords` must be at least 1");
         }
         check(handler);
+        deliveries.setBatching(maxRecords, maxWait);
         new Handling<>(settings, deliveries, maxRecords, handler).run();
+    }
+
+    /**
+     * Hands out no further records of some shards. The worker keeps them. May be called from any thread.
+     *
+     * @param shards their numbers; without any, all shards, or the queue
+     */
+    public void pause(int... shards) {
+        deliveries.setPaused(shards, true);
+    }
+
+    /**
+     * Undoes {@link #pause}. May be called from any thread.
+     *
+     * @param shards their numbers; without any, all shards, or the queue
+     */
+    public void resume(int... shards) {
+        deliveries.setPaused(shards, false);
+    }
+
+    /**
+     * The current state, for health checks and metrics. May be called from any thread.
+     *
+     * @return a snapshot
+     */
+    public Stats stats() {
+        return deliveries.stats();
     }
 
     private void check(Handler<?, ?> handler) {
@@ -222,7 +269,7 @@ public final class Worker implements Iterable<StreamRecord>, AutoCloseable {
                 deliveries.acknowledge(List.of(last));
             }
             last = null;
-            deliveries.rest();
+            Forwarded.end();
             deliveries.start();
             List<StreamRecord> taken = deliveries.take(1);
             if (taken.isEmpty()) {

@@ -23,10 +23,11 @@ public final class WorkerBuilder {
     private boolean isQueue;
     private Optional<Duration> timeLimit = Optional.empty();
     private Optional<Cluster> cluster = Optional.empty();
-    private Duration connectTimeout = Duration.ofSeconds(10);
-    private boolean isByKey;
     private boolean stopsOnShutdown = true;
 
+    Duration connectTimeout = Duration.ofSeconds(10);
+    Optional<Worker.Handler<ShardEvent, ?>> onShard = Optional.empty();
+    boolean isByKey;
     boolean autoAck = true;
     int threads = 1;
 
@@ -34,6 +35,7 @@ public final class WorkerBuilder {
         join = Join.newBuilder().setStreamName(stream).setGroup(group).setMaxUnackedBytes(8 << 20);
         join.setAcceptsLargeHeaders(true);
         join.setHeartbeats(true);
+        join.setFlushes(true);
     }
 
     /**
@@ -216,6 +218,19 @@ public final class WorkerBuilder {
     }
 
     /**
+     * Gets an event before the first and after the last record of each shard. A program that collects records has to
+     * acknowledge them when their shard is revoked or has ended.
+     *
+     * @param listener called by the threads of the handler, one event at a time, and never while the handler has a
+     *     record of that shard. An exception stops the worker, in a {@code CompletionException} if it is checked
+     * @return this builder
+     */
+    public WorkerBuilder onShard(Worker.Handler<ShardEvent, ?> listener) {
+        this.onShard = Optional.of(listener);
+        return this;
+    }
+
+    /**
      * Makes the worker; calls no node.
      *
      * @return the worker
@@ -237,12 +252,13 @@ public final class WorkerBuilder {
             throw new IllegalArgumentException(
                     "`visibility`, `maxReceives` and `timeLimit` apply only to queues: add `queue(true)`");
         }
-        return new GroupSource(target, join(), connectTimeout, new Lanes(isByKey), lock, wake);
+        return new GroupSource(target, this, lock, wake);
     }
 
     private Source queueSource(Cluster target, ReentrantLock lock, Runnable wake) {
         refuseForQueue("member", !join.getMember().isEmpty());
         refuseForQueue("concurrentKeys", isByKey);
+        refuseForQueue("onShard", onShard.isPresent());
         refuseForQueue("maxShards", join.getMaxShards() != 0);
         CreateQueueRequest creation =
                 CreateQueueRequest.newBuilder()
@@ -255,7 +271,7 @@ public final class WorkerBuilder {
         return new QueueSource(target, creation, join.getWholeRecords(), connectTimeout, state);
     }
 
-    private static void refuseForQueue(String name, boolean isGiven) {
+    static void refuseForQueue(String name, boolean isGiven) {
         if (isGiven) {
             throw new IllegalArgumentException(
                     "`" + name + "` cannot be used with `queue(true)`, because a queue delivers any record to any "

@@ -52,6 +52,19 @@ class OutboxTest {
         return outbox.answer(response.build(), "", 0).outcomes();
     }
 
+    OutboxTest() {
+        outbox.admission.rate = 1 << 30;
+    }
+
+    @Test
+    void aSentRecordFailsAsPerhapsAppliedWhenDuplicateDetectionEnds() {
+        add(1, 10, 3600 * SECOND);
+        send(0);
+        add(1, 10, 3600 * SECOND);
+        List<Outcome> expired = outbox.expire(600 * SECOND, Optional.empty());
+        assertEquals(List.of(true), expired.stream().map(one -> one.failure().perhapsApplied()).toList());
+    }
+
     @Test
     void recordsGatherWhileARequestIsUnansweredAndLeaveTogether() {
         add(1, 10, 0);

@@ -23,7 +23,7 @@ class SessionTest {
 
     /** Records {@code KEY:SEQUENCE-NUMBER} of shard 0 under lease 7. */
     private Session session(Lanes lanes, String... records) {
-        Session session = new Session(lock, lanes, () -> {});
+        Session session = new Session(lock, lanes, new Shards(false), () -> {});
         session.receive(WorkResponse.newBuilder().setLeased(Leased.newBuilder().setLease(7)).build());
         Batch.Builder batch = Batch.newBuilder().setLease(7);
         for (String record : records) {

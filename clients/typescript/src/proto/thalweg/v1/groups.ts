@@ -154,10 +154,19 @@ export interface Join {
   opensBatches: boolean;
   heartbeats: boolean;
   acceptsLargeHeaders: boolean;
+  flushes: boolean;
 }
 
 export interface Heartbeat {
   problem: string;
+  lagMs: bigint;
+  unackedBytes: bigint;
+  nodeAddress: string;
+}
+
+export interface Flush {
+  lease: bigint;
+  isShardEnd: boolean;
 }
 
 export interface Ack {
@@ -179,6 +188,7 @@ export interface WorkResponse {
     | { $case: "committed"; value: Committed }
     | { $case: "finished"; value: Finished }
     | { $case: "heartbeat"; value: Heartbeat }
+    | { $case: "flush"; value: Flush }
     | undefined;
 }
 
@@ -1862,6 +1872,7 @@ function createBaseJoin(): Join {
     opensBatches: false,
     heartbeats: false,
     acceptsLargeHeaders: false,
+    flushes: false,
   };
 }
 
@@ -1899,6 +1910,9 @@ export const Join: MessageFns<Join> = {
     }
     if (message.acceptsLargeHeaders !== false) {
       writer.uint32(80).bool(message.acceptsLargeHeaders);
+    }
+    if (message.flushes !== false) {
+      writer.uint32(88).bool(message.flushes);
     }
     return writer;
   },
@@ -1996,6 +2010,14 @@ export const Join: MessageFns<Join> = {
             message.acceptsLargeHeaders = reader.bool();
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.flushes = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2025,18 +2047,34 @@ export const Join: MessageFns<Join> = {
     message.opensBatches = object.opensBatches ?? false;
     message.heartbeats = object.heartbeats ?? false;
     message.acceptsLargeHeaders = object.acceptsLargeHeaders ?? false;
+    message.flushes = object.flushes ?? false;
     return message;
   },
 };
 
 function createBaseHeartbeat(): Heartbeat {
-  return { problem: "" };
+  return { problem: "", lagMs: 0n, unackedBytes: 0n, nodeAddress: "" };
 }
 
 export const Heartbeat: MessageFns<Heartbeat> = {
   encode(message: Heartbeat, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.problem !== "") {
       writer.uint32(10).string(message.problem);
+    }
+    if (message.lagMs !== 0n) {
+      if (BigInt.asUintN(64, message.lagMs) !== message.lagMs) {
+        throw new globalThis.Error("value provided for field message.lagMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.lagMs);
+    }
+    if (message.unackedBytes !== 0n) {
+      if (BigInt.asUintN(64, message.unackedBytes) !== message.unackedBytes) {
+        throw new globalThis.Error("value provided for field message.unackedBytes of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.unackedBytes);
+    }
+    if (message.nodeAddress !== "") {
+      writer.uint32(34).string(message.nodeAddress);
     }
     return writer;
   },
@@ -2062,6 +2100,30 @@ export const Heartbeat: MessageFns<Heartbeat> = {
             message.problem = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.lagMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.unackedBytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.nodeAddress = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2080,6 +2142,81 @@ export const Heartbeat: MessageFns<Heartbeat> = {
   fromPartial(object: DeepPartial<Heartbeat>): Heartbeat {
     const message = createBaseHeartbeat();
     message.problem = object.problem ?? "";
+    message.lagMs = (object.lagMs !== undefined && object.lagMs !== null) ? BigInt(object.lagMs) : 0n;
+    message.unackedBytes = (object.unackedBytes !== undefined && object.unackedBytes !== null)
+      ? BigInt(object.unackedBytes)
+      : 0n;
+    message.nodeAddress = object.nodeAddress ?? "";
+    return message;
+  },
+};
+
+function createBaseFlush(): Flush {
+  return { lease: 0n, isShardEnd: false };
+}
+
+export const Flush: MessageFns<Flush> = {
+  encode(message: Flush, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.lease !== 0n) {
+      if (BigInt.asUintN(64, message.lease) !== message.lease) {
+        throw new globalThis.Error("value provided for field message.lease of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.lease);
+    }
+    if (message.isShardEnd !== false) {
+      writer.uint32(16).bool(message.isShardEnd);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Flush {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFlush();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.lease = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.isShardEnd = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Flush>): Flush {
+    return Flush.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Flush>): Flush {
+    const message = createBaseFlush();
+    message.lease = (object.lease !== undefined && object.lease !== null) ? BigInt(object.lease) : 0n;
+    message.isShardEnd = object.isShardEnd ?? false;
     return message;
   },
 };
@@ -2252,6 +2389,9 @@ export const WorkResponse: MessageFns<WorkResponse> = {
       case "heartbeat":
         Heartbeat.encode(message.what.value, writer.uint32(58).fork()).join();
         break;
+      case "flush":
+        Flush.encode(message.what.value, writer.uint32(66).fork()).join();
+        break;
     }
     return writer;
   },
@@ -2325,6 +2465,14 @@ export const WorkResponse: MessageFns<WorkResponse> = {
             message.what = { $case: "heartbeat", value: Heartbeat.decode(reader, reader.uint32()) };
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.what = { $case: "flush", value: Flush.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2382,6 +2530,12 @@ export const WorkResponse: MessageFns<WorkResponse> = {
       case "heartbeat": {
         if (object.what?.value !== undefined && object.what?.value !== null) {
           message.what = { $case: "heartbeat", value: Heartbeat.fromPartial(object.what.value) };
+        }
+        break;
+      }
+      case "flush": {
+        if (object.what?.value !== undefined && object.what?.value !== null) {
+          message.what = { $case: "flush", value: Flush.fromPartial(object.what.value) };
         }
         break;
       }

@@ -20,7 +20,7 @@ import {
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
 import { Error_Reason } from "./error.js";
-import { GroupStart, Header, WorkRecord } from "./groups.js";
+import { GroupStart, Header, Heartbeat, WorkRecord } from "./groups.js";
 
 export const protobufPackage = "thalweg.v1";
 
@@ -54,6 +54,7 @@ export interface PutResponse {
   advised: PutSize | undefined;
   keepsHeaders: boolean;
   keepsKafkaFields: boolean;
+  heartbeat: Heartbeat | undefined;
 }
 
 export interface PutSize {
@@ -103,6 +104,7 @@ export interface FollowResponse {
   millisBehindLatest: bigint;
   streamId: bigint;
   ends: FollowPosition[];
+  heartbeat: Heartbeat | undefined;
 }
 
 function createBasePutRecord(): PutRecord {
@@ -397,6 +399,7 @@ function createBasePutResponse(): PutResponse {
     advised: undefined,
     keepsHeaders: false,
     keepsKafkaFields: false,
+    heartbeat: undefined,
   };
 }
 
@@ -422,6 +425,9 @@ export const PutResponse: MessageFns<PutResponse> = {
     }
     if (message.keepsKafkaFields !== false) {
       writer.uint32(48).bool(message.keepsKafkaFields);
+    }
+    if (message.heartbeat !== undefined) {
+      Heartbeat.encode(message.heartbeat, writer.uint32(58).fork()).join();
     }
     return writer;
   },
@@ -487,6 +493,14 @@ export const PutResponse: MessageFns<PutResponse> = {
             message.keepsKafkaFields = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.heartbeat = Heartbeat.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -514,6 +528,9 @@ export const PutResponse: MessageFns<PutResponse> = {
       : undefined;
     message.keepsHeaders = object.keepsHeaders ?? false;
     message.keepsKafkaFields = object.keepsKafkaFields ?? false;
+    message.heartbeat = (object.heartbeat !== undefined && object.heartbeat !== null)
+      ? Heartbeat.fromPartial(object.heartbeat)
+      : undefined;
     return message;
   },
 };
@@ -1102,7 +1119,7 @@ export const FollowRequest: MessageFns<FollowRequest> = {
 };
 
 function createBaseFollowResponse(): FollowResponse {
-  return { records: [], positions: [], millisBehindLatest: 0n, streamId: 0n, ends: [] };
+  return { records: [], positions: [], millisBehindLatest: 0n, streamId: 0n, ends: [], heartbeat: undefined };
 }
 
 export const FollowResponse: MessageFns<FollowResponse> = {
@@ -1127,6 +1144,9 @@ export const FollowResponse: MessageFns<FollowResponse> = {
     }
     for (const v of message.ends) {
       FollowPosition.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.heartbeat !== undefined) {
+      Heartbeat.encode(message.heartbeat, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -1184,6 +1204,14 @@ export const FollowResponse: MessageFns<FollowResponse> = {
             message.ends.push(FollowPosition.decode(reader, reader.uint32()));
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.heartbeat = Heartbeat.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1208,6 +1236,9 @@ export const FollowResponse: MessageFns<FollowResponse> = {
       : 0n;
     message.streamId = (object.streamId !== undefined && object.streamId !== null) ? BigInt(object.streamId) : 0n;
     message.ends = object.ends?.map((e) => FollowPosition.fromPartial(e)) || [];
+    message.heartbeat = (object.heartbeat !== undefined && object.heartbeat !== null)
+      ? Heartbeat.fromPartial(object.heartbeat)
+      : undefined;
     return message;
   },
 };

@@ -1,0 +1,98 @@
+"""What outlasts the calls of a worker: how batches fill, which shards are paused, and the events for the program.
+
+Holds: each lease has an `assigned` event before its first record, and one other event after its last record. Events
+come one at a time, and never while a handler has a record of their shard.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Literal
+
+if TYPE_CHECKING:
+    from thalweg._session import LaneName, Lease
+
+
+@dataclass(frozen=True)
+class ShardEvent:
+    """A change of a worker's shards."""
+
+    #: `revoked`: the shard is moving, or the worker is stopping. `ended`: it was split or merged, and its children wait
+    #: for its acknowledgements. `lost`: the worker no longer has it, and acknowledgements have no effect.
+    kind: Literal["assigned", "revoked", "ended", "lost"]
+    shard: int
+    #: As `Record.token`.
+    token: int
+
+
+class Shards:
+    """Guarded by the lock of the worker."""
+
+    def __init__(self, *, has_listener: bool = False) -> None:
+        """Without a listener, there are no events."""
+        self.max_records = 1
+        self.max_wait = 0.0
+        self.are_all_paused = False
+        #: The shards to which the opposite of `are_all_paused` applies.
+        self._exceptions: set[int] = set()
+        self._has_listener = has_listener
+        #: A lease for each event that the program has not finished, in order.
+        self.events: list[Lease] = []
+        self._notifying: Lease | None = None
+
+    def set_paused(self, shards: tuple[int, ...], *, is_paused: bool) -> None:
+        """Pauses or resumes these shards; without any, all."""
+        if not shards:
+            self.are_all_paused = is_paused
+            self._exceptions.clear()
+        elif is_paused == self.are_all_paused:
+            self._exceptions.difference_update(shards)
+        else:
+            self._exceptions.update(shards)
+
+    def may_run(self, lease: Lease) -> bool:
+        """Whether handlers may get records of the lease."""
+        return lease.is_announced and self.are_all_paused == (lease.shard in self._exceptions)
+
+    def open(self, lease: Lease) -> None:
+        """Queues the first event of a lease."""
+        lease.is_announced = not self._has_listener
+        lease.is_open = self._has_listener
+        if lease.is_open:
+            self.events.append(lease)
+
+    def close(self, lease: Lease) -> None:
+        """Queues the last event of a lease, once."""
+        if not lease.is_announced and lease.has_ended and lease is not self._notifying:
+            self.events = [other for other in self.events if other is not lease]
+        elif lease.is_open:
+            self.events.append(lease)
+        lease.is_open = False
+
+    def begin_event(self, busy: set[LaneName]) -> ShardEvent | None:
+        """The next event, if one is due. `end_event` has to follow."""
+        if not self.events or self._notifying is not None:
+            return None
+        blocked = {shard for shard, _ in busy}
+        for lease in self.events:
+            if lease.shard not in blocked and not (lease.is_announced and (lease.held or lease.lanes)):
+                self._notifying = lease
+                return ShardEvent(_kind(lease), lease.shard, lease.token)
+            blocked.add(lease.shard)
+        return None
+
+    def end_event(self) -> None:
+        """Notes that the listener has returned."""
+        lease, self._notifying = self._notifying, None
+        assert lease is not None, "an event has begun"
+        self.events.remove(lease)
+        lease.is_announced = True
+        lease.session.offer(lease)
+
+
+def _kind(lease: Lease) -> Literal["assigned", "revoked", "ended", "lost"]:
+    if not lease.is_announced:
+        return "assigned"
+    if lease.is_complete:
+        return "ended"
+    return "lost" if lease.has_ended else "revoked"

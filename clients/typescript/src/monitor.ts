@@ -1,0 +1,78 @@
+/** Collects the statistics of a producer, worker or reader, and logs the problems that nodes report. */
+
+import { performance } from "node:perf_hooks";
+
+import type { Connection } from "./connection.js";
+import type { ThalwegError } from "./errors.js";
+import type { Heartbeat } from "./proto/thalweg/v1/groups.js";
+import type { Stats } from "./stats.js";
+
+/** For this long, a problem explains timeouts. It outlasts the move to another node, which has to notice it again. */
+const EXPLAINS_MS = 15_000;
+
+export class Monitor {
+  records = 0;
+  failures = 0;
+  readonly #subject: string;
+  readonly #log: (message: string) => void;
+  #connection: Connection | undefined;
+  #failure: string | undefined;
+  #reported: string | undefined;
+  #retries = 0;
+  #lagMs = 0;
+  #unackedBytes = 0;
+  #explanation = "";
+  #explainsUntil = 0;
+
+  /** `subject` names the client in the log. */
+  constructor(subject: string, log: (message: string) => void) {
+    this.#subject = subject;
+    this.#log = log;
+  }
+
+  /** Notes a response, which may be a heartbeat. */
+  answered(connection: Connection, heartbeat?: Heartbeat): void {
+    this.#connection = connection;
+    this.#failure = undefined;
+    if (heartbeat === undefined) return;
+    connection.hasHeartbeats = true;
+    this.#lagMs = Number(heartbeat.lagMs);
+    this.#unackedBytes = Number(heartbeat.unackedBytes);
+    const problem = heartbeat.problem || undefined;
+    if (problem !== this.#reported) {
+      this.#log(`the ${this.#subject} is ${problem === undefined ? "no longer waiting" : `waiting: ${problem}`}`);
+    }
+    this.#reported = problem;
+    if (problem === undefined) return;
+    this.#explanation = `; the node reported: ${problem}`;
+    this.#explainsUntil = performance.now() + EXPLAINS_MS;
+  }
+
+  /** Notes that a call has ended, and the error if it has failed. */
+  ended(error?: ThalwegError): void {
+    this.#connection = undefined;
+    this.#reported = undefined;
+    this.#unackedBytes = 0;
+    if (error === undefined) return;
+    this.#failure = error.message;
+    this.#retries += 1;
+  }
+
+  /** What to append to the message of a timeout. */
+  get explanation(): string {
+    return performance.now() < this.#explainsUntil ? this.#explanation : "";
+  }
+
+  /** The node counts the buffered bytes of a group's worker. */
+  stats(bufferedBytes = 0): Stats {
+    return {
+      node: this.#connection?.peer,
+      problem: this.#failure ?? this.#reported,
+      retries: this.#retries,
+      records: this.records,
+      failures: this.failures,
+      bufferedBytes: bufferedBytes + this.#unackedBytes,
+      lagMs: this.#lagMs,
+    };
+  }
+}
