@@ -47,6 +47,9 @@ pub enum Producer {
     /// A record is stored at most once, and the records of one client and key are stored in the
     /// order of their serials.
     Idempotent,
+    /// An AWS SDK that sends the calls for a key one after another. If a call ends within the retry window, its records
+    /// are stored at most once. Only acknowledged records keep their order, because a failed call may still arrive.
+    Sdk,
 }
 
 /// Position and arrival time of an acknowledged record.
@@ -99,6 +102,29 @@ pub struct Write {
     pub done: u64,
     /// The outcome.
     pub outcome: Outcome<Place>,
+}
+
+/// How long shards remember the calls of AWS SDKs.
+const RETRY_WINDOW_NS: u64 = 300 * 1_000_000_000;
+
+impl Write {
+    /// Maximum number of positions at which the record may be.
+    pub(crate) fn copies_max(&self) -> u32 {
+        match self.producer {
+            Producer::Idempotent => 1,
+            Producer::Sdk if self.done.saturating_sub(self.call) <= RETRY_WINDOW_NS => 1,
+            Producer::Sdk | Producer::Plain => self.attempts.max(1),
+        }
+    }
+
+    /// Whether its position must follow the order of the serials.
+    pub(crate) fn is_ordered(&self) -> bool {
+        match self.producer {
+            Producer::Idempotent => true,
+            Producer::Sdk => matches!(self.outcome, Outcome::Ok(_)),
+            Producer::Plain => false,
+        }
+    }
 }
 
 fn one() -> u32 {

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use thalweg_types::ShardId;
 
 use crate::anomaly::{AnomalyKind, Findings};
-use crate::history::{History, Outcome, Position, Producer};
+use crate::history::{History, Outcome, Position};
 use crate::lineage::Lineage;
 use crate::log::{Entry, Logs, NEVER, NONE, ShardLog};
 use crate::records::name;
@@ -78,7 +78,7 @@ fn keys(history: &History, logs: &Logs, lineage: &Lineage, findings: &mut Findin
         let write = &history.writes[*at as usize];
         (write.client, write.key, write.serial)
     };
-    let ordered = |at: &u32| history.writes[*at as usize].producer == Producer::Idempotent;
+    let ordered = |at: &u32| history.writes[*at as usize].is_ordered();
     let mut order: Vec<u32> = (0..history.writes.len() as u32).filter(|at| places[*at as usize].is_some()).collect();
     order.retain(ordered);
     order.sort_by_key(name_of);

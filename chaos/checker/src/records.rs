@@ -5,7 +5,7 @@
 //! below the trim horizon, it has expired. Otherwise no reader reached it, and it cannot be judged.
 
 use crate::anomaly::{AnomalyKind, Figures, Findings};
-use crate::history::{History, Outcome, Position, Producer, Write};
+use crate::history::{History, Outcome, Position, Write};
 use crate::log::{Entry, Logs, NEVER, NONE, ShardLog};
 use crate::sessions::{Claim, ClaimKind, Sessions};
 
@@ -35,7 +35,7 @@ pub(crate) fn check(history: &History, logs: &mut Logs, sessions: &Sessions, fin
         }
         // Another copy can replace this one only if the number of attempts allows that many copies.
         let elsewhere = !entry.seen() && copies.count[index] > 0;
-        let too_many = copies.count[index] >= copies_max(write);
+        let too_many = copies.count[index] >= write.copies_max();
         let entry = *entry;
         match fate(log, &entry, &coverage[shard], write) {
             fate if elsewhere && (too_many || matches!(fate, RecordFate::Missing(_))) => {
@@ -113,14 +113,9 @@ fn phantom(log: &ShardLog, entry: &Entry, write: &Write, findings: &mut Findings
     });
 }
 
-/// Maximum number of positions at which a record may be.
-fn copies_max(write: &Write) -> u32 {
-    if write.producer == Producer::Idempotent { 1 } else { write.attempts.max(1) }
-}
-
 fn repeated(logs: &Logs, write: &Write, index: usize, copies: &Copies, findings: &mut Findings) {
     let count = copies.count[index];
-    if count > copies_max(write) && write.outcome != Outcome::Definite {
+    if count > write.copies_max() && write.outcome != Outcome::Definite {
         let (shard, position) = copies.first[index];
         findings.add(AnomalyKind::Duplicated, logs.shards[shard as usize].id, Some(Position(position)), || {
             let sent = write.attempts;

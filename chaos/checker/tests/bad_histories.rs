@@ -439,3 +439,18 @@ fn images_of_two_observers_are_two_orders() {
     });
     assert!(check(&history, &Options::default()).unwrap().is_clean());
 }
+
+#[test]
+fn an_sdk_stores_a_retry_once_within_the_window_and_orders_what_it_has_acknowledged() {
+    let kinds = |first: &Write, log: &[(u128, u64)]| {
+        let of_sdk = |write| Write { producer: Producer::Sdk, attempts: 2, key: 0, ..write };
+        let writes = [first.clone(), acked(2, 0, 20, 0, 50)].map(of_sdk).to_vec();
+        let history = History { writes, reads: vec![last(99, 0, log)], ..History::default() };
+        check(&history, &Options::default()).unwrap().kinds()
+    };
+    let twice = [(10, 1), (20, 2), (30, 1)];
+    assert_eq!(kinds(&acked(1, 0, 10, 0, 50), &twice), [Duplicated]);
+    assert_eq!(kinds(&acked(1, 0, 10, 0, 301_000_000_000), &twice), []);
+    assert_eq!(kinds(&acked(1, 0, 30, 0, 50), &twice[1..]), [Reordered]);
+    assert_eq!(kinds(&unacked(1, 0, 50, Outcome::Indefinite), &twice[1..]), []);
+}

@@ -9,6 +9,7 @@
 //! | [`reshard`] | the ranges tile in every image; a split or merge becomes visible in one change and ends, also if nodes crash |
 //! | [`fence`] | a replica that has lost acknowledged entries or votes cannot make the group lose them |
 //! | [`dedupe`] | no batch is stored twice, in spite of retries, failovers, seals and reshards |
+//! | [`retries`] | the attempts of an AWS SDK's call store each record once, and another call is not taken for a retry |
 //! | [`delivery`] | each delivered record is in exactly one object, although nodes crash and complete what others have begun |
 //! | [`table`] | a table gets each record once and in order, and its restore is noticed |
 //! | [`membership`] | replacing replicas never leads to two majorities without a common node |
@@ -25,5 +26,6 @@ pub mod fence;
 pub mod identity;
 pub mod membership;
 pub mod reshard;
+pub mod retries;
 pub mod suite;
 pub mod table;

@@ -11,6 +11,7 @@ use crate::fence::{self, Fences, Votes};
 use crate::identity::{self, Identities};
 use crate::membership::{self, Memberships};
 use crate::reshard::{self, Reshards};
+use crate::retries::{self, Retries};
 use crate::table::{self, Tables};
 
 /// Expected result of a case.
@@ -54,6 +55,7 @@ pub fn cases(long: bool) -> Vec<Case> {
     let mut cases = reshards(long);
     cases.extend(fences(long));
     cases.extend(dedupes(long));
+    cases.extend(sdk_retries(long));
     cases.extend(memberships(long));
     cases.extend(deliveries(long));
     cases.extend(tables(long));
@@ -94,6 +96,17 @@ fn dedupes(long: bool) -> Vec<Case> {
     let mut cases = vec![Case::new("dedupe", "", Expected::Holds, right)];
     let planted = |bug| Dedupe { bug: Some(bug), ..Dedupe::short() };
     cases.extend(dedupe::Bug::ALL.map(|bug| Case::new("dedupe", format!("{bug:?}"), Expected::Broken, planted(bug))));
+    cases
+}
+
+fn sdk_retries(long: bool) -> Vec<Case> {
+    let right = |reuses_id| Retries { reuses_id, faults: if long { 3 } else { 1 }, bug: None };
+    let mut cases = vec![
+        Case::new("retries", "", Expected::Holds, right(false)),
+        Case::new("retries", "two calls with one id", Expected::Holds, right(true)),
+    ];
+    let with = |bug: retries::Bug| Case::new("retries", format!("{bug:?}"), Expected::Broken, Retries::planted(bug));
+    cases.extend(retries::Bug::ALL.map(with));
     cases
 }
 

@@ -34,6 +34,7 @@ fn every_planted_bug_is_found() {
         ("identity", 6),
         ("membership", 8),
         ("merge", 11),
+        ("retries", 9),
         ("split", 11),
         ("table", 8),
     ];
