@@ -15,7 +15,7 @@ use object_store::path::Path;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use thalweg_catalog::Quota;
+use thalweg_catalog::{FeatureLevel, Quota};
 use thalweg_client::StreamDefinition;
 use thalweg_client::backup::{JobResource, SavedJob};
 use thalweg_types::{ShardId, StreamId, StreamName, UnixMillis, trim_invisible, visible};
@@ -494,11 +494,11 @@ impl StreamContent {
     pub(crate) fn set_format(&mut self) {
         let StreamContent { shards, definition, .. } = &*self;
         let mut objects = shards.iter().flat_map(|shard| &shard.objects).flat_map(|name| name.parse::<RecordObject>());
-        let mut jobs = self.jobs.iter().flatten().filter_map(|saved| Some(saved.group.job.as_ref()?.settings()));
+        let mut jobs = self.jobs.iter().flatten().filter_map(|saved| saved.group.job.as_ref());
         self.format = match definition.settings.partitions {
             // Even if the stream no longer needs a key, its first objects may begin with expired, encrypted batches.
             _ if definition.encryption.epoch > 0 => ENCRYPTED_FORMAT,
-            _ if jobs.any(|job| job["mapping"].is_object() || job["writer"].is_string()) => FIFTH_FORMAT,
+            _ if jobs.any(|job| job.feature_level() >= FeatureLevel::OWNERSHIP) => FIFTH_FORMAT,
             _ if definition.needs_level_5_reader() => FIFTH_FORMAT,
             _ if shards.iter().any(|shard| !shard.start_offsets.is_empty() || shard.has_large_headers) => FIFTH_FORMAT,
             Some(_) => THIRD_FORMAT,

@@ -32,4 +32,9 @@ impl DestinationKind {
     pub fn is_table(self) -> bool {
         matches!(self, DestinationKind::Postgres | DestinationKind::Iceberg)
     }
+
+    /// Whether a delivery can load the compacted records of a topic. A load may have to start again, so rows need a key.
+    pub fn loads_compacted(self, has_key: bool, has_function: bool) -> bool {
+        self == DestinationKind::Postgres && has_key && !has_function
+    }
 }

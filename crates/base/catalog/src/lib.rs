@@ -98,7 +98,7 @@ pub use revisions::changed::changed;
 pub use revisions::changes::{Changes, ChangesError};
 pub use revisions::encoding::{DecodeError, decode_outcome, decode_refusal, encode_outcome};
 pub use revisions::summary::ShardPlace;
-pub use saved_jobs::{JobResource, SavedJob, with_masked_addresses};
+pub use saved_jobs::{JobResource, SavedJob, delivery_level, with_masked_addresses};
 pub use settings::access::{AccessKey, Secret};
 pub use settings::account::{AccountPatch, AccountSettings, Commitment, CommitmentStatus};
 pub use settings::cluster_secret::{FORMER_SECRET_LIFE_MS, FormerSecret};

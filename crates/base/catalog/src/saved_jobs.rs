@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use thalweg_types::secrets::{is_masked, masked_address};
+use thalweg_types::trim_invisible;
 
 use crate::revisions::encoding::{DecodeError, from_bytes, to_bytes};
 use crate::{
@@ -69,16 +70,48 @@ pub fn with_masked_addresses(json: &str) -> Option<String> {
     (masked != given).then(|| masked.to_string())
 }
 
+/// The level from which on all nodes understand the stored definition of a delivery, which omits unused options.
+pub fn delivery_level(definition: &Json) -> FeatureLevel {
+    let has = |field| definition.get(field).is_some();
+    let text = |field: &str| definition[field].as_str().unwrap_or_default();
+    let is_azure = |field| trim_invisible(text(field)).to_ascii_lowercase().starts_with("az://");
+    let partitions = definition["rows"]["partitions"].as_array().into_iter().flatten();
+    let mut transforms =
+        partitions.filter_map(|partition| Some(partition.as_str()?.split_once('(')?.0.trim().to_lowercase()));
+    if has("mapping")
+        || has("writer")
+        || transforms.any(|name| !["identity", "day", "hour"].contains(&name.trim_end_matches('s')))
+    {
+        FeatureLevel::OWNERSHIP
+    } else if has("unpack") || is_azure("to") || is_azure("errors") || DestinationKind::of(text("to")).is_table() {
+        FeatureLevel::MANAGED_JOBS
+    } else {
+        FeatureLevel::JOBS
+    }
+}
+
 impl Job {
     /// The definition as a value. Its rules are those of the crate that does the work.
     pub fn settings(&self) -> Json {
         serde_json::from_str(&self.definition).unwrap_or_default()
     }
 
-    /// Whether it is a delivery that nodes below [`FeatureLevel::OWNERSHIP`] would run without some of its settings.
-    pub(crate) fn has_mapping_or_predecessor(&self) -> bool {
+    /// The level from which on all nodes run the job as it is defined.
+    pub fn feature_level(&self) -> FeatureLevel {
+        match self.kind {
+            JobKind::Deliver => delivery_level(&self.settings()),
+            JobKind::Trigger | JobKind::Queue => FeatureLevel::JOBS,
+        }
+    }
+
+    /// Whether the job can start at the oldest record of a compacted topic, in a cluster at this level.
+    pub fn loads_compacted(&self, level: FeatureLevel) -> bool {
         let settings = self.settings();
-        self.kind == JobKind::Deliver && ["mapping", "writer"].iter().any(|field| settings.get(field).is_some())
+        let has_key = settings["rows"]["key"].as_array().is_some_and(|key| !key.is_empty());
+        let kind = DestinationKind::of(settings["to"].as_str().unwrap_or_default());
+        level >= FeatureLevel::COMPACTED_LOADS
+            && self.kind == JobKind::Deliver
+            && kind.loads_compacted(has_key, settings["function"].is_string())
     }
 
     /// Its own address, if that is masked.
@@ -280,5 +313,19 @@ mod tests {
         let definition =
             json!({"to": "s3://lake/why?key=b/", "sql_filter": "http://a?key=c", "url": "http://host/***"});
         assert_eq!(with_masked_addresses(&definition.to_string()), None);
+    }
+
+    #[test]
+    fn a_delivery_needs_the_level_of_its_newest_option() {
+        let iceberg = |partitions: &[&str]| json!({"to": "iceberg+http://c/n.t", "rows": {"partitions": partitions}});
+        for (definition, level) in [
+            (json!({"to": "s3://b"}), 3),
+            (json!({"to": "s3://b", "errors": "az://c"}), 4),
+            (iceberg(&["Days(at)", "region"]), 4),
+            (iceberg(&["bucket(16", " id)"]), 5),
+            (json!({"to": "s3://b", "mapping": {}}), 5),
+        ] {
+            assert_eq!(delivery_level(&definition), FeatureLevel(level), "{definition}");
+        }
     }
 }

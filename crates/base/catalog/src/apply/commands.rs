@@ -375,7 +375,7 @@ fn contents_level(definition: &StreamDefinition) -> FeatureLevel {
         || !definition.encryption.is_default()
         || definition.has_changed_partitions()
         || crate::groups::exceed_former_limits(&definition.groups)
-        || jobs.any(|job| job.has_mapping_or_predecessor())
+        || jobs.any(|job| job.feature_level() >= FeatureLevel::OWNERSHIP)
     {
         FeatureLevel::OWNERSHIP
     } else {

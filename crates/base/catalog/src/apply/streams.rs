@@ -141,6 +141,12 @@ impl Catalog {
         stream.scaling = None;
         let ended = std::mem::take(&mut stream.reshards);
         ended.iter().for_each(|id| drop(self.reshards.remove(id)));
+        if self.feature_level >= FeatureLevel::FIREHOSE_CLEANUP {
+            for connection in self.firehose_connections(name) {
+                // A connection that backups or keys use is refused, and stays.
+                let _ = self.delete_place(&connection);
+            }
+        }
         Ok(Applied::Changed)
     }
 

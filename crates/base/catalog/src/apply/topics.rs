@@ -18,7 +18,7 @@ impl Catalog {
         let lacks = |shard: &&Shard| shard.state == ShardState::Opening && shard.offsets.inherited.is_empty();
         let changed = Vec::from_iter(inherited.iter().filter_map(|(id, offsets)| {
             let mut shard = stream.shards.get(*id).filter(lacks)?.clone();
-            shard.offsets = stream.continued_offsets(&shard, offsets);
+            shard.offsets = stream.continued_offsets(&shard, offsets, self.feature_level);
             Some((*id, Arc::new(shard)))
         }));
         if changed.is_empty() {

@@ -19,7 +19,7 @@ use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use thalweg_types::limits::SHARDS_PER_STREAM_MAX;
+use thalweg_types::limits::{RETENTION_HOURS_UNLIMITED, SHARDS_PER_STREAM_MAX};
 use thalweg_types::{ShardId, StreamName, UnixMillis};
 
 use crate::{
@@ -212,7 +212,10 @@ pub fn next_step(
     let may_split = count < SHARDS_PER_STREAM_MAX && room(catalog) > 0;
     let split = || watched.hottest().or_else(|| watched.widest().filter(|_| count < warm_shards(&stream.settings)));
     let closed = stream.shards.len() - stream.shards.open_count();
-    let merge = || watched.coldest().filter(|_| count > fewest_shards(stream) && closed < CLOSED_SHARDS_MAX);
+    // If closed shards are never deleted, a merge only adds a shard. The number of partitions then bounds the splits.
+    let deletes_closed = stream.retention_hours != RETENTION_HOURS_UNLIMITED || stream.settings.kafka.is_compacted();
+    let may_merge = deletes_closed && count > fewest_shards(stream) && closed < CLOSED_SHARDS_MAX;
+    let merge = || watched.coldest().filter(|_| may_merge);
     let split = may_split.then(split).flatten().filter(|_| catalog.check_quota(&stream.name, 1).is_ok());
     let (kind, why, weight) = split.or_else(merge)?;
     Some(NextStep { stream: stream.name.clone(), kind, why, weight })

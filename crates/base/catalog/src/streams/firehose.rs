@@ -1,11 +1,14 @@
-//! The encryption that a client of the Firehose API has requested for the stream behind its delivery stream.
+//! The encryption and the connections that a client of the Firehose API has requested for its delivery stream.
 //!
 //! The request is part of the delivery's definition, where earlier releases have stored it too.
 
 use serde_json::Value as Json;
-use thalweg_types::KeyName;
+use thalweg_types::{KeyName, StreamName};
 
-use crate::{FIREHOSE_PREFIX, JobKind, Stream};
+use crate::{Catalog, FIREHOSE_PREFIX, JobKind, JobResource, Stream};
+
+/// The hexadecimal digits that follow the stream's name in the name of such a connection.
+const HASH_CHARS: usize = 32;
 
 impl Stream {
     /// The key that the stream's own Firehose delivery stream names; `None` if there is no such delivery stream, or its
@@ -16,5 +19,20 @@ impl Stream {
         let definition: Json = serde_json::from_str(&job.definition).ok()?;
         let requested = definition.pointer("/aws/request/DeliveryStreamEncryptionConfigurationInput")?;
         Some(requested["KeyARN"].as_str().unwrap_or(KeyName::DEFAULT).to_owned())
+    }
+}
+
+impl Catalog {
+    /// The connections that the Firehose API has created for this stream, unless a job of another stream uses them.
+    pub(crate) fn firehose_connections(&self, stream: &StreamName) -> Vec<String> {
+        let prefix = format!("{}.", stream.local());
+        let is_hash = |hash: &str| hash.len() == HASH_CHARS && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let is_own =
+            |name: &str| stream.local().starts_with(FIREHOSE_PREFIX) && name.strip_prefix(&prefix).is_some_and(is_hash);
+        let is_shared = |name: &str| {
+            self.jobs()
+                .any(|(other, _, job)| other.name != *stream && JobResource::is_place_used(name, &job.settings()))
+        };
+        self.places().map(|place| &place.name).filter(|name| is_own(name) && !is_shared(name)).cloned().collect()
     }
 }

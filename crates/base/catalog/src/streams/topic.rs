@@ -17,7 +17,10 @@ use serde::{Deserialize, Serialize};
 use thalweg_types::limits::PARTITIONS_MAX;
 use thalweg_types::{HashRange, Partition, PartitionLayout, PartitionRange, Partitions, ShardId, UnixMillis};
 
-use crate::{Command, Observations, Refusal, Shard, ShardLayout, ShardState, Step, Stream, StreamSettings};
+use crate::{
+    Command, FeatureLevel, Observations, Refusal, Shard, ShardLayout, ShardState, Step, Stream, StreamSettings,
+    StreamStatus,
+};
 
 /// The floor rises by 2^22 a second, which is more records than a partition takes. It stays below 2^53 until 2038.
 const FLOOR_BITS_PER_SECOND: u32 = 22;
@@ -60,9 +63,14 @@ impl ShardOffsets {
         let offsets = ShardOffsets { layout, ..ShardOffsets::default() };
         match (layout.resolve(stream.settings.partitions), gap) {
             (None, _) => offsets,
-            (Some(_), None) => ShardOffsets { floor: time.secs() << FLOOR_BITS_PER_SECOND, ..offsets },
+            (Some(_), None) => ShardOffsets { floor: ShardOffsets::floor_from_clock(time), ..offsets },
             (Some(_), Some(gap)) => ShardOffsets { gap: Some(gap.min(OFFSET_GAP_MAX)), ..offsets },
         }
+    }
+
+    /// An offset that no partition can have reached by `time`.
+    pub fn floor_from_clock(time: UnixMillis) -> u64 {
+        time.secs() << FLOOR_BITS_PER_SECOND
     }
 
     fn inherited_at(&self, place: Option<usize>) -> u64 {
@@ -153,7 +161,7 @@ impl Stream {
     /// The offsets of a new shard whose parents have ended at `inherited`.
     ///
     /// A partition without a record since a gap still ends before that gap, so children keep the floors of their parents.
-    pub(crate) fn continued_offsets(&self, shard: &Shard, inherited: &[u64]) -> ShardOffsets {
+    pub(crate) fn continued_offsets(&self, shard: &Shard, inherited: &[u64], level: FeatureLevel) -> ShardOffsets {
         let mut offsets = ShardOffsets { inherited: inherited.to_vec(), ..shard.offsets.clone() };
         let Some(partitions) = self.partitions_of(shard) else { return offsets };
         let parents: Vec<&Shard> = shard.parents.iter().filter_map(|id| self.shards.get(*id)).collect();
@@ -161,12 +169,22 @@ impl Stream {
             return offsets;
         }
         let gap = offsets.gap.unwrap_or(0);
+        let has_complete_gap = offsets.gap.is_some() && level >= FeatureLevel::COMPLETE_GAPS;
+        if has_complete_gap {
+            // Descendants keep this floor. A partition that is added later begins there, because it may have been lost.
+            offsets.floor = parents.iter().map(|parent| parent.offsets.floor).max().unwrap_or(0).saturating_add(gap);
+        }
         let floor = |(partition, end): (Partition, &u64)| {
-            let reserved = parents.iter().find_map(|parent| {
-                let place = self.partitions_of(parent)?.place(partition)?;
-                Some(parent.offsets.reserved_at(Some(place)))
-            });
-            reserved.unwrap_or(0).max(*end).saturating_add(gap)
+            let parent =
+                parents.iter().find_map(|parent| Some((*parent, self.partitions_of(parent)?.place(partition)?)));
+            let Some((parent, place)) = parent else { return end.saturating_add(gap) };
+            let reserved = parent.offsets.reserved_at(Some(place));
+            let after_gap = reserved.max(*end).saturating_add(gap);
+            let has_no_records = *end <= reserved.max(parent.offsets.inherited_at(Some(place)));
+            if has_complete_gap && has_no_records && self.may_lack_ends(parent, shard.created_at) {
+                return after_gap.max(ShardOffsets::floor_from_clock(shard.created_at));
+            }
+            after_gap
         };
         let floors: Vec<u64> = partitions.zip(inherited).map(floor).collect();
         if floors.iter().zip(inherited).any(|(floor, end)| *floor > offsets.floor.max(*end)) {
@@ -174,10 +192,16 @@ impl Stream {
         }
         offsets
     }
+
+    /// Whether a shard is being restored without the ends of its partitions, although records may have expired in it.
+    fn may_lack_ends(&self, shard: &Shard, now: UnixMillis) -> bool {
+        let removed_until = self.expired_until(now).max(self.dropped_until.unwrap_or_default());
+        self.status == StreamStatus::Creating && shard.offsets.saved_ends.is_empty() && shard.created_at < removed_until
+    }
 }
 
 /// The step that gives new shards of a topic the ends of their sealed parents; `None` if they have them. A partition that no
-/// parent has begins at the floor, because a history that was lost may have had that partition. After a gap, that is 0.
+/// parent has begins at the floor, because a history that was lost may have had that partition.
 pub(crate) fn inheritance<'s>(
     stream: &'s Stream,
     shards: impl Iterator<Item = &'s Shard>,

@@ -226,3 +226,23 @@ fn a_firehose_stream_cannot_store_its_records_in_a_compacted_topic() {
     let delivery = create_job("firehose.j", JobKind::Deliver, "{}", GroupStart::TrimHorizon);
     assert_refused(ask(catalog, delivery, START), "of a Firehose stream");
 }
+
+#[test]
+fn deleting_a_firehose_stream_deletes_the_connections_that_only_it_uses() {
+    let connections = [0, 1].map(|hash| format!("firehose.f.{hash:032x}"));
+    for (level, left) in [(FeatureLevel::OWNERSHIP, 3), (FeatureLevel::FIREHOSE_CLEANUP, 2)] {
+        let catalog = &mut crate::history_ids::at_level(cluster_with_stream(1), level);
+        create_stream(catalog, NewStream::named(name("firehose.f"), 1), START);
+        for name in [connections[0].as_str(), &connections[1], "firehose.f.manual"] {
+            let place = serde_json::from_value(serde_json::json!({"name": name, "endpoint": "http://h"})).unwrap();
+            ask(catalog, CatalogOperation::PutPlace { place }, START).unwrap();
+        }
+        let sharing = format!(r#"{{"place":"{}"}}"#, connections[1]);
+        ask(catalog, create_job("s", JobKind::Deliver, &sharing, GroupStart::Latest), START).unwrap();
+        let before = catalog.clone();
+        ask(catalog, CatalogOperation::DeleteStream { stream: name("firehose.f"), with_consumers: true }, START)
+            .unwrap();
+        assert_eq!((catalog.places().count(), catalog.place(&connections[0]).is_some()), (left, left == 3));
+        assert_eq!(before.with(catalog.changes_since(&before)).as_ref(), Ok(&*catalog));
+    }
+}

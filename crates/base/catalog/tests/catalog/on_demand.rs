@@ -429,3 +429,16 @@ fn on_demand_reshards_run_side_by_side_and_tile() {
     finish_reshards(&mut world.catalog, at_hour(1));
     assert_eq!(world.open(), 11);
 }
+
+#[test]
+fn a_topic_that_keeps_its_closed_shards_forever_is_not_merged() {
+    for (retention_hours, open) in [(24, 4), (thalweg_types::limits::RETENTION_HOURS_UNLIMITED, 8)] {
+        let partitions = Some(thalweg_types::Partitions(16));
+        let settings = Box::new(StreamSettings { mode: StreamMode::OnDemand, partitions, ..StreamSettings::default() });
+        let mut catalog = cluster(&["a", "b", "c"]);
+        create_stream(&mut catalog, NewStream { settings, retention_hours, ..NewStream::named(name("s"), 8) }, START);
+        let mut world = World { catalog, ..World::of(1) };
+        world.run(&even(0), hours(3));
+        assert_eq!(world.open(), open);
+    }
+}

@@ -197,6 +197,41 @@ fn a_gap_follows_each_partition_of_a_topic_that_has_received_partitions() {
     assert_eq!(first_offsets(&restored(source, Some(100))), [102, 104, 103, 104]);
 }
 
+/// Restores a topic of two partitions with a gap of 100. The backup has a record only in partition 1.
+fn restored_with_empty_partition(level: FeatureLevel, saved_ends: &[u64], hour: u64) -> Catalog {
+    let mut catalog = at_level(cluster(&["a", "b", "c"]), level);
+    let mut definition = Box::new(StreamDefinition::of(stream(&cluster_with(Some(2), 1))));
+    definition.shards[0].offsets.saved_ends = saved_ends.to_vec();
+    let end = CatalogOperation::EndLoading { stream: name("s"), id: definition.id, offset_gap: Some(100) };
+    ask(&mut catalog, CatalogOperation::RestoreStream { definition, source: "b".to_owned() }, at_hour(hour)).unwrap();
+    ask(&mut catalog, end, at_hour(hour)).unwrap();
+    let mut observed = all_ready(&catalog);
+    observed.get_mut(&shard(&catalog, 0).group).unwrap().end_offsets = vec![0, 1];
+    while let Some(Step::Propose(command)) = create::next_step(stream(&catalog), &observed) {
+        catalog.apply(&command).unwrap();
+    }
+    catalog
+}
+
+#[test]
+fn a_partition_that_is_added_after_a_gap_begins_above_it() {
+    for (level, first) in [(FeatureLevel::OWNERSHIP, 0), (FeatureLevel::COMPLETE_GAPS, 100)] {
+        let catalog = &mut restored_with_empty_partition(level, &[], 1);
+        set(catalog, 3).unwrap();
+        finish(catalog);
+        assert_eq!(first_offsets(catalog), [100, 101, first]);
+    }
+}
+
+#[test]
+fn a_partition_whose_last_offset_may_have_expired_continues_from_the_clock() {
+    let first = |level, saved: &[u64], hour| first_offsets(&restored_with_empty_partition(level, saved, hour));
+    assert_eq!(first(FeatureLevel::COMPLETE_GAPS, &[], 30), [at_hour(30).secs() << 22, 101]);
+    assert_eq!(first(FeatureLevel::COMPLETE_GAPS, &[7, 1], 30), [107, 101]);
+    assert_eq!(first(FeatureLevel::COMPLETE_GAPS, &[], 2), [100, 101]);
+    assert_eq!(first(FeatureLevel::OWNERSHIP, &[], 30), [100, 101]);
+}
+
 #[test]
 fn a_recovery_and_a_rollback_complete_a_running_change() {
     let catalog = &mut cluster_with(Some(3), 3);

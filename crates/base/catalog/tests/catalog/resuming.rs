@@ -59,3 +59,18 @@ fn a_restored_function_needs_a_new_secret_if_the_cluster_requires_access_keys() 
     let restore = saved.restored_in(&older).unwrap().command(&older, START, 1).unwrap();
     assert_eq!(restore.feature_level(), FeatureLevel::JOBS, "a cluster in the middle of an upgrade restores it too");
 }
+
+#[test]
+fn a_second_restore_remembers_that_a_function_lacks_its_secret() {
+    let function = json!({"name": "f", "timeout_ms": 1_000, "concurrency": 1, "changed_at": 0});
+    let function = serde_json::from_value(function).unwrap();
+    let mut saved = JobResource::Function { function, had_secret: true };
+    for _ in 0..2 {
+        let level = FeatureLevel::OWNERSHIP;
+        let mut catalog = at_level(cluster(&["a"]), level);
+        let restore = saved.restored_in(&catalog).unwrap();
+        ask(&mut catalog, restore, START).unwrap();
+        saved = catalog.job_resources().remove(0);
+        assert!(saved.lacks_secret());
+    }
+}

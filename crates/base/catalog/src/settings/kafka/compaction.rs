@@ -92,7 +92,8 @@ impl KafkaSettings {
         refuse(format!(
             "topic `{topic}` is compacted, so native consumer groups, queues, deliveries and triggers cannot start at \
              its oldest record: start at `latest`, or read all keys with a Kafka consumer or `thalweg tail {topic} \
-             --from oldest`"
+             --from oldest`. From feature level 6 on, a PostgreSQL delivery with --key and without a function also \
+             loads all keys"
         ))
     }
 
