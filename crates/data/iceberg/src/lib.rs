@@ -39,7 +39,6 @@ use thalweg_egress::Outgoing;
 use thalweg_sink::{Files, Login, Settings, Sink, SinkError};
 
 pub use address::Address;
-use partition::{Transform, Wanted};
 
 /// The time limit for one commit, and for storing one group of files.
 const STEP_TIMEOUT: Duration = Duration::from_secs(900);
@@ -57,12 +56,6 @@ pub fn open(
     creation::check_settings(&settings)?;
     let catalog = catalog::Catalog::new(address, login, &settings.rows.warehouse, outgoing)?;
     Ok(Arc::new(table::Table::new(catalog, store::Store::new(files), settings)))
-}
-
-/// Whether the `partitions` setting has a transform that nodes below feature level 5 refuse.
-pub fn needs_level_5(partitions: &[String]) -> bool {
-    let is_new = |wanted: &Wanted| !matches!(wanted.transform, Transform::Identity | Transform::Day | Transform::Hour);
-    Wanted::parse_all(partitions).is_ok_and(|all| all.iter().any(is_new))
 }
 
 async fn in_time<T>(step: impl Future<Output = Result<T>>) -> Result<T> {

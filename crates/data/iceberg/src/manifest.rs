@@ -93,3 +93,19 @@ fn read(content: &[u8]) -> Result<Reader<'static, &[u8]>> {
 fn malformed(cause: impl ToString) -> SinkError {
     failed(format!("cannot use the table's manifests: {:.300}", cause.to_string()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_codec_that_iceberg_writes_is_read() {
+        let schema = Schema::Long;
+        for name in ["null", "deflate", "snappy", "zstandard"] {
+            let codec: Codec = name.parse().unwrap();
+            let mut writer = Writer::builder().schema(&schema).writer(Vec::new()).codec(codec).build().unwrap();
+            writer.append_value_ref(&Avro::Long(7)).unwrap();
+            assert_eq!(read(&writer.into_inner().unwrap()).unwrap().next().unwrap().unwrap(), Avro::Long(7));
+        }
+    }
+}

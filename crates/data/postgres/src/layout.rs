@@ -29,6 +29,8 @@ pub(crate) struct Layout {
     pub(crate) newer: Option<usize>,
     pub(crate) delete_where: Option<Filter>,
     pub(crate) may_delete: bool,
+    /// Whether change events or tombstones keep the table equal to a source.
+    pub(crate) is_mirror: bool,
     pub(crate) refuses_unmapped: bool,
     /// Changes if the hashes of keys or the versions are no longer comparable with earlier ones.
     pub(crate) key_signature: i64,
@@ -99,6 +101,7 @@ impl Layout {
                 .filter_map(|at| Some((at, record_column(&columns[at].name)?)))
                 .collect(),
             may_delete: may_delete(settings),
+            is_mirror: settings.has_deletes && !rows.key.is_empty(),
             refuses_unmapped: settings.refuse_unmapped,
             key_signature: HashKey::of_partition_key(&signature).0 as i64,
             newer: find(&columns, &rows.newer),

@@ -3,7 +3,7 @@
 //! Holds: a record is written only if that cannot undo a later record, and discarded only if a later record has replaced it
 //! completely. In case of doubt it stays in the error output.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_sink::Refusal;
 use thalweg_types::UnixMillis;
@@ -37,7 +37,7 @@ struct History {
     later_delete: Option<Logged>,
     may_lack_deletes: bool,
     may_have_later_update: bool,
-    /// Whether any record of this retry deletes a row.
+    /// Whether an earlier record of this retry deletes the row.
     retry_deletes: bool,
 }
 
@@ -77,14 +77,14 @@ impl Screening<'_> {
     /// Sorts the records, and removes the rows that must not be written. Returns the records that stay in the error output.
     pub(crate) async fn screen(&self, records: &mut Vec<Converted>) -> Result<Vec<Refusal>, Error> {
         records.sort_by_key(Converted::place);
-        let retry_deletes = records.iter().flat_map(Converted::rows).any(|row| row.action == Action::Delete);
+        let mut deleted = BTreeSet::new();
         let session = self.positions.session;
         let mut refused = BTreeMap::new();
         let mut search = Search::new(records.len());
         session.run("SAVEPOINT screening").await?;
         while !search.is_done() {
             let attempt = &mut records[search.attempt()];
-            match self.decisions(attempt, retry_deletes).await {
+            match self.decisions(attempt, &mut deleted).await {
                 Ok(decisions) => {
                     apply(decisions, attempt, &mut refused);
                     search.accepted();
@@ -102,8 +102,8 @@ impl Screening<'_> {
         Ok(refused.into_iter().map(|(index, reason)| Refusal { index, reason }).collect())
     }
 
-    /// One decision for each row.
-    async fn decisions(&self, records: &[Converted], retry_deletes: bool) -> Result<Vec<Decision>, Error> {
+    /// One decision for each row. `deleted` collects the hashes of the keys that the retry deletes.
+    async fn decisions(&self, records: &[Converted], deleted: &mut BTreeSet<i64>) -> Result<Vec<Decision>, Error> {
         let Screening { positions, layout, unlogged_until } = *self;
         let records: Vec<&Converted> = records.iter().collect();
         let mut decisions = Vec::new();
@@ -117,14 +117,18 @@ impl Screening<'_> {
                 let is_later = |logged: &&Logged| logged.latest > row.record.place();
                 let arrived = Some(row.record.arrived);
                 let history = History {
-                    retry_deletes,
+                    retry_deletes: deleted.contains(&hashes[at]),
                     stored: StoredRow::of_number(stored[at]),
                     later_delete: deletes.by_hash.get(&hashes[at]).filter(is_later).copied(),
                     may_lack_deletes: arrived <= deletes.gap_until.max(unlogged_until),
                     may_have_later_update: arrived <= updates.gap_until
                         || updates.by_hash.get(&hashes[at]).is_some_and(|logged| is_later(&logged)),
                 };
-                decide(row.action, Version::of(layout, *row), &history)
+                let decision = decide(row.action, Version::of(layout, *row), &history);
+                if (row.action, decision) == (Action::Delete, Decision::Write) {
+                    deleted.insert(hashes[at]);
+                }
+                decision
             };
             decisions.extend(rows.iter().enumerate().map(decision));
         }

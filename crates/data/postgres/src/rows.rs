@@ -9,6 +9,7 @@ use thalweg_formats::{Json, Picked, REST, RecordColumn, Unfit, key_bytes, key_te
 use thalweg_mapping::RowFacts;
 use thalweg_sink::positions::Offset;
 use thalweg_sink::{Record, Refusal};
+use thalweg_sql_filter::INCOMPARABLE;
 use thalweg_types::{RecordView, SequenceNumber, UnixMillis, visible};
 
 use crate::layout::Layout;
@@ -18,7 +19,6 @@ use crate::value::{Kind, bytea, utc};
 /// Characters of a value that a reason repeats.
 const SHOWN_CHARS: usize = 64;
 const TOMBSTONE: &str = "the record is a Kafka tombstone: set --tombstones delete to delete its row";
-const AMBIGUOUS_TIME: &str = "--delete-where compares a time with a number whose unit is ambiguous: set --time-unit";
 
 /// Orders the records of all shards: the arrival time, the offset, and the number within an aggregated record.
 pub(crate) type Place = [i64; 3];
@@ -210,8 +210,9 @@ impl Values {
             let deletes = match (record.facts.delete_matches.get(self.objects.len()), &layout.delete_where) {
                 _ if record.facts.deletes(self.objects.len()) => true,
                 (Some(matches), _) => *matches,
-                // Only a mapping stage refuses values of another type. Stored deliveries rely on them not matching.
-                (None, Some(filter)) => filter.passes_unless_ambiguous(view).ok_or(AMBIGUOUS_TIME)?,
+                (None, Some(filter)) => {
+                    filter.passes_unless_ambiguous(view).ok_or_else(|| format!("--delete-where {INCOMPARABLE}"))?
+                }
                 (None, None) => false,
             };
             self.add_row(layout, picked, &record.facts, deletes)?;

@@ -42,10 +42,12 @@ pub(crate) enum Kind {
     Time {
         decimals: u32,
         has_zone: bool,
+        may_cut: bool,
     },
     Interval {
         decimals: u32,
         has_seconds: bool,
+        may_cut: bool,
     },
     Array(Box<Kind>),
     /// A range or multirange of dates or timestamps, whose bounds the server would read by `DateStyle` and `TimeZone`.
@@ -101,9 +103,11 @@ impl Kind {
             Type::TSTZ_RANGE | Type::TSTZMULTI_RANGE => Kind::Range(Box::new(timestamp(true))),
             Type::TIMESTAMP => timestamp(false),
             Type::TIMESTAMPTZ => timestamp(true),
-            Type::TIME => Kind::Time { decimals, has_zone: false },
-            Type::TIMETZ => Kind::Time { decimals, has_zone: true },
-            Type::INTERVAL => Kind::Interval { decimals, has_seconds: modifier & INTERVAL_SECONDS != 0 },
+            Type::TIME => Kind::Time { decimals, has_zone: false, may_cut: false },
+            Type::TIMETZ => Kind::Time { decimals, has_zone: true, may_cut: false },
+            Type::INTERVAL => {
+                Kind::Interval { decimals, has_seconds: modifier & INTERVAL_SECONDS != 0, may_cut: false }
+            }
             _ => Kind::Other,
         }
     }
@@ -114,6 +118,7 @@ impl Kind {
             Kind::Timestamp(column) => {
                 *column = TimeColumn { may_cut: settings.rows.cut_times, unit: settings.time_unit, ..*column }
             }
+            Kind::Time { may_cut, .. } | Kind::Interval { may_cut, .. } => *may_cut = settings.rows.cut_times,
             Kind::Date(unit) => *unit = settings.time_unit,
             Kind::Array(element) | Kind::Range(element) => element.configure_times(settings),
             _ => {}
@@ -164,10 +169,32 @@ impl Kind {
                 if !self.keeps(&text)? {
                     return Err(Misfit::Inexact);
                 }
+                let text = self.within_decimals(text)?;
                 // The server would assume its `TimeZone`.
                 let lacks_zone = matches!(self, Kind::Time { has_zone: true, .. }) && zone(&text).is_empty();
                 Ok(if lacks_zone { text + "+00" } else { text })
             }
+        }
+    }
+
+    /// Truncates the seconds of a time or an interval if that is allowed, because the server would round them.
+    fn within_decimals<'v>(&self, text: Cow<'v, str>) -> Converted<'v> {
+        let (Kind::Time { decimals, may_cut, .. } | Kind::Interval { decimals, may_cut, .. }) = *self else {
+            return Ok(text);
+        };
+        let Some((whole, rest)) = text.rsplit_once(['.', ',']) else { return Ok(text) };
+        let (fraction, suffix) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
+        if fraction.trim_end_matches('0').len() <= decimals as usize {
+            return Ok(text);
+        }
+        // An interval can also have a fraction of days or hours.
+        if !whole.contains(':') && !suffix.trim_start().starts_with(['s', 'S']) {
+            return Err(Misfit::Inexact);
+        }
+        if may_cut {
+            Ok(format!("{whole}.{}0{suffix}", &fraction[..decimals as usize]).into())
+        } else {
+            Err(Misfit::TimeDigits)
         }
     }
 
@@ -188,14 +215,14 @@ impl Kind {
             Kind::Numeric { scale } => number()?.is_kept_at_scale(scale),
             Kind::Text { chars_max } => text.chars().count() <= chars_max,
             Kind::Name { bytes_max } => text.len() <= bytes_max,
-            Kind::Time { decimals, has_zone } => {
+            Kind::Time { has_zone, .. } => {
                 // The server drops a date, and a zone for which the column has no room. It moves a leap second.
                 let is_time = text.find(':').is_some_and(|colon| colon <= "hh".len()) && !text.contains(":60");
-                is_time && (has_zone || zone(text).is_empty()) && second_decimals(text) <= decimals
+                is_time && (has_zone || zone(text).is_empty())
             }
             // A number does not tell its unit.
             Kind::Interval { .. } if number().is_ok() => return Err(Misfit::Type),
-            Kind::Interval { decimals, has_seconds } => has_seconds && second_decimals(text) <= decimals,
+            Kind::Interval { has_seconds, .. } => has_seconds,
             _ => true,
         })
     }
@@ -295,12 +322,6 @@ fn integer(value: Json<'_>) -> Result<i64, Misfit> {
     }
 }
 
-/// The digits that a time needs after the point of its seconds.
-fn second_decimals(text: &str) -> u32 {
-    let fraction = text.rsplit_once(['.', ',']).and_then(|(_, rest)| rest.split(|c: char| !c.is_ascii_digit()).next());
-    fraction.map_or(0, |digits| digits.trim_end_matches('0').len() as u32)
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -316,6 +337,23 @@ mod tests {
         let mut kind = Kind::of(Type::TIMESTAMPTZ.oid(), -1);
         kind.configure_times(&Settings { time_unit: Some(TimeUnit::Milliseconds), ..Settings::default() });
         assert_eq!(kind.scalar(Json::parse("1767225600000000").unwrap()), Err(Misfit::TimeRange));
+    }
+
+    #[test]
+    fn seven_digits_of_a_time_are_truncated_only_on_request() {
+        let mut settings = Settings::default();
+        settings.rows.cut_times = true;
+        for (column, given, truncated) in [
+            (Type::TIME, r#""23:59:59.9999999""#, "23:59:59.9999990"),
+            (Type::TIMETZ, r#""01:02:03.1234567+02""#, "01:02:03.1234560+02"),
+            (Type::INTERVAL, r#""PT1.1234567S""#, "PT1.1234560S"),
+            (Type::TIMESTAMPTZ, r#""2026-01-02T03:04:05.1234567+01:00""#, "2026-01-02T02:04:05.123456Z"),
+        ] {
+            let mut kind = Kind::of(column.oid(), -1);
+            assert_eq!(kind.scalar(Json::parse(given).unwrap()), Err(Misfit::TimeDigits));
+            kind.configure_times(&settings);
+            assert_eq!(kind.scalar(Json::parse(given).unwrap()).unwrap(), truncated);
+        }
     }
 
     proptest! {

@@ -99,18 +99,19 @@ impl Condition {
         }
     }
 
-    /// Whether it compares a time with a number whose unit is not stated and cannot be inferred.
-    pub(crate) fn lacks_time_unit(&self, row: &Row<'_, '_>) -> bool {
+    /// Whether it compares a value with a constant of another type, or a time with a number of an unknown unit. `""`, `0`
+    /// and `false` do not count, because producers write them for "not set".
+    pub(crate) fn has_incomparable(&self, row: &Row<'_, '_>) -> bool {
         match self {
-            Condition::And(parts) | Condition::Or(parts) => parts.iter().any(|part| part.lacks_time_unit(row)),
-            Condition::Not(inner) => inner.lacks_time_unit(row),
-            Condition::Compare(operand, _, time @ Constant::Time(..)) => {
-                let is_comparable =
-                    |unit: Option<TimeUnit>| operand.value(row).and_then(|value| value.order(time, unit)).is_some();
-                // A number that is a time in any unit is also one in the finest.
-                row.time_unit.is_none() && !is_comparable(None) && is_comparable(Some(TimeUnit::Nanoseconds))
+            Condition::And(parts) | Condition::Or(parts) => parts.iter().any(|part| part.has_incomparable(row)),
+            Condition::Not(inner) => inner.has_incomparable(row),
+            Condition::Compare(operand, ..) => {
+                let text = operand.value(row).and_then(Value::text);
+                self.holds(row).is_none()
+                    && self.needs_result(row)
+                    && !matches!(text.as_deref(), Some("" | "0" | "false"))
             }
-            Condition::Compare(..) | Condition::IsNull(_) | Condition::Like(..) => false,
+            Condition::IsNull(_) | Condition::Like(..) => false,
         }
     }
 

@@ -180,3 +180,26 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_value_of_another_type_is_ambiguous_unless_it_means_not_set() {
+    let decided = |filter: &str, value: &str| {
+        let data = format!(r#"{{"gone": {value}}}"#);
+        let attributes = Attributes::NONE;
+        let record = RecordView {
+            shard: ShardId(0),
+            arrived: UnixMillis(0),
+            partition_key: "k",
+            attributes: attributes.view(),
+            data: data.as_bytes(),
+        };
+        filter.parse::<Filter>().unwrap().passes_unless_ambiguous(record)
+    };
+    assert_eq!([decided("gone = true", "1"), decided("gone = 1", "true")], [None; 2]);
+    assert_eq!(decided("gone = true OR gone = 1", "1"), Some(true));
+    for unset in ["0", "false", "null", r#""""#] {
+        for filter in ["gone = true", "gone = 1", "gone > DATE '2020-01-01'"] {
+            assert_eq!(decided(filter, unset), Some(false), "{filter}: {unset}");
+        }
+    }
+}

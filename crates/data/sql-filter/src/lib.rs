@@ -120,8 +120,8 @@ impl Filter {
         (at_best == is_true(false)).then_some(at_best)
     }
 
-    /// As [`Filter::passes`] for a record that is one JSON object, but `None` if the result may depend on a number whose
-    /// time unit is ambiguous.
+    /// As [`Filter::passes`] for a record that is one JSON object, but `None` if the result may depend on a value that is
+    /// [`INCOMPARABLE`]. `""`, `0` and `false` only fail to match.
     pub fn passes_unless_ambiguous(&self, record: RecordView<'_>) -> Option<bool> {
         let mut values = Picked::default();
         if self.picker.pick(record.data, &mut values).is_err() {
@@ -129,7 +129,7 @@ impl Filter {
         }
         let row = Row { record, member: &|place| values.get(place), time_unit: self.time_unit };
         match self.condition.holds(&row) {
-            None if self.condition.lacks_time_unit(&row) => self.decide_row(&row, |_| false),
+            None if self.condition.has_incomparable(&row) => self.decide_row(&row, |_| false),
             holds => Some(holds == Some(true)),
         }
     }

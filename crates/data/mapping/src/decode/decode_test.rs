@@ -77,8 +77,8 @@ fn values_and_keys_use_registered_schemas_and_their_references() {
     let inner = json!({"type": "record", "name": "x.Inner", "fields": [{"name": "e", "type": "E"}]});
     let responses = json!({
         "/schemas/ids/1": {"schema": record(json!(["x.Inner", "x.E"])), "references": [reference("x.Inner"), reference("x.E")]},
-        "/subjects/x.Inner/versions/1": {"schema": inner.to_string(), "references": [reference("x.E")]},
-        "/subjects/x.E/versions/1": {"schema": r#"{"type": "enum", "name": "x.E", "symbols": ["P", "Q"]}"#},
+        "/subjects/x.Inner/versions/1?deleted=true": {"schema": inner.to_string(), "references": [reference("x.E")]},
+        "/subjects/x.E/versions/1?deleted=true": {"schema": r#"{"type": "enum", "name": "x.E", "symbols": ["P", "Q"]}"#},
         "/schemas/ids/2": {"schema": "\"long\""},
         "/schemas/ids/3": {"schemaType": "JSON", "schema": "{}", "references": [reference("unused")]},
     });
@@ -99,7 +99,7 @@ fn message_indexes_select_a_nested_message() {
         confluent.type.Decimal d = 2 [(confluent.field_meta) = { params: [{ key: 'scale', value: '1' }] }]; } }";
     let responses = json!({
         "/schemas/ids/1": {"schemaType": "PROTOBUF", "schema": main, "references": [reference("x/o.proto")]},
-        "/subjects/x%2Fo.proto/versions/1": {"schema": "syntax = 'proto3'; message O { bytes b = 1; }"},
+        "/subjects/x%2Fo.proto/versions/1?deleted=true": {"schema": "syntax = 'proto3'; message O { bytes b = 1; }"},
     });
     let (schemas, stage) = (registry(&[1], responses), stage(json!({"registry": "r"}), &[]));
     let fields = [delimited(1, &delimited(1, b"a")), delimited(2, &[10, 1, 15, 24, 1])].concat();

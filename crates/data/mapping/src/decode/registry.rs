@@ -105,7 +105,8 @@ impl SchemaFetch {
     pub fn next_path(&self) -> Option<String> {
         let Some(next) = self.responses.len().checked_sub(1) else { return Some(format!("/schemas/ids/{}", self.id)) };
         let Reference { subject, version, .. } = self.references.get(next).filter(|_| self.is_within_limits())?;
-        Some(format!("/subjects/{}/versions/{version}", utf8_percent_encode(subject, ESCAPED)))
+        // A soft-deleted version is hidden by default, but the records that use it remain valid.
+        Some(format!("/subjects/{}/versions/{version}?deleted=true", utf8_percent_encode(subject, ESCAPED)))
     }
 
     /// Takes the body of a successful response. An error means that it did not come from a schema registry.

@@ -69,6 +69,14 @@ impl Reader {
     }
 
     pub(super) fn value<'r>(&self, data: &'r [u8], schemas: &Schemas) -> Result<Document<'r>, String> {
+        // A bare Avro datum can begin with any bytes, so the framing only explains a failure.
+        self.decode_value(data, schemas).map_err(|why| match unsupported_framing(data) {
+            Some(framing) => format!("the record appears to have {framing}, which is not supported; {why}"),
+            None => why,
+        })
+    }
+
+    fn decode_value<'r>(&self, data: &'r [u8], schemas: &Schemas) -> Result<Document<'r>, String> {
         if let Some(decoder) = &self.stored {
             return Ok(Document { json: decoder.decode(data)?.into(), decoder: Some(decoder.clone()) });
         }
@@ -81,6 +89,7 @@ impl Reader {
         let json = match split_prefix(data) {
             Some((_, rest)) if rest.trim_ascii_start().starts_with(b"{") => rest,
             Some(_) => return Err(NOT_JSON.to_owned()),
+            None if unsupported_framing(data).is_some() => return Err(NOT_JSON.to_owned()),
             None => data,
         };
         let json = str::from_utf8(json).map_err(|_| NOT_JSON)?.trim_start_matches('\u{feff}');
@@ -114,6 +123,16 @@ impl Reader {
     }
 }
 
+fn unsupported_framing(data: &[u8]) -> Option<&'static str> {
+    const UUID_BYTES: usize = 16;
+    match data {
+        [3, 0 | 5, rest @ ..] if rest.len() >= UUID_BYTES => Some("the prefix of AWS Glue Schema Registry"),
+        [0, 0, 0, 0, 0, _, _, _, _, ..] => Some("Apicurio's eight-byte schema id"),
+        [b'O', b'b', b'j', 1, ..] => Some("the header of an Avro container file"),
+        _ => None,
+    }
+}
+
 fn decode_registered<'r>(id: u32, mut bytes: &'r [u8], schemas: &Schemas) -> Result<Document<'r>, String> {
     let schema = schemas.get(&id).ok_or_else(|| format!("schema {id} has not been fetched from the registry"))?;
     let decoder = schema.as_ref().map_err(String::clone)?.decoder(&mut bytes)?;
@@ -129,4 +148,19 @@ fn protobuf(options: &Options) -> Result<Decoder, String> {
     let file = ProtoFile::compile(FILE_NAME, move |name| (name == FILE_NAME).then(|| Ok(text.clone())))?;
     let message = file.message_name(Some(options.message.as_str()).filter(|name| !name.is_empty()))?;
     Decoder::protobuf(&file.descriptors(), &message, Purpose::Delivery)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_prefix_of_glue_is_named() {
+        let record = [&[3, 0][..], &[7; 16], b"{}"].concat();
+        for decode in ["", "avro"] {
+            let options = Options { decode: decode.to_owned(), registry: "r".to_owned(), ..Options::default() };
+            let reason = Reader::new(&options).unwrap().value(&record, &Schemas::new()).err().unwrap();
+            assert!(reason.contains("AWS Glue"), "{reason}");
+        }
+    }
 }

@@ -31,7 +31,13 @@ pub(super) fn faults(layout: &Layout) -> Vec<String> {
 /// The properties that may be intended, but change what becomes of records.
 pub(super) fn warnings(layout: &Layout) -> Vec<String> {
     let Layout { table, key, columns, is_filled, properties, .. } = layout;
+    let covers_key = |index: &u32| key.iter().all(|at| columns[*at].unique_indexes.contains(index));
     let general = [
+        (
+            layout.is_mirror && !properties.unique_indexes.iter().all(covers_key),
+            "the table has a unique or exclusion constraint besides that of --key. Changes of different rows can arrive out \
+             of order, so a value that moves between rows may be refused: replace the constraint with an ordinary index",
+        ),
         (
             properties.may_hide_rows && layout.may_delete,
             "row-level security may hide rows from the user, so a delete that finds no row is refused: add a SELECT \
