@@ -31,6 +31,7 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
     ("base/types/src/sequence_number.rs", &[INDEX], "defines the method"),
     ("consumers/consumer-groups/src/work/delivery.rs", &[POSITION], "reopens a tail"),
     ("consumers/consumer-groups/src/work/progress.rs", &[INDEX], "counts the records within a batch"),
+    ("consumers/delivery/src/compacted.rs", &[RECORD, POSITION], "reads base batches, which have no positions"),
     ("consumers/delivery/src/error_object.rs", &[RECORD], "constructs a `UserRecord`, which is non-exhaustive"),
     ("consumers/delivery/src/note.rs", &[INDEX], "stored plans contain an index"),
     ("consumers/delivery/src/retry/source.rs", &[RECORD], "compares only the data and time of one record"),

@@ -14,6 +14,8 @@ class Registry(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.schemas = []
         self.subjects = defaultdict(list)
+        self.deleted = set()
+        """The subjects that are soft-deleted."""
         self.authorization = None
         """The header that reads must carry, if any."""
         self.fault = None
@@ -59,7 +61,11 @@ class Handler(BaseHTTPRequestHandler):
                 return 200, registry.schemas[int(number) - 1]
             case ["schemas", "ids", _]:
                 return 404, {"error_code": 40403, "message": "Schema not found"}
-            case ["subjects", subject, "versions", version] if subject in registry.subjects:
+            case ["subjects", subject, "versions", version]:
+                if subject not in registry.subjects or (
+                    subject in registry.deleted and "deleted=true" not in self.path
+                ):
+                    return 404, {"error_code": 40401, "message": "Subject not found"}
                 return 200, registry.version(subject, int(version))
         return 404, {"error_code": 404, "message": "HTTP 404 Not Found"}
 

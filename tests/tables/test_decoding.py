@@ -112,6 +112,36 @@ def test_a_registry_may_serve_protobuf_as_binary_descriptors(archive, registry):
     assert delivered(archive, "id", "city") == [(1, "Bern")]
 
 
+def test_a_soft_deleted_reference_is_decoded_and_a_lost_one_refuses_only_its_records(shop, registry):
+    lost = {"schema": '"Gone"', "references": [{"name": "Gone", "subject": "gone", "version": 1}]}
+    undecodable = b"\0" + registry.register("orphan", lost)["id"].to_bytes(4)
+    put(shop, undecodable, protobuf(registry, {"id": 1, "address": {"city": "Bern"}}))
+    registry.deleted.add("shop/address.proto")
+    create(shop, "id bigint, city string", "--registry", "schemas", "--map", "city=address.city")
+    assert delivered(shop, "id", "city") == [(1, "Bern")]
+    assert "/subjects/gone/" in shop.refused()[undecodable.decode()]
+
+
+def test_a_schema_that_is_registered_between_two_attempts_duplicates_no_record(shop, registry):
+    put(shop, avro(registry, {"id": 1}), avro(registry, {"id": 2}, id="int"))
+    withheld = registry.schemas.pop()
+    shop.sql("CREATE TABLE orders (id int)")
+    shop.create("--registry", "schemas", "--from", "latest")
+    put(shop, avro(registry, {"id": 0}))
+    shop.flush()
+    # The position moves after the error output is written.
+    shop.sql("ALTER TABLE thalweg_positions_orders ADD CONSTRAINT stuck CHECK (epoch <= 0) NOT VALID; TRUNCATE orders")
+    shop.deliver("seek", "--to", "oldest", "--yes")
+    eventually(shop.refused)
+    shop.pause()
+    registry.schemas.append(withheld)
+    shop.sql("ALTER TABLE thalweg_positions_orders DROP CONSTRAINT stuck")
+    shop.deliver("resume")
+    shop.flush()
+    shop.deliver("retry")
+    assert (shop.ids(), shop.refused()) == ([0, 1, 2], {})
+
+
 def test_new_columns_get_the_types_of_the_schema(table, registry):
     put(table, avro(registry, {"id": 1, **VALUES}, **TYPES))
     advice = table.create("--registry", "schemas")

@@ -34,6 +34,18 @@ def test_only_a_later_delete_discards_a_record(shop, column, options):
     assert (retry(shop), shop.refused()) == ({"-1": 2, "2": 1, "3": 2}, {})
 
 
+def test_an_outdated_record_is_counted_although_the_retry_deletes_another_row(shop):
+    shop.sql("CREATE TABLE orders (id int PRIMARY KEY, v int CONSTRAINT odd CHECK (v <> 2))")
+    shop.sql("INSERT INTO orders VALUES (1, 3), (2, 1); CREATE TABLE items AS SELECT 2 AS id")
+    shop.sql("ALTER TABLE items ADD FOREIGN KEY (id) REFERENCES orders")
+    shop.put([{"id": 2, "v": 3, "op": "delete"}, {"id": 1, "v": 2}], key="k")
+    shop.create(*DELETING, "--newer", "v", "--foreign-key-wait", "0s")
+    shop.flush()
+    shop.sql("DROP TABLE items; ALTER TABLE orders DROP CONSTRAINT odd")
+    [counts] = shop.cluster.run("deliver", "retry", shop.name)
+    assert (counts["records"], counts["superseded"], shop.sql("TABLE orders")) == (1, 1, [(1, 3)])
+
+
 @pytest.mark.parametrize(("column", "options"), [("_seq", []), ("x", ["--newer", "v"])])
 def test_a_retry_counts_outdated_and_skipped_records_separately(shop, column, options):
     refuse_version_2(shop, [{"id": key, "v": 2} for key in (1, 2, 3, 4)], *DELETING, *options, column=column)

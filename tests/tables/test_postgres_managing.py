@@ -3,6 +3,7 @@
 import base64
 import json
 import re
+import socket
 import threading
 from contextlib import closing
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -236,3 +237,17 @@ def test_a_skip_is_undone_without_writing_the_rows_before_it_again(shop):
     shop.deliver("resume")
     shop.flush()
     assert shop.ids() == [1, 2]
+
+
+def test_a_change_does_not_wait_for_a_function_that_hangs(cluster, shop):
+    shop.sql("CREATE TABLE orders (id int)")
+    with socket.create_server(("127.0.0.1", 0)) as runtime:
+        runtime.settimeout(30)
+        url = f"http://127.0.0.1:{runtime.getsockname()[1]}"
+        succeed(cluster, "function", "create", shop.name, "--url", url, "--call-timeout", "15min")
+        shop.create("--function", shop.name)
+        shop.put_ids([1])
+        with runtime.accept()[0]:
+            shop.deliver("change", "--function=")
+            shop.deliver("flush", "--timeout", "15s")
+    assert shop.ids() == [1]

@@ -6,9 +6,14 @@ THALWEG_SEEDS=N tries N sequences for each kind of table.
 import json
 import os
 import random
+import subprocess
+from contextlib import closing
 
 import psycopg
 import pytest
+
+from database import Shop
+from postgresql import PROGRAMS
 
 TABLE = """CREATE TABLE orders (id numeric PRIMARY KEY, v int, n int CHECK (n > 0), other numeric, note text NOT NULL)
     {partitions}; CREATE TABLE side (id serial, target numeric, second numeric, event text);"""
@@ -145,3 +150,23 @@ def test_omitted_values_stay_in_their_columns_and_in_rest(shop):
     assert shop.sql("TABLE orders") == [(1, "long", {"more": "longer", "new": 2})]
     [reason] = shop.refused().values()
     assert "REPLICA IDENTITY FULL" in reason
+
+
+def test_unique_values_move_between_the_rows_of_a_mirror_that_has_only_its_primary_key(cluster, server):
+    def update(key, email):
+        return str(key), {"op": "u", "before": None, "after": {"id": key, "email": email}, "source": {"table": "t"}}
+
+    mirroring = ["--change-events", "debezium", "--key", "id"]
+    with closing(Shop(cluster, server, shards=2)) as shop:
+        shop.sql("CREATE TABLE orders (id int PRIMARY KEY, email text UNIQUE)")
+        cluster.put(shop.name, [update(key, f"{key}@") for key in range(100)])
+        assert "ordinary index" in shop.preview(*mirroring)
+        copy = [PROGRAMS / "pg_dump", "--section=pre-data", "--table", f"{shop.name}.orders", server.connection]
+        shop.restore(f"DROP TABLE {shop.name}.orders;\n".encode() + subprocess.check_output(copy))
+        shop.sql("ALTER TABLE orders ADD PRIMARY KEY (id), ADD _seq text")
+        moves = [(update(key, None), update(key + 100, f"{key}@")) for key in range(100)]
+        cluster.put(shop.name, [change for move in moves for change in move])
+        assert "ordinary index" not in shop.create(*mirroring)
+        shop.flush()
+        moved = shop.sql("SELECT id - 100, email FROM orders WHERE email IS NOT NULL ORDER BY id")
+        assert (moved, shop.refused()) == ([(key, f"{key}@") for key in range(100)], {})

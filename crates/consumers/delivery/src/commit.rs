@@ -193,7 +193,7 @@ impl Committer<'_> {
         target: &Target,
     ) -> Result<Contents, CommitError> {
         let loan = self.memory.borrow(plan.memory_bytes as usize).await;
-        let mut contents = target.contents(parsed).within(loan.clone());
+        let mut contents = target.contents(parsed).within(loan.clone()).with_schemas(plan.schemas.clone());
         let Some(function) = Transformer::of(&plan.definition, (&plan.delivery, &self.stream.name), self.functions)
         else {
             return self.read_again(held, plan, contents).await;
@@ -229,7 +229,7 @@ impl Committer<'_> {
         Ok(contents)
     }
 
-    async fn put(
+    pub(crate) async fn put(
         &self,
         held: &Held,
         plan: &ObjectPlan,
@@ -272,7 +272,7 @@ impl Committer<'_> {
     }
 
     /// The object is written: moves the home shard last, because its note is the only one that says so.
-    async fn move_past(&self, held: &Held, plan: &ObjectPlan, written: Written) -> Result<(), CommitError> {
+    pub(crate) async fn move_past(&self, held: &Held, plan: &ObjectPlan, written: Written) -> Result<(), CommitError> {
         let Some((home, others)) = plan.parts.split_first() else { return Ok(()) };
         let past = |part: &Part, held: &HeldShard| {
             let last = part.last(self.stream).max(held.done);

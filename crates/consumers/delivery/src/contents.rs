@@ -177,7 +177,8 @@ impl Contents {
     pub(crate) fn is_full(&mut self, bytes_max: u64) -> bool {
         let has_room = self.loan.try_grow(self.memory_bytes as usize);
         let objects = self.folders.as_ref().map_or(0, |folders| folders.count);
-        self.oldest.is_some() && (self.bytes >= bytes_max || objects >= OBJECTS_MAX || !has_room)
+        let is_at_limit = objects >= OBJECTS_MAX || self.decoding.as_ref().is_some_and(Decoding::is_full);
+        self.oldest.is_some() && (self.bytes >= bytes_max || is_at_limit || !has_room)
     }
 
     /// Adds records of the shard that has, or had, this range, and returns the last one that it has added. With `bytes_max`,

@@ -9,8 +9,7 @@ mod rows;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use thalweg_catalog::{DestinationKind, FeatureLevel};
-use thalweg_egress::StorageApi;
+use thalweg_catalog::FeatureLevel;
 use thalweg_formats::{Compression, FolderRules, PrefixError, SchemaError, SelectorError, Unpack};
 use thalweg_proto::v1::{MappingSettings, RowSettings};
 use thalweg_types::visible;
@@ -232,6 +231,16 @@ pub enum DefinitionError {
 }
 
 impl DefinitionError {
+    /// The wrong setting, or an empty string if the error concerns several.
+    pub(crate) fn setting(&self) -> &'static str {
+        match self {
+            DefinitionError::Destination(_) | DefinitionError::Table(_) | DefinitionError::PartitionKey(_) => "to",
+            DefinitionError::Bound { name, .. } => name.trim_end_matches("_ms").trim_end_matches("_bytes"),
+            DefinitionError::NoEffect { setting, .. } => setting,
+            _ => "",
+        }
+    }
+
     /// Fails for the first setting that is given without effect. Each entry is: whether it is given, its name, whether it
     /// has an effect, and what it needs.
     fn unless_effective<const N: usize>(settings: [(bool, &'static str, (bool, &'static str)); N]) -> Result<(), Self> {
@@ -273,18 +282,7 @@ impl Definition {
 
     /// The level from which on all nodes deliver as these settings say.
     pub(crate) fn feature_level(&self) -> FeatureLevel {
-        if !is_default(&self.mapping) || thalweg_iceberg::needs_level_5(&self.rows.partitions) {
-            return FeatureLevel::OWNERSHIP;
-        }
-        let is_azure = |to: &str| matches!(Destination::parse(to), Ok(Destination::Bucket { bucket, .. }) if bucket.api == StorageApi::Azure);
-        match !self.unpack.is_none()
-            || is_azure(&self.to)
-            || is_azure(&self.errors)
-            || DestinationKind::of(&self.to).is_table()
-        {
-            true => FeatureLevel::MANAGED_JOBS,
-            false => FeatureLevel::JOBS,
-        }
+        thalweg_catalog::delivery_level(&serde_json::to_value(self).unwrap_or_default())
     }
 
     /// Refuses settings that would be ignored. Amazon's APIs have rules of their own, which allow some.
@@ -356,7 +354,7 @@ mod tests {
     #[test]
     fn a_destination_is_taken_as_people_write_it() {
         let bucket = |bucket: &str, prefix: &str| Destination::Bucket {
-            bucket: StorageApi::S3.bucket(bucket),
+            bucket: thalweg_egress::StorageApi::S3.bucket(bucket),
             prefix: prefix.into(),
         };
         for (given, destination) in [

@@ -11,9 +11,11 @@
 //! Read in this order: [`definition`], [`plan`], [`read`], [`contents`], [`naming`], [`commit`], [`work`], [`service`].
 //! [`function`] lets a Lambda function change the records on their way, [`sending`] brings them to services, and [`table`] into
 //! tables. [`mapping`] decodes records into rows, and [`findings`] reports the fields that fit no column.
+//! [`compacted`] loads the compacted records of a topic.
 
 mod columns;
 mod commit;
+mod compacted;
 mod connections;
 mod contents;
 mod counts;
@@ -56,7 +58,7 @@ pub use epoch::TableHistory;
 pub use layout::{Accepts, Layout, TableOptions};
 pub use outside::{Outside, PlacelessBuckets};
 pub use place::NodeKeys;
-pub use service::{DeliveryApi, delivery_service};
+pub use service::{DeliveryApi, check_settings, delivery_service};
 pub use storage::{Existing, Object, Storage, open_bucket};
 pub use thalweg_egress::PlaceError;
 pub use work::Deliver;

@@ -10,6 +10,8 @@ use crate::definition::Definition;
 /// The maximum number of shards that share an object. The note lists them all, and must fit into a cursor even with ten-digit
 /// shard ids and the largest definition.
 pub(crate) const PARTS_MAX: usize = 180;
+/// The most schema ids in a note.
+pub(crate) const SCHEMA_IDS_MAX: usize = 16;
 
 /// The note of one shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +58,26 @@ pub(crate) struct ObjectPlan {
     /// The records in it: for each shard, those up to a certain one that are not done. The first shard is the home.
     #[serde(rename = "p")]
     pub(crate) parts: Vec<Part>,
+    /// `None` if all schemas were usable. Otherwise a repetition must refuse the same records, which the error output may
+    /// already contain.
+    #[serde(rename = "s", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) schemas: Option<UsableSchemas>,
+}
+
+/// The ids of the schemas with which a plan decodes records, as the shorter of two lists.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum UsableSchemas {
+    Only(Vec<u32>),
+    Except(Vec<u32>),
+}
+
+impl UsableSchemas {
+    pub(crate) fn contains(&self, id: u32) -> bool {
+        match self {
+            UsableSchemas::Only(ids) => ids.contains(&id),
+            UsableSchemas::Except(ids) => !ids.contains(&id),
+        }
+    }
 }
 
 /// The records of one shard in an object.
@@ -128,6 +150,7 @@ mod tests {
             records: 1 << 30,
             memory_bytes: 1 << 30,
             parts: vec![Part::new(shard, last, true); PARTS_MAX],
+            schemas: Some(UsableSchemas::Except(vec![u32::MAX; SCHEMA_IDS_MAX])),
         };
         let note = Note::Object(Box::new(plan));
         let encoded = note.encode();

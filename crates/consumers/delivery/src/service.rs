@@ -170,6 +170,18 @@ impl DeliveryApi {
     }
 }
 
+/// Checks settings as a node does, as far as that needs no cluster. The error has the name of the wrong setting in a
+/// definitions file, which may be empty, and the reason.
+pub fn check_settings(settings: DeliverySettings) -> Result<(), (&'static str, String)> {
+    let mut definition = from_message(settings).map_err(|error| ("", error.message))?;
+    if !definition.schema.is_empty() {
+        // Only the cluster knows the columns of a schema.
+        definition.columns = "unknown string".to_owned();
+        definition.table = Default::default();
+    }
+    definition.check().and_then(|()| definition.check_effects()).map_err(|error| (error.setting(), error.to_string()))
+}
+
 /// Refuses upserts from a stream in which the records of a key have no order.
 fn check_order(Definition { rows, .. }: &Definition, stream: &Stream) -> Result<(), WireError> {
     let scatters = stream.settings.distribution == Distribution::Auto || stream.name.as_str().starts_with("firehose.");

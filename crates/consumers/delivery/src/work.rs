@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use thalweg_catalog::{Catalog, DestinationKind, Job, JobKind, OutgoingSettings, Stream};
+use thalweg_catalog::{Catalog, DestinationKind, FeatureLevel, Job, JobKind, OutgoingSettings, Stream};
 use thalweg_client::Client;
 use thalweg_consumer_groups::{HeldShard, NodeMember, Progress, WaitingRecords};
 use thalweg_jobs::Work;
@@ -22,7 +22,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::columns::ColumnStore;
-use crate::commit::Committer;
+use crate::commit::{Committer, Held};
+use crate::compacted::{Load, LoadProgress, LoadStep};
 use crate::connections::KeptConnections;
 use crate::contents::{COMPRESSOR_BYTES, Contents};
 use crate::counts::DeliveryCounts;
@@ -201,6 +202,7 @@ struct Memory {
     flush: Option<UnixMillis>,
     /// When its table last had all positions.
     verified: Option<Instant>,
+    loads: BTreeMap<ShardId, LoadProgress>,
 }
 
 impl Delivering {
@@ -312,10 +314,11 @@ impl Delivering {
         if !outcome.ends_round() {
             outcome.note(self.verify_table(&round, &mut memory.verified).await);
         }
+        let following = self.load_compacted(&round, &mut memory.loads, outcome).await;
         if outcome.ends_round() {
             return Ok(Duration::ZERO);
         }
-        let waiting = self.waiting(&round, &mut memory.noticed).await;
+        let waiting = self.waiting(&round, following, &mut memory.noticed).await;
         for (shard, _) in waiting.iter().filter(|(_, waiting)| waiting.oldest.is_none()) {
             outcome.note(self.finish_if_read(&round, *shard).await);
         }
@@ -355,9 +358,47 @@ impl Delivering {
         Ok(())
     }
 
-    /// What waits in the shards that have no object to complete.
-    async fn waiting(&self, round: &Round, noticed: &mut Noticed) -> BTreeMap<ShardId, WaitingRecords> {
+    /// Continues to load the compacted records of the shards that have no cursor yet. Returns the other shards.
+    async fn load_compacted(
+        &self,
+        round: &Round,
+        loads: &mut BTreeMap<ShardId, LoadProgress>,
+        outcome: &mut Outcome,
+    ) -> Held {
         let mut held = self.member.held();
+        let level = self.parts.catalog.borrow().feature_level();
+        if !round.stream.settings.kafka.is_compacted()
+            || self.member.group().since.is_some()
+            || !round.job.loads_compacted(level)
+        {
+            return held;
+        }
+        let is_unbegun = |shard: &ShardId, held: &mut HeldShard| {
+            held.done.is_none() && held.note.is_empty() && round.stream.visible_shard(*shard).is_some()
+        };
+        let unbegun: Held = held.extract_if(.., is_unbegun).collect();
+        loads.retain(|shard, _| unbegun.contains_key(shard));
+        for (&shard, claim) in &unbegun {
+            if outcome.ends_round() {
+                break;
+            }
+            let step = async {
+                let target = self.target_of(&round.parsed)?;
+                let load =
+                    Load { committer: self.committer(round), parsed: &round.parsed, target, held: &unbegun, shard };
+                load.step(loads.entry(shard).or_default()).await
+            };
+            match outcome.note(step.await) {
+                Some(LoadStep::NoBase) => drop(held.insert(shard, claim.clone())),
+                Some(LoadStep::Advanced) => outcome.has_written = true,
+                Some(LoadStep::Delayed) | None => {}
+            }
+        }
+        held
+    }
+
+    /// What waits in those of the shards that have no object to complete.
+    async fn waiting(&self, round: &Round, mut held: Held, noticed: &mut Noticed) -> BTreeMap<ShardId, WaitingRecords> {
         // The member may have claimed a shard that is newer than this round's image. Its position could not be moved.
         held.retain(|shard, held| held.note.is_empty() && round.stream.visible_shard(*shard).is_some());
         let mut waiting = self.member.waiting(held.keys().copied().collect()).await;
@@ -465,7 +506,17 @@ impl Delivering {
             let Some(held) = held.get(&shard).filter(is_free) else { continue };
             let (position, reader) = (self.member.position(held), self.reader(round));
             let (read, part) = match &function {
-                Some(function) => function.read(&reader, (shard, position), size_bytes, contents).await?,
+                Some(function) => {
+                    let mut catalog = self.parts.catalog.clone();
+                    let changed =
+                        self.job_changed(&mut catalog, Some(&round.job), |old, new| old.version != new.version);
+                    // Nothing is saved yet, and the new settings may replace a function that hangs.
+                    tokio::select! {
+                        biased;
+                        read = function.read(&reader, (shard, position), size_bytes, contents) => read?,
+                        () = changed => return Ok(false),
+                    }
+                }
                 None => reader.read(shard, position, Until::Full(size_bytes), contents).await?,
             };
             contents = read;
@@ -474,6 +525,7 @@ impl Delivering {
         let Some(oldest) = contents.oldest() else { return Ok(false) };
         contents.loan().resize(contents.memory_bytes() as usize);
         let (records, bytes) = (contents.records(), contents.bytes());
+        let notes_schemas = self.parts.catalog.borrow().feature_level() >= FeatureLevel::PLANNED_SCHEMAS;
         let plan = ObjectPlan {
             id: self.parts.random.lock().random(),
             delivery: round.name.clone(),
@@ -483,6 +535,7 @@ impl Delivering {
             records,
             memory_bytes: contents.memory_bytes(),
             parts,
+            schemas: contents.usable_schemas().filter(|_| notes_schemas),
         };
         committer.write(plan, &round.parsed, &held, contents, &target).await?;
         tracing::debug!(delivery = round.name, records, bytes, "wrote an object");

@@ -198,11 +198,13 @@ impl JobAdmin {
     /// Refuses a position that [`JobAdmin::seek`] would refuse, for a caller that changes something else first.
     pub async fn check_seek(
         &self,
-        FoundJob { stream, group, .. }: &FoundJob,
+        FoundJob { stream, group, job }: &FoundJob,
         start: GroupStart,
     ) -> Result<(), WireError> {
-        let checked = stream.settings.kafka.check_native_start(&stream.name, start);
-        checked.map_err(|refusal| WireError::new(Reason::InvalidArgument, refusal.to_string()))?;
+        if !job.loads_compacted(self.catalog.borrow().feature_level()) {
+            let checked = stream.settings.kafka.check_native_start(&stream.name, start);
+            checked.map_err(|refusal| WireError::new(Reason::InvalidArgument, refusal.to_string()))?;
+        }
         self.groups.check_start_time(&stream.name, &group.name, start).await
     }
 

@@ -20,6 +20,7 @@ use crate::failed::{Cause, Failed};
 use crate::layout::TableColumns;
 use crate::mapping::Mapping;
 use crate::naming::Values;
+use crate::note::{SCHEMA_IDS_MAX, UsableSchemas};
 use crate::record_id::record_id;
 
 /// How much decoding may add to records that cannot be divided among plans: the parts of one stream record, or the records
@@ -40,9 +41,18 @@ pub(super) struct Decoding {
     last: Option<SequenceNumber>,
     growth_bytes: usize,
     used: UsedRules,
+    /// How many of the `schemas` are errors.
+    unusable: usize,
+    /// Set if the plan is being repeated.
+    planned: Option<UsableSchemas>,
 }
 
 impl Decoding {
+    /// Whether the plan must end, so that its note can list the schemas. The last record may add some more.
+    pub(super) fn is_full(&self) -> bool {
+        self.unusable.min(self.schemas.len() - self.unusable) >= SCHEMA_IDS_MAX / 2
+    }
+
     /// The id of a schema that the first record in the queue is waiting for.
     fn missing_schema(&self) -> Option<u32> {
         self.mapping.stage.schema_ids(view(&self.queue.front()?.0)).find(|id| !self.schemas.contains_key(id))
@@ -89,6 +99,8 @@ impl Contents {
             last: None,
             growth_bytes: 0,
             used: UsedRules::default(),
+            unusable: 0,
+            planned: None,
         });
         Contents { decoding, ..self }
     }
@@ -96,6 +108,21 @@ impl Contents {
     /// For the records of an error object, which are added without asking whether the contents are full.
     pub(crate) fn indivisible(self) -> Contents {
         Contents { decoding: self.decoding.map(|decoding| Decoding { is_indivisible: true, ..decoding }), ..self }
+    }
+
+    /// Decodes with no other schemas than an earlier attempt of the plan did.
+    pub(crate) fn with_schemas(self, planned: Option<UsableSchemas>) -> Contents {
+        Contents { decoding: self.decoding.map(|decoding| Decoding { planned, ..decoding }), ..self }
+    }
+
+    /// `None` if no record was refused for its schema.
+    pub(crate) fn usable_schemas(&self) -> Option<UsableSchemas> {
+        let Decoding { schemas, unusable, .. } = self.decoding.as_ref().filter(|decoding| decoding.unusable > 0)?;
+        let ids = |is_usable| schemas.iter().filter(move |(_, schema)| schema.is_ok() == is_usable).map(|(id, _)| *id);
+        Some(match schemas.len() - unusable <= SCHEMA_IDS_MAX.min(*unusable) {
+            true => UsableSchemas::Only(ids(true).collect()),
+            false => UsableSchemas::Except(ids(false).take(SCHEMA_IDS_MAX).collect()),
+        })
     }
 
     pub(crate) fn is_mapped(&self) -> bool {
@@ -124,7 +151,12 @@ impl Contents {
             && let Some(id) = decoding.missing_schema()
         {
             let registry = decoding.mapping.registry.as_ref().expect("only a stage with a registry names schema ids");
-            let schema = self.loan.during(registry.schema(id)).await??;
+            let mut schema = self.loan.during(registry.schema(id)).await??;
+            if schema.is_ok() && decoding.planned.as_ref().is_some_and(|planned| !planned.contains(id)) {
+                schema =
+                    Err(format!("schema {id} was registered after the record was read: run `thalweg deliver retry`"));
+            }
+            decoding.unusable += usize::from(schema.is_err());
             self.memory_bytes += schema.as_ref().map_or(RECORD_BYTES, |schema| schema.bytes() as u64);
             decoding.schemas.insert(id, schema);
             self = compute(move || {

@@ -1,7 +1,7 @@
 //! Fetches schemas by id from a registry with Confluent's API.
 //!
-//! Holds: a record is refused only if the registry states that its schema id does not exist, or if the schema is unusable.
-//! Every other failure delays the delivery. Only usable schemas are cached.
+//! Holds: a record is refused only if the registry states that its schema, or one that it references, does not exist,
+//! or if the schema is unusable. Every other failure delays the delivery. Only usable schemas are cached.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,6 +24,8 @@ const CACHED_SCHEMAS_MAX: usize = 256;
 const CACHED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The registry's error code for an unknown id. A status of 404 alone may come from a proxy or from a wrong path.
 const SCHEMA_NOT_FOUND: u64 = 40403;
+/// Its codes for an unknown subject and an unknown version.
+const REFERENCE_NOT_FOUND: [u64; 2] = [40401, 40402];
 
 /// A schema, or the reason for refusing the records that name it.
 type Fetched = Result<Arc<Schema>, String>;
@@ -90,6 +92,11 @@ impl Registry {
 
     async fn fetch(&self, id: u32) -> Result<Fetched, String> {
         let subject = format!("the schema registry at {}", self.caller.origin());
+        let unknown = || Ok(Err(format!("the schema registry has no schema with id {id}")));
+        // A registry responds to such an id as it does to a wrong path.
+        if i32::try_from(id).is_err() {
+            return unknown();
+        }
         let mut fetch = SchemaFetch::new(id);
         while let Some(path) = fetch.next_path() {
             let request = Request::new("application/json", Bytes::new())
@@ -97,14 +104,20 @@ impl Registry {
                 .optional_header("Authorization", self.authorization.as_deref());
             let reply = self.caller.get(path.trim_start_matches('/'), request).await;
             let reply = reply.map_err(|error| error.told_of(&subject))?;
-            if is_unknown_id(&reply) {
-                return Ok(Err(format!("the schema registry has no schema with id {id}")));
+            match not_found_code(&reply) {
+                Some(SCHEMA_NOT_FOUND) => return unknown(),
+                Some(code) if REFERENCE_NOT_FOUND.contains(&code) => {
+                    return Ok(Err(format!("schema {id} references a schema that the registry does not have: {path}")));
+                }
+                _ => {}
             }
             if reply.status != 200 {
                 return Err(reply.told_of(&subject));
             }
             if reply.is_cut {
-                return Err(format!("the response of {subject} exceeds the maximum of {SCHEMA_BYTES_MAX} bytes"));
+                let reason = format!("the response of {subject} exceeds the maximum of {SCHEMA_BYTES_MAX} bytes");
+                let is_schema = reply.body.trim_ascii_start().starts_with(b"{");
+                return if is_schema { Ok(Err(reason)) } else { Err(reason) };
             }
             fetch.accept(&reply.body).map_err(|reason| format!("{subject}: {}", reply.quote(&reason)))?;
         }
@@ -112,7 +125,6 @@ impl Registry {
     }
 }
 
-fn is_unknown_id(reply: &Reply) -> bool {
-    reply.status == 404
-        && serde_json::from_slice::<Value>(&reply.body).is_ok_and(|body| body["error_code"] == SCHEMA_NOT_FOUND)
+fn not_found_code(reply: &Reply) -> Option<u64> {
+    (reply.status == 404).then(|| serde_json::from_slice::<Value>(&reply.body).ok()?["error_code"].as_u64())?
 }

@@ -9,6 +9,7 @@ use thalweg_catalog::Stream;
 use thalweg_client::{Client, ConsumedRecord, Position, ReadError, ReadOptions, Reason, UserRecord};
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
+use crate::compacted;
 use crate::error::TargetError;
 
 /// Where the records of a delivery come from.
@@ -32,6 +33,10 @@ impl Source<'_> {
         // Two deliveries of one name never exist at the same time.
         if newest.arrived > self.created_at {
             return Ok(true);
+        }
+        // A compacted record cannot be read by the number that its load gave it, and its shard may have been absorbed.
+        if self.stream.settings.kafka.is_compacted() && compacted::is_loaded(number) {
+            return Ok(shard.is_some() || number.created_secs() >= self.stream.created_at.secs());
         }
         if shard.is_none() { Ok(false) } else { self.still_has(newest).await }
     }

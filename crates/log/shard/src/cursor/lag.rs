@@ -101,6 +101,10 @@ impl Replica {
         let cursor = self.newest_cursor(group).filter(|cursor| cursor.generation == generation);
         let (queue, queue_has_lost) = self.queue_as_cursor(generation).unzip();
         let (cursor, start) = (cursor.or(queue).or_else(|| start.cursor()), start.since);
+        if let Some(Lag { oldest, bytes, .. }) = self.lag_with_base(group, cursor.as_ref()).await? {
+            let member = cursor.filter(|cursor| !cursor.released).map(|cursor| cursor.owner);
+            return Ok(GroupBacklog { oldest, bytes, member, ..GroupBacklog::default() });
+        }
         let (last, trim) = self.state().with(|state| (state.last(), state.trim()));
         let Some(last) = last else { return Ok(GroupBacklog::default()) };
         let done = cursor.as_ref().and_then(|cursor| cursor.done);
@@ -140,8 +144,37 @@ impl Replica {
             return Ok((unread.lag, unread.partitions));
         }
         let cursor = self.newest_cursor(&reader.group).filter(|cursor| cursor.generation == reader.generation);
-        let lag = self.lag(cursor.or_else(|| start.cursor()).as_ref(), start.since, counted_bytes).await?;
+        let cursor = cursor.or_else(|| start.cursor());
+        let lag = match self.lag_with_base(&reader.group, cursor.as_ref()).await? {
+            Some(lag) => lag,
+            None => self.lag(cursor.as_ref(), start.since, counted_bytes).await?,
+        };
         Ok((lag, Vec::new()))
+    }
+
+    /// The lag of a delivery that has yet to load the shard's compacted records; `None` for all other readers.
+    async fn lag_with_base(&self, group: &str, cursor: Option<&Cursor>) -> Result<Option<Lag>, ReadError> {
+        let unloaded = || {
+            let is_unbegun = cursor.is_none_or(|cursor| cursor.done.is_none() && !cursor.finished);
+            let closed = self.bases().current.filter(|_| is_unbegun)?;
+            let catalog = self.node().catalog()?;
+            let group = catalog.stream_by_id(self.spec().stream_id)?.groups.get(group)?;
+            let job = group
+                .job
+                .as_ref()
+                .filter(|job| group.since.is_none() && job.loads_compacted(catalog.feature_level()))?;
+            // Compacted records do not expire, so they count as waiting only since the load became due.
+            Some((closed.closing.at.max(job.changed_at), closed))
+        };
+        let Some((since, closed)) = unloaded() else { return Ok(None) };
+        let tail = self.lag(None, None, 1).await?;
+        let oldest = Some(tail.oldest.map_or(since, |oldest| oldest.min(since)));
+        Ok(Some(Lag {
+            records: tail.records + closed.base.records(),
+            bytes: tail.bytes + closed.base.bytes,
+            oldest,
+            ..tail
+        }))
     }
 
     /// Counts the records after `cursor`, or those since `start` if it has none done. It reads at most `counted_bytes`, but one

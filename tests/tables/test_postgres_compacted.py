@@ -1,0 +1,98 @@
+"""A delivery with a key loads the compacted records of a topic, and then follows it."""
+
+import json
+import os
+from contextlib import closing
+
+import pytest
+
+from brokers import Brokers
+from cluster import eventually
+from compacted import EAGER, NODE_SETTINGS
+from database import Shop
+
+MIRRORING = ["--key", "id", "--tombstones", "delete", "--map", "id=_key"]
+
+
+class Mirror(Shop):
+    def __init__(self, cluster, server):
+        super().__init__(cluster, server)
+        self.topic = f"{self.name}-topic"
+        self.source = {}
+        settings = [f"--kafka-setting={name}={value}" for name, value in EAGER.items()]
+        cluster.run("stream", "create", self.topic, "--partitions", "4", "--shards", "2", *settings)
+        self.sql("CREATE TABLE orders (id int PRIMARY KEY, v text, _seq text)")
+
+    def options(self, table=None):
+        return ["--stream", self.topic, *super().options()[2:]]
+
+    def write(self, values):
+        """`None` is a tombstone."""
+        self.source |= values
+        contents = {key: {"data": json.dumps({"v": v})} if v else {"tombstone": True} for key, v in values.items()}
+        lines = (json.dumps({"partition_key": str(key), **content}) for key, content in contents.items())
+        self.cluster.run("put", self.topic, "--input", "json", given="\n".join(lines))
+
+    def await_compaction(self, shards=(0, 1)):
+        eventually(lambda: not any(self.cluster.records(self.topic, "--shard", str(shard)) for shard in shards))
+
+    def assert_equal(self):
+        self.flush()
+        assert dict(self.sql("SELECT id, v FROM orders")) == {key: v for key, v in self.source.items() if v}
+        assert not self.refused()
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with closing(Brokers(tmp_path_factory.mktemp("compacting"), 1, **NODE_SETTINGS)) as started:
+        yield started
+
+
+@pytest.fixture
+def mirror(cluster, server):
+    with closing(Mirror(cluster, server)) as made:
+        made.write(dict.fromkeys(range(100), "first"))
+        made.write({1: "second", 2: None})
+        made.await_compaction()
+        yield made
+
+
+def test_all_keys_are_loaded_and_followed_also_after_a_split_and_a_seek(cluster, mirror):
+    assert "--key" in cluster.attempt("deliver", "create", mirror.name, *mirror.options()).stderr
+    mirror.create(*MIRRORING)
+    mirror.assert_equal()
+    cluster.run("stream", "split", mirror.topic, "0")
+    mirror.write(dict.fromkeys(range(3, 20)) | dict.fromkeys(range(90, 110), "third"))
+    mirror.assert_equal()
+    mirror.await_compaction([1, 2, 3])
+    mirror.sql("TRUNCATE orders")
+    mirror.deliver("seek", "--to", "oldest", "--yes")
+    mirror.assert_equal()
+    assert (status := cluster.attempt("status")).returncode == 0, status.stdout
+
+
+def test_a_refused_compacted_record_is_retried_unless_its_key_has_changed(mirror):
+    mirror.sql("ALTER TABLE orders ADD CONSTRAINT picky CHECK (id NOT IN (5, 6) OR v <> 'first')")
+    mirror.create(*MIRRORING)
+    mirror.flush()
+    assert len(mirror.ids()) == 97
+    mirror.write({6: "later"})
+    mirror.flush()
+    mirror.sql("ALTER TABLE orders DROP CONSTRAINT picky")
+    mirror.deliver("retry")
+    mirror.assert_equal()
+
+
+def test_an_interrupted_load_counts_as_waiting_and_writes_no_row_twice(cluster, mirror):
+    mirror.write({key: os.urandom(2_000).hex() for key in range(100, 1_500)})
+    mirror.await_compaction()
+    mirror.sql("ALTER TABLE orders ADD CONSTRAINT small CHECK (id < 1400)")
+    mirror.deliver("create", *mirror.options(), *MIRRORING)
+    mirror.problem("no error output")
+    assert cluster.attempt("deliver", "flush", mirror.name, "--timeout", "1s").returncode != 0
+    loaded = set(mirror.sql("SELECT id, xmin::text FROM orders WHERE id > 100"))
+    mirror.write({0: None, 1: "during the load"})
+    cluster.restart(0)
+    mirror.sql("ALTER TABLE orders DROP CONSTRAINT small")
+    mirror.assert_equal()
+    assert loaded and loaded < set(mirror.sql("SELECT id, xmin::text FROM orders"))
