@@ -133,7 +133,7 @@ fn a_refusal_names_its_line() {
     let unknown = cluster.apply("streams:\n  a:\nqueues:\n  q:\n    stream: b\n", &[]);
     assert!(text(&unknown.stderr).contains("set-up.yaml, line 5: queue `q` needs the stream `b`"), "{unknown:?}");
     assert_eq!(cluster.dev.ok(&["stream", "ls"]), "");
-    let by_cluster = cluster.apply("streams:\n  a:\ndeliveries:\n  d: {stream: a, to: 'ftp://lake'}\n", &[]);
-    assert!(text(&by_cluster.stderr).contains("set-up.yaml, line 4: delivery `d`"), "{by_cluster:?}");
+    let by_cluster = cluster.apply("streams:\n  a:\nqueues:\n  q: {stream: a, from: 2200-01-01T00:00:00Z}\n", &[]);
+    assert!(text(&by_cluster.stderr).contains("set-up.yaml, line 4: queue `q`"), "{by_cluster:?}");
     assert_eq!(by_cluster.status.code(), Some(2));
 }

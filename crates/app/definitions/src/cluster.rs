@@ -94,7 +94,10 @@ impl Present {
                     present.hidden.push(kind)
                 }
                 listed => {
-                    present.entries.extend(listed?.into_iter().map(|(name, values)| ((kind, name), normal(values))))
+                    let mut listed = listed?;
+                    let of_kafka = listed.extract_if(.., |(_, values)| kind == Kind::Group && values.is_null());
+                    present.kafka_groups.extend(of_kafka.map(|(name, _)| name));
+                    present.entries.extend(listed.into_iter().map(|(name, values)| ((kind, name), normal(values))))
                 }
             }
         }

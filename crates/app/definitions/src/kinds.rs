@@ -89,6 +89,8 @@ pub(crate) struct Table {
     pub(crate) defaults: fn(&Values) -> Values,
     /// Gets the present values and the wanted ones. Checks those together, and makes them as the cluster will describe them.
     pub(crate) settle: fn(&Values, &mut Values) -> Settled,
+    /// Applies the rules of the nodes to a step that sends settings.
+    pub(crate) check: fn(&Step) -> Settled,
     /// What a definition of this name needs, beside what its settings name.
     pub(crate) implied: fn(&str, &Values) -> Needed,
     /// What a deletion costs.
@@ -105,6 +107,7 @@ impl Table {
             as_written: |_| Ok(()),
             defaults: |_| json!({}),
             settle: |_, _| Ok(()),
+            check: |_| Ok(()),
             implied: |_, _| Vec::new(),
             lost_with_it: "its positions",
         }

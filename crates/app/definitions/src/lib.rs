@@ -35,6 +35,8 @@ use values::Values;
 #[derive(Clone, Debug, Default)]
 pub struct Present {
     entries: BTreeMap<(Kind, String), Values>,
+    /// The names that Kafka groups have taken, as `STREAM/GROUP`.
+    kafka_groups: Vec<String>,
     /// The kinds that the access key may not list.
     pub hidden: Vec<Kind>,
     /// Whether the cluster is a standby that is not open. What it loads is left out.

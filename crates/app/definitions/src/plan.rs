@@ -106,6 +106,11 @@ impl Plan {
                 mistakes.push(Mistake::at(entry.line, text));
                 continue;
             }
+            if *kind == Kind::Group && present.kafka_groups.contains(name) {
+                mistakes
+                    .push(Mistake::at(entry.line, format!("group `{name}` exists as a Kafka group: use another name")));
+                continue;
+            }
             let planned = step(*kind, name, entry, present.entries.get(key).unwrap_or(&Value::Null));
             match planned.and_then(|step| with_key_compared(step, entry, file, present)) {
                 Ok(step) if step.action != Action::Keep && !present.may_change(*kind) => {
@@ -270,7 +275,7 @@ fn step(kind: Kind, name: &str, entry: &Entry, before: &Values) -> Result<Step, 
         (false, true) => Action::SetSecrets,
     };
     let loss = loss(before, &after).filter(|_| action == Action::Change);
-    Ok(Step {
+    let step = Step {
         kind,
         name: name.to_owned(),
         line: Some(entry.line),
@@ -279,7 +284,12 @@ fn step(kind: Kind, name: &str, entry: &Entry, before: &Values) -> Result<Step, 
         loss,
         before: before.clone(),
         after,
-    })
+    };
+    // A definition that an earlier release accepted may stay as it is.
+    if step.sends_beside(&["paused", "secret", "headers"]) {
+        (table.check)(&step).map_err(|(setting, text)| refuse(setting, text))?;
+    }
+    Ok(step)
 }
 
 /// What a change deletes, or which protection it ends.

@@ -39,6 +39,18 @@ fn changed(
     Ok(definition)
 }
 
+fn check_timing(timing: v1::QueueTiming) -> Result<(), WireError> {
+    in_range("delay_ms", timing.delay_ms(), 0..=VISIBILITY_MS_MAX)?;
+    in_range("time_limit_ms", timing.time_limit_ms(), 0..=VISIBILITY_MS_MAX)?;
+    Ok(())
+}
+
+/// Checks the settings of a queue as a node does.
+pub fn check_settings(settings: v1::QueueSettings, timing: v1::QueueTiming) -> Result<(), WireError> {
+    changed(QueueDefinition::new(0), Some(settings), (&HashMap::new(), &[]))?;
+    check_timing(timing)
+}
+
 fn message(found: &FoundJob) -> Option<v1::Queue> {
     to_message(&found.stream, &found.group)
 }
@@ -61,8 +73,7 @@ impl QueueApi {
         timing: Option<v1::QueueTiming>,
     ) -> Result<QueueDefinition, WireError> {
         let timing = timing.unwrap_or_default();
-        in_range("delay_ms", timing.delay_ms(), 0..=VISIBILITY_MS_MAX)?;
-        in_range("time_limit_ms", timing.time_limit_ms(), 0..=VISIBILITY_MS_MAX)?;
+        check_timing(timing)?;
         if timing.delay_ms().max(timing.time_limit_ms()) > 0 && !self.node.has_level(FeatureLevel::MANAGED_JOBS).await {
             return Err(not_upgraded(Reason::InUse, "queue delays and time limits"));
         }

@@ -19,5 +19,6 @@ mod settle;
 mod supply;
 mod watch;
 
+pub use admin::check_settings;
 pub use counts::{QueueCounts, Served};
 pub use service::QueueApi;

@@ -69,7 +69,7 @@ pub(crate) enum DefinitionError {
     )]
     Credentials,
     #[error("{what} is {given}; use {min} to {max}")]
-    Bound { what: &'static str, given: String, min: String, max: String },
+    Bound { setting: &'static str, what: &'static str, given: String, min: String, max: String },
     #[error("{0} would drop records: specify a dead-letter stream, or remove the limit to retry indefinitely")]
     NeedsDeadLetters(&'static str),
     #[error(
@@ -85,7 +85,27 @@ pub(crate) enum DefinitionError {
     Filter(#[from] FilterError),
 }
 
+/// Checks settings as a node does, as far as that needs no cluster, and fills in the defaults. The error has the name of
+/// the wrong setting in a definitions file, and the reason.
+pub fn check_settings(
+    settings: TriggerSettings,
+    stream: &StreamName,
+) -> Result<TriggerSettings, (&'static str, String)> {
+    Definition::of(settings, stream).map(Definition::into_settings).map_err(|error| {
+        let setting = match error {
+            DefinitionError::Receiver | DefinitionError::Credentials => "url",
+            DefinitionError::Bound { setting, .. } => setting,
+            DefinitionError::NeedsDeadLetters(_) => "retries",
+            DefinitionError::AgeWithinWindow => "max_age",
+            DefinitionError::OwnStream(_) | DefinitionError::StreamName(_) => "dead_letters",
+            DefinitionError::Filter(_) => "filters",
+        };
+        (setting, error.to_string())
+    })
+}
+
 fn within<T: Copy + PartialOrd>(
+    setting: &'static str,
     what: &'static str,
     given: T,
     bounds: RangeInclusive<T>,
@@ -94,6 +114,7 @@ fn within<T: Copy + PartialOrd>(
     match bounds.contains(&given) {
         true => Ok(given),
         false => Err(DefinitionError::Bound {
+            setting,
             what,
             given: show(given),
             min: show(*bounds.start()),
@@ -118,20 +139,33 @@ impl Definition {
         let time: fn(u64) -> String = |millis| duration::format(Duration::from_millis(millis));
         let dead_letters: Option<StreamName> =
             (!settings.dead_letters.is_empty()).then(|| settings.dead_letters.parse()).transpose()?;
-        let batch_bytes =
-            |bytes| within("the batch size in bytes", bytes, 1_000..=BATCH_BYTES_MAX, |bytes| bytes.to_string());
+        let batch_bytes = |bytes| {
+            within("batch_bytes", "the batch size in bytes", bytes, 1_000..=BATCH_BYTES_MAX, |bytes| bytes.to_string())
+        };
         let definition = Definition {
             protocol,
             url,
             function,
-            batch_size: within("the batch size", settings.batch_size.unwrap_or(100), 1..=10_000, number)?,
+            batch_size: within("batch_size", "the batch size", settings.batch_size.unwrap_or(100), 1..=10_000, number)?,
             batch_bytes: settings.batch_bytes.map(batch_bytes).transpose()?,
-            window_ms: within("the window", settings.window_ms, 0..=300_000, time)?,
+            window_ms: within("window", "the window", settings.window_ms, 0..=300_000, time)?,
             filters: settings.filters,
             sql_filter: settings.sql_filter,
-            lanes: within("the number of lanes", settings.lanes.unwrap_or(1), 1..=10, number)?,
-            concurrency: within("the concurrency", settings.concurrency.unwrap_or(concurrency), 1..=256, number)?,
-            timeout_ms: within("the call timeout", settings.timeout_ms.unwrap_or(timeout_ms), 100..=900_000, time)?,
+            lanes: within("lanes", "the number of lanes", settings.lanes.unwrap_or(1), 1..=10, number)?,
+            concurrency: within(
+                "concurrency",
+                "the concurrency",
+                settings.concurrency.unwrap_or(concurrency),
+                1..=256,
+                number,
+            )?,
+            timeout_ms: within(
+                "call_timeout",
+                "the call timeout",
+                settings.timeout_ms.unwrap_or(timeout_ms),
+                100..=900_000,
+                time,
+            )?,
             retries: settings.retries.or(dead_letters.as_ref().map(|_| RETRIES_DEFAULT)),
             dead_letters,
             max_age_ms: settings.max_age_ms,

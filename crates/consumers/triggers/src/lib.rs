@@ -29,5 +29,6 @@ mod unfinished;
 mod work;
 
 pub use counts::{TriggerCounts, Triggered};
+pub use definition::check_settings;
 pub use service::{TriggerApi, settings_of, trigger_service};
 pub use work::{StandIn, Trigger, TriggerOptions};

@@ -94,6 +94,9 @@ const SETTINGS: &[Setting] = &[
 pub(super) const TABLE: Table = Table {
     defaults,
     settle,
+    check: |step| {
+        thalweg_delivery::check_settings(DeliverySettings { aws: step.after["aws"].text(), ..settings(step) })
+    },
     implied,
     lost_with_it: "its positions; pending records will not be delivered",
     ..Table::new("delivery", "deliveries", SETTINGS)

@@ -16,6 +16,7 @@ const SETTINGS: &[Setting] = &[FROM, WHERE.with(Rule::Fixed)];
 pub(super) const TABLE: Table =
     Table { name: forms::name_in_stream, implied: forms::stream_of_name, ..Table::new("group", "groups", SETTINGS) };
 
+/// A Kafka group is listed without values.
 pub(super) async fn list(client: &Client, streams: &[StreamDescription]) -> Result<Listed, ApplyError> {
     let mut all = Vec::new();
     for streams in streams.chunks(CALLS_MAX) {
@@ -26,9 +27,10 @@ pub(super) async fn list(client: &Client, streams: &[StreamDescription]) -> Resu
 }
 
 async fn of_stream(client: &Client, stream: &StreamDescription) -> Result<Listed, ApplyError> {
-    let groups = client.groups().list(&stream.name).await?.into_iter().filter(|group| !group.is_kafka).map(|group| {
+    let groups = client.groups().list(&stream.name).await?.into_iter().map(|group| {
         let from = forms::from(group.first_start.unwrap_or(group.start));
-        (format!("{}/{}", stream.name, group.name), json!({"from": from, "where": group.filter}))
+        let values = if group.is_kafka { json!(null) } else { json!({"from": from, "where": group.filter}) };
+        (format!("{}/{}", stream.name, group.name), values)
     });
     Ok(groups.collect())
 }

@@ -5,9 +5,9 @@ use thalweg_client::queues::{CreateQueueRequest, QueueSettings, QueueSummary, Qu
 use thalweg_client::{Client, wire};
 
 use super::forms::{self, FROM, PAUSED, STREAM, TAGS};
-use super::{Listed, Table};
+use super::{Listed, Settled, Table};
 use crate::setting::{Form, Setting, setting};
-use crate::values::{Typed, removed};
+use crate::values::{Typed, Values, removed};
 use crate::{Action, ApplyError, Cluster, Step};
 
 const SETTINGS: &[Setting] = &[
@@ -23,9 +23,19 @@ const SETTINGS: &[Setting] = &[
 
 pub(super) const TABLE: Table = Table {
     defaults: |_| json!({"visibility": 30_000, "max_receives": 6, "delay": 0, "time_limit": 0}),
+    check,
     lost_with_it: "its acknowledgements and its dead letters",
     ..Table::new("queue", "queues", SETTINGS)
 };
+
+fn settings(values: &Values) -> QueueSettings {
+    QueueSettings { visibility_ms: values["visibility"].as_u64(), max_receives: values["max_receives"].count() }
+}
+
+fn check(Step { after, .. }: &Step) -> Settled {
+    let timing = QueueTiming { delay_ms: after["delay"].as_u64(), time_limit_ms: after["time_limit"].as_u64() };
+    thalweg_queues::check_settings(settings(after), timing).map_err(|error| ("", error.message))
+}
 
 pub(super) async fn list(client: &Client) -> Result<Listed, ApplyError> {
     let entry = |queue: QueueSummary| {
@@ -48,10 +58,7 @@ pub(super) async fn list(client: &Client) -> Result<Listed, ApplyError> {
 
 pub(super) async fn apply(cluster: &Cluster, step @ Step { name, after, .. }: &Step) -> Result<(), ApplyError> {
     let queues = cluster.client.queues();
-    let settings = Some(QueueSettings {
-        visibility_ms: after["visibility"].as_u64(),
-        max_receives: after["max_receives"].count(),
-    });
+    let settings = Some(settings(after));
     let changed =
         |setting: &str| after[setting].as_u64().filter(|millis| *millis != step.before[setting].as_u64().unwrap_or(0));
     let timing = Some(QueueTiming { delay_ms: changed("delay"), time_limit_ms: changed("time_limit") });

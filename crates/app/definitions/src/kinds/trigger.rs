@@ -39,6 +39,7 @@ const SETTINGS: &[Setting] = &[
 pub(super) const TABLE: Table = Table {
     defaults,
     settle,
+    check: |step| checked(&step.after).map(drop),
     implied: |_, values| named_function(values).map(|name| ("function", Kind::Function, name)).into_iter().collect(),
     ..Table::new("trigger", "triggers", SETTINGS)
 };
@@ -47,14 +48,22 @@ fn named_function(values: &Values) -> Option<String> {
     forms::name(values["function"].as_str()?).ok()
 }
 
+fn checked(values: &Values) -> Result<TriggerSettings, (&'static str, String)> {
+    let stream = forms::stream(&values["stream"].text()).map_err(|error| ("stream", error.to_string()))?;
+    thalweg_triggers::check_settings(settings(values), &stream)
+}
+
 fn defaults(values: &Values) -> Values {
-    let (concurrency, call_timeout) = match named_function(values) {
-        Some(_) => (32, 900_000),
-        None if values["function"].is_null() => (32, 30_000),
-        None => (1, 310_000),
-    };
-    let retries = values["dead_letters"].as_str().map(|_| 5);
-    json!({"batch_size": 100, "window": 0, "lanes": 1, "concurrency": concurrency, "call_timeout": call_timeout, "retries": retries})
+    let required = ["stream", "url", "function", "dead_letters"].into_iter().map(|name| (name, values[name].clone()));
+    let filled = checked(&required.collect::<Value>()).unwrap_or_default();
+    json!({
+        "batch_size": filled.batch_size,
+        "window": filled.window_ms,
+        "lanes": filled.lanes,
+        "concurrency": filled.concurrency,
+        "call_timeout": filled.timeout_ms,
+        "retries": filled.retries,
+    })
 }
 
 /// Whether a webhook with headers gets another host. The cluster sends no stored header there.

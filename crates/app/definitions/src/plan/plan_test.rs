@@ -262,3 +262,27 @@ fn only_an_explicit_mode_reduces_encryption_and_that_is_a_loss() {
     assert_eq!(actions(&file("all"), "encryption: {}", true), []);
     assert!(refusal(&file("all"), "encryption: {default: {}}", false).contains("`mode` is missing"));
 }
+
+#[test]
+fn a_job_that_the_nodes_would_refuse_is_refused_by_the_plan() {
+    for (section, settings, reason) in [
+        ("triggers", "function: 'http://f', window: 10min", "the window is"),
+        ("triggers", "function: 'http://f', call_timeout: 1h", "the call timeout is"),
+        ("triggers", "function: 'http://f', dead_letters: b, window: 5s, max_age: 1s", "longer than the window"),
+        ("triggers", "function: 'http://f', dead_letters: a", "its own dead letters"),
+        ("queues", "visibility: 13h", "visibility"),
+        ("queues", "delay: 13h", "delay"),
+        ("deliveries", "to: 'file:///a', every: 2d", "every"),
+        ("deliveries", "to: 'file:///a', key: [id]", "`key` has no effect"),
+    ] {
+        let text = refusal("", &format!("streams: {{a: , b: }}\n{section}: {{j: {{stream: a, {settings}}}}}"), false);
+        assert!(text.contains(reason), "{text}");
+    }
+}
+
+#[test]
+fn the_name_of_a_kafka_group_is_refused_by_the_plan() {
+    let present = Present { kafka_groups: vec!["a/g".to_owned()], ..Present::default() };
+    let file = Definitions::parse("streams: {a: }\ngroups: {a/g: }", &()).unwrap();
+    assert!(Plan::new(&file, &present, false).err().unwrap()[0].text.contains("Kafka group"));
+}
