@@ -235,3 +235,15 @@ def test_the_aws_apis_refuse_with_the_remedy(cluster, table):
     cluster.run("function", "create", "f")
     with pytest.raises(ClientError, match=r"InvalidParameterValue.*start at `latest`"):
         functions.create_event_source_mapping(EventSourceArn=arn, FunctionName="f", StartingPosition="TRIM_HORIZON")
+
+
+def test_a_slow_tail_prints_a_key_that_is_overwritten_and_compacted_meanwhile(cluster):
+    topic = compacted(cluster, partitions=2)
+    cluster.run("put", topic.name, "--partition", "0", "--key", "large", given="x" * 900_000)
+    cluster.run("put", topic.name, "--partition", "1", "--key", "live", "old")
+    command = [BINARY, "tail", topic.name, "--from", "oldest", "--no-follow", "--format", "{data}"]
+    with subprocess.Popen(command, env=cluster.environment, stdout=subprocess.PIPE, text=True) as blocked:
+        assert blocked.stdout.read(1) == "x"
+        cluster.run("put", topic.name, "--partition", "1", "--key", "live", "new")
+        eventually(lambda: not topic.by_kinesis())
+        assert blocked.stdout.read().split()[1:] == ["new"]

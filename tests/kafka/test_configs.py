@@ -102,7 +102,7 @@ def test_kafka_configs_changes_and_lists_overrides(topic):
 
 def test_a_compacted_topic_keeps_recent_records_and_refuses_what_could_lose_a_key(cluster):
     topic = create(Topic(cluster, partitions=1), {"cleanup.policy": "compact"})
-    assert overrides(topic) == {"cleanup.policy": "compact", "retention.ms": "-1"}
+    assert overrides(topic) == {"cleanup.policy": "compact"}
     written = topic.write([("key", "old"), ("key", "new"), ("key", None)])
     with refusal("INVALID_RECORD"):
         topic.send([{"value": "no key"}])

@@ -77,22 +77,29 @@ def test_librdkafka_keeps_its_records_and_its_membership_across_two_expiries(top
         with_token(topic, issuer, "another").write([("key", "value")])
 
 
-def test_java_reads_a_token_file_and_writes_across_two_expiries(topic, issuer, tmp_path):
+@pytest.mark.parametrize(("project", "handler"), [("java", None), ("java-3.9", "TokenFileLogin")])
+def test_java_reads_its_token_file_again_and_writes_across_two_expiries(topic, issuer, tmp_path, project, handler):
     file, package = tmp_path / "token", "org.apache.kafka.common.security.oauthbearer"
-    file.write_text(issuer.token())
+    expiry = int(time.time()) + 20
+    file.write_text(issuer.token(exp=expiry))
     settings = {
         "security.protocol": "SASL_PLAINTEXT",
         "sasl.mechanism": "OAUTHBEARER",
-        "sasl.login.callback.handler.class": f"{package}.OAuthBearerLoginCallbackHandler",
+        "sasl.login.callback.handler.class": handler or f"{package}.OAuthBearerLoginCallbackHandler",
         "sasl.oauthbearer.token.endpoint.url": f"file:{file}",
         "sasl.jaas.config": f'{package}.OAuthBearerLoginModule required extension_role="{topic.name}";',
     }
-    program, *options = java("Client", settings)
+    program, *options = java("Client", settings, project)
     client = [program, f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:{file}", *options]
     place, values = [topic.cluster.servers, topic.name], ["first"]
     with subprocess.Popen([*client, "write", *place], stdin=subprocess.PIPE, text=True, bufsize=1) as writer:
         writer.stdin.write("key\tfirst\n")
         eventually(lambda: writer.poll() or with_key(topic, KEY).ends()[0])
+        file.write_text(issuer.token(sub="renewed"))
+        # A node tolerates an expired token for a minute, so the role stops trusting it instead.
+        topic.cluster.run("role", "change", topic.name, "--subject", "app", "--subject", "renewed")
+        time.sleep(max(0, expiry - time.time()))
+        topic.cluster.run("role", "change", topic.name, "--subject", "renewed")
         for value in across_two_expiries():
             writer.stdin.write(f"key\t{value}\n")
             values.append(value)
@@ -135,3 +142,13 @@ def test_the_credentials_of_a_session_work_until_it_expires(cluster, topic, issu
     own.write([("key", "value")], {"enable.idempotence": False})
     eventually(lambda: time.time() > session["Expiration"].timestamp() + 1)
     assert "expired" in await_refused_login(own.producer({"error_cb": errors.append}), errors)
+
+
+def test_status_names_a_missing_topic_while_a_producer_waits_for_it(cluster):
+    missing = Topic(cluster, 1)
+    producer = with_key(missing, KEY).producer({"topic.metadata.propagation.max.ms": 120_000})
+    producer.produce(missing.name, "waiting")
+    eventually(lambda: f"(topic {missing.name})" in cluster.attempt("status").stdout)
+    missing.create(1)
+    assert producer.flush(PATIENCE_SECONDS) == 0
+    eventually(lambda: "keeps asking" not in cluster.attempt("status").stdout)

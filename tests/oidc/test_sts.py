@@ -7,6 +7,8 @@ from contextlib import closing
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
+from urllib.parse import urlencode
+from urllib.request import Request, urlopen
 
 import pytest
 
@@ -57,6 +59,19 @@ def test_a_session_lasts_an_hour_and_has_the_rights_of_its_role(cluster, issuer)
     with refused("AccessDeniedException"):
         kinesis.put_record(StreamName="ready", PartitionKey="k", Data=b"1")
     eventually(lambda: cluster.has_logged("thalweg::audit", "AssumeRoleWithWebIdentity", "subject app"))
+
+
+@pytest.mark.parametrize("method", ["GET", "POST"])
+def test_the_parameters_may_be_in_the_query_string_and_the_token_is_not_logged(cluster, issuer, method):
+    token = issuer.token()
+    query = {"Action": "AssumeRoleWithWebIdentity", "RoleArn": arn("app"), "RoleSessionName": "fluent-bit"}
+    address = f"http://{cluster.servers}/?Version=2011-06-15&{urlencode(query)}&WebIdentityToken={token}"
+    with urlopen(Request(address, method=method)) as response:
+        assert b"<SecretAccessKey>" in response.read()
+    with pytest.raises(OSError, match="400"):
+        urlopen(Request(address + "AAAA", method=method))
+    eventually(lambda: cluster.has_logged("thalweg::audit", "signature"))
+    assert token.split(".")[-1][:20] not in cluster.log()
 
 
 def test_a_policy_that_denies_a_role_denies_its_sessions(cluster, issuer):

@@ -13,11 +13,27 @@ def write_properties(path, settings):
     path.write_text("".join(f"{name}={value}\n" for name, value in settings.items()), encoding="latin-1")
 
 
-class Debezium:
-    """Captures `public.orders` once per feed, into the topic `FEED.public.orders`. It sets only required settings."""
+def postgres_connector(server, feed, converter):
+    """Captures `public.orders` into the topic `FEED.public.orders`. `converter` lacks the prefix `key.` or `value.`."""
+    return {
+        "name": feed,
+        "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
+        "plugin.name": "pgoutput",
+        "slot.name": feed,
+        "database.hostname": "127.0.0.1",
+        "database.port": server.port,
+        "database.user": "debezium",
+        "database.password": PASSWORD,
+        "database.dbname": "postgres",
+        "table.include.list": "public.orders",
+        "topic.prefix": feed,
+    } | {f"{part}.{name}": value for part in ("key", "value") for name, value in converter.items()}
 
-    def __init__(self, folder, cluster, server, feeds):
-        """`feeds` has the converter settings of each feed, without the prefix `key.` or `value.`."""
+
+class Debezium:
+    """A worker with only the required settings."""
+
+    def __init__(self, folder, cluster, connectors):
         worker = {
             "bootstrap.servers": cluster.environment["THALWEG_ENDPOINT"],
             "key.converter": JSON_CONVERTER,
@@ -28,22 +44,8 @@ class Debezium:
             "plugin.discovery": "service_load",
         }
         write_properties(folder / "worker.properties", worker)
-        for feed, converter in feeds.items():
-            connector = {
-                "name": feed,
-                "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
-                "plugin.name": "pgoutput",
-                "slot.name": feed,
-                "database.hostname": "127.0.0.1",
-                "database.port": server.port,
-                "database.user": "debezium",
-                "database.password": PASSWORD,
-                "database.dbname": "postgres",
-                "table.include.list": "public.orders",
-                "topic.prefix": feed,
-            }
-            connector |= {f"{part}.{name}": value for part in ("key", "value") for name, value in converter.items()}
-            write_properties(folder / f"connector-{feed}.properties", connector)
+        for connector in connectors:
+            write_properties(folder / f"connector-{connector['name']}.properties", connector)
         self.log = folder / "log"
         with self.log.open("wb") as log:
             command = [Path(__file__).parent / "kafka_connect/run", folder]

@@ -14,7 +14,7 @@ import database
 import debezium_table as source
 from cluster import Cluster, eventually
 from database import PASSWORD, Shop, succeed
-from debezium import JSON_CONVERTER, Debezium
+from debezium import JSON_CONVERTER, Debezium, postgres_connector
 from registry import Registry
 
 ROUNDS = 3
@@ -103,7 +103,8 @@ def twins(tmp_path_factory):
             "avro": {"converter": "AvroConverter", "converter.schema.registry.url": registry.url},
             "schemaless": {"converter": JSON_CONVERTER, "converter.schemas.enable": "false"},
         }
-        debezium = stack.enter_context(closing(Debezium(tmp_path_factory.mktemp("connect"), cluster, server, feeds)))
+        connectors = [postgres_connector(server, feed, converter) for feed, converter in feeds.items()]
+        debezium = stack.enter_context(closing(Debezium(tmp_path_factory.mktemp("connect"), cluster, connectors)))
 
         def wait_for(condition):
             eventually(lambda: debezium.check() or all(map(condition, twins.values())))

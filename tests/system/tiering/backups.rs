@@ -15,7 +15,7 @@ use super::storage::{Bucket, Gate};
 use super::{DAY, PATIENCE, keep_local, one_node, orders, size_is, start, texts, tier};
 use crate::backup::{records, restore};
 
-async fn back_up(client: &Client, store: &Store) -> Created {
+pub(super) async fn back_up(client: &Client, store: &Store) -> Created {
     thalweg_backup::create(client, store, &[], SystemClock.now(), &Progress::default()).await.unwrap()
 }
 

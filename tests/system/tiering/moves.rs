@@ -125,3 +125,14 @@ async fn an_object_that_is_damaged_at_both_locations_remains_a_problem_after_the
     move_has_ended(&client).await;
     has_problem(&client, &name).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_manual_backup_at_the_former_location_copies_the_records() {
+    let (old, new) = (Bucket::in_memory().await, Bucket::in_memory().await);
+    let (_cluster, client) = one_node(&old, DAY).await;
+    tier(&client, &["a"]).await;
+    client.tiering().set(&copy(&client, &old, &new).await).await.unwrap();
+    move_has_ended(&client).await;
+    assert!(super::backups::back_up(&client, &old.store()).await.new_bytes > 0);
+    assert_eq!(super::backups::back_up(&client, &new.store()).await.new_bytes, 0);
+}

@@ -57,8 +57,10 @@ impl StsApi {
 }
 
 /// Whether a request is for STS. An unsigned form counts too, because SDKs do not sign `AssumeRoleWithWebIdentity`.
+/// Some clients, such as Fluent Bit, send its parameters in the query string.
 pub(crate) fn is_asked(parts: &Parts) -> bool {
-    let is_query = || parts.method == Method::POST && parts.uri.path() == "/" && is_form(parts);
+    let names_exchange = || field(query(parts), "Action").is_some_and(|name| name == web_identity::OPERATION);
+    let is_query = || parts.uri.path() == "/" && (parts.method == Method::POST && is_form(parts) || names_exchange());
     !parts.headers.contains_key("x-amz-target") && signed_service(parts).map_or_else(is_query, |name| name == SCOPE)
 }
 

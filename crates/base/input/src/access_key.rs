@@ -41,7 +41,7 @@ pub struct ProfileKey {
 pub fn of_profile(text: &str, profile: &str) -> Option<ProfileKey> {
     let (mut id, mut secret, mut token) = (None, None, None);
     let mut is_ours = profile == DEFAULT_PROFILE;
-    for line in text.lines().map(trim_invisible) {
+    for line in text.lines().map(without_comment).map(trim_invisible) {
         if let Some(section) = line.strip_prefix('[') {
             is_ours = section.trim_end_matches(']').trim() == profile;
             continue;
@@ -62,6 +62,17 @@ pub fn of_profile(text: &str, profile: &str) -> Option<ProfileKey> {
     Some(ProfileKey { id: id?, secret: secret?, token })
 }
 
+/// A comment begins with `#` or `;` after white space, unless that is quoted or begins the value.
+fn without_comment(line: &str) -> &str {
+    let begins_comment = |before: &&str| {
+        let is_quoted = ['"', '\''].iter().any(|quote| before.matches(*quote).count() % 2 == 1);
+        let mut words = before.split(|c: char| c == '=' || c.is_whitespace()).filter(|word| !word.is_empty());
+        let is_complete = before.contains(']') || words.nth(1).is_some();
+        before.ends_with(char::is_whitespace) && is_complete && !is_quoted
+    };
+    line.match_indices(['#', ';']).map(|(at, _)| &line[..at]).find(begins_comment).unwrap_or(line)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -72,6 +83,7 @@ mod tests {
         for saved in [
             "# note\n[default]\naws_access_key_id = AKIA1\naws_secret_access_key = s/+=1\n",
             "[other]\naws_access_key_id=X\naws_secret_access_key=Y\n[default]\r\naws_access_key_id=AKIA1\r\naws_secret_access_key=s/+=1",
+            "[default] # ours\naws_access_key_id = AKIA1 ; it's new\naws_secret_access_key = 's/+=1'\t# a # b\n",
             "AWS_ACCESS_KEY_ID      AKIA1\nAWS_SECRET_ACCESS_KEY  s/+=1\n",
             "export AWS_ACCESS_KEY_ID=\"AKIA1\"\nexport AWS_SECRET_ACCESS_KEY='s/+=1'\n",
             "{\"id\":\"AKIA1\",\"secret\":\"s/+=1\",\"description\":\"\"}\n",
@@ -80,6 +92,13 @@ mod tests {
         }
         for other in ["", "[other]\naws_access_key_id=X\naws_secret_access_key=Y", "aws_access_key_id = A", "{}"] {
             assert_eq!(parse(other), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn a_secret_may_contain_the_signs_of_comments() {
+        for (saved, secret) in [("#a;b#", "#a;b#"), ("'a #b'", "a #b"), ("a== # padded", "a==")] {
+            assert_eq!(parse(&format!("{ID} = A\n{SECRET} = {saved}")).unwrap().1, secret);
         }
     }
 }

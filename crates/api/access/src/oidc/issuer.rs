@@ -84,6 +84,8 @@ pub struct Issuer {
 #[derive(Default)]
 struct State {
     keys: Arc<KeySet>,
+    /// Those of the `keys` that only the issuer's own address lists.
+    published: KeySet,
     discovery: Option<Arc<Discovery>>,
     fetches_ended: u64,
     /// Why the last fetch failed.
@@ -176,11 +178,44 @@ impl Issuer {
             None => Location::Url(self.discover().await?.jwks_uri.clone()),
         };
         let keys = KeySet::parse(&self.client.get(&location).await?)?;
-        self.state.send_modify(|state| state.keys = Arc::new(keys));
+        let published = self.published_keys(&location, &keys).await;
+        self.state.send_modify(|state| {
+            if let Ok(published) = &published {
+                state.published = published.clone();
+            }
+            state.keys = Arc::new(keys.with(&state.published));
+        });
+        published?;
         if self.settings.is_for_sign_on && self.settings.keys.is_some() {
             self.discover().await?;
         }
         Ok(())
+    }
+
+    /// The API server of EKS before 1.34 does not list the key that signs its tokens. The node's own token reveals that,
+    /// so no caller can make the node fetch from another address.
+    async fn published_keys(&self, location: &Location, listed: &KeySet) -> Result<KeySet, String> {
+        let Location::Kubernetes(_, folder) = location else { return Ok(KeySet::default()) };
+        let own = self.client.get(&Location::File(folder.join("token"))).await?;
+        let lacks_key = |keys: &KeySet| {
+            Token::parse(own.trim()).is_ok_and(|own| matches!(keys.verify(&own), Err(TokenRefusal::UnknownKey(_))))
+        };
+        if !lacks_key(listed) {
+            return Ok(KeySet::default());
+        }
+        let fetching = async {
+            if !is_protected_url(self.url()) {
+                return Err("its name is not an https URL".to_owned());
+            }
+            let location = Location::Url(self.discover().await?.jwks_uri.clone());
+            let keys = KeySet::parse(&self.client.get(&location).await?)?;
+            if lacks_key(&keys) { Err("it lists only other keys".to_owned()) } else { Ok(keys) }
+        };
+        fetching.await.map_err(|why| {
+            format!(
+                "the API server does not list the key of the node's own token, and the issuer did not provide it: {why}"
+            )
+        })
     }
 
     async fn discover(&self) -> Result<Arc<Discovery>, String> {

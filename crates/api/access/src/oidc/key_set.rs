@@ -12,9 +12,10 @@ use super::token::{Claims, Token};
 /// The most keys that are tried for a token which names none.
 const CANDIDATES_MAX: usize = 8;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct KeySet(Vec<Key>);
 
+#[derive(Clone)]
 struct Key {
     id: Option<String>,
     /// The only algorithm for this key, if the issuer states one.
@@ -30,6 +31,11 @@ impl KeySet {
             return Err("the key set contains no public signing key".to_owned());
         }
         Ok(KeySet(keys))
+    }
+
+    pub(super) fn with(mut self, more: &KeySet) -> KeySet {
+        self.0.extend_from_slice(&more.0);
+        self
     }
 
     pub(super) fn verify(&self, token: &Token<'_>) -> Result<Claims, TokenRefusal> {

@@ -71,6 +71,8 @@ struct Documents {
     /// `None` during an outage.
     key_set: Mutex<Option<String>>,
     fetches: AtomicU64,
+    own_token: String,
+    keys_of_api_server: String,
 }
 
 impl IssuerClient for Documents {
@@ -81,7 +83,11 @@ impl IssuerClient for Documents {
                     json!({"issuer": URL, "jwks_uri": URL, "authorization_endpoint": URL, "token_endpoint": URL});
                 return Ok(found.to_string());
             }
-            assert_eq!(*location, Location::Url(URL.to_owned()));
+            match location {
+                Location::File(_) => return Ok(self.own_token.clone()),
+                Location::Kubernetes(..) => return Ok(self.keys_of_api_server.clone()),
+                Location::Url(url) => assert_eq!(url, URL),
+            }
             self.fetches.fetch_add(1, Ordering::Relaxed);
             self.key_set.lock().clone().ok_or_else(|| "connection refused".to_owned())
         })
@@ -292,5 +298,32 @@ proptest! {
         let changed = [&token[..at], &other, &token[at + 1..]].concat();
         let verified = Token::parse(&changed).and_then(|token| KeySet::parse(&key.key_set()).unwrap().verify(&token));
         prop_assert_eq!(verified.is_ok(), changed == token);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_public_issuer_is_asked_only_if_the_api_server_lacks_the_signing_key() {
+    let key = SigningKey::new("signing");
+    let token = key.token(json!({}));
+    for (listed, is_listed) in [(&key, true), (&SigningKey::new("other"), false)] {
+        let documents = Arc::new(Documents {
+            own_token: token.clone(),
+            keys_of_api_server: listed.key_set(),
+            ..Documents::default()
+        });
+        let keys = Some(Location::Kubernetes(String::new(), "account".into()));
+        let issuer =
+            Issuer::new(IssuerSettings { url: URL.to_owned(), keys, ..IssuerSettings::default() }, documents.clone());
+        let (report, problem) = watch::channel(None);
+        tokio::spawn(issuer.clone().follow(move |found| drop(report.send_replace(found))));
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!(problem.borrow().as_ref().map(|text| text.contains("own token")), (!is_listed).then_some(true));
+        // The key stays in use during a later outage.
+        for published in [Some(key.key_set()), None] {
+            *documents.key_set.lock() = published;
+            sleep(Duration::from_secs(100)).await;
+            assert!(issuer.verify(&super::token::Token::parse(&token).unwrap()).await.is_ok());
+        }
+        assert_eq!(documents.fetches.load(Ordering::Relaxed) == 0, is_listed);
     }
 }
