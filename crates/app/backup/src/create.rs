@@ -37,6 +37,7 @@ use crate::outage::Outage;
 use crate::scheduled::Schedule;
 use crate::scheduled::previous::{Previous, PreviousStream};
 use crate::scheduled::probes::Watched;
+use crate::tiered::is_former_location;
 use crate::used::Used;
 use crate::{
     BackupError, Memory, Progress, Stale, TableInBackup, jobs, keys, layout, owners, set_aside, set_back, tables,
@@ -73,7 +74,15 @@ pub async fn create(
     now: UnixMillis,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
-    let how = How { without_majority: false, schedule: None, known: &[], memory: &Memory::of_command(), now };
+    let refers_to_tiered = !is_former_location(client, store, now.0).await;
+    let how = How {
+        without_majority: false,
+        refers_to_tiered,
+        schedule: None,
+        known: &[],
+        memory: &Memory::of_command(),
+        now,
+    };
     create_from(client, store, streams, how, progress).await
 }
 
@@ -86,7 +95,15 @@ pub async fn create_without_majority(
     now: UnixMillis,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
-    let how = How { without_majority: true, schedule: None, known: &[], memory: &Memory::of_command(), now };
+    let refers_to_tiered = !is_former_location(client, store, now.0).await;
+    let how = How {
+        without_majority: true,
+        refers_to_tiered,
+        schedule: None,
+        known: &[],
+        memory: &Memory::of_command(),
+        now,
+    };
     create_from(client, store, streams, how, progress).await
 }
 
@@ -101,7 +118,14 @@ pub async fn create_scheduled(
     memory: &Memory,
     now: UnixMillis,
 ) -> Result<Created, BackupError> {
-    let how = How { without_majority: false, schedule: Some(schedule), known: all, memory, now };
+    let how = How {
+        without_majority: false,
+        refers_to_tiered: schedule.refers_to_tiered,
+        schedule: Some(schedule),
+        known: all,
+        memory,
+        now,
+    };
     create_from(client, store, &[], how, &Progress::default()).await
 }
 
@@ -109,6 +133,8 @@ pub async fn create_scheduled(
 #[derive(Clone, Copy)]
 struct How<'a> {
     without_majority: bool,
+    /// Whether the backup may name the tiered objects at its location instead of copying their records.
+    refers_to_tiered: bool,
     schedule: Option<&'a Schedule>,
     /// Streams that the caller knows to exist.
     known: &'a [StreamName],

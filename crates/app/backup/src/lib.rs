@@ -63,7 +63,8 @@ pub use manifest::{Backup, Listed, ManifestError, StreamInBackup, list};
 pub use memory::Memory;
 pub use progress::Progress;
 pub use restore::{
-    LeftOut, Restore, RestoreOptions, Restored, begun, restore, restore_with_jobs, restore_with_options,
+    LeftOut, Restore, RestoreOptions, Restored, begun, partitions_without_gap, restore, restore_with_jobs,
+    restore_with_options,
 };
 pub use stale::Stale;
 pub use tables::TableInBackup;

@@ -227,6 +227,18 @@ pub(crate) async fn restore_content(
     })
 }
 
+/// The partitions of a restored topic that continue from the clock despite a gap, because their last offset is unknown.
+pub fn partitions_without_gap(topic: &StreamDefinition) -> Vec<thalweg_types::Partition> {
+    let mut found = Vec::new();
+    for shard in topic.leaves().filter(|shard| shard.offsets.gap.is_some()) {
+        let Some(layout) = shard.offsets.layout.resolve(topic.settings.partitions) else { continue };
+        let from_clock = thalweg_catalog::ShardOffsets::floor_from_clock(shard.created_at);
+        let floors = layout.within(shard.range).zip(&shard.offsets.floors);
+        found.extend(floors.filter(|(_, floor)| **floor == from_clock).map(|(partition, _)| partition));
+    }
+    found
+}
+
 /// Sends empty pages to the first shard, whose node would otherwise report the restore as stopped.
 async fn send_heartbeats(first_shard: Option<ShardWriter<'_>>) -> Infallible {
     let Some(writer) = first_shard else { return std::future::pending().await };

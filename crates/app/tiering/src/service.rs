@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use thalweg_backup::tiered::ShardKey;
+use thalweg_backup::tiered::{PROBE_MISSING, PROBES};
 use thalweg_catalog::{CatalogOperation, FeatureLevel, OwnedLocation, Refusal, StorageAddress, TieringChange};
 use thalweg_ownership::OwnershipError;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
@@ -30,7 +31,6 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Storage may be silent after its start, so a caller that has the time asks again.
 const SILENT: &str = "the storage did not respond";
-const PROBES: &str = "probes";
 const DELETE_AFTER_SECS: u64 = 24 * 3_600;
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -218,8 +218,7 @@ async fn find_probe(storage: &Storage, probe: u64) -> Result<(), String> {
         let is_listed = storage.objects.files(PROBES).await?.contains(&name);
         Ok(is_listed && storage.objects.get_file(PROBES, &name).await?.is_some())
     });
-    let unshared = "it cannot find an object that was just written; all nodes need the same storage";
-    if found.await? { Ok(()) } else { Err(unshared.to_owned()) }
+    if found.await? { Ok(()) } else { Err(PROBE_MISSING.to_owned()) }
 }
 
 #[tonic::async_trait]

@@ -75,6 +75,18 @@ impl Tiering {
         call!(self, abandon_tiered_object, request.clone())
     }
 
+    /// For backups: the storage and the folder, without a request to the storage.
+    #[doc(hidden)]
+    pub async fn settings(&self) -> Result<TieringDescription, CallError> {
+        call!(self, describe_tiering, v1::DescribeTieringRequest { settings_only: true })
+    }
+
+    /// For backups: lets any node read an object of the storage.
+    #[doc(hidden)]
+    pub async fn probe(&self, request: v1::ProbeTieringRequest) -> Result<(), CallError> {
+        call!(self, probe_tiering, request.clone()).map(drop)
+    }
+
     /// For nodes: lets the node at `address` read an object of the storage, once.
     #[doc(hidden)]
     pub async fn probe_at(

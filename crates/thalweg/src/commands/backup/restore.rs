@@ -99,6 +99,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
         let result = match watched(Some(&client), &format!("restoring {name}"), &done, work).await {
             Ok(restored) => {
                 tell_missing(&restored);
+                args.offsets.warn_of_jumps(&client, &name).await;
                 listing.push(cells(&restored), described_restore(&restored));
                 restored_now.push(name);
                 continue;

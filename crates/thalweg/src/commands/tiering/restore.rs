@@ -93,7 +93,10 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let work = restore_stream(&client, &store, wanted, options, &done);
     let take_back = format!("or remove the unfinished stream with `thalweg stream delete {name}`");
     match watched(Some(&client), &format!("restoring {name}"), &done, work).await {
-        Ok(restored) => show(stream, &restored, args.output.format()),
+        Ok(restored) => {
+            args.offsets.warn_of_jumps(&client, &name).await;
+            show(stream, &restored, args.output.format())
+        }
         Err(BackupError::Call(error)) if error.reason() == Some(Reason::AlreadyExists) => Err(error.into()),
         Err(error @ BackupError::Damaged { .. }) => {
             let text =

@@ -27,7 +27,7 @@ impl ShardCopy<'_> {
     }
 
     fn coverage_from(&self, end: &ShardEnd, from: u64) -> Option<Coverage> {
-        if self.how.schedule.is_some_and(|schedule| !schedule.refers_to_tiered) {
+        if !self.how.refers_to_tiered {
             return None;
         }
         let tiered = end.tiered.as_ref().filter(|tiered| tiered.next_index <= end.index)?;
