@@ -42,11 +42,23 @@ Start here: `thalweg dev`, then from a second terminal `thalweg stream create or
 /// A durable, replicated stream service: the Kinesis you run yourself.
 #[derive(Debug, Parser)]
 #[command(name = "thalweg", version, about = ABOUT, after_help = AFTER_HELP, subcommand_required = true)]
-#[command(arg_required_else_help = true, max_term_width = 100)]
+#[command(arg_required_else_help = true, max_term_width = 100, mut_subcommands = with_output)]
 pub(crate) struct Cli {
     /// What to do.
     #[command(subcommand)]
     pub(crate) command: Command,
+}
+
+/// Lets the commands that print no result accept `-o`, because scripts pass it to every command.
+fn with_output(command: clap::Command) -> clap::Command {
+    /// These print something that has no other format.
+    const UNFORMATTED: [&str; 8] =
+        ["completions", "console", "decrypt-withdrawn", "invoke", "run", "save", "server", "work"];
+    let has_option = command.get_arguments().any(|it| it.get_short() == Some('o') || it.get_id() == "output");
+    if command.has_subcommands() || has_option || UNFORMATTED.contains(&command.get_name()) {
+        return command.mut_subcommands(with_output);
+    }
+    command.arg(clap::Arg::new("output").short('o').long("output").value_parser(clap::value_parser!(Format)).hide(true))
 }
 
 /// The commands, in the order of `--help`: clusters, streams, consumers, jobs, definitions, data protection, operations.

@@ -72,6 +72,13 @@ fn every_ls_of_a_cluster_works_without_arguments() {
 }
 
 #[test]
+fn commands_without_a_result_accept_an_output_format() {
+    for (path, _) in commands().iter().filter(|(_, it)| ["delete", "check", "use", "remove"].contains(&it.get_name())) {
+        assert!(are_understood(path, &["-o", "json"]), "{path}");
+    }
+}
+
+#[test]
 fn the_option_stream_can_replace_every_argument_for_a_stream() {
     let mut all = commands();
     all.retain(|(path, command)| {

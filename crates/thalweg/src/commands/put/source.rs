@@ -139,7 +139,12 @@ impl OpenFile {
             if split.is_none() && file.metadata().await.is_ok_and(|metadata| metadata.is_file()) {
                 let read = (&mut file).take(HEAD_BYTES as u64).read_to_end(&mut head).await;
                 let is_whole = read.with_context(|| format!("cannot read `{shown}`"))? < HEAD_BYTES;
-                split = Some(split::detect(path, &head, is_whole, saved_as));
+                let detected = split::detect(path, &head, is_whole, saved_as);
+                if let Some(why) = split::obstacle(&head, detected, saved_as) {
+                    let otherwise = "@FILE writes it as one record, and --split lines splits its bytes at each LF";
+                    return Err(Failure::usage(format!("`{shown}` {why}. {otherwise}")).into());
+                }
+                split = Some(detected);
             }
             (Some(shown.to_string().into()), Box::new(std::io::Cursor::new(head).chain(file)))
         };
@@ -216,5 +221,26 @@ mod tests {
     async fn a_file_that_is_not_there_is_told_before_anything_is_read() {
         let missing = vec![PathBuf::from("-"), PathBuf::from("/nonexistent/file")];
         assert!(Source::new(Vec::new(), missing, SavedAs::Marked, None).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_file_without_lines_is_refused_with_the_cause_unless_its_split_is_given() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (content, cause) in [
+            (&b"\x1f\x8b\x08abc\ndef"[..], Some("gzip")),
+            (b"PAR1\x15\x04", Some("Parquet")),
+            (b"{}\r{}\r", Some("CR alone")),
+            (b"\xff\xfea\0\r\0b\0", Some("CR alone")),
+            (b"a\r\nb\r\n", None),
+            (b"a\rb\nc\n", None),
+            (b"[\r1,\r2\r]", None),
+        ] {
+            std::fs::write(&file, content).unwrap();
+            for (split, cause) in [(None, cause), (Some(Split::Lines), None)] {
+                let error = OpenFile::new(file.path(), SavedAs::Marked, split).await.err().map(|it| it.to_string());
+                assert_eq!(error.is_some(), cause.is_some(), "{content:?}: {error:?}");
+                assert!(error.unwrap_or_default().contains(cause.unwrap_or_default()));
+            }
+        }
     }
 }

@@ -68,7 +68,9 @@ pub(super) async fn run(
     let mut tail = TopicTail { client: connection.watcher(), args, routing, arrivals: since..before, sieve, printer };
     let partitions = connection.attend(format!("reading `{}`", args.stream), tail.print_existing()).await?;
     match end {
-        Some(_) => Ok(()),
+        Some(EndPosition::Before(_)) => Ok(()),
+        Some(_) if args.last.is_some() => Ok(()),
+        Some(_) => connection.attend(format!("reading `{}`", args.stream), tail.print_replacements(partitions)).await,
         None => connection.attend(following(args), tail.follow(&partitions)).await,
     }
 }
@@ -112,6 +114,17 @@ impl TopicTail<'_> {
                     return Ok(());
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// If compaction has passed the end that was looked up, it may have removed a record before that was read. The key's
+    /// value is then among the later records.
+    async fn print_replacements(&mut self, mut partitions: Vec<PartitionRecords>) -> anyhow::Result<()> {
+        while !partitions.is_empty() && !self.sieve.is_done() {
+            let lookups = stream::iter(partitions).map(PartitionRecords::rest_if_compacted).buffered(LOOKUPS_MAX);
+            partitions = lookups.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
+            self.print_all(&partitions).await?;
         }
         Ok(())
     }

@@ -10,6 +10,43 @@ use thalweg_input::lines::{SavedAs, Transcoder};
 use super::csv::SEPARATORS;
 use super::{Split, Splitter};
 
+/// Why a file that begins with `head` cannot be split as detected, with the remedy.
+pub(crate) fn obstacle(head: &[u8], split: Split, saved_as: SavedAs) -> Option<String> {
+    if saved_as == SavedAs::Bytes {
+        return None;
+    }
+    let convert = |what: &str, command: &str| Some(format!("{what}: convert it first, for example with `{command}`"));
+    let export = |what: &str| Some(format!("is {what}: export its records as JSON Lines or CSV"));
+    match head {
+        [0x1f, 0x8b, ..] => convert("is compressed with gzip", "gunzip --keep FILE"),
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => convert("is compressed with Zstandard", "unzstd FILE"),
+        [b'B', b'Z', b'h', _, b'1', b'A', b'Y', ..] => convert("is compressed with bzip2", "bunzip2 --keep FILE"),
+        [0xfd, b'7', b'z', b'X', b'Z', ..] => convert("is compressed with xz", "unxz --keep FILE"),
+        [0x04, 0x22, 0x4d, 0x18, ..] => convert("is compressed with LZ4", "unlz4 FILE"),
+        [0x82, b'S', b'N', b'A', b'P', ..] | [0xff, 6, 0, 0, b's', ..] => export("compressed with Snappy"),
+        [b'P', b'K', 3, 4, ..] | [b'7', b'z', 0xbc, 0xaf, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
+            export("an archive or a spreadsheet")
+        }
+        [b'P', b'A', b'R', b'1', 0x15, ..] => export("a Parquet file"),
+        [b'O', b'b', b'j', 1, ..] => export("an Avro container file"),
+        _ if head.starts_with(b"SQLite format 3\0") => export("a SQLite database"),
+        _ if head.get(256..262) == Some(b"\0ustar") => convert("is a tar archive", "tar -xf FILE"),
+        _ if split != Split::Json && has_cr_line_ends(head, saved_as) => {
+            convert("has lines that end with CR alone", "mac2unix FILE")
+        }
+        _ => None,
+    }
+}
+
+/// Whether the first line ends with CR alone, and most others do. A spreadsheet still writes LF within a cell.
+fn has_cr_line_ends(head: &[u8], saved_as: SavedAs) -> bool {
+    let mut text = Vec::<u8>::new();
+    let _ = Transcoder::new(saved_as).feed(head, true, &mut |piece| text.extend(piece.unwrap_or_default()));
+    let text = text.trim_ascii_end();
+    let bare = text.windows(2).filter(|pair| pair[0] == b'\r' && pair[1] != b'\n').count();
+    first_line(text).trim_ascii_end().contains(&b'\r') && bare >= text.split(|byte| *byte == b'\n').count()
+}
+
 /// `head` is the whole file if it `is_whole`, and otherwise longer than any record.
 pub(crate) fn detect(path: &Path, head: &[u8], is_whole: bool, saved_as: SavedAs) -> Split {
     let mut text = Vec::new();

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use thalweg_client::internal::PartitionReader;
 use thalweg_client::plain::{SeekPartitionRequest, SeekPartitionResponse, SeekTo};
 use thalweg_client::{CallError, Client, ConsumedRecord, PartitionOffset, ShardId, StreamName, UnixMillis, UserRecord};
-use thalweg_types::{Partition, TopicBatch, TopicRecord};
+use thalweg_types::{Partition, TopicBatch, TopicRecord, is_base};
 
 use crate::commands::tail::print::no_sequence_number;
 
@@ -55,6 +55,18 @@ impl PartitionRecords {
         let start = SeekPartitionResponse { offset: offsets.start, ..self.found.clone() };
         let reader = PartitionReader::following(&self.client, &self.topic, self.partition, &start)?;
         Ok(Pages { reader, partition: self.partition, unread: offsets, page_bytes: PAGE_BYTES })
+    }
+
+    /// The records that were written since the lookup, if compaction has already reached them.
+    pub(super) async fn rest_if_compacted(self) -> Result<Option<PartitionRecords>, CallError> {
+        let end = self.found.end_offset;
+        let next = self.pages(end..u64::MAX)?.reader.next(1, Duration::ZERO).await?;
+        if !next.batches.iter().any(|(batch, _)| is_base(batch)) {
+            return Ok(None);
+        }
+        let mut rest = PartitionRecords::find(&self.client, &self.topic, self.partition, None).await?;
+        rest.found.offset = rest.found.offset.max(end);
+        Ok(Some(rest))
     }
 
     /// Offsets that include all records with these arrival times, and few others.
