@@ -123,6 +123,12 @@ pub(crate) fn api_versions(request: &Request) -> Result<Bytes, String> {
 }
 
 impl Kafka {
+    /// The tenants that keep asking for a topic that does not exist, each with that topic.
+    pub fn missing_topics(&self) -> Vec<(String, StreamName)> {
+        let catalog = self.parts.node.catalog.borrow().clone();
+        self.missing.lock().awaited(Instant::now()).filter(|(_, topic)| catalog.stream(topic).is_none()).collect()
+    }
+
     /// Fails at once if a shard cannot elect a leader, so that the other partitions of the request do not wait for it.
     pub(crate) fn check_quorum(&self, stream: &Stream, shard: ShardId) -> Result<()> {
         match stream.shards.get(shard).is_none_or(|shard| has_quorum(&*(self.parts.cluster)(), shard)) {
@@ -152,6 +158,9 @@ impl Session {
         let topics = named.unwrap_or_else(|| self.known_streams(&catalog)).into_iter().map(|name| {
             let stream = stream_name(&name).and_then(|name| {
                 self.permit(Code::TopicDenied, KNOWS_STREAM, Some(&name))?;
+                if request.allow_auto_topic_creation && catalog.cluster().is_some() && catalog.stream(&name).is_none() {
+                    self.front.missing.lock().note(&self.shares.tenant, &name, Instant::now());
+                }
                 serving(&catalog, &name).map_err(|failure| uncreated.remove(&name).unwrap_or(failure))
             });
             let topic = MetadataResponseTopic::default().with_name(Some(name)).with_error_code(self.code(&stream));

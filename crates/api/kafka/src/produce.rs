@@ -271,7 +271,7 @@ impl Write<'_> {
     async fn ask_shards(&self, producer: u128) -> Result<Windows> {
         let Route { stream, partition, .. } = &self.route;
         let node = &self.session.front.parts.node;
-        let since = sequence::first_attempt_since(self.batch.first_time_ms, node.clock.now());
+        let since = sequence::first_attempt_since(self.batch.first_time_ms, (node.time_lower_bound)());
         let is_old = |shard: &Shard| shard.closed_at().is_some_and(|closed| closed < since);
         // Until the stream became a topic, its batches were divided by key.
         let may_have_parts = stream.settings.partitions.is_none()

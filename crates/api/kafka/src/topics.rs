@@ -9,6 +9,7 @@ mod alter;
 mod configs;
 mod create;
 mod describe;
+pub(crate) mod missing;
 
 use std::time::Duration;
 

@@ -234,7 +234,10 @@ impl TopicConfigs {
         for setting in KAFKA_SETTINGS {
             let value = self.value(setting);
             let is_given = kafka.values.contains_key(setting.name) || kafka.explicit.contains(setting.name);
-            let is_override = is_given || (KafkaSettings::is_native(setting.name) && value != setting.default);
+            // Without `delete` in the cleanup policy, the unlimited retention is not a choice.
+            let is_implied = setting.name == RETENTION_MS && kafka.forbids_deletion();
+            let is_override =
+                is_given || (KafkaSettings::is_native(setting.name) && value != setting.default && !is_implied);
             described.push(Described { name: setting.name, value, is_override });
         }
         for (name, value) in kafka.values.iter().filter(|(name, _)| KafkaSetting::named(name).is_none()) {

@@ -99,7 +99,7 @@ fn lists_are_appended_to_and_subtracted_from() {
     let both = topic(&[]).unwrap().changed(&[("cleanup.policy", Append("compact,delete"))]).unwrap();
     assert_eq!(overrides(&both), ["cleanup.policy=delete,compact"]);
     let compact = both.changed(&[("cleanup.policy", Subtract("delete"))]).unwrap();
-    assert_eq!(overrides(&compact), ["cleanup.policy=compact", "retention.ms=-1"]);
+    assert_eq!(overrides(&compact), ["cleanup.policy=compact"]);
 }
 
 #[test]

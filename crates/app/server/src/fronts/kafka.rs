@@ -3,12 +3,14 @@
 mod silent_brokers;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use thalweg_access::Access;
 use thalweg_consumer_groups::KafkaCoordinator;
-use thalweg_controller::ClusterImage;
+use thalweg_controller::{ClusterImage, Problems, Topic};
 use thalweg_kafka::{ClusterView, Kafka, KafkaMember, KafkaParts, NodeAddresses, TopicDefaults};
 use thalweg_node_handles::NodeHandles;
+use thalweg_proto::peer::TenantProblem;
 use thalweg_proto::v1::{GroupMember, MemberState, RefusedCommits};
 use thalweg_shard::partition_service;
 use thalweg_types::{GroupId, NodeId, StreamName};
@@ -20,6 +22,8 @@ use crate::health::isolation::Isolation;
 use crate::metrics::calls::CallMetrics;
 use crate::ports::grpc::ImageDirectory;
 
+const MISSING_TOPICS_INTERVAL: Duration = Duration::from_secs(5);
+
 /// A node whose front is switched off still leads shards of topics.
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let directory = Arc::new(ImageDirectory { image: parts.core.image() });
@@ -27,8 +31,26 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let Some(kafka) = &parts.kafka else { return front };
     let front = front.metrics(None, CallMetrics::of_kafka(kafka.calls())).task(kafka.clone().coordinate());
     match parts.http {
-        Some(_) => front.task(silent_brokers::watch(kafka.clone(), parts.core.groups().peers_up(), parts.core.image())),
+        Some(_) => front
+            .task(silent_brokers::watch(kafka.clone(), parts.core.groups().peers_up(), parts.core.image()))
+            .task(report_missing_topics(kafka.clone(), parts.core.controller().problems())),
         None => front,
+    }
+}
+
+/// They are warnings, because a consumer that waits for a topic sends the same requests as a producer.
+async fn report_missing_topics(kafka: Arc<Kafka>, problems: Problems) {
+    let text = "keeps asking for a Kafka topic that does not exist, so nothing can be written to it: create the topic \
+                with `thalweg stream create NAME --partitions N`";
+    loop {
+        tokio::time::sleep(MISSING_TOPICS_INTERVAL).await;
+        // Other teams see the text, but not the tenant.
+        let found = kafka.missing_topics().into_iter().map(|(tenant, topic)| TenantProblem {
+            tenant: format!("{tenant} (topic {topic})"),
+            text: text.to_owned(),
+            is_warning: true,
+        });
+        problems.set_of_tenants(Topic::MissingTopics, found.collect());
     }
 }
 
