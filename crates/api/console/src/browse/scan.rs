@@ -170,7 +170,8 @@ impl Scan<'_> {
         }
         let excerpt_at =
             self.filter.place_in(data).filter(|at| *at > 2 * CONTEXT_BYTES).map_or(0, |at| at - CONTEXT_BYTES);
-        let excerpt = Excerpt::of(data, excerpt_at);
+        let is_tombstone = record.attributes.view().marks().is_tombstone;
+        let excerpt = if is_tombstone { Excerpt::tombstone() } else { Excerpt::of(data, excerpt_at) };
         let (number, key, data_bytes) = (record.sequence_number, key.to_owned(), data.len());
         rows.insert(
             rank,

@@ -49,7 +49,10 @@ fn row(stream: &StreamName, number: SequenceNumber, letter: &DeadLetter) -> Mark
             td.clip.short { (traffic::key_link(&letter.stream, &letter.record.partition_key)) }
             td.n data-label="attempts" { (letter.attempts) }
             td.wrap { span.faint { (letter.cause_name().replace('_', " ")) ": " } (text::line(&letter.reason)) }
-            td.excerpt { (excerpt::unfolding(&letter.record.data, letter.record.data.len() as u64)) }
+            td.excerpt {
+                @if letter.record.attributes.view().marks().is_tombstone { span.faint { "tombstone" } }
+                @else { (excerpt::unfolding(&letter.record.data, letter.record.data.len() as u64)) }
+            }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The section of the cluster's page with the quotas that the viewer may see, and their usage.
 
 use maud::{Markup, html};
+use thalweg_client::StreamName;
 use thalweg_client::quotas::QuotaUsage;
 use thalweg_input::size;
 
@@ -23,6 +24,17 @@ pub(super) async fn section(visit: &Visit) -> Markup {
         Err(error) => parts::missing(&PageError::from(error)),
     };
     html! { section { div.heading { h2 { "Quotas" } } (content) } }
+}
+
+/// The write rates of the quotas that cover a stream or the viewer's access key.
+pub(super) async fn write_limits(visit: &Visit, stream: &StreamName) -> Vec<String> {
+    let Ok(all) = visit.client.quotas().list().await else { return vec!["quotas are unknown".to_owned()] };
+    let limit = |QuotaUsage { quota, applies_to_caller, .. }: &QuotaUsage| {
+        let rate = per_second(quota.limits.write_bytes_per_second?);
+        let applies = quota.covers(stream) || *applies_to_caller && quota.access_key().is_some();
+        applies.then(|| format!("{rate} in total for {} (quota {})", quota.subject, quota.name).replace('`', ""))
+    };
+    all.iter().filter_map(limit).collect()
 }
 
 fn row(usage: &QuotaUsage) -> Markup {

@@ -10,7 +10,7 @@ use crate::query::Link;
 use crate::view::data::Form;
 use crate::view::layout::Frame;
 use crate::view::parts::{self, fact};
-use crate::view::{attributes, traffic, units};
+use crate::view::{attributes, excerpt, traffic, units};
 use crate::visit::Visit;
 
 /// The page of a record, or of the one with this number inside it.
@@ -95,7 +95,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
                 a href=(visit.query.link("record").without(&["done"]).with("as", other.name())) aria-current=[(*other == form).then_some("page")] { (other.name()) }
             }
         }
-        (form.show(&record.data))
+        @if record.attributes.view().marks().is_tombstone { (excerpt::tombstone_note()) } @else { (form.show(&record.data)) }
         @if record.data.len() > form.bytes_max() { p.caption { "Showing the first " (units::bytes(form.bytes_max() as u64)) ". Download the record to see all of it." } }
         (parts::commands(&[visit.command("tail").argument(&name).flag("limit", 1).flag("from", number).flag("shard", record.shard.0)]))
     };

@@ -9,7 +9,7 @@ use thalweg_client::traffic::{KeysOf, StreamTraffic};
 use thalweg_client::{Distribution, Durability, ShardId, StreamDescription, StreamMode, UnixMillis};
 use thalweg_types::Partition;
 
-use super::{charts, encryption, readers, streams};
+use super::{charts, encryption, quotas, readers, streams};
 use crate::answer::{Answer, PageError};
 use crate::changes::{self, Action};
 use crate::query::Link;
@@ -33,8 +33,14 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let sizing = async { visit.client.streams().size(&name).await.ok() };
     let drawing = charts::section(visit, "stream", HistoryOf::Stream(&name));
     let checking = encryption::notices(visit, Some(&name));
-    let (measured, size, charts, notices, readers) =
-        tokio::join!(measuring, sizing, drawing, checking, readers::section(visit, &stream));
+    let (measured, size, charts, notices, readers, quotas) = tokio::join!(
+        measuring,
+        sizing,
+        drawing,
+        checking,
+        readers::section(visit, &stream),
+        quotas::write_limits(visit, &name)
+    );
     let is_video = stream.settings.video.is_some();
     let commands: &[&'static str] = if is_video {
         &["stream describe", "video ls"]
@@ -63,7 +69,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         div.columns {
             section {
                 h2 { "Settings" }
-                (settings(&stream, size.as_ref().and_then(|size| size.compaction)))
+                (settings(&stream, size.as_ref().and_then(|size| size.compaction), quotas))
                 p.buttons {
                     @if !is_video {
                         (changes::button(visit, Action::Scale, Some(&name), |link| link))
@@ -145,11 +151,13 @@ fn leaderless(StreamTraffic { image, unknown_shards, .. }: &StreamTraffic) -> Ma
     }
 }
 
-fn settings(stream: &StreamDescription, compaction: Option<CompactionState>) -> Markup {
+fn settings(stream: &StreamDescription, compaction: Option<CompactionState>, quotas: Vec<String>) -> Markup {
     let (settings, limits) = (&stream.settings, stream.settings.limits.shard_limits());
     let bytes = limits.write_bytes_per_second.map(units::bytes);
-    let write_limits: Vec<_> =
+    let of_shard: Vec<_> =
         bytes.into_iter().chain(limits.write_records_per_second.map(|limit| units::count(limit, "record"))).collect();
+    let of_shard = (!of_shard.is_empty()).then(|| format!("{} per second per shard", of_shard.join(" and ")));
+    let write_limits = Vec::from_iter(of_shard.into_iter().chain(quotas)).join("; ");
     html! {
         dl.facts {
             @if let Some(video) = &settings.video {
@@ -167,7 +175,7 @@ fn settings(stream: &StreamDescription, compaction: Option<CompactionState>) -> 
             (fact("Replicas", stream.replication))
             (fact("Acknowledged", if stream.durability == Durability::Os { "when in the page cache of a majority of replicas" } else { "when synced to disk on a majority of replicas" }))
             @if settings.video.is_none() { (fact("Mode", if settings.mode == StreamMode::OnDemand { "on demand" } else { "provisioned" })) }
-            (fact("Write limit", if write_limits.is_empty() { "none".to_owned() } else { format!("{} per second per shard", write_limits.join(" and ")) }))
+            (fact("Write limit", text::line(if write_limits.is_empty() { "none" } else { &write_limits })))
             @if settings.video.is_none() { (fact("Maximum record size", units::bytes(stream.record_bytes_max.into()))) }
             @if settings.distribution == Distribution::Auto { (fact("Distribution", "even, regardless of the partition key")) }
             @if stream.consumer_count > 0 { (fact("Fan-out consumers", stream.consumer_count)) }

@@ -19,6 +19,7 @@ const UNFOLDED_BYTES: usize = 2 * 1024;
 pub(crate) struct Excerpt {
     /// A copy, because a slice would keep a whole page of records in memory.
     bytes: Vec<u8>,
+    is_tombstone: bool,
     is_cut_before: bool,
     is_cut_after: bool,
     /// If the data begins like JSON: the quote and the backslash that are open where the piece begins.
@@ -44,7 +45,18 @@ impl Excerpt {
             _ => false,
         };
         let json_opening = is_json.then(|| opening_after(&data[..at]));
-        Excerpt { bytes: data[at..end].to_vec(), is_cut_before: at > 0, is_cut_after: end < data.len(), json_opening }
+        Excerpt {
+            bytes: data[at..end].to_vec(),
+            is_tombstone: false,
+            is_cut_before: at > 0,
+            is_cut_after: end < data.len(),
+            json_opening,
+        }
+    }
+
+    /// Kafka's null, which differs from an empty value: it deletes its key.
+    pub(crate) fn tombstone() -> Excerpt {
+        Excerpt { is_tombstone: true, ..Excerpt::of(&[], 0) }
     }
 
     pub(crate) fn starts_with(&self, start: &[u8]) -> bool {
@@ -57,6 +69,7 @@ impl Excerpt {
             details {
                 summary { (self.line(wanted)) }
                 @if self.is_cut_before || self.is_cut_after { p.rest { a href=(page) { "Open the record" } } }
+                @else if self.is_tombstone { (tombstone_note()) }
                 @else { (Form::all_of(&self.bytes)[0].show(&self.bytes)) }
             }
         }
@@ -74,7 +87,8 @@ impl Excerpt {
     fn line(&self, wanted: Option<&str>) -> Markup {
         html! {
             @if self.is_cut_before { "…" }
-            @if self.bytes.is_empty() { span.faint { "empty" } }
+            @if self.is_tombstone { span.faint { "tombstone" } }
+            @else if self.bytes.is_empty() { span.faint { "empty" } }
             @else if let Some(whole) = self.as_text() {
                 @let found = wanted.and_then(|wanted| whole.to_ascii_lowercase().find(&wanted.to_ascii_lowercase()).map(|at| at..at + wanted.len())).unwrap_or_default();
                 @if let Some(opening) = self.json_opening { (json_line(opening, &whole, &found)) }
@@ -84,6 +98,10 @@ impl Excerpt {
             @if self.is_cut_after { "…" }
         }
     }
+}
+
+pub(crate) fn tombstone_note() -> Markup {
+    html! { p.faint { "This record is a tombstone: its value is null, which marks its key as deleted." } }
 }
 
 /// A record of `data_bytes` that begins with `data`.
@@ -140,6 +158,12 @@ mod tests {
 
     fn line(data: impl AsRef<[u8]>, at: usize, wanted: Option<&str>) -> String {
         Excerpt::of(data.as_ref(), at).line(wanted).into_string().replace("&quot;", "\"")
+    }
+
+    #[test]
+    fn a_tombstone_is_not_an_empty_record() {
+        assert!(Excerpt::tombstone().line(None).into_string().contains(">tombstone<"));
+        assert!(Excerpt::of(b"", 0).line(None).into_string().contains(">empty<"));
     }
 
     #[test]

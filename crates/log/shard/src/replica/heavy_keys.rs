@@ -7,6 +7,7 @@
 //! than one part in [`COUNTERS`] of the sampled traffic has a counter, and no key is credited with the traffic of another.
 //! A batch of a busy shard costs at most [`SAMPLE_RECORDS`] searches of the counters.
 
+use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
@@ -23,8 +24,9 @@ const QUIET_SAMPLE_RECORDS: usize = 256;
 const QUIET_RECORDS: f64 = 4_096.0;
 /// One in this many sampled records of the Kinesis Producer Library is unpacked, because that costs its MD5.
 const UNPACKED_ONE_IN: u32 = 32;
-/// After this time, a record counts 1/e as much as a new one.
+/// Rates cover this time. For the shares of keys, a record of this age counts 1/e as much as a new one.
 const WINDOW: Duration = Duration::from_secs(60);
+const RATE_STEP: Duration = Duration::from_secs(1);
 /// The counters fade in steps of at least this time.
 const FADE_STEP: Duration = Duration::from_millis(250);
 /// A first burst is spread over at least this time.
@@ -54,7 +56,11 @@ pub(crate) struct HeavyKeys {
     ranks: Vec<Rank>,
     /// In the order of `ranks`.
     keys: Vec<HeavyKey>,
+    /// When each key was last sampled, in the same order.
+    seen: Vec<Instant>,
     total: Traffic,
+    /// The traffic of each step of the window, with its beginning. It does not fade.
+    steps: VecDeque<(Instant, Traffic)>,
     /// The traffic of the packed records since one was unpacked, and their number.
     packed: (Traffic, u32),
     began: Instant,
@@ -66,8 +72,8 @@ pub(crate) struct HeavyKeys {
 
 impl HeavyKeys {
     pub(crate) fn new(now: Instant) -> HeavyKeys {
-        let (ranks, keys, total, packed) = Default::default();
-        HeavyKeys { ranks, keys, total, packed, began: now, faded: now, last_batch: now, batches: 0 }
+        let (ranks, keys, seen, total, steps, packed) = Default::default();
+        HeavyKeys { ranks, keys, seen, total, steps, packed, began: now, faded: now, last_batch: now, batches: 0 }
     }
 
     pub(crate) fn note(&mut self, batch: &RecordBatch, now: Instant) {
@@ -75,7 +81,15 @@ impl HeavyKeys {
         self.last_batch = now;
         let count = batch.record_count();
         let sample = self.sample(count);
-        self.total = self.total + Traffic { bytes: batch.counted_bytes() as f64, records: count as f64 };
+        let written = Traffic { bytes: batch.counted_bytes() as f64, records: count as f64 };
+        self.total = self.total + written;
+        match self.steps.back_mut() {
+            Some((began, sum)) if now < *began + RATE_STEP => *sum = *sum + written,
+            _ => {
+                self.steps.retain(|(began, _)| is_in_window(*began, now));
+                self.steps.push_back((now, written));
+            }
+        }
         let (mut records, mut next) = (batch.records(), 0);
         for (place, stands_for) in sample {
             let Some(record) = records.nth(place - next) else { break };
@@ -132,6 +146,7 @@ impl HeavyKeys {
             key.traffic = Traffic::default();
             counter
         });
+        self.seen[counter] = self.last_batch;
         self.ranks[counter] = Rank { fingerprint, weight: self.ranks[counter].weight + traffic.weight() };
         let key = &mut self.keys[counter];
         (key.explicit_hash_key, key.traffic) = (explicit_hash_key, key.traffic + traffic);
@@ -141,6 +156,7 @@ impl HeavyKeys {
     fn free_counter(&mut self) -> usize {
         if self.ranks.len() < COUNTERS {
             self.ranks.push(Rank { fingerprint: 0, weight: 0.0 });
+            self.seen.push(self.last_batch);
             self.keys.push(HeavyKey {
                 partition_key: String::new(),
                 explicit_hash_key: None,
@@ -161,28 +177,33 @@ impl HeavyKeys {
         (self.total, self.packed.0) = (self.total * left, self.packed.0 * left);
     }
 
-    /// The factor that makes a rate of a counter.
-    fn per_second(&self, now: Instant) -> f64 {
-        let measured = now.saturating_duration_since(self.began).max(MEASURED_MIN);
-        left_after(now.saturating_duration_since(self.faded)) / (WINDOW.as_secs_f64() * (1.0 - left_after(measured)))
-    }
-
-    /// What the shard takes in a second.
+    /// What the shard has received per second, within the window.
     pub(crate) fn traffic(&self, now: Instant) -> Traffic {
-        self.total * self.per_second(now)
+        let measured = now.saturating_duration_since(self.began).clamp(MEASURED_MIN, WINDOW);
+        let recent = self.steps.iter().filter(|(began, _)| is_in_window(*began, now));
+        recent.map(|(_, traffic)| *traffic).sum::<Traffic>() * measured.as_secs_f64().recip()
     }
 
-    /// At most `limit` keys with what they take in a second, the heaviest first.
+    /// At most `limit` keys of the window with their shares of that rate, the heaviest first.
     pub(crate) fn heaviest(&self, limit: usize, now: Instant) -> Vec<HeavyKey> {
-        let mut keys: Vec<&HeavyKey> = self.keys.iter().collect();
+        let select = |is_recent: bool| {
+            let selected = self.keys.iter().zip(&self.seen).filter(move |(_, at)| is_in_window(**at, now) == is_recent);
+            selected.map(|(key, _)| key)
+        };
+        let weight = |is_recent| select(is_recent).map(|key| key.traffic).sum::<Traffic>().weight();
+        let factor = self.traffic(now).weight() / (self.total.weight() - weight(false)).max(weight(true));
+        let mut keys = Vec::from_iter(select(true));
         keys.sort_by(|a, b| b.traffic.weight().total_cmp(&a.traffic.weight()));
-        let factor = self.per_second(now);
         keys.into_iter().take(limit).map(|key| HeavyKey { traffic: key.traffic * factor, ..key.clone() }).collect()
     }
 
     pub(crate) fn is_idle(&self, now: Instant) -> bool {
         now.saturating_duration_since(self.last_batch) > IDLE_AFTER
     }
+}
+
+fn is_in_window(time: Instant, now: Instant) -> bool {
+    now.saturating_duration_since(time) <= WINDOW
 }
 
 /// The part of a count that is left after this time.
@@ -261,6 +282,18 @@ mod tests {
         assert!(key == "new" && share > 0.9, "{key} {share}");
         assert!(!keys.is_idle(now) && keys.is_idle(now + IDLE_AFTER));
         assert!(keys.traffic(now + IDLE_AFTER).records < 0.1);
+    }
+
+    #[test]
+    fn a_burst_leaves_the_rates_after_a_minute() {
+        let (mut keys, began) = fresh();
+        keys.note(&batch((0..6_000).map(|_| Record::new("burst", "data"))), began);
+        let now = write(&mut keys, began, (0..620).map(|_| batch([Record::new("steady", "data")])));
+        assert!((keys.traffic(now).records - 10.0).abs() < 0.2, "{:?}", keys.traffic(now));
+        let (key, share) = top(&keys, now);
+        assert!(key == "steady" && share > 0.99, "{key} {share}");
+        assert_eq!(keys.traffic(now + WINDOW), Traffic::default());
+        assert_eq!(keys.heaviest(1, now + WINDOW), []);
     }
 
     #[test]
