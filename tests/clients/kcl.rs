@@ -3,6 +3,8 @@
 //!
 //! `SOAK=1 cargo test -p thalweg-client-tests --test kcl -- --nocapture --test-threads=1` runs the long versions.
 
+mod kcl_operating;
+
 use std::time::Duration;
 
 use client_tests::{Balancer, CREDENTIALS, KCL, KCL_PATIENCE, KclWorkers, Server};

@@ -319,16 +319,23 @@ async fn set_timing(client: &Client, timing: QueueTiming) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_delayed_record_is_counted_as_such_and_comes_after_its_delay() {
-    let (_cluster, client, jobs) = cluster(1, 1).await;
+    let (mut cluster, client, jobs) = cluster(1, 1).await;
     let queue = create(&client, &jobs, HOUR, 6).await;
     set_timing(&client, QueueTiming { delay_ms: Some(3_600_000), time_limit_ms: None }).await;
     write(&client, &jobs, 0..3).await;
     assert_eq!(queue.receive(9, WAIT).await.unwrap().records, []);
     let counted = client.queues().describe("crm").await.unwrap().counts.unwrap();
     assert_eq!(counted, QueueCounts { delayed: 3, ..QueueCounts::default() });
+    let mut has_visible = async |records: u64| {
+        assert_eq!(client.readers().health().await.unwrap().readers[0].records_behind, records);
+        let metrics = cluster.nodes()[0].metrics().await.unwrap();
+        assert!(metrics.contains(&format!("thalweg_queue_visible_records{{queue=\"crm\"}} {records}\n")));
+    };
+    has_visible(0).await;
 
     set_timing(&client, QueueTiming { delay_ms: Some(700), time_limit_ms: None }).await;
     assert_eq!(counts(&client).await, [3, 0, 0]);
+    has_visible(3).await;
     write(&client, &jobs, 3..4).await;
     for job in receive(&queue, 4).await {
         assert!(job.first_received_ms >= job.records[0].arrived_ms + 700, "{job:?}");

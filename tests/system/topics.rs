@@ -278,6 +278,26 @@ async fn offsets_and_lag_are_counted_through_a_split_a_merge_and_the_death_of_a_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn old_records_of_a_partition_without_a_commit_are_lag_but_not_due() {
+    let site = Site::start(1).await;
+    site.create_topic(1).await;
+    site.write(0..2).await;
+    let none = u64::MAX;
+    site.commit([2, none, none, none]).await;
+    site.has_lag(6).await;
+    let measure = async || {
+        let groups = vec![v1::GroupRef { group: GROUP.to_owned(), generation: 0 }];
+        let request = v1::MeasureReadersRequest { stream_name: "orders".to_owned(), groups, ..Default::default() };
+        site.client.measure_readers(&site.cluster.endpoints()[0], request, PATIENCE).await.unwrap().readers.remove(0)
+    };
+    assert_eq!(measure().await.oldest_due_ms, Some(0));
+    site.write(2..3).await;
+    site.commit([3, none, none, none]).await;
+    let facts = measure().await;
+    assert!(facts.oldest_due_ms > Some(facts.oldest_undone_ms), "{facts:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_node_describes_a_group_with_its_members_and_a_seek_dismisses_them() {
     let site = Site::start(3).await;
     let groups = site.client.groups();

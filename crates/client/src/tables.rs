@@ -158,7 +158,9 @@ impl Tables {
             let request = WriteTablesRequest { shard: Some(shard), calls: vec![call.clone()] };
             async move { stub::tables(line).change_tables(request).await }
         };
-        let mut response = self.leader.ask(Idempotency::NotIdempotent, Instant::now(), change).await?;
+        let patient = (call.operation == Operation::LoadTable.name()).then(|| self.leader.patient());
+        let leader = patient.as_ref().unwrap_or(&self.leader);
+        let mut response = leader.ask(Idempotency::NotIdempotent, Instant::now(), change).await?;
         response.answers.pop().ok_or_else(|| bad_answer("nothing"))
     }
 

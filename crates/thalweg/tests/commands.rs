@@ -10,6 +10,7 @@ mod dead_letters;
 mod guessing;
 mod health;
 mod json_output;
+mod kcl;
 mod manual;
 #[allow(dead_code, unreachable_pub, reason = "shared with other test programs")]
 #[path = "../../../chaos/sandbox/src/notice.rs"]

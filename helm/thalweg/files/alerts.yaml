@@ -156,7 +156,11 @@ groups:
           runbook_url: docs/operations.md#thalweggrouplosesrecords
       - alert: ThalwegGroupBehind
         # Deliveries collect records for as long as they are told.
-        expr: max by (stream, group) (thalweg_consumer_group_lag_seconds{group!~"(deliver|trigger|queue):.*"}) > 600
+        # A Kafka group is active if it lags only by records from before its creation.
+        expr: >-
+          max by (stream, group) (thalweg_consumer_group_lag_seconds{group!~"(deliver|trigger|queue):.*"}) > 600
+          unless on (stream, group) label_replace(
+          thalweg_reader_state{kind="group",state="active"}, "group", "$1", "reader", "(.*)")
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -267,6 +271,22 @@ groups:
           summary: "The queue {{ $labels.reader }} has a backlog but no workers"
           description: "Start its workers, or delete the queue if it is not needed."
           runbook_url: docs/operations.md#thalwegqueuewithoutworkers
+      - alert: ThalwegKclWithoutWorkers
+        expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{kind="kcl",state="no-workers"}[2m])) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The KCL application {{ $labels.reader }} has a backlog in {{ $labels.stream }} but no workers"
+          description: "Start its workers, or delete its lease table if it is not needed."
+          runbook_url: docs/operations.md#thalwegkclwithoutworkers
+      - alert: ThalwegKclLosesRecords
+        expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{kind="kcl",state="expiring"}[2m])) == 1
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "Records in {{ $labels.stream }} that the KCL application {{ $labels.reader }} has not processed will expire within two hours"
+          description: "Increase the stream's retention, and run `thalweg status` to see why the application is behind."
+          runbook_url: docs/operations.md#thalwegkcllosesrecords
       - alert: ThalwegScheduleBehind
         expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{kind="schedule",state=~"late|no-workers"}[2m])) == 1
         for: 10m

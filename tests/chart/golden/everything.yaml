@@ -285,7 +285,8 @@ spec:
             summary: The consumer group {{ $labels.group }} of {{ $labels.stream }} is {{
               $value | humanizeDuration }} behind
           expr: max by (stream, group) (thalweg_consumer_group_lag_seconds{namespace="default",job="streams-thalweg-nodes",group!~"(deliver|trigger|queue):.*"})
-            > 600
+            > 600 unless on (stream, group) label_replace( thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",kind="group",state="active"},
+            "group", "$1", "reader", "(.*)")
           for: 15m
           labels:
             severity: warning
@@ -422,6 +423,29 @@ spec:
           for: 10m
           labels:
             severity: warning
+        - alert: ThalwegKclWithoutWorkers
+          annotations:
+            description: Start its workers, or delete its lease table if it is not needed.
+            runbook_url: https://handbook.example/thalweg#thalwegkclwithoutworkers
+            summary: The KCL application {{ $labels.reader }} has a backlog in {{ $labels.stream
+              }} but no workers
+          expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",kind="kcl",state="no-workers"}[2m]))
+            == 1
+          for: 5m
+          labels:
+            severity: warning
+        - alert: ThalwegKclLosesRecords
+          annotations:
+            description: Increase the stream's retention, and run `thalweg status` to see
+              why the application is behind.
+            runbook_url: https://handbook.example/thalweg#thalwegkcllosesrecords
+            summary: Records in {{ $labels.stream }} that the KCL application {{ $labels.reader
+              }} has not processed will expire within two hours
+          expr: max by (kind, stream, reader) (max_over_time(thalweg_reader_state{namespace="default",job="streams-thalweg-nodes",kind="kcl",state="expiring"}[2m]))
+            == 1
+          for: 3m
+          labels:
+            severity: critical
         - alert: ThalwegScheduleBehind
           annotations:
             description: Start `thalweg sql worker`, or add workers if one is already running.

@@ -135,6 +135,8 @@ TROUBLE = {
     "ThalwegDeliveryRefusesRecords": ('thalweg_reader_state kind="delivery",state="refusing"', "1x90", 1),
     "ThalwegTriggerHasDeadLetters": ('thalweg_reader_state kind="trigger",state="dead-letters"', "1x90", 5),
     "ThalwegQueueWithoutWorkers": ('thalweg_reader_state kind="queue",state="no-workers"', "1x90", 10),
+    "ThalwegKclWithoutWorkers": ('thalweg_reader_state kind="kcl",state="no-workers"', "1x90", 5),
+    "ThalwegKclLosesRecords": ('thalweg_reader_state kind="kcl",state="expiring"', "1x90", 3),
     "ThalwegScheduleBehind": ('thalweg_reader_state kind="schedule",state="no-workers"', "1x90", 10),
     "ThalwegDeliveryFails": ("thalweg_delivery_failures_total", "0+10x90", 11),
     "ThalwegQueueHasDeadLetters": ("thalweg_queue_dead_letters", "3x90", 5),
@@ -425,6 +427,18 @@ def test_an_alert_fires_for_its_trouble_only_and_in_time(tmp_path: Path, rules: 
     test = {"rule_files": ["rules.yaml"], "evaluation_interval": "1m", "tests": tests}
     (tmp_path / "test.yaml").write_text(yaml.safe_dump(test))
     promtool("check", "rules", tmp_path / "rules.yaml")
+    promtool("test", "rules", tmp_path / "test.yaml")
+
+
+def test_a_group_that_is_active_despite_its_lag_raises_no_alert(tmp_path: Path) -> None:
+    """A Kafka consumer that starts at the end never reads the older records of a partition."""
+    watched = [rule for rule in plain_rules() if rule["alert"] == "ThalwegGroupBehind"]
+    (tmp_path / "rules.yaml").write_text(yaml.safe_dump({"groups": [{"name": "alerts", "rules": watched}]}))
+    lag = series('thalweg_consumer_group_lag_seconds stream="a",group="b"', 1)
+    state = series('thalweg_reader_state stream="a",reader="b",kind="group",state="active"', 2)
+    inputs = [{"series": lag, "values": "700x90"}, {"series": state, "values": "1x90"}]
+    tests = [{"interval": "1m", "input_series": inputs, "promql_expr_test": [firing(30, {})]}]
+    (tmp_path / "test.yaml").write_text(yaml.safe_dump({"rule_files": ["rules.yaml"], "tests": tests}))
     promtool("test", "rules", tmp_path / "test.yaml")
 
 

@@ -90,6 +90,15 @@ impl KclWorkers {
         self.wait(&format!("{records} records are processed"), |all| all.first_times.len() >= records).await
     }
 
+    /// Waits until a worker has processed so many records, and returns the data of all that it has processed, in order.
+    pub async fn processed_by(&mut self, worker: &str, records: usize) -> anyhow::Result<Vec<String>> {
+        self.wait(&format!("{worker} processes {records} records"), |all| all.by_worker.get(worker) >= Some(&records))
+            .await?;
+        let lines = std::fs::read_to_string(self.dir.path().join("records"))?;
+        let own = lines.lines().filter_map(|line| line.strip_prefix(worker)?.strip_prefix(' ')?.split(' ').nth(1));
+        Ok(own.map(str::to_owned).collect())
+    }
+
     async fn wait(&mut self, what: &str, holds: impl Fn(&KclWorkers) -> bool) -> anyhow::Result<()> {
         let what = format!("{}: {what}", self.name);
         let look = async || {

@@ -5,7 +5,7 @@
 pub(crate) mod causes;
 
 use thalweg_client::deliveries::DeliveryDescription;
-use thalweg_client::readers::{KAFKA_COMMIT_INTERVAL_MS, LATE_AFTER_MS};
+use thalweg_client::readers::{KAFKA_COMMIT_INTERVAL_MS_MAX, LATE_AFTER_MS};
 use thalweg_client::triggers::TriggerDescription;
 use thalweg_client::{GroupDescription, GroupMember, GroupShard, KafkaGroup, Lag, MemberState, ShardId};
 
@@ -36,7 +36,7 @@ impl Progress {
 
     pub(crate) fn of_group(described: GroupDescription, kafka: KafkaGroup) -> Progress {
         let GroupDescription { group, members, shards } = described;
-        let gathers_ms = if group.is_kafka { KAFKA_COMMIT_INTERVAL_MS } else { 0 };
+        let gathers_ms = if group.is_kafka { KAFKA_COMMIT_INTERVAL_MS_MAX } else { 0 };
         Progress { members, shards, kafka: group.is_kafka.then_some(kafka), gathers_ms, ..Progress::default() }
     }
 

@@ -48,7 +48,7 @@ use futures::future::BoxFuture;
 use thalweg_access::Access;
 use thalweg_backup::OpenStore;
 use thalweg_client::Client;
-use thalweg_consumer_groups::{AdviserApi, KclReports};
+use thalweg_consumer_groups::{AdviserApi, KclApi, KclReports};
 use thalweg_delivery::Outside;
 use thalweg_jobs::Runner;
 use thalweg_kafka::Kafka;
@@ -138,6 +138,7 @@ struct FrontParts<'a> {
     /// Knows the members of the groups that this node advises.
     adviser: AdviserApi,
     kcl_reports: Arc<KclReports>,
+    kcl: Arc<KclApi>,
     /// The health of the readers that this node reports.
     monitor: Arc<thalweg_health::HealthMonitor>,
     /// Calls Lambda functions by name.
@@ -198,6 +199,8 @@ pub(crate) fn build(
         core.add_task(tokio::spawn(stores.clone().try_changes(core.controller().problems())));
         stores.opener()
     });
+    let kcl_reports = Arc::<KclReports>::default();
+    let kcl = Arc::new(KclApi::new(consumer_groups.clone(), kcl_reports.clone(), sizes.kcl_leases.clone()));
     let parts = FrontParts {
         core,
         calling,
@@ -207,7 +210,8 @@ pub(crate) fn build(
         stores,
         consumer_groups,
         adviser,
-        kcl_reports: Arc::default(),
+        kcl_reports,
+        kcl,
         monitor: Arc::default(),
         functions,
         kafka: kafka.clone(),

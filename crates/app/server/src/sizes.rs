@@ -20,6 +20,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use thalweg_catalog::{Catalog, Stream, UnhandledRecords};
 use thalweg_client::Client;
+use thalweg_consumer_groups::{KclLeases, kcl_group};
 use thalweg_controller::ClusterImage;
 use thalweg_node_handles::ChangeCatalog;
 use thalweg_proto::v1::{ByteSpan, MeasureShardsRequest, ShardSize, StreamSize};
@@ -49,6 +50,7 @@ pub(crate) struct Sizes {
     compaction_window: Duration,
     /// How far the tiering of this node's shards is.
     pub(crate) tiering: Arc<thalweg_tiering::Report>,
+    pub(crate) kcl_leases: Arc<KclLeases>,
 }
 
 /// The answers of leaders. Around an election two nodes may answer for a shard, which counts once.
@@ -89,6 +91,7 @@ impl Sizes {
             host: core.host().clone(),
             image: core.image(),
             catalog: core.controller().catalog(),
+            kcl_leases: Arc::new(KclLeases::new(client.clone(), core.controller().catalog(), core.clock())),
             client,
             change: Arc::new(core.controller().changer()),
             clock: core.clock(),
@@ -203,7 +206,12 @@ impl ShardMeasurement<'_> {
 
     async fn unhandled(&self, group: &str) -> Option<UnhandledRecords> {
         let before = UnixMillis(self.request.before_ms.unwrap_or(u64::MAX));
-        self.in_time(self.replica.unhandled(self.stream.groups.get(group)?, before, self.read_bytes)).await
+        let name = group.strip_prefix(UnhandledRecords::KCL_PREFIX);
+        let positions = self.request.applications.iter().find(|positions| name == Some(&positions.application));
+        let application = positions.map(|positions| kcl_group(positions, self.replica.spec().shard));
+        let reader = self.stream.groups.get(group).or(application.as_ref())?;
+        let unhandled = self.in_time(self.replica.unhandled(reader, before, self.read_bytes)).await?;
+        Some(UnhandledRecords { group: group.to_owned(), ..unhandled })
     }
 
     async fn in_time<T, E>(&self, read: impl Future<Output = Result<T, E>>) -> Option<T> {

@@ -73,6 +73,8 @@ operations! {
     UntagResource,
     /// The tags of a table.
     ListTagsOfResource,
+    /// Not of DynamoDB: the checkpoints in the tables after `ExclusiveStartTableName`, for the nodes.
+    ListLeases,
 }
 
 impl Operation {
@@ -84,7 +86,9 @@ impl Operation {
     /// As [`Operation::by_name`], for the operations that DynamoDB has too.
     pub fn of_dynamodb(name: &str) -> Result<Operation, Refusal> {
         match Operation::by_name(name)? {
-            Operation::ListPolicies | Operation::SaveTable | Operation::LoadTable => Err(unknown(name)),
+            Operation::ListPolicies | Operation::ListLeases | Operation::SaveTable | Operation::LoadTable => {
+                Err(unknown(name))
+            }
             operation => Ok(operation),
         }
     }

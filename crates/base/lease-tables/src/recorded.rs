@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{TAG_OVERHEAD_BYTES, TAGS_MAX};
-use crate::{Definition, Refusal};
+use crate::{Activity, Definition, Refusal};
 
 /// The recorded settings of one table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +23,9 @@ pub(crate) struct Recorded {
     /// Empty for the default key.
     pub(crate) encryption_key: Option<String>,
     pub(crate) tags: BTreeMap<String, String>,
+    /// Set by the leader, from feature level 6 on. Descriptions and saved tables omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) activity: Option<Activity>,
 }
 
 /// The capacities of a table or of its index.
@@ -67,6 +70,7 @@ pub(crate) enum Setting {
     EncryptionKey(Option<String>),
     /// `None` removes the tag.
     Tag(String, Option<String>),
+    Activity(Activity),
 }
 
 impl Units {
@@ -112,6 +116,7 @@ impl Recorded {
                 Setting::EncryptionKey(key) => self.encryption_key = key,
                 Setting::Tag(key, Some(value)) => drop(self.tags.insert(key, value)),
                 Setting::Tag(key, None) => drop(self.tags.remove(&key)),
+                Setting::Activity(activity) => self.activity = Some(activity),
             }
         }
         if self.tags.len() > TAGS_MAX {

@@ -50,6 +50,7 @@ pub(crate) enum Question {
     Save { table: String },
     Policy { table: String },
     Policies,
+    Leases { after: String },
     Get { table: String, key: Item, projection: Option<Vec<String>> },
     Scan { page: Page, segment: u32, segments: u32 },
     Query { page: Page, index: String, attribute: String, value: String },
@@ -171,6 +172,7 @@ impl Request {
             Operation::DeleteResourcePolicy => write(Command::Policy { table: resource_name(from)?, policy: None }),
             Operation::GetResourcePolicy => read(Question::Policy { table: resource_name(from)? }),
             Operation::ListPolicies => read(Question::Policies),
+            Operation::ListLeases => read(Question::Leases { after: from.or_default("ExclusiveStartTableName")? }),
             Operation::PutItem | Operation::UpdateItem | Operation::DeleteItem => write(items::one(operation, from)?),
             Operation::TransactWriteItems => write(items::transaction(from)?),
             Operation::DescribeTable => read(Question::Describe { table: table_name(from)? }),
@@ -210,7 +212,7 @@ impl Request {
     pub fn actions(&self, operation: Operation) -> BTreeSet<(&'static str, Option<&str>)> {
         let table = match self {
             Request::Read(Read(question)) => match question {
-                Question::List { .. } | Question::Policies => None,
+                Question::List { .. } | Question::Policies | Question::Leases { .. } => None,
                 Question::Describe { table }
                 | Question::ContinuousBackups { table }
                 | Question::TimeToLive { table }

@@ -5,9 +5,11 @@
 //! Holds: a write first decides everything that it will change, and then changes it, so a refusal leaves no trace. No
 //! table and no sum of tables exceeds its [limit](crate::limits).
 
+pub(crate) mod activity;
 mod codec;
 mod describe;
 mod items;
+pub(crate) mod leases;
 mod policies;
 mod read;
 mod table;

@@ -57,7 +57,19 @@ impl ReaderState {
             ReaderState::LostRecords => "lost-records",
             ReaderState::UnmappedFields => "unmapped-fields",
             ReaderState::TableWarning => "table-warning",
+            ReaderState::Abandoned => "abandoned",
+            ReaderState::UnknownStream => "unknown-stream",
         }
+    }
+
+    /// Whether it is only a warning, which affects neither exit codes nor alerts.
+    pub fn is_warning(self) -> bool {
+        matches!(self, ReaderState::Abandoned | ReaderState::UnknownStream)
+    }
+
+    /// Whether it is neither active nor only a warning.
+    pub fn needs_attention(self) -> bool {
+        self != ReaderState::Active && !self.is_warning()
     }
 }
 

@@ -64,7 +64,7 @@ pub enum ShardStart {
 /// An older node would move the group in all shards.
 const SHARD_MOVES: (FeatureLevel, &str) = (FeatureLevel::INCIDENTS, "seeks in a single shard");
 
-fn to_shard_start(shard: ShardId, start: ShardStart) -> v1::ShardStart {
+pub(super) fn to_shard_start(shard: ShardId, start: ShardStart) -> v1::ShardStart {
     use v1::shard_start::At;
     let at = match start {
         ShardStart::Common(start) => At::Start(wire::to_group_start(start)),

@@ -9,6 +9,7 @@ pub use thalweg_proto::v1::{ReaderCondition, ReaderHealth, ReaderKind, ReaderSta
 use thalweg_types::StreamName;
 use tokio::time::Instant;
 
+pub use super::kcl::KclSeek;
 use crate::client::Client;
 use crate::transport::call::ask_line_at;
 use crate::transport::retry::{CallError, Idempotency};
@@ -18,6 +19,8 @@ use crate::transport::stub;
 pub const LATE_AFTER_MS: u64 = 10_000;
 /// How often Kafka's clients commit by default. Records that they have read count as waiting until then.
 pub const KAFKA_COMMIT_INTERVAL_MS: u64 = 5_000;
+/// How rarely a Kafka group may commit without being late. Kafka Streams commits every 30 seconds, and Connect every 60.
+pub const KAFKA_COMMIT_INTERVAL_MS_MAX: u64 = 60_000;
 
 /// Selects readers; at first all. Made by [`Client::readers`].
 #[derive(Clone, Debug)]
@@ -40,7 +43,7 @@ pub struct HealthReport {
 impl Client {
     /// The readers of all streams.
     pub fn readers(&self) -> Readers {
-        Readers { client: self.clone(), request: v1::ListReadersRequest::default() }
+        Readers { client: self.clone(), request: v1::ListReadersRequest { with_warnings: true, ..Default::default() } }
     }
 
     /// For nodes: measures readers in the shards that the node at this address leads, once.

@@ -23,13 +23,24 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(6);
 pub(super) struct Leader {
     client: Client,
     stream: StreamName,
+    attempt_max: Duration,
     /// The stream is never deleted.
     is_known_to_exist: AtomicBool,
 }
 
 impl Leader {
     pub(super) fn new(client: Client) -> Leader {
-        Leader { client, stream: StreamName::of_lease_tables(), is_known_to_exist: AtomicBool::new(false) }
+        Leader {
+            client,
+            stream: StreamName::of_lease_tables(),
+            attempt_max: ATTEMPT_MAX,
+            is_known_to_exist: AtomicBool::new(false),
+        }
+    }
+
+    /// For loading a table, which may take as long as the caller allows.
+    pub(super) fn patient(&self) -> Leader {
+        Leader { attempt_max: self.client.request_timeout(), ..Leader::new(self.client.clone()) }
     }
 
     /// Whether the cluster has the shard. A node that lacks it is believed only after the controller has confirmed its
@@ -100,7 +111,7 @@ impl Leader {
         let named = ShardRef { stream_id: image.stream_id().0, shard: shard.0 };
         let ask = async |address: &str| {
             let asking = |line| call(named, line);
-            let attempt = ask_line_at(&self.client, address, "answer", Instant::now() + ATTEMPT_MAX, asking);
+            let attempt = ask_line_at(&self.client, address, "answer", Instant::now() + self.attempt_max, asking);
             routing.unless_replaced(shard, address, attempt).await
         };
         let error = match ask(&image.candidate(shard, failures)).await {

@@ -3,12 +3,17 @@
 //! ```text
 //!   PutMetricData ──► KclReports::take ──► the board of this node ──► /metrics, ListKclApplications
 //!                            └── share ──► the boards of all other nodes
+//!   lease tables ──► survey ──► matching: which stream? ──► checkpoints ──► health, loss previews, seek
 //! ```
 //! Holds: reports are in memory only, and are passed on once. A node that misses some has lower counts than the others,
 //! and is up to date about lag with the next ones. Without reports, nothing is sent.
 
 mod board;
+mod checkpoints;
+mod matching;
+mod seek;
 mod service;
+mod survey;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +28,9 @@ use tokio::time::Instant;
 use crate::Parts;
 use board::Board;
 pub use board::{KclProgress, KclSubject};
-pub use service::{KclApi, kcl_service};
+pub use checkpoints::{KclCheckpoints, kcl_group};
+pub use service::{KclApi, KclReader, kcl_service};
+pub use survey::{KclLeases, KclSurvey};
 
 /// How long reports are collected before they are passed on.
 const SHARE_DELAY: Duration = Duration::from_millis(500);

@@ -10,7 +10,7 @@
 //! The cursors decide, and the adviser only advises. If it is wrong, late or doubled, a shard may change its owner
 //! without need, and records are delivered again, but none is lost.
 //!
-//! [`kcl`] keeps what applications of the Kinesis Client Library report, which operators see beside the groups. [`kafka`]
+//! [`kcl`] finds and moves applications of the Kinesis Client Library, which operators see beside the groups. [`kafka`]
 //! describes the groups of Kafka's clients, which have neither an adviser nor cursors.
 //!
 //! Holds: a lease begins only when all records of the shard's parents are done. Together with the order within a shard,
@@ -41,7 +41,10 @@ pub use adviser::AdviserApi;
 pub use context::{CheckLeader, MeasureWaiting, Parts};
 pub use counts::{ConsumerGroupCounts, LeaseCounts};
 pub use kafka::KafkaCoordinator;
-pub use kcl::{KclApi, KclProgress, KclReports, KclSubject, kcl_service};
+pub use kcl::{
+    KclApi, KclCheckpoints, KclLeases, KclProgress, KclReader, KclReports, KclSubject, KclSurvey, kcl_group,
+    kcl_service,
+};
 pub use monitor::{ConsumerGroupMonitor, ConsumerGroupName, ConsumerLag, MemberSummary};
 pub use node_member::{HeldShard, MemberError, NodeMember, Progress, WaitingRecords};
 pub use service::{ConsumerGroupApi, group_service};

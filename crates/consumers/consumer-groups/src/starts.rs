@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use thalweg_catalog::{GroupStart, HandledRecords, Shard, Stream};
 use thalweg_client::internal::UncompactedTail;
-use thalweg_client::{CallError, Position, ReadError, ReadOptions, ReadPage};
+use thalweg_client::{CallError, Client, Position, ReadError, ReadOptions, ReadPage};
 use thalweg_proto::convert::sequence_number;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{ShardStart, shard_start};
@@ -16,7 +16,7 @@ use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 use crate::context::{CALL_TIMEOUT, Context};
 
 /// Shards that are asked at the same time.
-const READS_MAX: usize = 32;
+pub(crate) const READS_MAX: usize = 32;
 /// Most shards whose newest record the catalog notes for a group. The groups of larger streams start by time.
 const SHARDS_MAX: usize = 1_000;
 /// A record may have arrived in a shard this long after the time at which the catalog says that the shard was closed.
@@ -31,7 +31,7 @@ pub(crate) async fn newest(context: &Context, stream: &Stream) -> HandledRecords
         return HandledRecords::new();
     }
     let reads = shards.into_iter().map(|shard| async move {
-        match read(context, stream, shard, Position::Latest).await {
+        match read(&context.parts.node.client, stream, shard, Position::Latest).await {
             Ok(page) => Some((shard, before(&page))),
             Err(error) => {
                 tracing::debug!(%shard, %error, "cannot read the shard's latest position; starting by timestamp");
@@ -88,28 +88,37 @@ pub(crate) async fn in_shard(
     let position = match &start.at {
         Some(At::AtSequenceNumber(number)) => return Ok((shard, own(number)?.before())),
         Some(At::AfterSequenceNumber(number)) => return Ok((shard, own(number)?)),
-        Some(At::Start(start)) => match wire::group_start(Some(*start)) {
-            GroupStart::TrimHorizon => Position::TrimHorizon,
-            GroupStart::Latest => Position::Latest,
-            GroupStart::At(time) => Position::AtTime(time),
-        },
+        Some(At::Start(start)) => position_of(wire::group_start(Some(*start))),
         None => return Err(WireError::new(Reason::InvalidArgument, "`shard_start` must specify a position")),
     };
-    match read(context, stream, shard, position).await {
-        Ok(page) => Ok((shard, before(&page))),
-        Err(ReadError::Refused { error, .. }) => Err(error),
-        Err(error) => Err(WireError::new(Reason::Unavailable, error.to_string())),
+    Ok((shard, before(&read(&context.parts.node.client, stream, shard, position).await?)))
+}
+
+pub(crate) fn position_of(start: GroupStart) -> Position {
+    match start {
+        GroupStart::TrimHorizon => Position::TrimHorizon,
+        GroupStart::Latest => Position::Latest,
+        GroupStart::At(time) => Position::AtTime(time),
     }
 }
 
-async fn read(context: &Context, stream: &Stream, shard: ShardId, at: Position) -> Result<ReadPage, ReadError> {
+/// The first batch from a position on.
+pub(crate) async fn read(
+    client: &Client,
+    stream: &Stream,
+    shard: ShardId,
+    at: Position,
+) -> Result<ReadPage, WireError> {
     let options = ReadOptions { incarnation: Some(stream.id), max_bytes: 1, ..ReadOptions::default() };
-    let client = context.parts.node.client.with_request_timeout(CALL_TIMEOUT);
-    client.read_page(&stream.name, shard, at, options).await
+    let client = client.with_request_timeout(CALL_TIMEOUT);
+    client.read_page(&stream.name, shard, at, options).await.map_err(|error| match error {
+        ReadError::Refused { error, .. } => error,
+        error => WireError::new(Reason::Unavailable, error.to_string()),
+    })
 }
 
 /// The place right before the records of a page.
-fn before(page: &ReadPage) -> SequenceNumber {
+pub(crate) fn before(page: &ReadPage) -> SequenceNumber {
     match page.records.first() {
         Some(first) => first.sequence_number.before(),
         None => page.next_sequence_number(),

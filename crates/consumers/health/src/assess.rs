@@ -7,7 +7,7 @@ use thalweg_client::readers::LATE_AFTER_MS;
 use thalweg_input::duration;
 use thalweg_proto::permit::PROBLEM_HIDDEN;
 use thalweg_proto::v1::{ReaderCondition, ReaderHealth, ReaderKind, ReaderState};
-use thalweg_types::{ReaderCounts, ReaderError, Tally, UnixMillis, visible};
+use thalweg_types::{ReaderCounts, ReaderError, ShardId, Tally, UnixMillis, visible};
 
 use crate::unmapped::UnmappedFields;
 
@@ -36,6 +36,16 @@ pub(crate) struct Observation {
     /// Why the rest may be incomplete.
     pub(crate) unknown: Option<String>,
     pub(crate) millis_behind: u64,
+    /// The age of the oldest record that can make it late, if not every waiting record can.
+    pub(crate) overdue_ms: Option<u64>,
+    /// Of a KCL application: the shard of that record.
+    pub(crate) late_shard: Option<ShardId>,
+    /// Whether records after a KCL checkpoint have been removed. They are not counted.
+    pub(crate) has_lost: bool,
+    /// Whether a KCL application has not run since the upgrade that began to track its workers.
+    pub(crate) is_abandoned: bool,
+    /// Why the stream of a KCL application is unknown.
+    pub(crate) unknown_stream: Option<&'static str>,
     pub(crate) records_behind: u64,
     pub(crate) has_more_records: bool,
     pub(crate) records_uncounted: u64,
@@ -67,7 +77,7 @@ pub(crate) struct Observation {
 type Rule = fn(&Observation, UnixMillis) -> Option<String>;
 
 /// The most urgent first. Each returns its reason if it applies.
-const RULES: [(ReaderState, Rule); 13] = [
+const RULES: [(ReaderState, Rule); 14] = [
     (ReaderState::LostRecords, lost_records),
     (ReaderState::Expiring, expiring),
     (ReaderState::Held, held),
@@ -81,12 +91,17 @@ const RULES: [(ReaderState, Rule); 13] = [
     (ReaderState::Late, late),
     (ReaderState::DeadLetters, dead_letters),
     (ReaderState::TableWarning, |seen, _| Some(seen.table_warnings.join("; ")).filter(|text| !text.is_empty())),
+    (ReaderState::UnknownStream, |seen, _| seen.unknown_stream.map(str::to_owned)),
 ];
 
 pub(crate) fn assess(seen: Observation, now: UnixMillis) -> ReaderHealth {
     let condition =
         |(state, rule): (ReaderState, Rule)| Some(ReaderCondition { state: state.into(), reason: rule(&seen, now)? });
-    let conditions: Vec<_> = RULES.into_iter().filter_map(condition).collect();
+    let mut conditions: Vec<_> = RULES.into_iter().filter_map(condition).collect();
+    // An upgrade must not turn a forgotten lease table into an alert.
+    if seen.is_abandoned && !conditions.is_empty() {
+        conditions = vec![ReaderCondition { state: ReaderState::Abandoned.into(), reason: abandoned(&seen) }];
+    }
     let ReaderCounts { done, refused, retried, dead, expired, error } = seen.counts;
     ReaderHealth {
         kind: seen.kind.into(),
@@ -131,7 +146,11 @@ impl Observation {
     }
 
     fn is_late(&self) -> bool {
-        self.should_work() && self.millis_behind > self.gathers_ms.saturating_add(LATE_AFTER_MS)
+        self.should_work() && self.overdue_ms.unwrap_or(self.millis_behind) > self.late_after_ms()
+    }
+
+    fn late_after_ms(&self) -> u64 {
+        self.gathers_ms.saturating_add(LATE_AFTER_MS)
     }
 
     /// Whether a tally has risen lately, or the reader has had no success since.
@@ -140,10 +159,22 @@ impl Observation {
     }
 }
 
+fn abandoned(seen: &Observation) -> String {
+    format!(
+        "no worker has been seen since the cluster was upgraded: start the application, or remove it with `thalweg table \
+         delete {}`",
+        seen.name
+    )
+}
+
 fn lost_records(seen: &Observation, now: UnixMillis) -> Option<String> {
     let expired = seen.counts.expired;
-    let what = counted(expired.records, if seen.kind == ReaderKind::Schedule { "window" } else { "record" });
-    seen.is_current(expired, now).then(|| match seen.reads_uncompacted_tail {
+    let what = match seen.kind {
+        ReaderKind::Kcl => "records after its checkpoints".to_owned(),
+        ReaderKind::Schedule => counted(expired.records, "window"),
+        _ => counted(expired.records, "record"),
+    };
+    (seen.has_lost || seen.is_current(expired, now)).then(|| match seen.reads_uncompacted_tail {
         true => format!(
             "{what} got compacted or expired before processing: reload the current values with `thalweg tail --from \
              oldest`, and check the topic's `min.compaction.lag.ms` and retention"
@@ -197,8 +228,10 @@ fn no_workers(seen: &Observation, _: UnixMillis) -> Option<String> {
         ReaderKind::Delivery | ReaderKind::Trigger | ReaderKind::Queue if !seen.is_late() => return None,
         ReaderKind::Delivery | ReaderKind::Trigger => "no node is running it: see `thalweg admin nodes`",
         ReaderKind::Queue => "no worker is receiving its records",
-        ReaderKind::Kcl => "no worker has reported for a minute",
+        ReaderKind::Kcl => "no worker has been seen for a minute: start the application, or delete its lease table",
         ReaderKind::Schedule => "a window is due, and needs a free `thalweg sql worker`",
+        // A consumer that is no member shows only when it next commits.
+        ReaderKind::Group if seen.is_kafka && seen.millis_behind <= seen.late_after_ms() => return None,
         ReaderKind::Group if seen.is_kafka => {
             "no Kafka client is connected or committing offsets: start a consumer with this `group.id`, or delete the \
              group"
@@ -249,6 +282,12 @@ fn late(seen: &Observation, _: UnixMillis) -> Option<String> {
         return Some(format!(
             "its oldest record has waited for {behind}, and quota `{quota}` is throttling reads of its stream: see \
              `thalweg quota describe {quota}`"
+        ));
+    }
+    if let Some(shard) = seen.late_shard.filter(|_| seen.is_late()) {
+        return Some(format!(
+            "its oldest record has waited for {behind} to be processed and checkpointed: check the worker that holds the \
+             lease of {shard}"
         ));
     }
     seen.is_late().then(|| match seen.kind {

@@ -2,17 +2,18 @@
 //!
 //! ```text
 //!   leaders of shards ── measure ──┐
-//!   reports of the KCL ────────────┼─► Observation ──► assess ──► ReaderHealth ──┬─► service: commands, console
+//!   KCL leases and reports ────────┼─► Observation ──► assess ──► ReaderHealth ──┬─► service: commands, console
 //!   the table of schedules ────────┘                   (pure)                    └─► monitor: metrics, alerts
 //! ```
 //! Holds: only [`assess`] decides a state, and a reader that was not measured in all its shards is never called active.
 //!
-//! Read in this order: [`assess`], [`measure`], [`observe`], [`refused_commits`], [`schedules`], [`service`], [`monitor`].
+//! Read in this order: [`assess`], [`measure`], [`observe`], [`kcl`], [`refused_commits`], [`schedules`], [`service`], [`monitor`].
 //! [`cameras`] watches the sources of video streams, and [`encryption_notices`] finds data that only seems encrypted.
 
 mod assess;
 mod cameras;
 mod encryption_notices;
+mod kcl;
 mod measure;
 mod monitor;
 mod observe;

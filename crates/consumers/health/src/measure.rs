@@ -11,7 +11,7 @@ use futures::{FutureExt, StreamExt};
 use thalweg_catalog::{Catalog, ConsumerGroup, Stream};
 use thalweg_proto::readers::reader_counts;
 use thalweg_proto::v1::{
-    GroupMember, GroupRef, MeasureReadersRequest, MeasureReadersResponse, MemberState, ReaderFacts,
+    GroupMember, GroupRef, KclPositions, MeasureReadersRequest, MeasureReadersResponse, MemberState, ReaderFacts,
 };
 use thalweg_types::ShardId;
 
@@ -21,9 +21,26 @@ use crate::Health;
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const GROUPS_PER_TIMEOUT: usize = 1_000;
 
+/// What is measured. Earlier releases ignore applications, so a call has only one of the two kinds.
+#[derive(Clone, Copy)]
+pub(crate) struct Readers<'a> {
+    pub(crate) groups: &'a [&'a ConsumerGroup],
+    pub(crate) applications: &'a [KclPositions],
+}
+
+impl<'a> Readers<'a> {
+    pub(crate) fn groups(groups: &'a [&'a ConsumerGroup]) -> Readers<'a> {
+        Readers { groups, applications: &[] }
+    }
+
+    fn count(self) -> usize {
+        self.groups.len() + self.applications.len()
+    }
+}
+
 /// What the leaders of a stream's shards have answered.
 pub(crate) struct Measured {
-    /// For each group.
+    /// For each reader.
     pub(crate) facts: Vec<ReaderFacts>,
     /// The shards whose leaders have not answered.
     pub(crate) missing: BTreeSet<u32>,
@@ -42,12 +59,12 @@ impl Measured {
 }
 
 impl Health {
-    /// Measures these groups. For each, it counts the waiting records in about `counted_bytes` of the stream.
+    /// Measures these readers. For each, it counts the waiting records in about `counted_bytes` of the stream.
     pub(crate) async fn measure(
         &self,
         catalog: &Catalog,
         stream: &Stream,
-        groups: &[&ConsumerGroup],
+        readers: Readers<'_>,
         counted_bytes: usize,
     ) -> Measured {
         let missing: BTreeSet<u32> = stream.visible_shards().map(|shard| shard.id.0).collect();
@@ -55,18 +72,19 @@ impl Health {
         let to_ref = |group: &&ConsumerGroup| GroupRef { group: group.name.clone(), generation: group.generation };
         let request = MeasureReadersRequest {
             stream_name: stream.name.to_string(),
-            groups: groups.iter().map(to_ref).collect(),
+            groups: readers.groups.iter().map(to_ref).collect(),
+            applications: readers.applications.to_vec(),
             counted_bytes: counted_bytes as u32,
         };
         let elsewhere = stream.visible_shards().filter(|shard| !self.shards.leads(stream.id, shard.id));
         let hosts: BTreeSet<_> = elsewhere.flat_map(|shard| shard.hosts()).filter(|host| *host != self.id).collect();
-        let timeout = CALL_TIMEOUT * (1 + groups.len() / GROUPS_PER_TIMEOUT) as u32;
+        let timeout = CALL_TIMEOUT * (1 + readers.count() / GROUPS_PER_TIMEOUT) as u32;
         let mut answers = FuturesUnordered::new();
-        answers.push(self.measure_led(stream, groups, counted_bytes).map(Ok).boxed());
+        answers.push(self.measure_led(stream, readers, counted_bytes).map(Ok).boxed());
         for node in hosts.into_iter().filter_map(|host| catalog.node(host)) {
             answers.push(self.node.client.measure_readers(&node.public_address, request.clone(), timeout).boxed());
         }
-        let mut measured = Measured { facts: vec![ReaderFacts::default(); groups.len()], missing };
+        let mut measured = Measured { facts: vec![ReaderFacts::default(); readers.count()], missing };
         while !measured.missing.is_empty()
             && let Some(answer) = answers.next().await
         {
@@ -75,22 +93,28 @@ impl Health {
         measured
     }
 
-    /// Measures these groups in the shards that this node leads.
+    /// Measures these readers in the shards that this node leads.
     pub(crate) async fn measure_led(
         &self,
         stream: &Stream,
-        groups: &[&ConsumerGroup],
+        readers: Readers<'_>,
         counted_bytes: usize,
     ) -> MeasureReadersResponse {
         let of_adviser = |group: &&ConsumerGroup| self.adviser.members(&stream.name, &group.name).map(of_members);
-        let readers = groups.iter().map(|group| of_adviser(group).unwrap_or_default()).collect();
-        let mut answer = MeasureReadersResponse { shards: Vec::new(), readers };
+        let of_groups = readers.groups.iter().map(|group| of_adviser(group).unwrap_or_default()).collect();
+        let mut answer = MeasureReadersResponse { shards: Vec::new(), readers: of_groups };
+        answer.readers.resize(readers.count(), ReaderFacts::default());
         let open_shards = stream.open_shards().count() as u32;
         let shards: Vec<ShardId> = stream.visible_shards().map(|shard| shard.id).collect();
         'shards: for shard in shards {
-            let mut in_shard = Vec::with_capacity(groups.len());
-            for group in groups {
+            let mut in_shard = Vec::with_capacity(readers.count());
+            for group in readers.groups {
                 let facts = self.shards.measure(stream.id, shard, group, open_shards, counted_bytes).await;
+                let Some(facts) = facts else { continue 'shards };
+                in_shard.push(facts);
+            }
+            for positions in readers.applications {
+                let facts = self.measure_application(stream, shard, positions, counted_bytes).await;
                 let Some(facts) = facts else { continue 'shards };
                 in_shard.push(facts);
             }
@@ -127,6 +151,12 @@ fn of_members(members: Vec<GroupMember>) -> ReaderFacts {
 fn add(sum: &mut ReaderFacts, other: ReaderFacts) {
     let earlier = |one: u64, other: u64| if one == 0 || other == 0 { one.max(other) } else { one.min(other) };
     let more = other.waiting.unwrap_or_default();
+    let due_ms = other.oldest_due_ms.unwrap_or(more.oldest_arrived_ms);
+    if earlier(sum.oldest_due_ms.unwrap_or(0), due_ms) == due_ms {
+        sum.oldest_due_ms = Some(due_ms);
+        sum.due_shard = other.due_shard;
+    }
+    sum.has_lost |= other.has_lost;
     let waiting = sum.waiting.get_or_insert_default();
     waiting.records += more.records;
     waiting.bytes += more.bytes;

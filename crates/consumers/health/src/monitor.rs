@@ -50,10 +50,13 @@ async fn reported(health: &Health) -> Vec<Observation> {
     let streams: Vec<&Arc<Stream>> = catalog.streams().filter(reports).collect();
     let owned: Vec<Arc<Stream>> = streams.iter().copied().cloned().collect();
     let catalog = &catalog;
+    let survey = &health.survey(Duration::ZERO);
     let observe = |stream: Arc<Stream>| async move {
         match stream.name.is_internal() {
             true => health.schedules(catalog).await.unwrap_or_default(),
-            false => health.observe(catalog, &stream, &|_, _| true, &CallerPermit::everything(), 0).await,
+            false => {
+                health.observe(catalog, &stream, &|_, _| true, &CallerPermit::everything(), survey.clone(), 0).await
+            }
         }
     };
     let observing = futures::stream::iter(owned).map(observe).buffered(STREAMS_AT_ONCE).concat();

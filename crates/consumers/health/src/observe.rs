@@ -1,20 +1,26 @@
 //! Finds the readers of a stream, and brings what is known of each kind into one form.
 
-use futures::future::join;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared, join};
 use thalweg_catalog::{Catalog, ConsumerGroup, FeatureLevel, Job, JobKind, Stream};
 use thalweg_client::dead_letters::PUT_BACK_GROUP;
-use thalweg_client::readers::KAFKA_COMMIT_INTERVAL_MS;
+use thalweg_client::readers::KAFKA_COMMIT_INTERVAL_MS_MAX;
+use thalweg_consumer_groups::KclSurvey;
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::readers::reader_counts;
-use thalweg_proto::v1::{KclApplication, ListKclApplicationsRequest, ReaderFacts, ReaderKind};
-use thalweg_types::{ReaderCounts, ReaderError, StreamName, Tally, UnixMillis};
+use thalweg_proto::v1::{ReaderFacts, ReaderKind};
+use thalweg_types::{ReaderError, StreamName, Tally, UnixMillis};
 
 use crate::Health;
 use crate::assess::{Observation, counted};
+use crate::measure::Readers;
 use crate::unmapped::{UnmappedFields, unused_rules};
 
 /// Workers of the KCL report every ten seconds, and a queue hands out a failed record again within a minute.
-const SILENT_AFTER_MS: u64 = 60_000;
+pub(crate) const SILENT_AFTER_MS: u64 = 60_000;
 /// By how much the clock of a node that writes dead letters may differ from that of their shard's leader.
 const CLOCKS_DIFFER_MS: u64 = 5_000;
 
@@ -24,7 +30,15 @@ const NOT_COUNTED: &str =
 /// Says which readers are wanted, by kind and name.
 pub(crate) type Wanted<'a> = &'a (dyn Fn(ReaderKind, &str) -> bool + Sync);
 
+/// One survey of the lease tables for many streams. Their groups are measured meanwhile.
+pub(crate) type PendingSurvey = Shared<BoxFuture<'static, Arc<KclSurvey>>>;
+
 impl Health {
+    pub(crate) fn survey(&self, age_max: Duration) -> PendingSurvey {
+        let leases = self.kcl.leases.clone();
+        async move { leases.survey(age_max).await }.boxed().shared()
+    }
+
     /// The readers of a stream. For each, it counts the waiting records in about `counted_bytes` of the stream.
     pub(crate) async fn observe(
         &self,
@@ -32,13 +46,18 @@ impl Health {
         stream: &Stream,
         wanted: Wanted<'_>,
         permit: &CallerPermit,
+        survey: PendingSurvey,
         counted_bytes: usize,
     ) -> Vec<Observation> {
-        let mut seen = self.observe_groups(catalog, stream, wanted, counted_bytes).await;
-        let applications =
-            self.kcl.list(ListKclApplicationsRequest { stream_name: stream.name.to_string() }, permit).await;
-        let applications = applications.into_iter().flatten().filter(|found| wanted(ReaderKind::Kcl, &found.name));
-        seen.extend(applications.map(|application| of_kcl(application, stream, self.node.clock.now())));
+        let applications = async {
+            let survey = survey.await;
+            let mut readers = self.kcl.readers(stream, &survey, permit);
+            readers.retain(|reader| wanted(ReaderKind::Kcl, &reader.application.name));
+            self.observe_applications(catalog, stream, readers, &survey, counted_bytes).await
+        };
+        let (mut seen, applications) =
+            join(self.observe_groups(catalog, stream, wanted, counted_bytes), applications).await;
+        seen.extend(applications);
         let quota = self
             .meters
             .as_ref()
@@ -65,7 +84,7 @@ impl Health {
         if groups.is_empty() {
             return Vec::new();
         }
-        let measuring = self.measure(catalog, stream, &groups, counted_bytes);
+        let measuring = self.measure(catalog, stream, Readers::groups(&groups), counted_bytes);
         let (measured, kafka_members) = join(measuring, self.count_kafka_members(stream, &groups)).await;
         let has_counts = catalog.feature_level() >= FeatureLevel::MANAGED_JOBS;
         let unknown = match measured.missing.len() as u64 {
@@ -112,8 +131,9 @@ impl Health {
         let Some(letters) = catalog.stream(letters) else { return false };
         // The group begins with the first letters that are put back. Until then, all wait.
         let unmoved = ConsumerGroup::unregistered(PUT_BACK_GROUP);
-        let measured =
-            self.measure(catalog, letters, &[letters.groups.get(PUT_BACK_GROUP).unwrap_or(&unmoved)], 0).await;
+        let measured = self
+            .measure(catalog, letters, Readers::groups(&[letters.groups.get(PUT_BACK_GROUP).unwrap_or(&unmoved)]), 0)
+            .await;
         let is_of_trigger = |facts: &ReaderFacts| (1..written_until_ms).contains(&facts.oldest_undone_ms);
         (written.records > 0 && !measured.missing.is_empty()) || measured.facts.iter().any(is_of_trigger)
     }
@@ -134,7 +154,7 @@ pub fn name_of(group: &ConsumerGroup) -> &str {
     group.job_name().unwrap_or(&group.name)
 }
 
-fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFacts, now: UnixMillis) -> Observation {
+pub(crate) fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFacts, now: UnixMillis) -> Observation {
     let age = |arrived_ms: u64| (arrived_ms > 0).then(|| now.0.saturating_sub(arrived_ms));
     let waiting = facts.waiting.unwrap_or_default();
     let mut seen = Observation {
@@ -143,6 +163,7 @@ fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFacts, now: Uni
         stream: stream.name.to_string(),
         is_paused: group.job.as_ref().is_some_and(|job| job.is_paused),
         millis_behind: age(waiting.oldest_arrived_ms).unwrap_or(0),
+        overdue_ms: facts.oldest_due_ms.map(|due_ms| age(due_ms).unwrap_or(0)),
         records_behind: waiting.records,
         has_more_records: waiting.has_more,
         records_uncounted: facts.records_uncounted,
@@ -175,7 +196,7 @@ fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFacts, now: Uni
 fn of_kafka(seen: Observation, members: Option<u32>, now: UnixMillis) -> Observation {
     Observation {
         is_kafka: true,
-        gathers_ms: KAFKA_COMMIT_INTERVAL_MS,
+        gathers_ms: KAFKA_COMMIT_INTERVAL_MS_MAX,
         lacks_workers: members == Some(0) && seen.counts.done.last < now.minus_ms(SILENT_AFTER_MS),
         // What a group has read before its first commit in a shard is not counted.
         has_partial_counts: true,
@@ -197,28 +218,22 @@ fn of_queue(mut seen: Observation, facts: &ReaderFacts, now: UnixMillis) -> Obse
     seen
 }
 
-fn of_kcl(application: KclApplication, stream: &Stream, now: UnixMillis) -> Observation {
-    let KclApplication { name, millis_behind, records, silent_ms, .. } = application;
-    let lacks_workers = silent_ms > SILENT_AFTER_MS;
-    // A silent application falls further behind.
-    let millis_behind = millis_behind.unwrap_or(0).saturating_add(if lacks_workers { silent_ms } else { 0 });
-    Observation {
-        kind: ReaderKind::Kcl,
-        name,
-        stream: stream.name.to_string(),
-        millis_behind,
-        has_more_records: millis_behind > 0,
-        millis_to_loss: (millis_behind > 0 && !stream.has_unlimited_retention())
-            .then(|| stream.retention_ms().saturating_sub(millis_behind)),
-        counts: ReaderCounts { done: Tally::new(records, now.minus_ms(silent_ms)), ..ReaderCounts::default() },
-        lacks_workers,
-        ..Observation::default()
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use thalweg_types::ReaderCounts;
+
     use super::*;
+
+    #[test]
+    fn a_group_of_kafka_may_commit_once_a_minute_with_or_without_members() {
+        let now = UnixMillis(10 * SILENT_AFTER_MS);
+        let state = |members, millis_behind| {
+            let seen = Observation { kind: ReaderKind::Group, millis_behind, ..Observation::default() };
+            crate::assess::assess(of_kafka(seen, Some(members), now), now).state().name()
+        };
+        assert_eq!([state(1, 65_000), state(0, 65_000)], ["active", "active"]);
+        assert_eq!([state(1, 75_000), state(0, 75_000)], ["late", "no-workers"]);
+    }
 
     #[test]
     fn a_group_of_kafka_lacks_workers_only_if_it_is_known_to_have_neither_members_nor_commits() {

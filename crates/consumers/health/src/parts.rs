@@ -9,12 +9,15 @@ use thalweg_consumer_groups::{AdviserApi, KclApi};
 use thalweg_node_handles::NodeHandles;
 use thalweg_proto::v1::ReaderFacts;
 use thalweg_quotas::Meters;
-use thalweg_types::{NodeId, ShardId, StreamId, StreamName};
+use thalweg_types::{NodeId, SequenceNumber, ShardId, StreamId, StreamName};
 
 /// The shards that this node leads.
 pub trait LedShards: Send + Sync + 'static {
     /// Whether this node leads the shard.
     fn leads(&self, stream: StreamId, shard: ShardId) -> bool;
+
+    /// The newest record that a led shard has removed.
+    fn last_removed(&self, stream: StreamId, shard: ShardId) -> Option<SequenceNumber>;
 
     /// Measures a reader of a stream with so many open shards, and counts its waiting records in at most `counted_bytes` of
     /// the shard. `None` if this node does not lead the shard, or cannot read it.
@@ -48,7 +51,7 @@ pub struct Health {
     /// Knows the members of the groups that it advises.
     pub adviser: AdviserApi,
     /// Knows the applications of the KCL.
-    pub kcl: KclApi,
+    pub kcl: Arc<KclApi>,
     /// The lease tables, one of which has the schedules.
     pub tables: Tables,
     /// Reads the definition of a job.

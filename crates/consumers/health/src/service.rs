@@ -3,8 +3,10 @@
 //! Holds: neither the readers nor the token of a page name a stream whose readers the caller may not see.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures::future::{join, join_all};
+use futures::FutureExt;
+use futures::future::{join, join_all, ready};
 use thalweg_catalog::{Catalog, ConsumerGroup, Stream};
 use thalweg_node_handles::catalog_with;
 use thalweg_proto::convert::stream_name;
@@ -19,7 +21,9 @@ use tonic::{Request, Response, Status};
 
 use crate::Health;
 use crate::assess::{Observation, assess};
-use crate::observe::{kind_of, name_of};
+use crate::kcl;
+use crate::measure::Readers;
+use crate::observe::{PendingSurvey, kind_of, name_of};
 use crate::refused_commits::add_refusals;
 
 /// Streams of one page. They are measured at the same time.
@@ -29,6 +33,8 @@ const PAGE_GROUPS: usize = 2_000;
 /// How much of a stream is read to count the waiting records of one reader, and of each reader in a list.
 const COUNTED_BYTES_NAMED: usize = 4 * 1024 * 1024;
 const COUNTED_BYTES_LISTED: usize = 256 * 1024;
+/// Later pages reuse the checkpoints that the first page has read.
+const SURVEY_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The public service for the health of readers.
 pub fn reader_service(health: Arc<Health>) -> ReaderServiceServer<Health> {
@@ -105,11 +111,22 @@ impl Health {
             "" => page(catalog.streams().filter(is_selected)),
             after => page(catalog.streams_after(&stream_name(after)?).filter(is_selected)),
         };
-        let observing: Vec<_> = streams.iter().map(|stream| self.selected(&catalog, stream, &selection)).collect();
+        let lists_kcl = selection.has_kind(ReaderKind::Kcl, None);
+        let survey = match lists_kcl || streams.iter().any(|stream| selection.has_kind(ReaderKind::Kcl, Some(stream))) {
+            true => self.survey(if selection.request.after.is_empty() { Duration::ZERO } else { SURVEY_AGE_MAX }),
+            false => ready(Arc::default()).boxed().shared(),
+        };
+        let observing: Vec<_> =
+            streams.iter().map(|stream| self.selected(&catalog, stream, &selection, survey.clone())).collect();
         let topics: Vec<_> = streams.iter().copied().filter(|stream| selection.may_have_kafka_groups(stream)).collect();
         let (seen, refused) = join(join_all(observing), self.refused_commits(&catalog, &topics)).await;
         let mut seen = seen.concat();
-        let mut problems = Vec::new();
+        let survey = survey.await;
+        let mut problems = Vec::from_iter(survey.problem.clone());
+        if next.is_empty() && lists_kcl && selection.request.stream_name.is_empty() {
+            let is_shown = |name: &str| selection.has_name(name) && selection.permit.covers(Shown::Application(name));
+            seen.extend(kcl::unmatched(&survey, self.node.clock.now()).into_iter().filter(|seen| is_shown(&seen.name)));
+        }
         match refused {
             Ok(mut refused) => {
                 refused.retain(|refused| selection.has_name(&refused.group));
@@ -125,13 +142,21 @@ impl Health {
             }
         }
         let now = self.node.clock.now();
-        Ok(ListReadersResponse { readers: seen.into_iter().map(|seen| assess(seen, now)).collect(), next, problems })
+        let mut readers = Vec::from_iter(seen.into_iter().map(|seen| assess(seen, now)));
+        readers.retain(|reader| selection.request.with_warnings || !reader.state().is_warning());
+        Ok(ListReadersResponse { readers, next, problems })
     }
 
-    async fn selected(&self, catalog: &Catalog, stream: &Stream, selection: &Selection) -> Vec<Observation> {
+    async fn selected(
+        &self,
+        catalog: &Catalog,
+        stream: &Stream,
+        selection: &Selection,
+        survey: PendingSurvey,
+    ) -> Vec<Observation> {
         let wanted = |kind, name: &str| selection.has_name(name) && selection.has_kind(kind, Some(stream));
         let counted_bytes = if selection.request.name.is_empty() { COUNTED_BYTES_LISTED } else { COUNTED_BYTES_NAMED };
-        let seen = self.observe(catalog, stream, &wanted, &selection.permit, counted_bytes).await;
+        let seen = self.observe(catalog, stream, &wanted, &selection.permit, survey, counted_bytes).await;
         match selection.permit.covers(Shown::Action("GetRecords", Some(stream.id))) {
             true => seen,
             false => seen.into_iter().map(Observation::without_error_text).collect(),
@@ -149,7 +174,8 @@ impl Health {
         })?;
         let find = |name: &str| stream.groups.get(name).cloned().unwrap_or_else(|| ConsumerGroup::unregistered(name));
         let groups: Vec<_> = request.groups.iter().map(|group| find(&group.group)).collect();
-        Ok(self.measure_led(stream, &Vec::from_iter(&groups), request.counted_bytes as usize).await)
+        let readers = Readers { groups: &Vec::from_iter(&groups), applications: &request.applications };
+        Ok(self.measure_led(stream, readers, request.counted_bytes as usize).await)
     }
 }
 

@@ -8,9 +8,11 @@
 
 pub(crate) mod state;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use thalweg_lease_tables::limits::REQUEST_BYTES_MAX;
-use thalweg_lease_tables::{Answer, Read, Tables, Write};
+use thalweg_lease_tables::{Answer, Read, RecentActivity, Tables, Write};
 use thalweg_proto::v1::{TableAnswer, WriteTablesResponse};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
@@ -25,20 +27,24 @@ impl Replica {
         self.state().tables()
     }
 
-    pub(crate) async fn read_tables(&self, read: &Read) -> Result<Answer, ReadError> {
+    pub(crate) async fn read_tables(&self, read: &Read, recent: &RecentActivity) -> Result<Answer, ReadError> {
         self.read_barrier().await?;
-        Ok(self.tables().read(read))
+        Ok(self.tables().read_with(read, recent))
     }
 
     /// Puts the writes into one entry, and returns their answers.
-    pub(crate) async fn write_tables(&self, writes: Vec<Write>) -> Result<Vec<TableAnswer>, AppendError> {
+    pub(crate) async fn write_tables(
+        &self,
+        writes: Vec<Write>,
+        limit: Duration,
+    ) -> Result<Vec<TableAnswer>, AppendError> {
         let body = Bytes::from(Write::encode_all(&writes));
         let count = writes.len();
         drop(writes);
         // An entry that cannot be read would stop every replica.
         decoding(body.len(), || Write::decode_all(&body))
             .map_err(|error| AppendError::Unavailable { reason: error.to_string() })?;
-        let response = self.commit(ShardCommand::Tables { at: self.node().clock.now() }, body).await?;
+        let response = self.commit_within(limit, ShardCommand::Tables { at: self.node().clock.now() }, body).await?;
         let response = thalweg_proto::decode::<WriteTablesResponse>(&response).ok();
         let answers = response.map(|response| response.answers).filter(|answers| answers.len() == count);
         answers.ok_or_else(|| AppendError::OutcomeUnknown { reason: "a snapshot has replaced the entry".to_owned() })

@@ -1,14 +1,17 @@
 //! `thalweg group`: creating, describing, moving and deleting consumer groups.
 //!
-//! [`list`] finds the groups of all streams, and [`show`] prints results.
+//! [`list`] finds the groups of all streams, and [`show`] prints results. [`kcl`] handles KCL applications.
 
+mod kcl;
 mod list;
 mod show;
 
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
 use thalweg_client::readers::{ReaderKind, ReaderState};
-use thalweg_client::{GroupStart, MoveEffect, Reason, SequenceNumber, ShardId, ShardStart, StartPosition, StreamName};
+use thalweg_client::{
+    CallError, GroupStart, MoveEffect, Reason, SequenceNumber, ShardId, ShardStart, StartPosition, StreamName,
+};
 use thalweg_types::{Clock, SystemClock, trim_invisible, visible};
 
 use super::job::LsArgs;
@@ -30,12 +33,12 @@ pub(crate) enum GroupCommand {
     ///
     /// The table also shows KCL applications.
     #[command(visible_alias = "list")]
-    Ls(LsArgs),
+    Ls(ListArgs),
     /// Show a group's members, and its position and lag in each shard or partition
     #[command(visible_alias = "show")]
     #[command(override_usage = usage("describe"))]
     Describe(NameArgs),
-    /// Move a group to another position, in all shards or in one
+    /// Move a group or a stopped KCL application to another position, in all shards or in one
     #[command(override_usage = usage("seek"))]
     Seek(SeekArgs),
     /// Delete a group and its positions; the records are kept
@@ -118,11 +121,24 @@ pub(crate) struct CreateArgs {
     output: OutputArgs,
 }
 
+/// Arguments of `thalweg group ls`.
+#[derive(Args, Debug)]
+pub(crate) struct ListArgs {
+    /// List only KCL applications, which JSON output otherwise omits
+    #[arg(long)]
+    kcl: bool,
+    #[command(flatten)]
+    common: LsArgs,
+}
+
 /// Arguments of `thalweg group describe`.
 #[derive(Args, Debug)]
 pub(crate) struct NameArgs {
     #[command(flatten)]
     group: GroupArgs,
+    /// The name is that of a KCL application; this is the default if no group has the name
+    #[arg(long)]
+    kcl: bool,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -140,6 +156,9 @@ Examples:
 pub(crate) struct SeekArgs {
     #[command(flatten)]
     group: GroupArgs,
+    /// The name is that of a KCL application; this is the default if no group has the name
+    #[arg(long)]
+    kcl: bool,
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = for_one_shard,
         required_unless_present = "after",
         help = position_help("Where to resume reading") + ", or the sequence number of a record")]
@@ -231,9 +250,11 @@ async fn describe(args: NameArgs) -> anyhow::Result<()> {
     let groups = cluster.client().groups();
     let health = || cluster.health(|all| all.of_kind(ReaderKind::Group).of_stream(Some(&stream)).named(&group));
     let described = cluster.wait(doing, groups.describe_with_partitions(&stream, &group)).await;
-    if described.as_ref().is_err_and(|error| error.reason() == Some(Reason::GroupNotFound))
-        && let Some(refused) = health().await.iter().find(|health| health.state() == ReaderState::Failing)
-    {
+    let is_missing = described.as_ref().is_err_and(|error| error.reason() == Some(Reason::GroupNotFound));
+    if args.kcl || is_missing && kcl::exists(&cluster, &stream, &group).await {
+        return kcl::describe(&cluster, &stream, &group, args.output.format()).await;
+    }
+    if is_missing && let Some(refused) = health().await.iter().find(|health| health.state() == ReaderState::Failing) {
         tell(&format!("Kafka clients use this group, but {}", visible(refused.reason())));
     }
     let (described, kafka) = described?;
@@ -267,27 +288,44 @@ impl Move {
     }
 }
 
-/// Shows what the move would deliver again or pass over, asks, and moves the group.
 async fn seek(args: SeekArgs) -> anyhow::Result<()> {
     let to = Move::of(&args)?;
-    let SeekArgs { group, yes, connect, output, .. } = args;
-    let (stream, group) = group.stream_and_name()?;
-    let cluster = connect.open_for(&stream).await?;
+    let (stream, group) = args.group.stream_and_name()?;
+    let cluster = args.connect.open_for(&stream).await?;
     let group = resolve(&cluster, &stream, &group).await?;
+    if !args.kcl {
+        let moved = seek_group(&cluster, &stream, &group, to, &args).await;
+        let reason = moved.as_ref().err().and_then(|error| error.downcast_ref::<CallError>()?.reason());
+        if reason != Some(Reason::GroupNotFound) || !kcl::exists(&cluster, &stream, &group).await {
+            return moved;
+        }
+    }
+    kcl::seek(&cluster, &stream, &group, to, &args).await
+}
+
+/// Shows what the move would deliver again or skip, asks, and moves the group.
+async fn seek_group(
+    cluster: &Connection,
+    stream: &StreamName,
+    group: &str,
+    to: Move,
+    args: &SeekArgs,
+) -> anyhow::Result<()> {
+    let SeekArgs { yes, ref output, .. } = *args;
     let groups = cluster.client().groups();
     if !yes {
         // One after the other: the second answer relies on what the leaders have measured for the first.
-        let present = cluster.wait(format!("describing `{group}`"), groups.describe(&stream, &group)).await?;
+        let present = cluster.wait(format!("describing `{group}`"), groups.describe(stream, group)).await?;
         let previewing = format!("previewing the move of `{group}`");
         let moved = match to {
-            Move::InAll(start) => cluster.wait(previewing, groups.preview_seek(&stream, &group, start)).await?,
+            Move::InAll(start) => cluster.wait(previewing, groups.preview_seek(stream, group, start)).await?,
             Move::In(shard, start) => {
-                cluster.wait(previewing, groups.preview_seek_shard(&stream, &group, shard, start)).await?
+                cluster.wait(previewing, groups.preview_seek_shard(stream, group, shard, start)).await?
             }
         };
         let effect = MoveEffect::of(&present.shards, &moved.shards);
         let effect = format!("{}; starting from {}, {effect}", show::summary(&present), shown(to));
-        confirm::by_typing("move the consumer group", trim_invisible(&group), &effect, yes)?;
+        confirm::by_typing("move the consumer group", trim_invisible(group), &effect, yes)?;
     }
     let doing = format!("moving `{group}`");
     // The name of a Kafka group may contain characters that a shell interprets.
@@ -297,12 +335,10 @@ async fn seek(args: SeekArgs) -> anyhow::Result<()> {
         false => format!("thalweg group ls --stream {stream}"),
     };
     let moved = match to {
-        Move::InAll(start) => cluster.change(doing, &look, groups.seek(&stream, &group, start)).await?,
-        Move::In(shard, start) => {
-            cluster.change(doing, &look, groups.seek_shard(&stream, &group, shard, start)).await?
-        }
+        Move::InAll(start) => cluster.change(doing, &look, groups.seek(stream, group, start)).await?,
+        Move::In(shard, start) => cluster.change(doing, &look, groups.seek_shard(stream, group, shard, start)).await?,
     };
-    show::groups(&[(StreamName::clone(&stream), moved)], None, output.format())
+    show::groups(&[(stream.clone(), moved)], None, output.format())
 }
 
 fn shown(to: Move) -> String {

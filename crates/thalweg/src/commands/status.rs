@@ -94,6 +94,8 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
         encryption.inspect_err(|error| warnings.push(format!("cannot check the encryption: {error}"))).ok();
     let mut readers = report.readers;
     readers.sort_by_key(|reader| (is_well(reader), is_only_warned(reader), std::cmp::Reverse(reader.state)));
+    let warned = readers.iter().filter(|reader| reader.state().is_warning());
+    warnings.extend(warned.map(|reader| format!("KCL application `{}`: {}", reader.name, reader.reason())));
     problems.append(&mut video.problems);
     let status = Status { view, video, problems, warnings, readers, quotas, sites, encryption };
     status.print(args.all, args.output.format())?;
@@ -146,7 +148,7 @@ async fn optional<T>(question: impl Future<Output = Result<Option<T>, CallError>
 }
 
 fn is_well(reader: &ReaderHealth) -> bool {
-    reader.state() == ReaderState::Active
+    !reader.state().needs_attention()
 }
 
 /// The numbers of all other states rise with their urgency.
@@ -182,7 +184,7 @@ impl Status {
         let is_ok = self.problems.is_empty() && self.troubled().is_empty();
         let nodes = self.nodes().count();
         let connected = self.nodes().filter(|node| node.connected).count();
-        let active = self.readers.len() - self.troubled().len();
+        let active = self.readers.iter().filter(|reader| reader.state() == ReaderState::Active).count();
         let reader = |reader: &ReaderHealth| json!({"kind": reader.kind().name(), "is_kafka": reader.is_kafka, "name": reader.name, "stream": reader.stream_name, "health": health::object(reader)});
         let notices = self.encryption.as_ref().map(|overview| overview.notices.as_slice()).unwrap_or_default();
         let mut object = json!({

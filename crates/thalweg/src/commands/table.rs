@@ -3,6 +3,7 @@
 mod file;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value as Json, json};
@@ -17,6 +18,8 @@ use crate::output::{Listing, print_text, tell};
 
 /// The command that lists the tables, for error messages.
 const LOOK: &str = "thalweg table ls";
+/// How long a load may take without `--timeout`.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// What to do with lease tables.
 #[derive(Debug, Subcommand)]
@@ -201,7 +204,10 @@ fn show(saved: &Json, args: &DescribeArgs) -> anyhow::Result<()> {
 
 async fn load(args: LoadArgs) -> anyhow::Result<()> {
     let (saved, cluster) = (file::read(&args.file)?, args.connect.open()?);
-    let load = async { cluster.client().tables().load(&args.table, &saved, args.replace).await.map_err(failure) };
+    // An unreachable cluster fails within the usual time.
+    cluster.wait("listing the tables", cluster.client().tables().names()).await.map_err(failure)?;
+    let client = cluster.client().with_request_timeout(args.connect.patience(None, LOAD_TIMEOUT));
+    let load = async { client.tables().load(&args.table, &saved, args.replace).await.map_err(failure) };
     let described = cluster.change(format!("loading the table `{}`", args.table), LOOK, load).await?;
     list(&[described], args.output.format())
 }

@@ -1,4 +1,4 @@
-//! An application of the KCL: what it reports of itself, and which of its workers holds which lease.
+//! An application of the KCL: how far its checkpoints are behind, and which of its workers holds which lease.
 
 use maud::{Markup, html};
 use serde_json::{Value, json};
@@ -20,15 +20,15 @@ const LEASES_SHOWN: usize = 100;
 pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let (stream, name) = (visit.query.stream()?, visit.query.exact("name").unwrap_or_default());
     let application = visit.client.kcl_applications(&stream).await?.into_iter().find(|found| found.name == name);
-    let gone = || {
-        PageError::not_found(format!("no KCL application `{name}` has reported on `{stream}` in the last 15 minutes"))
-    };
+    let gone =
+        || PageError::not_found(format!("no KCL application `{name}` has leases or recent metrics for `{stream}`"));
     let application = application.ok_or_else(gone)?;
     let health = visit.health(ReaderKind::Kcl, &stream, name).await;
     let content = html! {
         div.heading { h2 { span.faint { "KCL application " } (text::line(name)) " " (health::label(&health)) } }
         dl.figures {
-            @if let Some(behind) = application.millis_behind { (parts::figure("Behind", units::duration(behind))) }
+            (parts::figure("Behind", units::duration(health.millis_behind)))
+            (parts::figure("Waiting", health::waiting(&health)))
             @if let Some(left) = health.millis_to_loss { (parts::figure("Oldest expires in", units::duration(left))) }
             (parts::figure("Records processed", units::number(application.records)))
             (parts::figure("Failures", units::number(application.failures)))
@@ -36,7 +36,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         (health::section(&health))
         (charts::section(visit, "kcl", HistoryOf::Reader(&stream, ReaderKind::Kcl, name)).await)
         section { h2 { "Leases" } (leases(visit, name).await.unwrap_or_else(|error| parts::missing(&error))) }
-        (parts::commands(&[visit.command("group ls").flag("stream", &stream)]))
+        (parts::commands(&[visit.command("group describe").argument(name).switch("kcl").flag("stream", &stream)]))
     };
     Ok(Frame::of_reader(&stream, name).refreshed(10).around(visit, content))
 }

@@ -126,7 +126,9 @@ pub(super) fn stream_of_job(name: &str) -> Result<StreamName, PageError> {
 
 async fn render(visit: &Visit, subject: Subject) -> Answer {
     let Subject { kind, name, stream, progress, health, facts, buttons } = &subject;
-    let (lag, causes) = (progress.lag(), causes(progress));
+    let lag = progress.lag();
+    // A Kafka group may lag by records from before its creation without being late.
+    let causes = if health.is_kafka && !health.state().needs_attention() { Vec::new() } else { causes(progress) };
     // A hot shard explains nothing if most shards are late.
     let late: Vec<_> = progress.shards.iter().filter(|shard| progress.is_late_by(shard.millis_behind)).collect();
     let worst =

@@ -28,7 +28,9 @@ const LIST_ACTIONS: [(&str, &str); 4] = [
 /// The worst first.
 async fn measure(visit: &Visit, only: Option<&StreamName>) -> Result<HealthReport, PageError> {
     let mut report = visit.client.readers().of_stream(only).health().await?;
-    report.readers.sort_by_cached_key(|reader| (std::cmp::Reverse(health::tone(reader.state())), reader.name.clone()));
+    report.readers.sort_by_cached_key(|reader| {
+        (!reader.state().needs_attention(), std::cmp::Reverse(health::tone(reader.state())), reader.name.clone())
+    });
     Ok(report)
 }
 
@@ -79,7 +81,7 @@ pub(super) fn troubled(report: Option<HealthReport>) -> Markup {
     let Some(HealthReport { readers, problems, .. }) = report else {
         return html! { div { p.caption { "Reader health could not be measured for this page. See " a href="readers" { "Readers" } "." } } };
     };
-    let troubled = readers.iter().filter(|reader| reader.state() != ReaderState::Active).count();
+    let troubled = readers.iter().filter(|reader| reader.state().needs_attention()).count();
     let shown = troubled.min(FIRST_READERS_SHOWN);
     html! {
         div {
@@ -101,6 +103,7 @@ pub(super) fn notes(problems: &[String]) -> Markup {
 /// The page of a reader. A kind of a newer version has none.
 fn link(reader: &ReaderHealth) -> Option<Link> {
     let page = match reader.kind() {
+        ReaderKind::Kcl if reader.state() == ReaderState::UnknownStream => return None,
         kind @ (ReaderKind::Group | ReaderKind::Kcl) => Link::to(kind.name()).with("stream", &reader.stream_name),
         kind @ (ReaderKind::Delivery | ReaderKind::Trigger | ReaderKind::Queue | ReaderKind::Schedule) => {
             Link::to(kind.name())
@@ -119,11 +122,11 @@ fn rows(readers: &[ReaderHealth], has_streams: bool) -> Markup {
                 th.clip.short scope="row" { @if let Some(link) = link(one) { a href=(link) { (text::line(&one.name)) } } @else { (text::line(&one.name)) } }
                 td {
                     @if is_kcl { "KCL application" } @else if one.is_kafka { "Kafka group" } @else { (one.kind().name()) }
-                    @if has_streams { @if is_schedule { " into " } @else { " of " } a href=(Link::to("stream").with("stream", &one.stream_name)) { (text::line(&one.stream_name)) } }
+                    @if has_streams && !one.stream_name.is_empty() { @if is_schedule { " into " } @else { " of " } a href=(Link::to("stream").with("stream", &one.stream_name)) { (text::line(&one.stream_name)) } }
                 }
                 td.state { (health::label(one)) }
                 td.n data-label="behind" { (units::duration(one.millis_behind)) }
-                td.n data-label="waiting" { @if is_schedule { (units::count(one.records_behind, "window")) } @else if !is_kcl { (health::waiting(one)) } }
+                td.n data-label="waiting" { @if is_schedule { (units::count(one.records_behind, "window")) } @else { (health::waiting(one)) } }
                 td.n data-label="expires in" { (one.millis_to_loss.map(units::duration).unwrap_or_default()) }
                 td.wrap { (health::remarks(one)) }
             }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use thalweg_client::internal::ClusterView;
-use thalweg_client::readers::ReaderState;
 use thalweg_client::sizes::{StreamSize, TIERING_BEHIND_SECS_MIN};
 use thalweg_client::traffic::{Traffic, TrafficSummary};
 use thalweg_client::{ShardId, StreamDescription, StreamStatus};
@@ -33,9 +32,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
     let no_sizes = sizes.as_ref().err().map(|error| format!("sizes are unknown: {error}"));
     let sizes = sizes.unwrap_or_default();
     let mut by_stream = BTreeMap::<&str, usize>::new();
-    for reader in
-        report.iter().flat_map(|report| &report.readers).filter(|reader| reader.state() != ReaderState::Active)
-    {
+    for reader in report.iter().flat_map(|report| &report.readers).filter(|reader| reader.state().needs_attention()) {
         *by_stream.entry(&reader.stream_name).or_default() += 1;
     }
     let troubled = |stream: &StreamDescription| by_stream.get(stream.name.as_str()).copied().unwrap_or(0);

@@ -12,6 +12,7 @@ pub(crate) fn tone(state: ReaderState) -> Tone {
     match state {
         Active => Tone::Good,
         Unknown | Late | DeadLetters | NoWorkers | Paused | Held | UnmappedFields | TableWarning => Tone::Warn,
+        Abandoned | UnknownStream => Tone::Warn,
         Refusing | Full | Failing | Expiring | LostRecords => Tone::Bad,
     }
 }

@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use thalweg_catalog::{ConsumerGroup, Job, JobKind};
-use thalweg_consumer_groups::KclApi;
 use thalweg_health::{CameraMonitor, Health, JobSettings, LedShards, reader_service};
 use thalweg_proto::v1::ReaderFacts;
 use thalweg_shard::LeaderCheck;
-use thalweg_types::{ShardId, StreamId};
+use thalweg_types::{SequenceNumber, ShardId, StreamId};
 
 use super::{Front, FrontParts};
 use crate::metrics::readers::ReaderMetrics;
@@ -25,7 +24,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
             Arc::new(ImageDirectory { image: core.image() }),
         ))),
         adviser: parts.adviser.clone(),
-        kcl: KclApi::new(parts.consumer_groups.clone(), parts.kcl_reports.clone()),
+        kcl: parts.kcl.clone(),
         tables: parts.node.client.tables(),
         settings_of,
         meters: parts.http.map(|http| http.access.meters().clone()),
@@ -60,6 +59,10 @@ struct Leaders(LeaderCheck);
 impl LedShards for Leaders {
     fn leads(&self, stream: StreamId, shard: ShardId) -> bool {
         self.0.check(stream, shard).is_ok()
+    }
+
+    fn last_removed(&self, stream: StreamId, shard: ShardId) -> Option<SequenceNumber> {
+        self.0.leader(stream, shard).ok()?.last_removed()
     }
 
     fn measure<'a>(

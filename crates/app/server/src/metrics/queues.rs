@@ -61,7 +61,7 @@ impl QueueMetrics {
         let tallies = queues.map(|(stream, group, _)| {
             let open_shards = stream.open_shards().count() as u32;
             let led = stream.visible_shards().filter_map(|shard| self.leaders.leader(stream.id, shard.id).ok());
-            let tallies = led.filter_map(|replica| replica.queue_tally(group.generation, open_shards));
+            let tallies = led.filter_map(|replica| replica.queue_tally(group, open_shards));
             (group.job_name().unwrap_or_default().to_owned(), tallies.collect())
         });
         tallies.collect()

@@ -3,6 +3,7 @@
 //! Holds: the count takes a bounded time and never refuses a deletion, which may be the way out of a failure.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
 use thalweg_catalog::{CatalogOperation, FeatureLevel, LossCause, Stream, StreamNote, UnhandledRecords};
@@ -21,13 +22,19 @@ impl Sizes {
         only: Option<&str>,
         before: Option<UnixMillis>,
     ) -> Vec<UnhandledRecords> {
-        let groups: Vec<String> =
+        let mut groups: Vec<String> =
             stream.groups.keys().filter(|name| only.is_none_or(|only| only == *name)).cloned().collect();
+        let survey = if only.is_none() { self.kcl_leases.survey(Duration::ZERO).await } else { Arc::default() };
+        let applications = Vec::from_iter(survey.of_stream(stream.id).map(|found| found.positions(stream)));
+        // The shards report an unknown number of records for a reader whose positions they do not receive.
+        let named = survey.of_stream(stream.id).chain(survey.perhaps_of(stream.id));
+        groups.extend(named.map(|found| format!("{}{}", UnhandledRecords::KCL_PREFIX, found.table.name)));
         if groups.is_empty() || !stream.serves() {
             return Vec::new();
         }
         let before_ms = before.map(|time| time.0);
-        let request = MeasureShardsRequest { groups: groups.clone(), before_ms, ..MeasureShardsRequest::default() };
+        let request =
+            MeasureShardsRequest { groups: groups.clone(), applications, before_ms, ..MeasureShardsRequest::default() };
         let measured = self.measure(std::slice::from_ref(stream), request).await;
         let lacks_shards = measured.shards(stream).any(|shard| shard.is_none());
         let sum = |group: String| {

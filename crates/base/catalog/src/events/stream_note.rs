@@ -47,7 +47,7 @@ pub enum LossCause {
 /// Records that a reader has not handled.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnhandledRecords {
-    /// A consumer group, or that of a job.
+    /// A consumer group, that of a job, or a KCL application.
     pub group: String,
     /// How many were counted, with the dead letters of a queue.
     pub records: u64,
@@ -56,6 +56,9 @@ pub struct UnhandledRecords {
 }
 
 impl UnhandledRecords {
+    /// What precedes the name of a KCL application in `group`.
+    pub const KCL_PREFIX: &str = "kcl:";
+
     /// The kind and the name of the reader, if it is a job.
     pub fn job(&self) -> Option<(JobKind, &str)> {
         let named = |kind: JobKind| Some((kind, self.group.strip_prefix(&kind.group_name(""))?));
@@ -65,7 +68,11 @@ impl UnhandledRecords {
 
 impl fmt::Display for UnhandledRecords {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (noun, name) = self.job().map_or(("consumer group", &*self.group), |(kind, name)| (kind.noun(), name));
+        let (noun, name) = match (self.job(), self.group.strip_prefix(Self::KCL_PREFIX)) {
+            (Some((kind, name)), _) => (kind.noun(), name),
+            (None, Some(name)) => ("KCL application", name),
+            (None, None) => ("consumer group", &*self.group),
+        };
         let plural = if self.records == 1 { "" } else { "s" };
         match (self.records, self.has_more) {
             (0, true) => f.write_str("an unknown number of records")?,

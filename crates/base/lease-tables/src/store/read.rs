@@ -12,12 +12,18 @@ use crate::limits::PAGE_BYTES_MAX;
 use crate::refusal::excerpt;
 use crate::request::{Page, Question};
 use crate::value::to_json;
-use crate::{Item, Read, Refusal, Value};
+use crate::{Item, Read, RecentActivity, Refusal, Value};
 
 impl Tables {
     /// Answers a request from this state.
     pub fn read(&self, read: &Read) -> Answer {
+        self.read_with(read, &RecentActivity::default())
+    }
+
+    /// As [`Tables::read`], for a leader, which knows of newer activity than the tables store.
+    pub fn read_with(&self, read: &Read, recent: &RecentActivity) -> Answer {
         match &read.0 {
+            Question::Leases { after } => Ok(to_json(&self.leases(after, recent))),
             Question::List { after, limit } => Ok(self.list(after.as_deref().unwrap_or_default(), *limit)),
             Question::Describe { table } => {
                 Ok(json!({ "Table": describe::table(table, self.table(table)?) }).to_string())

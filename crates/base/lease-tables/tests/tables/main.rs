@@ -1,5 +1,6 @@
 //! Lease tables as their callers see them: JSON in, JSON out.
 
+mod activity;
 mod expressions;
 mod hostile;
 mod kcl;

@@ -1,99 +1,122 @@
 //! The KclService: the applications that read a stream, and the reports of other nodes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::json;
 use thalweg_catalog::Stream;
-use thalweg_client::tables::{Operation, Tables};
+use thalweg_client::readers::LATE_AFTER_MS;
 use thalweg_proto::convert::stream_name;
-use thalweg_proto::errors::WireError;
 use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::kcl_service_server::{KclService, KclServiceServer};
 use thalweg_proto::v1::{
-    KclApplication, ListKclApplicationsRequest, ListKclApplicationsResponse, ShareKclReportsRequest,
-    ShareKclReportsResponse,
+    KclApplication, KclPositions, ListKclApplicationsRequest, ListKclApplicationsResponse, SeekKclApplicationRequest,
+    SeekKclApplicationResponse, ShareKclReportsRequest, ShareKclReportsResponse,
 };
-use thalweg_types::SequenceNumber;
-use tokio::time::{Instant, timeout_at};
+use thalweg_types::UnixMillis;
 use tonic::{Request, Response, Status};
 
-use super::{KclProgress, KclReports, KclSubject};
-use crate::context::{Parts, find_stream};
+use super::{KclCheckpoints, KclLeases, KclProgress, KclReports, KclSubject, KclSurvey};
+use crate::context::{Context, Parts, find_stream};
 
-/// How long a listing looks into lease tables. Applications that only they connect with the stream are left out then.
-const TABLES_TIMEOUT: Duration = Duration::from_secs(2);
+/// A client lists the applications of many streams in a row.
+const SURVEY_AGE_MAX: Duration = Duration::from_secs(1);
+/// A record processor that has not reported for this long may hang.
+const REPORT_AGE_MAX: Duration = Duration::from_secs(60);
 
 type Row = (KclSubject, KclProgress);
 
+/// An application as a reader of one stream.
+#[derive(Clone, Debug, Default)]
+pub struct KclReader {
+    /// Its name, and what it has reported.
+    pub application: KclApplication,
+    /// `None` if its leases are not in this cluster.
+    pub positions: Option<KclPositions>,
+    /// The largest lag that it has reported for a shard without a checkpoint.
+    pub reported_lag_ms: u64,
+    /// Whether it has not run since the cluster began to track workers.
+    pub is_abandoned: bool,
+}
+
 /// Answers operators and other nodes.
 pub struct KclApi {
-    parts: Parts,
+    pub(super) context: Arc<Context>,
     reports: Arc<KclReports>,
+    /// The checkpoints.
+    pub leases: Arc<KclLeases>,
 }
 
 /// The public service for applications of the KCL.
-pub fn kcl_service(parts: Parts, reports: Arc<KclReports>) -> KclServiceServer<KclApi> {
-    KclServiceServer::new(KclApi::new(parts, reports))
+pub fn kcl_service(api: Arc<KclApi>) -> KclServiceServer<KclApi> {
+    KclServiceServer::from_arc(api)
 }
 
 impl KclApi {
-    /// Answers from these reports.
-    pub fn new(parts: Parts, reports: Arc<KclReports>) -> KclApi {
-        KclApi { parts, reports }
+    /// Answers from these reports and leases.
+    pub fn new(parts: Parts, reports: Arc<KclReports>, leases: Arc<KclLeases>) -> KclApi {
+        KclApi { context: Context::new(parts), reports, leases }
     }
 
-    /// The applications that read a stream.
-    pub async fn list(
-        &self,
-        request: ListKclApplicationsRequest,
-        permit: &CallerPermit,
-    ) -> Result<Vec<KclApplication>, WireError> {
-        let name = stream_name(&request.stream_name)?;
-        let stream = find_stream(&self.parts.node.catalog.borrow(), &name)?.clone();
-        let rows = self.reports.progress();
-        let (tables, deadline) = (self.parts.node.client.tables(), Instant::now() + TABLES_TIMEOUT);
-        let mut applications = Vec::new();
-        for rows in rows.chunk_by(|(one, _), (other, _)| one.application == other.application) {
-            // Only an application that reads several streams names them in its reports.
-            let reads = if rows.iter().any(|(subject, _)| !subject.stream.is_empty()) {
-                rows.iter().any(|(subject, _)| subject.stream == name.local())
-            } else {
-                // The KCL names its fan-out consumer and its table after the application. Any owner of a stream can
-                // register a consumer of that name.
-                stream.consumers.contains_key(&rows[0].0.application)
-                    && permit.covers(Shown::Application(&rows[0].0.application))
-                    || Instant::now() < deadline
-                        && timeout_at(deadline, has_checkpoint_in(&tables, rows, &stream)).await == Ok(Some(true))
-            };
-            applications.extend(reads.then(|| summary(rows, name.local())).flatten());
+    /// The applications that read a stream, in the order of their names.
+    pub fn readers(&self, stream: &Stream, survey: &KclSurvey, permit: &CallerPermit) -> Vec<KclReader> {
+        let found = survey.found_in(stream.id);
+        let mut reports: BTreeMap<String, Vec<Row>> = found.keys().map(|name| (name.to_string(), Vec::new())).collect();
+        for row in self.reports.progress() {
+            reports.entry(row.0.application.clone()).or_default().push(row);
         }
-        Ok(applications)
+        let now = self.context.parts.node.clock.now();
+        let reader = |(name, mut rows): (String, Vec<Row>)| {
+            // Only an application that reads several streams names them in its reports.
+            let names_streams = rows.iter().any(|(subject, _)| !subject.stream.is_empty());
+            rows.retain(|(subject, _)| subject.stream.is_empty() || subject.stream == stream.name.local());
+            // Any owner of a stream can register a consumer with the name of another team's application.
+            let is_visible = || permit.covers(Shown::Application(&name));
+            match found.get(name.as_str()) {
+                Some(found) => {
+                    (found.is_confirmed || is_visible()).then(|| with_leases(&found.checkpoints, &rows, stream, now))
+                }
+                None if names_streams => {
+                    rows.iter().any(|(subject, _)| !subject.stream.is_empty()).then(|| reported(&name, &rows))
+                }
+                None => (stream.consumers.contains_key(&name) && is_visible()).then(|| reported(&name, &rows)),
+            }
+        };
+        reports.into_iter().filter_map(reader).collect()
     }
 }
 
-/// Whether the lease of a shard in which the application has processed records has a checkpoint from this stream. A
-/// sequence number contains the second in which its shard was created.
-async fn has_checkpoint_in(tables: &Tables, rows: &[Row], stream: &Stream) -> Option<bool> {
-    let read = rows.iter().filter(|(subject, row)| subject.shard.is_some() && row.records > 0);
-    // The newest one, because the checkpoint of a finished shard is a word.
-    let shard = |subject: &KclSubject| stream.shards.get(subject.shard?);
-    let (subject, shard) = read.filter_map(|(subject, _)| Some((subject, shard(subject)?))).next_back()?;
-    let request = json!({ "TableName": subject.application, "Key": { "leaseKey": { "S": shard.id.to_string() } } });
-    let lease = tables.call_json(Operation::GetItem, &request).await.ok()?;
-    let checkpoint: SequenceNumber = lease["Item"]["checkpoint"]["S"].as_str()?.parse().ok()?;
-    Some(checkpoint.created_secs() == shard.created_at.secs())
+fn reported(name: &str, rows: &[Row]) -> KclReader {
+    let sum = rows.iter().map(|(_, row)| *row).reduce(KclProgress::with);
+    let shards = rows.iter().filter(|(subject, row)| subject.shard.is_some() && row.millis_behind.is_some());
+    let application = KclApplication {
+        name: name.to_owned(),
+        shards: shards.count() as u32,
+        millis_behind: sum.and_then(|sum| sum.millis_behind),
+        records: sum.map_or(0, |sum| sum.records),
+        failures: sum.map_or(0, |sum| sum.failures),
+        silent_ms: sum.map_or(u64::MAX, |sum| sum.silent.as_millis() as u64),
+    };
+    KclReader { reported_lag_ms: application.millis_behind.unwrap_or(0), application, ..KclReader::default() }
 }
 
-/// The rows of one application together, without those about other streams.
-fn summary(rows: &[Row], stream: &str) -> Option<KclApplication> {
-    let rows = rows.iter().filter(|(subject, _)| subject.stream.is_empty() || subject.stream == stream);
-    let name = rows.clone().next()?.0.application.clone();
-    let shards = rows.clone().filter(|(subject, row)| subject.shard.is_some() && row.millis_behind.is_some()).count();
-    let KclProgress { millis_behind, records, failures, silent } =
-        rows.map(|(_, row)| *row).reduce(KclProgress::with)?;
-    let (shards, silent_ms) = (shards as u32, silent.as_millis() as u64);
-    Some(KclApplication { name, shards, millis_behind, records, failures, silent_ms })
+fn with_leases(checkpoints: &KclCheckpoints, rows: &[Row], stream: &Stream, now: UnixMillis) -> KclReader {
+    let table = &checkpoints.table;
+    let mut application = reported(&table.name, rows).application;
+    let idle_ms = now.0.saturating_sub(checkpoints.renewed_ms().max(table.created_ms));
+    application.silent_ms = application.silent_ms.min(idle_ms);
+    let mut positions = checkpoints.positions(stream);
+    let mut reported_lag_ms = 0;
+    for (subject, row) in rows.iter().filter(|(_, row)| row.silent < REPORT_AGE_MAX) {
+        let Some((shard, lag_ms)) = subject.shard.zip(row.millis_behind) else { continue };
+        if lag_ms <= LATE_AFTER_MS {
+            positions.caught_up.push(shard.0);
+        } else if !positions.after.contains_key(&shard.0) {
+            reported_lag_ms = reported_lag_ms.max(lag_ms);
+        }
+    }
+    let is_abandoned = table.activity.is_none() && rows.is_empty();
+    KclReader { application, positions: Some(positions), reported_lag_ms, is_abandoned }
 }
 
 #[tonic::async_trait]
@@ -103,7 +126,20 @@ impl KclService for KclApi {
         request: Request<ListKclApplicationsRequest>,
     ) -> Result<Response<ListKclApplicationsResponse>, Status> {
         let permit = CallerPermit::of(&request);
-        Ok(Response::new(ListKclApplicationsResponse { applications: self.list(request.into_inner(), &permit).await? }))
+        let name = stream_name(&request.get_ref().stream_name)?;
+        let stream = find_stream(&self.context.parts.node.catalog.borrow(), &name)?.clone();
+        let survey = self.leases.survey(SURVEY_AGE_MAX).await;
+        let applications =
+            self.readers(&stream, &survey, &permit).into_iter().map(|reader| reader.application).collect();
+        Ok(Response::new(ListKclApplicationsResponse { applications }))
+    }
+
+    async fn seek_kcl_application(
+        &self,
+        request: Request<SeekKclApplicationRequest>,
+    ) -> Result<Response<SeekKclApplicationResponse>, Status> {
+        let permit = CallerPermit::of(&request);
+        Ok(Response::new(SeekKclApplicationResponse { leases: self.seek(request.into_inner(), &permit).await? }))
     }
 
     async fn share_kcl_reports(

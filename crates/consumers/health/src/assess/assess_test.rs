@@ -105,3 +105,18 @@ fn a_group_of_kafka_without_clients_names_their_setting() {
     assert_eq!((health.state(), health.is_kafka), (NoWorkers, true));
     assert!(health.reason().contains("`group.id`"), "{}", health.reason());
 }
+
+#[test]
+fn an_application_that_was_abandoned_before_the_upgrade_is_only_a_warning() {
+    let idle = Observation { kind: ReaderKind::Kcl, lacks_workers: true, is_abandoned: true, ..Observation::default() };
+    assert_eq!(states(idle.clone()), []);
+    let behind = Observation { has_lost: true, millis_behind: 600 * MINUTE, millis_to_loss: Some(0), ..idle };
+    assert_eq!(states(behind.clone()), [Abandoned]);
+    assert_eq!(states(Observation { is_abandoned: false, ..behind }), [LostRecords, Expiring, NoWorkers, Late]);
+}
+
+#[test]
+fn records_that_are_not_due_count_as_lag_but_make_no_reader_late() {
+    let health = assess(Observation { millis_behind: 600 * MINUTE, overdue_ms: Some(0), ..delivery() }, NOW);
+    assert_eq!((health.state(), health.millis_behind), (Active, 600 * MINUTE));
+}

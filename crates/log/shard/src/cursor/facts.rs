@@ -2,12 +2,14 @@
 
 use thalweg_catalog::ConsumerGroup;
 use thalweg_proto::v1::{CursorLag, ReaderFacts};
+use thalweg_types::SequenceNumber;
 
 use super::ReaderKey;
 use super::lag::CursorStart;
 use crate::queue::Place;
 use crate::read::{Batches, ReadError, batches_from};
 use crate::replica::Replica;
+use crate::replica::spec::ReplicaRules;
 
 impl Replica {
     /// Measures a reader of a stream with so many open shards. It counts the waiting records in `counted_bytes` of the log,
@@ -22,7 +24,7 @@ impl Replica {
         let reader = ReaderKey::of(group, shard);
         let counts = Some((&self.reader_counts(&reader)).into());
         if group.is_queue()
-            && let Some(facts) = self.queue_facts(group.generation, open_shards).await?
+            && let Some(facts) = self.queue_facts(group, open_shards).await?
         {
             return Ok(ReaderFacts { counts, ..facts });
         }
@@ -40,6 +42,7 @@ impl Replica {
         Ok(ReaderFacts {
             waiting: Some(waiting),
             oldest_undone_ms: waiting.oldest_arrived_ms,
+            oldest_due_ms: self.oldest_due_ms(group, start, waiting.oldest_arrived_ms).await,
             records_uncounted: lag.uncounted,
             counts,
             problem: problem.unwrap_or_default(),
@@ -47,16 +50,35 @@ impl Replica {
         })
     }
 
+    /// The newest record that has expired, or was trimmed or compacted.
+    pub fn last_removed(&self) -> Option<SequenceNumber> {
+        // A restored log begins after an empty batch.
+        let trim = self.state().with(|state| state.trim()).filter(|trim| trim.record_count > 0)?;
+        Some(self.spec().end_number(Some(trim)))
+    }
+
+    /// A Kafka consumer that starts at the end may commit nothing in a partition until a record arrives there. So in a
+    /// partition without a commit, only the records since the group's creation can make the group late.
+    async fn oldest_due_ms(&self, group: &ConsumerGroup, start: CursorStart, oldest_ms: u64) -> Option<u64> {
+        if !group.is_kafka || group.first_start.is_some() || !(1..group.created_at.0).contains(&oldest_ms) {
+            return None;
+        }
+        let reader = ReaderKey::of(group, self.spec().shard);
+        let unread = self.unread(&reader, CursorStart { since: Some(group.created_at), ..start }).await.ok()?;
+        Some(unread.lag.oldest.map_or(0, |oldest| oldest.0))
+    }
+
     /// `None` if no call has opened the queue in this shard.
-    async fn queue_facts(&self, generation: u64, open_shards: u32) -> Result<Option<ReaderFacts>, ReadError> {
+    async fn queue_facts(&self, group: &ConsumerGroup, open_shards: u32) -> Result<Option<ReaderFacts>, ReadError> {
+        self.refresh_due(group).await;
         let now = self.node().clock.now();
         let places = self.state().with(|state| {
-            let queue = state.queues().get(generation)?;
+            let queue = state.queues().get(group.generation)?;
             let fresh = queue.has_fresh(state.last()).then_some(queue.next);
             let open = queue.open_records(false);
             Some((open.visible(now).min().or(fresh), open.all().min().or(fresh), queue.uncounted.is_some()))
         });
-        let Some(((visible, undone, has_more), tally)) = places.zip(self.queue_tally(generation, open_shards)) else {
+        let Some(((visible, undone, has_more), tally)) = places.zip(self.queue_tally(group, open_shards)) else {
             return Ok(None);
         };
         let (oldest_arrived_ms, problem) = self.arrived_ms(visible).await?;

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use thalweg_catalog::ConsumerGroup;
 use thalweg_types::UnixMillis;
 
 use super::change::{Counted, QueueChange};
@@ -12,7 +13,7 @@ use super::state::QueueState;
 use super::turns::{QueueError, Take};
 use super::{Place, QueueSpec, rules};
 use crate::cursor::{Cursor, DonePosition};
-use crate::read::{ReadError, data_from, first_from};
+use crate::read::{ReadError, data_from, first_from, last_before};
 use crate::replica::Replica;
 use crate::state::ReplicatedState;
 
@@ -73,9 +74,42 @@ pub(crate) struct Scan {
 
 impl Replica {
     /// The counts of a queue, as this replica has applied them; `None` if no call has opened it in this shard.
-    pub fn queue_tally(&self, generation: u64, open_shards: u32) -> Option<QueueTally> {
+    ///
+    /// It does not read the log, so a delayed record becomes visible here only when the queue's health is next measured.
+    pub fn queue_tally(&self, group: &ConsumerGroup, open_shards: u32) -> Option<QueueTally> {
         let now = self.node().clock.now();
-        self.state().with(|state| Some(tally(state, state.queues().get(generation)?, open_shards, now)))
+        let due = match group.queue()?.delay_ms {
+            0 => u64::MAX,
+            _ => self.queue_keeper().due.lock().get(&group.generation).copied().unwrap_or(0),
+        };
+        self.state().with(|state| {
+            let queue = state.queues().get(group.generation)?;
+            let tally = tally(state, queue, open_shards, now);
+            let delayed = (queue.fresh.max(0) as u64).saturating_sub(due);
+            Some(QueueTally { visible: tally.visible - delayed, ..tally })
+        })
+    }
+
+    /// Counts the undelivered records whose delay has passed, for [`Replica::queue_tally`]. A large backlog is estimated.
+    pub(crate) async fn refresh_due(&self, group: &ConsumerGroup) {
+        let Some(delay_ms @ 1..) = group.queue().map(|queue| queue.delay_ms) else { return };
+        let queue = self.state().with(|state| {
+            let queue = state.queues().get(group.generation)?;
+            Some((queue.next, queue.fresh.max(0) as u64, state.last()))
+        });
+        let Some((next, undelivered, newest)) = queue else { return };
+        let counting = async {
+            Ok(match last_before(self, self.node().clock.now().minus_ms(delay_ms)).await? {
+                None => 0,
+                last if last == newest => undelivered,
+                Some(last) => self.records_between(next, last).await,
+            })
+        };
+        // If the log cannot be read, too many workers are better than none.
+        let due = self.glance(self.is_cold_from(next.index()), counting).await.unwrap_or(undelivered);
+        let mut all = self.queue_keeper().due.lock();
+        self.state().with(|state| all.retain(|generation, _| state.queues().get(*generation).is_some()));
+        all.insert(group.generation, due);
     }
 
     /// The counts of an open queue, with all that was acknowledged before.

@@ -47,6 +47,8 @@ pub(crate) struct QueueKeeper {
     tasks: Mutex<BTreeMap<u64, mpsc::Sender<Call>>>,
     pub(crate) offers: Mutex<Offers>,
     pub(super) scans: tokio::sync::Mutex<BTreeMap<u64, Scan>>,
+    /// For queues with a delay: the undelivered records whose delay had passed when they were last measured.
+    pub(super) due: Mutex<BTreeMap<u64, u64>>,
 }
 
 /// Why a call about a queue has failed.

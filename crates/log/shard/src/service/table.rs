@@ -1,10 +1,12 @@
 //! The TableService: the lease tables, for the nodes that speak DynamoDB's protocol and for administration.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use thalweg_catalog::FeatureLevel;
 use thalweg_lease_tables::limits::{REQUEST_BYTES_MAX, WRITES_PER_ENTRY_MAX};
-use thalweg_lease_tables::{Operation, Request as TableRequest};
+use thalweg_lease_tables::{Operation, RecentActivity, Request as TableRequest};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::table_service_server::{TableService, TableServiceServer};
 use thalweg_proto::v1::{
@@ -15,10 +17,13 @@ use tonic::{Request, Response, Status};
 use super::{Directory, LeaderCheck, MESSAGE_BYTES_MAX};
 use crate::host::ShardHost;
 use crate::replica::Replica;
+use crate::replica::commit::COMMIT_TIMEOUT;
 use crate::tables::{decoding, to_message};
 
 /// How often a table is in memory while it is loaded: as an entry, in the log, decoded, and applied.
 const LOAD_COPIES: usize = 4;
+/// Decoding a large table takes seconds on each replica. The caller's deadline usually ends the wait before this does.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Answers calls about lease tables. Cheap to clone.
 #[derive(Clone)]
@@ -26,11 +31,12 @@ pub struct TableApi {
     check: LeaderCheck,
     /// Held while a large table is loaded, so that only one has its copies in memory.
     loading: Arc<tokio::sync::Mutex<()>>,
+    activity: Arc<Mutex<RecentActivity>>,
 }
 
 /// The service for lease tables.
 pub fn table_service(host: ShardHost, directory: Arc<dyn Directory>) -> TableServiceServer<TableApi> {
-    let api = TableApi { check: LeaderCheck::new(host, directory), loading: Arc::default() };
+    let api = TableApi { check: LeaderCheck::new(host, directory), loading: Arc::default(), activity: Arc::default() };
     TableServiceServer::new(api).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
@@ -49,7 +55,9 @@ impl TableApi {
         let (_, TableRequest::Read(read)) = parse(&call, is_below_level_4)? else {
             return Err(invalid("this is a write operation; use WriteTables"));
         };
-        let answer = replica.read_tables(&read).await.map_err(|error| self.check.read_error(&replica, error))?;
+        let recent = self.activity.lock().clone();
+        let answer =
+            replica.read_tables(&read, &recent).await.map_err(|error| self.check.read_error(&replica, error))?;
         Ok(ReadTablesResponse { answer: Some(to_message(answer)) })
     }
 
@@ -68,8 +76,17 @@ impl TableApi {
             (operation, TableRequest::Write(write)) if operation.changes_table() == changes_tables => Ok(write),
             (operation, _) => Err(invalid(format!("{} is not supported by this method", operation.name()))),
         };
-        let writes: Vec<_> = decoding(bytes, || request.calls.into_iter().map(write).collect::<Result<_, _>>())?;
-        let answers = replica.write_tables(writes).await.map_err(|error| self.check.append_error(&replica, error))?;
+        let calls = request.calls.len();
+        let is_load = request.calls.iter().any(|call| call.operation == Operation::LoadTable.name());
+        let limit = if is_load { LOAD_TIMEOUT } else { COMMIT_TIMEOUT };
+        let mut writes: Vec<_> = decoding(bytes, || request.calls.into_iter().map(write).collect::<Result<_, _>>())?;
+        let activity = self.activity.lock().note(&writes, &replica.tables(), replica.node().clock.now());
+        if replica.node().feature_level() >= FeatureLevel::LEASE_ACTIVITY {
+            writes.extend(activity);
+        }
+        let mut answers =
+            replica.write_tables(writes, limit).await.map_err(|error| self.check.append_error(&replica, error))?;
+        answers.truncate(calls);
         Ok(WriteTablesResponse { answers })
     }
 }

@@ -4,16 +4,23 @@ use futures::StreamExt;
 use thalweg_client::readers::ReaderKind;
 use thalweg_client::{CallError, Reason, StreamName};
 
-use super::{LsArgs, show};
+use super::{ListArgs, kcl, show};
 use crate::cli::Format;
-use crate::output::tell;
+use crate::output::{print_text, tell};
 
 /// Streams that are asked at the same time.
 const CALLS_MAX: usize = 16;
 
-pub(super) async fn run(args: LsArgs) -> anyhow::Result<()> {
+pub(super) async fn run(ListArgs { common: args, kcl }: ListArgs) -> anyhow::Result<()> {
     let cluster = args.connect.open_for_any(args.stream()).await?;
     let named = args.stream().map(|stream| &**stream);
+    if kcl {
+        if let Some(stream) = named {
+            // Health omits a stream that is missing or forbidden, whereas this call fails.
+            cluster.wait("listing the KCL applications", cluster.client().kcl_applications(stream)).await?;
+        }
+        return Ok(kcl::list(&kcl::find(&cluster, named, "").await?, args.output.format())?);
+    }
     let streams = match named {
         Some(stream) => vec![stream.clone()],
         None => {
@@ -37,23 +44,19 @@ pub(super) async fn run(args: LsArgs) -> anyhow::Result<()> {
     if args.output.format() == Format::Json {
         return Ok(());
     }
-    let listing = of_each(&streams, async |stream| match cluster.client().kcl_applications(stream).await {
-        // A node of an earlier version does not know the call.
-        Err(error) if matches!(error.reason(), Some(Reason::InvalidArgument | Reason::PermissionDenied)) => {
-            Ok(Vec::new())
-        }
-        listed => listed,
-    });
-    match listing.await {
+    match kcl::find(&cluster, named, "").await {
         Ok(applications) if applications.is_empty() => {}
-        Ok(applications) => show::kcl_applications(&applications, &health(ReaderKind::Kcl).await)?,
+        Ok(applications) => {
+            print_text("\n")?;
+            kcl::list(&applications, Format::Table)?;
+        }
         Err(error) => tell(&format!("KCL applications are not shown: {error}")),
     }
     Ok(())
 }
 
 /// What `list` returns for each stream, in the order of the streams.
-async fn of_each<T>(
+pub(super) async fn of_each<T>(
     streams: &[StreamName],
     list: impl AsyncFn(&StreamName) -> Result<Vec<T>, CallError>,
 ) -> Result<Vec<(StreamName, T)>, CallError> {

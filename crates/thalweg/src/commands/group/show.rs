@@ -7,7 +7,7 @@ use thalweg_cli::health::{self, ReaderListing};
 use thalweg_client::readers::{ReaderHealth, ReaderState};
 use thalweg_client::{
     ConsumerGroup, GroupDescription, GroupMember, GroupPartition, GroupShard, GroupShardState, GroupStart, KafkaClient,
-    KafkaGroup, KclApplication, Lag, MemberState, StreamName,
+    KafkaGroup, Lag, MemberState, StreamName,
 };
 use thalweg_types::visible;
 
@@ -88,43 +88,6 @@ pub(super) fn groups(
     Ok(listing.print(format)?)
 }
 
-/// A second table below that of the groups.
-pub(super) fn kcl_applications(
-    applications: &[(StreamName, KclApplication)],
-    health: &[ReaderHealth],
-) -> std::io::Result<()> {
-    let mut listing = Listing::new(&[
-        "KCL APPLICATION",
-        "STREAM",
-        "BEHIND",
-        "SHARDS",
-        "RECORDS",
-        "FAILURES",
-        "REPORTED",
-        "STATE",
-        "REASON",
-    ]);
-    for (stream, application) in applications {
-        let health =
-            health.iter().find(|health| health.name == application.name && health.stream_name == stream.as_str());
-        let [state, _, reason] = health.map(health::cells).unwrap_or_default();
-        let cells = vec![
-            visible(&application.name).to_string(),
-            stream.to_string(),
-            application.millis_behind.map_or_else(|| "unknown".to_owned(), duration),
-            application.shards.to_string(),
-            application.records.to_string(),
-            application.failures.to_string(),
-            format!("{} ago", duration(application.silent_ms)),
-            state,
-            reason,
-        ];
-        listing.push(cells, Value::Null);
-    }
-    print_text("\n")?;
-    listing.print(Format::Table)
-}
-
 /// How far a group is behind, in one line.
 pub(super) fn summary(described: &GroupDescription) -> String {
     let Lag { records, has_more, millis_behind, .. } = Lag::of(&described.shards);
@@ -134,7 +97,7 @@ pub(super) fn summary(described: &GroupDescription) -> String {
     }
 }
 
-fn duration(millis: u64) -> String {
+pub(super) fn duration(millis: u64) -> String {
     match millis / 1_000 {
         0 => format!("{millis} ms"),
         seconds @ ..120 => format!("{seconds} s"),
@@ -143,7 +106,7 @@ fn duration(millis: u64) -> String {
     }
 }
 
-fn counted(records: u64, has_more: bool) -> String {
+pub(super) fn counted(records: u64, has_more: bool) -> String {
     let least = if has_more { "at least " } else { "" };
     format!("{least}{records} {}", if records == 1 { "record" } else { "records" })
 }

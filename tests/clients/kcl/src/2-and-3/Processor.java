@@ -2,6 +2,7 @@ import java.io.IOException;
 import java.io.OutputStream;
 import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
+import java.util.concurrent.locks.LockSupport;
 import software.amazon.kinesis.exceptions.InvalidStateException;
 import software.amazon.kinesis.exceptions.ShutdownException;
 import software.amazon.kinesis.lifecycle.events.InitializationInput;
@@ -32,7 +33,11 @@ final class Processor implements ShardRecordProcessor {
     public void processRecords(ProcessRecordsInput input) {
         // A worker that is killed may leave half a line. So a batch begins a new line, and a whole line ends with a dot.
         var lines = new StringBuilder("\n");
+        var checkpoints = true;
         for (var record : input.records()) {
+            // Two partition keys let a test provoke faults.
+            while (record.partitionKey().equals("hang")) LockSupport.park();
+            checkpoints = !record.partitionKey().equals("no-checkpoint");
             var data = StandardCharsets.UTF_8.decode(record.data());
             lines.append(String.join(" ", worker, record.partitionKey(), data, shard, record.sequenceNumber(), ".\n"));
         }
@@ -41,7 +46,7 @@ final class Processor implements ShardRecordProcessor {
         } catch (IOException failed) {
             throw new UncheckedIOException(failed);
         }
-        checkpoint(input.checkpointer());
+        if (checkpoints) checkpoint(input.checkpointer());
     }
 
     @Override
