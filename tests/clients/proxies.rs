@@ -28,14 +28,26 @@ const ROUND_TRIPS: [Program; 2] = [
     },
 ];
 
+const SDKS: [Program; 4] = [Program::BOTO3, GO, JAVA, JAVASCRIPT];
+
 #[tokio::test]
-async fn nginx_serves_every_client() {
-    serves_every_client("nginx", NGINX).await;
+async fn nginx_serves_the_sdks_and_grpc() {
+    serves("nginx", NGINX, &SDKS, &ROUND_TRIPS).await;
 }
 
 #[tokio::test]
-async fn haproxy_serves_every_client() {
-    serves_every_client("haproxy", HAPROXY).await;
+async fn nginx_serves_the_aws_cli() {
+    serves("nginx", NGINX, &[CLI], &[]).await;
+}
+
+#[tokio::test]
+async fn haproxy_serves_the_sdks_and_grpc() {
+    serves("haproxy", HAPROXY, &SDKS, &ROUND_TRIPS).await;
+}
+
+#[tokio::test]
+async fn haproxy_serves_the_aws_cli() {
+    serves("haproxy", HAPROXY, &[CLI], &[]).await;
 }
 
 fn recipe(language: &str) -> String {
@@ -43,7 +55,7 @@ fn recipe(language: &str) -> String {
     block.split_once("```").expect("the block ends").0.to_owned()
 }
 
-async fn serves_every_client(proxy: &str, script: &str) {
+async fn serves(proxy: &str, script: &str, reporting: &[Program], round_trips: &[Program]) {
     if !has_tools("proxies", &[&format!("/usr/sbin/{proxy}")]) {
         return;
     }
@@ -70,14 +82,14 @@ async fn serves_every_client(proxy: &str, script: &str) {
     let _proxy = command.spawn().unwrap();
     eventually("the proxy listens", PATIENCE, async || TcpStream::connect(&endpoint).await.ok()).await.unwrap();
 
-    for program in [Program::BOTO3, CLI, GO, JAVA, JAVASCRIPT].into_iter().filter(Program::can_run) {
+    for program in reporting.iter().copied().filter(Program::can_run) {
         program.install().await.unwrap();
         let server = Server { endpoint: endpoint.clone(), stream: format!("{}-stream", program.folder) };
         let report = program.report(&server).await.unwrap();
         let complaints = report::check(&report, &server.stream.parse().unwrap(), &cluster.client()).await.unwrap();
         assert!(complaints.is_empty(), "{}:\n  {}", report.sdk, complaints.join("\n  "));
     }
-    for program in ROUND_TRIPS.into_iter().filter(Program::can_run) {
+    for program in round_trips.iter().copied().filter(Program::can_run) {
         program.install().await.unwrap();
         let server = Server { endpoint: endpoint.clone(), stream: format!("{}-round-trip", program.folder) };
         assert_eq!(program.start(&server).unwrap().finish().await.unwrap(), "4", "{}", program.folder);
