@@ -148,8 +148,8 @@ pub(crate) async fn report_usage(host: ShardHost, groups: RaftGroups, reports: U
         let stats = groups.node_log().stats();
         let disk = DiskUsage {
             total_bytes: stats.disk_bytes,
-            free_bytes: stats.free_bytes,
-            reserve_bytes: stats.reserve_bytes,
+            room_bytes: stats.room_bytes(),
+            segment_bytes: stats.segment_bytes,
             store_bytes: stats.store_bytes,
             replica_bytes: replicas.iter().map(|replica| replica.bytes).sum(),
         };

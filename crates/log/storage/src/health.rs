@@ -68,6 +68,15 @@ pub struct Stats {
     pub reserve_bytes: u64,
     /// Number of corrupt entries found by reads or by the mover.
     pub corrupt_entries: u64,
+    /// The size of a segment of the write-ahead log.
+    pub segment_bytes: u64,
+}
+
+impl Stats {
+    /// Free bytes above the reserve, which new records may use.
+    pub fn room_bytes(&self) -> u64 {
+        self.free_bytes.saturating_sub(self.reserve_bytes)
+    }
 }
 
 /// The counters behind [`Stats`].

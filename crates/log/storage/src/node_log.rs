@@ -129,6 +129,7 @@ impl NodeLog {
             free_bytes: self.shared.reserve.free_bytes().unwrap_or(0),
             disk_bytes: self.shared.disk.total_bytes(&self.shared.options.dir).unwrap_or(0),
             reserve_bytes: self.shared.reserve.bytes(),
+            segment_bytes: self.shared.options.segment_bytes,
             ..self.shared.counters.stats()
         }
     }

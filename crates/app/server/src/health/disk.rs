@@ -71,13 +71,9 @@ pub(crate) fn watch(core: &Core, seconds_left: watch::Sender<f64>) -> impl Futur
     }
 }
 
-fn room_bytes(stats: &Stats) -> u64 {
-    stats.free_bytes.saturating_sub(stats.reserve_bytes)
-}
-
 /// A disk without any room is reported as an [outage](super::outages).
 fn nearly_full(stats: &Stats) -> Option<String> {
-    let room = room_bytes(stats);
+    let room = stats.room_bytes();
     let percent = (stats.disk_bytes.saturating_sub(room) * 100).checked_div(stats.disk_bytes)?;
     let is_short = room > 0 && room < AMPLE_BYTES.max(stats.store_bytes);
     (is_short && percent >= NEARLY_FULL_PERCENT)
@@ -130,7 +126,7 @@ impl Forecast {
         let streams = Vec::from_iter(streams.into_values());
         let bytes = streams.iter().map(Records::bytes).sum::<f64>();
         let overhead = (stats.store_bytes as f64 / bytes.max(OVERHEAD_FROM_BYTES)).clamp(1.0, OVERHEAD_MAX);
-        let seconds_left = match room_bytes(stats) {
+        let seconds_left = match stats.room_bytes() {
             0 => Some(0.0),
             room => seconds_until_full(&streams, room as f64 / overhead),
         };

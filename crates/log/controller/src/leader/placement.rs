@@ -21,9 +21,6 @@ use crate::planner::{self, Balancing, Disk, Layout, State, Transfer};
 use history::MoveHistory;
 use status::Findings;
 
-/// The write-ahead log grows by whole segments, so a small copy can use this much space at once.
-const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
-
 /// Returns the fitness of a node's replica of a group.
 pub(crate) type FitnessOf<'a> = &'a dyn Fn(NodeId, GroupId) -> Fitness;
 
@@ -49,10 +46,7 @@ impl<'a> Snapshot<'a> {
                 NodeState::Dead { .. } | NodeState::Removed => State::Dead,
             };
             let disk = view.disk(node.id).map(|disk| {
-                // A reserve has at least four segments.
-                let segment_bytes = SEGMENT_BYTES.min(disk.reserve_bytes / 4);
-                let free_bytes =
-                    disk.free_bytes.saturating_sub(disk.reserve_bytes).saturating_sub(segment_bytes) as f64;
+                let free_bytes = disk.room_bytes.saturating_sub(disk.segment_bytes) as f64;
                 Disk { capacity_bytes: free_bytes + disk.store_bytes.max(disk.replica_bytes) as f64, free_bytes }
             });
             let memory_bytes = view.memory_bytes.get(&node.id).copied().filter(|bytes| *bytes > 0).unwrap_or(u64::MAX);

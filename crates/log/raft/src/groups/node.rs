@@ -77,7 +77,7 @@ impl NodeContext {
     /// Free bytes above the reserve; `None` if the file system does not report its space.
     pub(crate) fn room_bytes(&self) -> Option<u64> {
         let stats = self.log.stats();
-        (stats.free_bytes > 0).then(|| stats.free_bytes.saturating_sub(stats.reserve_bytes))
+        (stats.free_bytes > 0).then(|| stats.room_bytes())
     }
 
     /// Whether this node's disk has no room for records.

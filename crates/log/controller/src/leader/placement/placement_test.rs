@@ -11,7 +11,8 @@ use crate::testing::{NOW, all_fit, all_well, cluster, register, with_orders};
 const MB: u64 = 1_000_000;
 
 fn report(view: &mut ClusterView, node: u64, free_bytes: u64, replicas: &[ReplicaUsage]) {
-    let disk = DiskUsage { total_bytes: 1_000_000 * MB, free_bytes, reserve_bytes: 256 * MB, ..DiskUsage::default() };
+    let room_bytes = free_bytes.saturating_sub(256 * MB);
+    let disk = DiskUsage { total_bytes: 1_000_000 * MB, room_bytes, segment_bytes: 64 * MB, ..DiskUsage::default() };
     view.usage.entry(NodeId(node)).or_default().apply(Some(disk), replicas);
 }
 

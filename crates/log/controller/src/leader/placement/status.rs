@@ -124,7 +124,7 @@ impl Snapshot<'_> {
             Some(NodeDisk {
                 node_id: node.0,
                 total_bytes: disk.total_bytes,
-                free_bytes: disk.free_bytes.saturating_sub(disk.reserve_bytes),
+                free_bytes: disk.room_bytes,
                 replica_bytes: disk.replica_bytes,
             })
         };
