@@ -111,29 +111,42 @@ impl Previous {
 /// scheduled one: the schedule deletes the table objects that its backups name, so it must not name those of a manual backup.
 async fn newest(store: &Store, cluster: &str) -> Result<Option<Backup>, BackupError> {
     let mut manual: Option<Backup> = None;
-    for id in manifest::ids(store).await?.iter().rev() {
-        let backup = match manifest::read_backup(store, id).await {
-            // The deletion of old backups reports those that cannot be read.
-            Err(BackupError::Manifest(_)) => continue,
-            Err(BackupError::Store(error)) if error.is_archived() => continue,
-            read => read?,
-        };
-        if backup.cluster != cluster || backup.without_majority || !backup.lists_everything() {
-            continue;
+    let ids = Vec::from_iter(manifest::ids(store).await?);
+    let seconds = Vec::from_iter(ids.chunk_by(|a, b| layout::time_of_backup(a) == layout::time_of_backup(b)));
+    for ids in seconds.into_iter().rev() {
+        for backup in newest_first(store, ids).await? {
+            if backup.cluster != cluster || backup.without_majority || !backup.lists_everything() {
+                continue;
+            }
+            if backup.schedule_secs.is_none() {
+                manual.get_or_insert(backup);
+                continue;
+            }
+            let Some(manual) = manual else { return Ok(Some(backup)) };
+            let since_scheduled = Stale { complete_until_ms: backup.created_ms, why: String::new() };
+            return Ok(Some(Backup {
+                tables: backup.tables,
+                tables_stale: backup.tables_stale.or(Some(since_scheduled)),
+                ..manual
+            }));
         }
-        if backup.schedule_secs.is_none() {
-            manual.get_or_insert(backup);
-            continue;
-        }
-        let Some(manual) = manual else { return Ok(Some(backup)) };
-        let since_scheduled = Stale { complete_until_ms: backup.created_ms, why: String::new() };
-        return Ok(Some(Backup {
-            tables: backup.tables,
-            tables_stale: backup.tables_stale.or(Some(since_scheduled)),
-            ..manual
-        }));
     }
     Ok(manual.map(|manual| Backup { tables: Vec::new(), ..manual }))
+}
+
+/// Reads backups of the same second, whose ids do not show their order.
+async fn newest_first(store: &Store, ids: &[String]) -> Result<Vec<Backup>, BackupError> {
+    let mut backups = Vec::new();
+    for id in ids {
+        match manifest::read_backup(store, id).await {
+            // The deletion of old backups reports those that cannot be read.
+            Err(BackupError::Manifest(_)) => {}
+            Err(BackupError::Store(error)) if error.is_archived() => {}
+            read => backups.push(read?),
+        }
+    }
+    backups.sort_by_key(|backup| std::cmp::Reverse(backup.created_ms));
+    Ok(backups)
 }
 
 #[cfg(test)]
@@ -143,6 +156,18 @@ mod tests {
     use super::*;
     use crate::TableInBackup;
     use crate::manifest::Made;
+
+    #[tokio::test]
+    async fn a_schedule_builds_on_the_newest_backup_of_a_second() {
+        let store = Store::in_memory();
+        for created_ms in 1_000..1_010 {
+            let made = Made { all_streams: true, schedule_secs: Some(1), ..Made::default() };
+            manifest::write_backup(&store, UnixMillis(created_ms), "a".to_owned(), made, Vec::new(), Vec::new())
+                .await
+                .unwrap();
+            assert_eq!(newest(&store, "a").await.unwrap().unwrap().created_ms, created_ms);
+        }
+    }
 
     #[tokio::test]
     async fn a_schedule_builds_on_a_newer_manual_backup_but_not_on_its_tables() {
