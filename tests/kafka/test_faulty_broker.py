@@ -113,7 +113,7 @@ def test_clients_leave_a_silent_broker(cluster, is_coordinator):
             while not awaited <= set(read):
                 assert time.monotonic() < deadline
                 send()
-                read += texts(map(record_of, consumer.consume(1_000, 1)))
+                read += texts(map(record_of, consumer.consume(1_000, 0.1)))
             assert producer.flush(RECOVERY_SECONDS) == 0
         finally:
             cluster.nodes[victim - 1].kill()

@@ -92,10 +92,7 @@ async fn play(case: &FullDisksArguments, cluster: &Cluster) -> anyhow::Result<St
     }
     let mut flood = Writers::create(cluster, "flood", case.shape).await?;
     let mut bystander = Writers::create(cluster, "bystander", Shape::Trickle).await?;
-    let filling = Instant::now();
     let (fitting_bytes, refusal) = fill(case.disks, &mut flood, &mut bystander).await?;
-    // Catching up copies records, so its limit follows the speed of the machine.
-    let catch_up_time = RESUMES_WITHIN + filling.elapsed();
     let written_bytes = flood.bytes();
     let command = if case.remedy == Remedy::Trim { "stream trim" } else { "stream delete" };
     let advises = |text: &str| text.contains("the disk is full") && text.contains(&format!("`thalweg {command}`"));
@@ -115,7 +112,7 @@ async fn play(case: &FullDisksArguments, cluster: &Cluster) -> anyhow::Result<St
     })
     .await?;
     let resumed = began.elapsed();
-    until(catch_up_time, async || status(cluster).await).await?;
+    until(RESUMES_WITHIN, async || status(cluster).await).await?;
 
     // Without another node, a write succeeds only if the victim has caught up, and its replicas serve half of the reads.
     restart(cluster).await?;
