@@ -304,8 +304,10 @@ fn of_produce(error: &ProduceError) -> Diagnosis {
     }
 }
 
-const UNKNOWN: Diagnosis =
-    Diagnosis { exit: Exit::Unavailable, next: Some("the request may have been applied: check before you retry") };
+const UNKNOWN: Diagnosis = Diagnosis {
+    exit: Exit::Unavailable,
+    next: Some("if the request was a change, it may have been applied: check before you retry"),
+};
 
 fn of_wire(error: &WireError) -> Diagnosis {
     let (exit, next) = match error.reason {

@@ -329,7 +329,10 @@ impl EventKind {
             EventKind::ReshardGivenUp { .. } => "a parent or child shard lost a majority of its replicas".to_owned(),
             EventKind::ReplicasMissing { node: None, .. } => "there are too few nodes".to_owned(),
             EventKind::ReplicasMissing { silent: true, .. } => "the node is not responding".to_owned(),
-            EventKind::ReplicasMissing { .. } => "the replicas are still catching up with their leaders".to_owned(),
+            EventKind::ReplicasMissing { .. } => {
+                "the replicas lag behind their leaders; `thalweg status` shows whether the node has a problem"
+                    .to_owned()
+            }
             EventKind::GroupInTrouble { trouble: GroupTrouble::Stalled { member, .. }, .. } => match member {
                 Some(member) => format!("worker {member} was the last to read the shard"),
                 None => "no worker is reading the shard".to_owned(),
