@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 PACKAGES = {
+    "mysql": ("mysql-server=8.4.2", "mysql-client=8.4.2"),
     "osv-scanner": ("osv-scanner=2.2.2",),
     "seaweedfs": ("seaweedfs=4.18",),
     "terraform": ("opentofu=1.11.5", "terraform-provider-aws=6.46.0"),
