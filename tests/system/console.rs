@@ -88,7 +88,8 @@ async fn secured() -> (TestCluster, Client, StreamName) {
     cluster.node(NodeId(1)).set("THALWEG_CONSOLE", "full");
     cluster.node(NodeId(1)).kill().unwrap();
     cluster.node(NodeId(1)).restart().await.unwrap();
-    let file = std::fs::read_to_string(cluster.node(NodeId(1)).data_dir().join(OPERATOR_FILE)).unwrap();
+    let path = cluster.node(NodeId(1)).data_dir().join(OPERATOR_FILE);
+    let file = eventually("the key is written", PATIENCE, async || std::fs::read_to_string(&path).ok()).await.unwrap();
     let (id, secret) = thalweg_input::access_key::parse(&file).unwrap();
     let (operator, orders) = (connect(&cluster, Credentials::new(id, Secret::new(secret))), "orders".parse().unwrap());
     operator.streams().create(&orders, CreateStream::default()).await.unwrap();
