@@ -78,13 +78,23 @@ async fn every_language_gets_packed_records_one_by_one_and_acknowledges_each() {
 async fn every_library_works_with_a_role_across_expiries_and_under_a_quota() {
     // The Rust client has its own tests for roles.
     let languages = agent::LANGUAGES.into_iter().filter(|language| language.name != "rust" && language.can_run());
+    run_script("roles.py", &["python3", "openssl"], languages).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_language_fills_batches_reports_its_state_and_survives_a_bad_network() {
+    run_script("services.py", &["python3", "unshare"], agent::LANGUAGES.into_iter().filter(Language::can_run)).await;
+}
+
+/// Runs scenarios that start their own nodes.
+async fn run_script(name: &str, tools: &[&str], languages: impl Iterator<Item = Language>) {
     let mut command = tokio::process::Command::new("python3");
-    command.arg("-B").arg(concat!(env!("CARGO_MANIFEST_DIR"), "/conformance/roles.py")).arg(thalweg_binary());
+    command.arg("-B").arg(format!("{}/conformance/{name}", env!("CARGO_MANIFEST_DIR"))).arg(thalweg_binary());
     for language in languages {
         language.prepare().await.unwrap();
         command.arg(language.script()).arg(language.out());
     }
-    if client_tests::has_tools("roles", &["python3", "openssl"]) {
+    if client_tests::has_tools(name, tools) {
         let output = command.output().await.unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }

@@ -56,15 +56,15 @@ impl Language {
     }
 
     pub(crate) fn script(&self) -> PathBuf {
+        if self.name == RUST.name {
+            return env!("CARGO_BIN_EXE_thalweg-agent").into();
+        }
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
         package.join("../../clients").join(self.name).join("conformance/run")
     }
 
     fn command(&self) -> Command {
-        let mut command = match self.name == RUST.name {
-            true => Command::new(env!("CARGO_BIN_EXE_thalweg-agent")),
-            false => Command::new(self.script()),
-        };
+        let mut command = Command::new(self.script());
         // The settings of the user who runs the tests must not affect the agent.
         for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("THALWEG_") || name.starts_with("AWS_")) {
             command.env_remove(name);

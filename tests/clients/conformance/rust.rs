@@ -2,16 +2,19 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use thalweg_client::queues::QueueSettings;
 use thalweg_client::{
-    CallError, Client, CreateStream, GroupBatch, GroupRecord, GroupStart, LeaseId, Options, ProduceError, QueueRecord,
-    Reason, Record, RecordPlace, RecordPosition, RunError, ShardId, StreamName, Unhandled, UserRecord, WorkError,
-    Worker,
+    CallError, Client, Control, CreateStream, GroupBatch, GroupRecord, GroupStart, LeaseId, Options, ProduceError,
+    QueueRecord, Reason, Record, RecordPlace, RecordPosition, RunError, ShardChange, ShardId, StartPosition, Stats,
+    StreamName, Unhandled, UserRecord, WorkError, WorkItem, Worker,
 };
+use thalweg_types::UnixMillis;
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -21,6 +24,12 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const QUEUE_HANDLERS: usize = 16;
 const CRASH_CODE: i32 = 70;
 
+type StatsSource = Box<dyn Fn() -> Stats + Send>;
+
+/// By the id of the command.
+static STATS: LazyLock<Mutex<HashMap<String, StatsSource>>> = LazyLock::new(Mutex::default);
+static CONTROLS: LazyLock<Mutex<HashMap<String, Control>>> = LazyLock::new(Mutex::default);
+
 #[derive(Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case")]
 enum Command {
@@ -29,6 +38,10 @@ enum Command {
     Produce(Produce),
     Put { stream: StreamName, key: String, bytes: usize },
     Work(Work),
+    Follow { stream: StreamName, records: usize, start_ms: u64 },
+    Pause { only: Vec<u32> },
+    Resume { only: Vec<u32> },
+    Stats,
     Stop,
 }
 
@@ -39,6 +52,8 @@ struct Produce {
     records: u64,
     bytes: usize,
     pause_ms: u64,
+    timeout_ms: Option<u64>,
+    close_ms: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -49,6 +64,11 @@ struct Work {
     handle_ms: u64,
     form: Form,
     queue: Option<Queue>,
+    batch_records: Option<usize>,
+    #[serde(default)]
+    batch_wait_ms: u64,
+    #[serde(default)]
+    events: bool,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -65,6 +85,7 @@ enum Form {
     Keys,
     Loop,
     Batches,
+    Collect,
 }
 
 /// Why a command has failed, as an event tells it.
@@ -146,6 +167,7 @@ async fn main() -> anyhow::Result<()> {
 }
 
 async fn perform(client: &Client, id: &str, command: Command, stop: watch::Receiver<()>) -> Result<(), Failure> {
+    let has_stats = matches!(command, Command::Pause { .. } | Command::Resume { .. } | Command::Stats);
     match command {
         Command::CreateStream { stream, shards } => {
             let settings = CreateStream { shard_count: Some(shards), ..CreateStream::default() };
@@ -161,14 +183,59 @@ async fn perform(client: &Client, id: &str, command: Command, stop: watch::Recei
             return Ok(());
         }
         Command::Work(what) => work(client, id, what, stop).await?,
-        Command::Stop => {}
+        Command::Follow { stream, records, start_ms } => {
+            follow(client, id, &stream, records, UnixMillis(start_ms)).await
+        }
+        Command::Pause { only } => CONTROLS.lock()[id].pause(only.first().copied().map(ShardId)),
+        Command::Resume { only } => CONTROLS.lock()[id].resume(only.first().copied().map(ShardId)),
+        Command::Stats | Command::Stop => {}
     }
-    emit("done", id, json!({}));
+    if has_stats {
+        emit_stats(id);
+    } else {
+        emit("done", id, json!({}));
+    }
     Ok(())
 }
 
+fn emit_stats(id: &str) {
+    let stats = STATS.lock().get(id).map(|stats| stats()).unwrap_or_default();
+    let fields = json!({
+        "node": stats.nodes.first(),
+        "problem": stats.problem,
+        "retries": stats.retries,
+        "records": stats.records,
+        "failures": stats.failures,
+        "buffered_bytes": stats.buffered_bytes,
+        "lag_ms": stats.lag.as_millis(),
+    });
+    emit("stats", id, fields);
+}
+
+async fn follow(client: &Client, id: &str, stream: &StreamName, mut records: usize, start: UnixMillis) {
+    let client = client.with_own_read_trouble();
+    let mut consumer = client.consumer(stream).from(StartPosition::At(start)).start().await.expect("reading begins");
+    let stats = move || {
+        let mut stats = Stats::default();
+        stats.problem = client.read_trouble().map(|error| error.message);
+        stats
+    };
+    STATS.lock().insert(id.to_owned(), Box::new(stats));
+    while records > 0
+        && let Some(batch) = consumer.next().await
+    {
+        for record in batch.expect("the stream can be read").records.into_iter().take(records) {
+            emit("read", id, json!({"data": String::from_utf8_lossy(&record.data).trim_end()}));
+            records -= 1;
+        }
+    }
+}
+
 async fn produce(client: &Client, id: &str, what: Produce) -> Result<(), Failure> {
-    let producer = client.producer(&what.stream).delivery_deadline(TIMEOUT).build();
+    let deadline = what.timeout_ms.map_or(TIMEOUT, Duration::from_millis);
+    let producer = Arc::new(client.producer(&what.stream).delivery_deadline(deadline).build());
+    let watched = producer.clone();
+    STATS.lock().insert(id.to_owned(), Box::new(move || watched.stats()));
     let mut deliveries = JoinSet::new();
     for n in 0..what.records {
         let (key, text) = (format!("{id}-{}", n % what.keys), format!("{id} {n}"));
@@ -184,6 +251,10 @@ async fn produce(client: &Client, id: &str, what: Produce) -> Result<(), Failure
             tokio::time::sleep(Duration::from_millis(what.pause_ms)).await;
         }
     }
+    if let Some(close_ms) = what.close_ms {
+        STATS.lock().remove(id);
+        Arc::into_inner(producer).expect("it is not watched").close_within(Duration::from_millis(close_ms)).await;
+    }
     deliveries.join_all().await;
     Ok(())
 }
@@ -194,12 +265,16 @@ async fn work(client: &Client, id: &str, what: Work, running: watch::Receiver<()
     if let Some(queue) = what.queue {
         return handle_queue(client, &what, queue, handling, running).await;
     }
-    let group = client.consumer(&what.stream).group(what.group).member(what.member);
+    let group = client.consumer(&what.stream).group(&what.group).member(&what.member);
+    let records_max = if matches!(what.form, Form::Loop) { 1 } else { what.batch_records.unwrap_or(usize::MAX) };
+    let worker = group.max_records(records_max).max_wait(Duration::from_millis(what.batch_wait_ms)).start();
+    let control = worker.control();
+    CONTROLS.lock().insert(id.to_owned(), control.clone());
+    STATS.lock().insert(id.to_owned(), Box::new(move || control.stats()));
     match what.form {
-        Form::Shards => handle_shards(group.start(), handling, running).await,
-        Form::Keys => handle_keys(group.start(), handling, running).await,
-        Form::Loop => handle_batches(group.max_records(1).start(), handling, running).await,
-        Form::Batches => handle_batches(group.start(), handling, running).await,
+        Form::Shards => handle_shards(worker, handling, running).await,
+        Form::Keys => handle_keys(worker, handling, running).await,
+        Form::Loop | Form::Batches | Form::Collect => handle_batches(worker, &what, handling, running).await,
     }
 }
 
@@ -250,20 +325,39 @@ async fn misbehave(data: &[u8]) {
 /// Handles one batch after the other.
 async fn handle_batches(
     mut worker: Worker,
+    what: &Work,
     handling: Handling,
     mut running: watch::Receiver<()>,
 ) -> Result<(), Failure> {
-    loop {
-        tokio::select! {
-            _ = running.changed() => break,
-            next = worker.next() => {
-                let Some(batch) = next else { break };
-                let batch = batch?;
-                let token = batch.token;
-                batch.clone().into_user_records().for_each(|record| handling.begin(&record, token));
+    let control = worker.control();
+    tokio::spawn(async move {
+        let _ = running.changed().await;
+        control.stop();
+    });
+    let mut collected = HashMap::new();
+    while let Some(item) = worker.next_item().await {
+        match item? {
+            WorkItem::Batch(batch) => {
+                if what.events {
+                    emit("batch", &handling.id, json!({"shard": batch.shard.0, "records": batch.records.len()}));
+                }
+                batch.clone().into_user_records().for_each(|record| handling.begin(&record, batch.token));
                 tokio::time::sleep(handling.time).await;
-                worker.done(&batch);
+                match what.form {
+                    Form::Collect => _ = collected.insert(batch.shard, batch),
+                    _ => worker.done(&batch),
+                }
             }
+            WorkItem::Shard(event) if what.events => {
+                let kind = format!("{:?}", event.change).to_lowercase();
+                emit("shard", &handling.id, json!({"kind": kind, "shard": event.shard.0}));
+                if event.change != ShardChange::Assigned
+                    && let Some(last) = collected.remove(&event.shard)
+                {
+                    worker.done(&last);
+                }
+            }
+            WorkItem::Shard(_) => {}
         }
     }
     worker.leave().await;

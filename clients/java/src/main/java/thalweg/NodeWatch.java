@@ -6,6 +6,7 @@ import io.grpc.Channel;
 import io.grpc.ClientCall;
 import io.grpc.ClientInterceptor;
 import io.grpc.ClientStreamTracer;
+import io.grpc.Context;
 import io.grpc.ForwardingClientCall.SimpleForwardingClientCall;
 import io.grpc.ForwardingClientCallListener.SimpleForwardingClientCallListener;
 import io.grpc.ManagedChannel;
@@ -24,7 +25,7 @@ import thalweg.proto.v1.QueueServiceGrpc;
 import thalweg.proto.v1.WorkResponse;
 
 /**
- * Closes a channel whose node has lost power or is frozen, and passes the heartbeats of its calls to a monitor. It
+ * Ends the calls of a channel whose node has lost power or is frozen, and passes their heartbeats to a monitor. It
  * watches bytes, because a message can take long on a slow network.
  */
 final class NodeWatch implements ClientInterceptor {
@@ -89,7 +90,14 @@ final class NodeWatch implements ClientInterceptor {
     public <Q, A> ClientCall<Q, A> interceptCall(MethodDescriptor<Q, A> method, CallOptions options, Channel next) {
         // The calls of a queue have no heartbeats.
         boolean probes = QueueServiceGrpc.SERVICE_NAME.equals(method.getServiceName());
-        return new Call<>(next.newCall(method, options.withStreamTracerFactory(new Tracer())), next, probes);
+        Context.CancellableContext context = Context.current().withCancellation();
+        Context outer = context.attach();
+        try {
+            ClientCall<Q, A> call = next.newCall(method, options.withStreamTracerFactory(new Tracer()));
+            return new Call<>(call, context, next, probes);
+        } finally {
+            context.detach(outer);
+        }
     }
 
     private void probe(Channel next) {
@@ -142,6 +150,9 @@ final class NodeWatch implements ClientInterceptor {
     }
 
     private final class Call<Q, A> extends SimpleForwardingClientCall<Q, A> {
+        /** Ends the call from any thread. If the channel is shut down instead, a starting call may never end. */
+        private final Context.CancellableContext context;
+
         private final Channel next;
         private final boolean probes;
 
@@ -151,8 +162,9 @@ final class NodeWatch implements ClientInterceptor {
         private volatile boolean hasHeartbeats;
         private int silentMillis;
 
-        Call(ClientCall<Q, A> call, Channel next, boolean probes) {
+        Call(ClientCall<Q, A> call, Context.CancellableContext context, Channel next, boolean probes) {
             super(call);
+            this.context = context;
             this.next = next;
             this.probes = probes;
         }
@@ -177,6 +189,7 @@ final class NodeWatch implements ClientInterceptor {
                                 monitor.disconnected();
                             }
                             super.onClose(noteEnd(status, trailers), trailers);
+                            context.close();
                         }
                     },
                     headers);
@@ -207,7 +220,7 @@ final class NodeWatch implements ClientInterceptor {
                 probe(next);
             } else if (silentMillis == SILENCE_MILLIS_MAX) {
                 isSilent = true;
-                channel.shutdownNow();
+                context.cancel(null);
             }
         }
     }

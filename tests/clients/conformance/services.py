@@ -1,0 +1,344 @@
+"""What a long-running service needs from its library: services.py THALWEG [AGENT OUT]...
+
+All languages play each scenario at the same time, each with its own stream. SCENARIOS=a,b selects by parts of names.
+"""
+
+import json
+import os
+import random
+import sys
+import tempfile
+import threading
+import time
+import traceback
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from functools import partial
+from itertools import pairwise
+from pathlib import Path
+
+from stage import ADDRESSES, Agent, Cluster, eventually
+
+HOUR_MS = 3_600_000
+# A library leaves a silent node after 3 s. The rest is for elections on a busy machine.
+GAP_SECONDS_MAX = 8
+QUEUE = {"visibility_ms": 30_000, "max_receives": 0, "time_limit_ms": 0}
+
+
+def story(agent, worker, shard):
+    """The events and the sizes of the batches of one shard."""
+    return [one.get("kind") or one["records"] for one in agent.seen(worker, "shard", "batch") if one["shard"] == shard]
+
+
+def deliver(agent, producer, worker, records):
+    """Writes records, and waits until the worker has received them."""
+    before = agent.stats(worker)["records"]
+    agent.do("produce", producer, records=records)
+    agent.wait_for(worker, "records", lambda count: count >= before + records)
+
+
+def a_batch_waits_for_its_size_or_its_time(agent, _cluster, _together):
+    agent.create(1)
+    agent.send("work", "size", events=True, batch_records=50, batch_wait_ms=HOUR_MS)
+    agent.wait("size", "shard")
+    agent.do("produce", "steady", records=120, pause_ms=10)
+    agent.wait("size", "handled", 100)
+    agent.wait_for("size", "records", lambda count: count == 120)
+    agent.do("stop", "size")
+    assert story(agent, "size", 0) == ["assigned", 50, 50, 20, "revoked"], story(agent, "size", 0)
+
+    agent.send("work", "time", events=True, batch_records=50, batch_wait_ms=2000)
+    agent.wait("time", "shard")
+    began = time.monotonic()
+    agent.do("produce", "single", records=1)
+    (batch,) = agent.wait("time", "batch")
+    assert (batch["records"], batch["at"] >= began + 2) == (1, True), batch
+    agent.do("stop", "time")
+
+
+def a_batch_is_flushed_at_a_split_and_a_revocation(agent, cluster, _together):
+    agent.create(1)
+    agent.send("work", "first", events=True, batch_records=500, batch_wait_ms=HOUR_MS)
+    agent.wait("first", "shard")
+    deliver(agent, "parent", "first", 7)
+    cluster.command(f"stream split {agent.stream} 0")
+    deliver(agent, "children", "first", 32)
+    assert story(agent, "first", 0) == ["assigned", 7, "ended"], story(agent, "first", 0)
+
+    agent.send("work", "second", events=True)
+    moved = agent.wait("second", "shard")[0]["shard"]
+    eventually("the revocation follows a batch", lambda: story(agent, "first", moved)[2:] == ["revoked"])
+    agent.do("stop", "first")
+    agent.do("stop", "second")
+    assert (len(agent.seen("first", "handled")), agent.seen("second", "handled")) == (39, [])
+
+
+def a_batch_that_exceeds_the_credit_does_not_wait(agent, _cluster, _together):
+    agent.create(1)
+    agent.send("work", "worker", batch_records=500, batch_wait_ms=HOUR_MS)
+    agent.do("produce", "large", records=160, bytes=60_000)
+    agent.wait("worker", "handled", 50)
+    agent.do("stop", "worker")
+
+
+def collecting_by_hand_continues_after_a_split(agent, cluster, _together):
+    agent.create(1)
+    agent.send("work", "first", events=True, form="collect")
+    agent.do("produce", "parent", records=5)
+    cluster.command(f"stream split {agent.stream} 0")
+    agent.do("produce", "children", records=5)
+    agent.wait("first", "handled", 10)
+    agent.do("stop", "first")
+    assert [story(agent, "first", shard)[-1] for shard in range(3)] == ["ended", "revoked", "revoked"]
+    shards = json.loads(cluster.command(f"group describe g --stream {agent.stream} -o json"))["shards"]
+    assert not any(shard["records_behind"] for shard in shards), shards
+
+
+def a_paused_worker_keeps_its_shards_and_shows_its_lag(agent, _cluster, _together):
+    agent.create(2)
+    agent.send("work", "worker", events=True)
+    agent.wait("worker", "shard", 2)
+    agent.stats("worker", "pause")
+    deliver(agent, "producer", "worker", 32)
+    agent.wait_for("worker", "lag_ms", lambda lag: lag >= 1000)
+    stats = agent.stats("worker")
+    assert all([stats["buffered_bytes"], stats["node"], not stats.get("problem")]), stats
+    assert not agent.seen("worker", "handled")
+
+    agent.stats("worker", "resume", only=[1])
+    written = [one for one in agent.seen("producer", "written") if one["shard"] == 1]
+    assert {one["shard"] for one in agent.wait("worker", "handled", len(written))} == {1}
+    agent.stats("worker", "resume")
+    agent.wait("worker", "handled", 32)
+    agent.wait_for("worker", "buffered_bytes", lambda count: count == 0)
+    assert len(agent.seen("worker", "shard")) == 2
+    stats = agent.stats("producer")
+    assert (stats["records"], stats["failures"], stats["buffered_bytes"]) == (32, 0, 0), stats
+    agent.do("stop", "worker")
+
+
+def a_queue_worker_reports_a_new_queue_and_can_be_paused(agent, _cluster, _together):
+    # The Rust client creates no queue by itself, and has no handle for a queue's worker.
+    if agent.name == "rust":
+        return
+    agent.create(1)
+    agent.send("work", "worker", form="shards", queue=QUEUE)
+    eventually("the log has a warning", lambda: "created the queue" in agent.log.read_text())
+    agent.stats("worker", "pause")
+    agent.do("produce", "producer", records=3)
+    time.sleep(1)
+    assert not agent.seen("worker", "handled")
+    agent.stats("worker", "resume")
+    assert [one["receive_count"] for one in agent.wait("worker", "handled", 3)] == [1, 1, 1]
+    agent.do("stop", "worker")
+
+
+def nothing_is_read_before_a_future_start(agent, _cluster, _together):
+    agent.do("create_stream", "stream", shards=1)
+    start = int(time.time()) + 10
+    agent.send("follow", "reader", records=1, start_ms=start * 1000)
+    agent.do("produce", "early", records=20, pause_ms=100)
+    time.sleep(start + 0.1 - time.time())
+    agent.do("produce", "late", records=1)
+    assert "/late" in agent.wait("reader", "read")[0]["data"]
+
+
+def a_producer_names_the_quota_that_delays_it(agent, cluster, _together):
+    agent.create(1)
+    cluster.command(f"quota set {agent.name} --prefix {agent.stream} --write-rate 10KiB")
+    agent.send("produce", "producer", records=12, bytes=60_000, timeout_ms=HOUR_MS, pause_ms=200, close_ms=8000)
+    agent.wait_for("producer", "problem", lambda problem: f"quota `{agent.name}`" in (problem or ""))
+    agent.wait("producer", "done")
+    last = agent.seen("producer", "failed")[-1]
+    assert agent.name == "rust" or "quota" in last["message"], last
+
+
+def a_slow_line_fails_no_record_and_loses_no_connection(agent, cluster, together):
+    agent.create(16 if agent.name == "rust" else 1)
+    together(lambda: cluster.slow_down(250_000))
+    if agent.name == "rust":
+        # The Rust client would compress the agent's records to nothing.
+        lines = cluster.folder / "lines"
+        lines.write_text("".join(f"{random.randbytes(1000).hex()}\n" for _ in range(5000)))
+        cluster.command(f"put {agent.stream} --file {lines}")
+    else:
+        agent.do("produce", "producer", records=2500, bytes=2000, timeout_ms=12_000)
+        stats = agent.stats("producer")
+        assert (stats["records"], stats["failures"], stats["retries"]) == (2500, 0, 0), stats
+        # This record takes longer to arrive than a node may be silent.
+        agent.stream += "-large"
+        agent.create(1)
+        agent.do("produce", "large", records=1, bytes=1_000_000)
+        agent.do("follow", "reader", records=1)
+        assert [agent.stats(name)["retries"] for name in ("large", "reader")] == [0, 0]
+    together(lambda: cluster.slow_down(None))
+
+
+def a_producer_outlasts_a_long_outage_or_closes_in_time(agent, cluster, together):
+    agent.create(1)
+    together(lambda: cluster.kill(1))
+    began = time.monotonic()
+    agent.send("produce", "patient", records=10, timeout_ms=HOUR_MS)
+    agent.do("produce", "hasty", records=10, timeout_ms=HOUR_MS, close_ms=500)
+    assert (len(agent.seen("hasty", "failed")), time.monotonic() < began + GAP_SECONDS_MAX) == (10, True)
+    time.sleep(began + 62 - time.monotonic())
+    stats = agent.stats("patient")
+    assert all([stats["problem"], stats["retries"], stats["buffered_bytes"], not stats["failures"]]), stats
+    together(lambda: cluster.start(1))
+    agent.wait("patient", "written", 10)
+
+
+def survive(agent, cluster, together, seconds, *, agents_too):
+    """Cuts each node off in turn, so that every client is hit. Returns the longest pause of each client."""
+    agent.create(1)
+    records = 3 * len(ADDRESSES) * (seconds + 5)
+    clients = {"producer": "written", "worker": "handled", "queue": "handled", "reader": "read"}
+    agent.send("work", "worker")
+    agent.send("work", "queue", form="shards", queue=QUEUE)
+    agent.send("follow", "reader", records=records + 1)
+    agent.do("produce", "first", records=1)
+    for name in ("worker", "queue", "reader"):
+        agent.wait(name, clients[name])
+    together(lambda: None)
+    agent.send("produce", "producer", records=records, pause_ms=333, timeout_ms=30_000)
+    agent.wait("producer", "written", 5)
+    for node in ADDRESSES:
+        for is_up, lasts in ((False, seconds), (True, 5)):
+            together(partial(cluster.connect, node, is_up, agents_too=agents_too))
+            time.sleep(lasts)
+    agent.wait("producer", "done")
+    assert not agent.seen("producer", "failed"), agent.seen("producer", "failed")[0]
+    assert len({one["data"] for one in agent.wait("reader", "read", records + 1)}) == records + 1
+    agent.do("stop", "worker")
+    agent.do("stop", "queue")
+    times = {name: [one["at"] for one in agent.seen(name, kind)[1:]] for name, kind in clients.items()}
+    gaps = {name: round(max(b - a for a, b in pairwise([*at, times["producer"][-1]])), 1) for name, at in times.items()}
+    print(f"  {agent.name}, longest pauses in seconds: {gaps}\n", end="", flush=True)
+    return gaps
+
+
+def clients_leave_a_silent_address_within_seconds(agent, cluster, together):
+    """With a single node, the pauses include no election."""
+    gaps = survive(agent, cluster, together, GAP_SECONDS_MAX + 2, agents_too=True)
+    # The Rust client needs the one address that the leader advertises.
+    assert agent.name == "rust" or max(gaps.values()) < GAP_SECONDS_MAX, gaps
+
+
+def clients_leave_a_silent_node(agent, cluster, together):
+    gaps = survive(agent, cluster, together, GAP_SECONDS_MAX + 2, agents_too=True)
+    assert max(gaps.values()) < GAP_SECONDS_MAX, gaps
+
+
+def clients_of_one_name_leave_a_node_that_is_cut_off(agent, cluster, together):
+    # The node first has to notice that it is cut off.
+    gaps = survive(agent, cluster, together, 2 * GAP_SECONDS_MAX + 2, agents_too=False)
+    assert max(gaps.values()) < 2 * GAP_SECONDS_MAX, gaps
+
+
+def a_queue_worker_that_knows_only_the_name_leaves_a_silent_node(agent, cluster, together):
+    """Comes first, because other calls would teach the Rust client the addresses of the nodes."""
+    cluster.command(f"stream create {agent.stream} --shards 1")
+    agent.send("work", "queue", form="shards", queue=QUEUE)
+    cluster.command(f"put {agent.stream} --key k first")
+    agent.wait("queue", "handled")
+    together(lambda: cluster.connect(1, False, agents_too=True))
+    try:
+        cluster.command(f"put {agent.stream} --key k second", host="node-2.test")
+        # The Rust client does not, see docs/known-issues.md.
+        if agent.name != "rust":
+            eventually(
+                "the second job runs", lambda: agent.seen("queue", "handled")[-1]["data"] == "second", seconds=20
+            )
+    finally:
+        together(lambda: cluster.connect(1, True, agents_too=True))
+    agent.do("stop", "queue")
+
+
+def clients_name_a_shard_without_a_quorum(agent, cluster, together):
+    cluster.command(f"stream create {agent.stream} --shards 3 --replication 1")
+    agent.do("create_group", "group")
+    agent.do("create_group", "other", group="other")
+    agent.send("work", "worker", events=True)
+    agent.send("follow", "reader", records=32)
+    agent.wait("worker", "shard", 3)
+    together(lambda: cluster.kill(3))
+    agent.send("work", "late", group="other")
+    agent.send("produce", "producer", records=32, keys=32, timeout_ms=HOUR_MS)
+    for name in ("worker", "late", "reader"):
+        agent.wait_for(name, "problem", lambda problem: "shardId-" in (problem or ""))
+    agent.wait_for("producer", "problem", bool)
+    assert agent.name == "rust" or "is waiting" in agent.log.read_text()
+    together(lambda: cluster.start(3))
+    agent.wait("reader", "done")
+    for name in ("worker", "late"):
+        agent.wait(name, "handled", 32)
+        agent.wait_for(name, "problem", lambda problem: not problem)
+        agent.do("stop", name)
+
+
+# By the number of nodes.
+SCENARIOS = {
+    1: [
+        a_batch_waits_for_its_size_or_its_time,
+        a_batch_is_flushed_at_a_split_and_a_revocation,
+        a_batch_that_exceeds_the_credit_does_not_wait,
+        collecting_by_hand_continues_after_a_split,
+        a_paused_worker_keeps_its_shards_and_shows_its_lag,
+        a_queue_worker_reports_a_new_queue_and_can_be_paused,
+        nothing_is_read_before_a_future_start,
+        a_producer_names_the_quota_that_delays_it,
+        a_slow_line_fails_no_record_and_loses_no_connection,
+        clients_leave_a_silent_address_within_seconds,
+        a_producer_outlasts_a_long_outage_or_closes_in_time,
+    ],
+    3: [
+        a_queue_worker_that_knows_only_the_name_leaves_a_silent_node,
+        clients_name_a_shard_without_a_quorum,
+        clients_leave_a_silent_node,
+        clients_of_one_name_leave_a_node_that_is_cut_off,
+    ],
+}
+
+
+def play(scenario, number, cluster, barrier, agent):
+    def together(action):
+        """Performs the action once, when all languages have come here."""
+        if barrier.wait() == 0:
+            action()
+        barrier.wait()
+
+    agent.stream = f"{agent.name}-{number:02}"
+    try:
+        scenario(agent, cluster, together)
+    except threading.BrokenBarrierError:
+        return False
+    except Exception:  # noqa: BLE001 (the other languages must not wait for this one)
+        barrier.abort()
+        print(
+            f"{scenario.__name__}, {agent.name}: {traceback.format_exc()}{agent.log.read_text()[-1500:]}",
+            file=sys.stderr,
+        )
+        return False
+    return True
+
+
+def main():
+    words = os.environ.get("SCENARIOS", "").split(",")
+    results = []
+    for size, scenarios in SCENARIOS.items():
+        chosen = [(number, one) for number, one in enumerate(scenarios) if any(word in one.__name__ for word in words)]
+        if not chosen:
+            continue
+        with ThreadPoolExecutor(5) as pool, tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
+            cluster = Cluster(sys.argv[1], Path(folder), stack, size)
+            agents = list(map(partial(Agent, cluster), sys.argv[2::2], sys.argv[3::2]))
+            for number, scenario in chosen:
+                passed = list(
+                    pool.map(partial(play, scenario, number, cluster, threading.Barrier(len(agents))), agents)
+                )
+                print(f"{scenario.__name__}: {sum(passed)} of {len(agents)} passed", flush=True)
+                results += passed
+    sys.exit(not all(results))
+
+
+main()
