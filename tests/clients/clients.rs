@@ -34,13 +34,7 @@ const CLI: Program = Program {
     run: "PATH=$OUT/venv/bin:$PATH exec ./client.sh",
 };
 
-const JAVASCRIPT: Program = Program {
-    folder: "javascript",
-    tools: &["node", "npm"],
-    // Node.js looks for modules next to the program, so the program is run from their folder.
-    install: "cp package.json package-lock.json *.mjs $OUT && cd $OUT && npm ci --silent",
-    run: "exec node $OUT/client.mjs",
-};
+const JAVASCRIPT: Program = Program::JAVASCRIPT;
 
 const GO: Program = Program {
     folder: "go",
@@ -49,14 +43,7 @@ const GO: Program = Program {
     run: "exec $OUT/client",
 };
 
-const JAVA: Program = Program {
-    folder: "java",
-    tools: &["java", "javac", "mvn"],
-    install: "mvn -q -B compile dependency:copy-dependencies",
-    // A short run is faster with the simple compiler only. Netty warns about every subscription that is cancelled.
-    run: "exec java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dorg.slf4j.simpleLogger.log.io.netty=error \
-          -cp \"$OUT/classes:$OUT/dependency/*\" Client",
-};
+const JAVA: Program = Program::JAVA;
 
 const RUST: Program = Program {
     folder: "rust",

@@ -2,6 +2,8 @@
 //! reaches the program, and no record is lost, duplicated or reordered. An orderly stop fails no request
 //! at all; it may only cost a connection.
 
+mod retries;
+
 use std::time::Duration;
 
 use client_tests::report::{self, Noted};

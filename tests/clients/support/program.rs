@@ -53,6 +53,25 @@ impl Program {
         run: "exec $OUT/venv/bin/python client.py",
     };
 
+    /// The SDK for JavaScript.
+    pub const JAVASCRIPT: Program = Program {
+        folder: "javascript",
+        tools: &["node", "npm"],
+        // Node.js looks for modules next to the program, so the program is run from their folder.
+        install: "cp package.json package-lock.json *.mjs $OUT && cd $OUT && npm ci --silent",
+        run: "exec node $OUT/client.mjs",
+    };
+
+    /// The SDK for Java.
+    pub const JAVA: Program = Program {
+        folder: "java",
+        tools: &["java", "javac", "mvn"],
+        install: "mvn -q -B compile dependency:copy-dependencies",
+        // A short run is faster with the simple compiler only. Netty warns about every subscription that is cancelled.
+        run: "exec java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dorg.slf4j.simpleLogger.log.io.netty=error \
+          -cp \"$OUT/classes:$OUT/dependency/*\" Client",
+    };
+
     /// Whether the program can run here. If a tool is missing, this prints which; in CI it is a failure.
     pub fn can_run(&self) -> bool {
         has_tools(self.folder, self.tools)
