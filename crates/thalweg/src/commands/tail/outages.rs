@@ -29,10 +29,13 @@ pub(super) async fn report(client: &Client, args: &TailArgs) -> Infallible {
         let current: BTreeSet<_> =
             shards.into_iter().filter(lacks_majority).map(|shard| shard.id).filter(is_read).collect();
         let lasting: Vec<_> = current.intersection(&previous).copied().collect();
-        if lasting != reported {
+        // Without a majority, the nodes describe the shards from an outdated catalog, so the reader has to agree.
+        let is_in_doubt = lasting.is_empty() && (!current.is_empty() || client.read_trouble().is_some());
+        if lasting != reported && !is_in_doubt {
             tell(&message(&lasting));
+            reported = lasting;
         }
-        (previous, reported) = (current, lasting);
+        previous = current;
     }
 }
 
