@@ -83,11 +83,11 @@ def test_a_rule_needs_attention_until_its_source_appears(table):
     eventually(lambda: not needs_attention(table))
 
 
-@pytest.mark.parametrize(("options", "refused"), [([], []), (["--map", "gone="], [2])])
-def test_a_delete_flag_of_another_type_is_refused_only_with_a_mapping(shop, options, refused):
+@pytest.mark.parametrize("options", [[], ["--map", "gone="]])
+def test_a_delete_flag_of_another_type_is_refused(shop, options):
     shop.put([{"id": 1, "v": 1}, {"id": 2, "v": 2}, {"id": 1, "gone": True}, {"id": 2, "v": 2, "gone": 1}])
     create(shop, "id int PRIMARY KEY, v int", "--key", "id", "--delete-where", "gone = true", *options)
-    assert (delivered(shop, "id", "v"), shop.refused_ids()) == ([(2, 2)], refused)
+    assert (delivered(shop, "id", "v"), shop.refused_ids()) == ([(2, 2)], [2])
 
 
 def deletion(source_table):

@@ -11,6 +11,7 @@ from cluster import eventually
 from compacted import EAGER, NODE_SETTINGS
 from database import Shop
 
+INVALID = 2
 MIRRORING = ["--key", "id", "--tombstones", "delete", "--map", "id=_key"]
 
 
@@ -89,7 +90,7 @@ def test_an_interrupted_load_counts_as_waiting_and_writes_no_row_twice(cluster, 
     mirror.sql("ALTER TABLE orders ADD CONSTRAINT small CHECK (id < 1400)")
     mirror.deliver("create", *mirror.options(), *MIRRORING)
     mirror.problem("no error output")
-    assert cluster.attempt("deliver", "flush", mirror.name, "--timeout", "1s").returncode != 0
+    assert cluster.start("deliver", "flush", mirror.name, "--timeout", "2s").wait() not in (0, INVALID)
     loaded = set(mirror.sql("SELECT id, xmin::text FROM orders WHERE id > 100"))
     mirror.write({0: None, 1: "during the load"})
     cluster.restart(0)

@@ -249,5 +249,5 @@ def test_a_change_does_not_wait_for_a_function_that_hangs(cluster, shop):
         shop.put_ids([1])
         with runtime.accept()[0]:
             shop.deliver("change", "--function=")
-            shop.deliver("flush", "--timeout", "15s")
+            shop.deliver("flush")
     assert shop.ids() == [1]

@@ -234,7 +234,7 @@ fn deleting_a_firehose_stream_deletes_the_connections_that_only_it_uses() {
         let catalog = &mut crate::history_ids::at_level(cluster_with_stream(1), level);
         create_stream(catalog, NewStream::named(name("firehose.f"), 1), START);
         for name in [connections[0].as_str(), &connections[1], "firehose.f.manual"] {
-            let place = serde_json::from_value(serde_json::json!({"name": name, "endpoint": "http://h"})).unwrap();
+            let place = serde_json::from_value(serde_json::json!({"name": name, "changed_at": 0})).unwrap();
             ask(catalog, CatalogOperation::PutPlace { place }, START).unwrap();
         }
         let sharing = format!(r#"{{"place":"{}"}}"#, connections[1]);
