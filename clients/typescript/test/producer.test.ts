@@ -57,7 +57,8 @@ test("each record gets its own result, and records of one moment leave together"
   );
   assert.deepEqual(
     node.requests.map((request) => request.records.length),
-    [1_553, 2_000, 1_447], "the first request is smaller",
+    [1_553, 2_000, 1_447],
+    "the first request is smaller",
   );
   assert.ok(node.requests.every((request) => !request.isRetry && request.timeoutMs > 25_000));
 });
@@ -128,7 +129,8 @@ test("a large record travels alone, and others by bytes", async () => {
   await Promise.all([1, 1, 1, 9, 1].map((mib) => one.send(data(mib))));
   assert.deepEqual(
     node.requests.map((request) => request.records.length),
-    [1, 2, 1, 1], "the first request is smaller",
+    [1, 2, 1, 1],
+    "the first request is smaller",
   );
 });
 

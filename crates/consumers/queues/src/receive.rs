@@ -95,6 +95,10 @@ impl QueueApi {
                 }
             }
             if is_late || Instant::now() >= deadline {
+                // After an empty response, the worker would stay here. A node that stops closes the connection instead.
+                if let Some(why) = calls_end.borrow().filter(|why| why.contains("cut off")) {
+                    return Err(WireError::new(Reason::Unavailable, format!("this node {why}: retry on another node")));
+                }
                 return key_error.map_or_else(|| Ok(respond(Vec::new())), Err);
             }
             // Operators pause a queue to look into its dead letters.
