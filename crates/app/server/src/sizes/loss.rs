@@ -25,10 +25,11 @@ impl Sizes {
         let mut groups: Vec<String> =
             stream.groups.keys().filter(|name| only.is_none_or(|only| only == *name)).cloned().collect();
         let survey = if only.is_none() { self.kcl_leases.survey(Duration::ZERO).await } else { Arc::default() };
-        let applications = Vec::from_iter(survey.of_stream(stream.id).map(|found| found.positions(stream)));
+        let (known, has_others) = survey.of_stream(stream);
+        let applications = Vec::from_iter(known.iter().map(|found| found.positions(stream)));
         // The shards report an unknown number of records for a reader whose positions they do not receive.
-        let named = survey.of_stream(stream.id).chain(survey.perhaps_of(stream.id));
-        groups.extend(named.map(|found| format!("{}{}", UnhandledRecords::KCL_PREFIX, found.table.name)));
+        let names = known.iter().map(|found| found.table.name.as_str()).chain(has_others.then_some("(unidentified)"));
+        groups.extend(names.map(|name| format!("{}{name}", UnhandledRecords::KCL_PREFIX)));
         if groups.is_empty() || !stream.serves() {
             return Vec::new();
         }

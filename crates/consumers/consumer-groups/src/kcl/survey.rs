@@ -60,16 +60,16 @@ impl KclSurvey {
         own.map(|((name, _), found)| (name.as_str(), found)).collect()
     }
 
-    /// The applications of a stream.
-    pub fn of_stream(&self, stream: StreamId) -> impl Iterator<Item = &KclCheckpoints> {
-        self.found_in(stream).into_values().map(|found| &found.checkpoints)
-    }
-
-    /// The applications whose checkpoints fit this stream, but also another one.
-    pub fn perhaps_of(&self, stream: StreamId) -> impl Iterator<Item = &KclCheckpoints> {
-        let fits =
-            move |found: &&Found| found.is_confirmed && found.streams.len() > 1 && found.streams.contains(&stream);
-        self.found.values().filter(fits).map(|found| &found.checkpoints)
+    /// The applications that are known to read a stream, and whether others may. Those could be another team's, so the
+    /// stream's owner must not learn their names.
+    pub fn of_stream(&self, stream: &Stream) -> (Vec<&KclCheckpoints>, bool) {
+        let is_known =
+            |found: &&Found| found.is_confirmed || stream.consumers.contains_key(&found.checkpoints.table.name);
+        let (known, guessed): (Vec<_>, Vec<_>) = self.found_in(stream.id).into_values().partition(is_known);
+        let is_ambiguous =
+            |found: &Found| found.is_confirmed && found.streams.len() > 1 && found.streams.contains(&stream.id);
+        let has_others = !guessed.is_empty() || self.found.values().any(is_ambiguous);
+        (known.into_iter().map(|found| &found.checkpoints).collect(), has_others)
     }
 
     /// The applications whose stream is unknown, each with the number of streams that fit.
