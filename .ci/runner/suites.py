@@ -339,13 +339,13 @@ SUITES = (
         tools=("ffmpeg", "gstreamer", "mkvmerge", "curl", "java"),
         commands=(pytest("video"),),
     ),
-    # It runs alone, because it compares latencies.
     Suite(
         "retries",
         "which attempts of an AWS SDK are stored, through reshards, limits and restarts",
         subject=(*AWS_API, "crates/client", "crates/log/shard", "tests/retries", "tests/support"),
         commands=(pytest("retries"),),
     ),
+    # It runs alone, because it compares latencies.
     Suite(
         "teams",
         "one team floods or stalls each API of a small node while another team uses it",
