@@ -16,7 +16,7 @@ FAILED = thalweg.UnavailableError("no node", reason="TIMEOUT")
 
 
 def delivery():
-    return Delivery(("key", b"data", ""), 7, deadline=0)
+    return Delivery(("key", b"data", ""), 7, deadline=0, sent_by=None)
 
 
 def seen(future):

@@ -48,12 +48,14 @@ class Delivery(Future[Position]):
     #: Whether it is a Kafka tombstone, or has a null or binary key.
     _has_kafka_fields = False
 
-    def __init__(self, content: bytes, counted_bytes: int, deadline: float) -> None:
+    def __init__(self, content: bytes, counted_bytes: int, deadline: float, sent_by: object) -> None:
         """Waits for its request."""
         #: The encoded record, until it is in a request.
         self._content = content
         self._bytes = counted_bytes + _RECORD_OVERHEAD_BYTES
         self._deadline = deadline
+        #: The thread or task, until the record fails.
+        self._sent_by = sent_by
 
     def __getattr__(self, name: str) -> object:
         """Makes the state of a `Future`, in one step for other threads."""
@@ -69,13 +71,20 @@ class Delivery(Future[Position]):
 
     def result(self, timeout: float | None = None) -> Position:
         """The position of the record. Waits for it, and raises the error if the record has failed."""
-        self._is_seen = True
-        return self._outcome if isinstance(self._outcome, Position) else super().result(timeout)
+        if isinstance(self._outcome, Position):
+            return self._outcome
+        self.exception(timeout)
+        return super().result()
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         """The error if the record has failed."""
-        self._is_seen = True
-        return super().exception(timeout)
+        # Set first, so that a concurrent flush does not report what this call is about to return.
+        was_seen, self._is_seen = self._is_seen, True
+        try:
+            return super().exception(timeout)
+        except futures.TimeoutError:
+            self._is_seen = was_seen
+            raise
 
     def add_done_callback(self, fn: Callable[[Future[Position]], object]) -> None:
         """Calls `fn` when the outcome is known."""
@@ -84,7 +93,7 @@ class Delivery(Future[Position]):
 
     def _failure(self) -> BaseException | None:
         """As `exception`, for the library: the program has not heard of it."""
-        return None if self.cancelled() else super().exception()
+        return None if isinstance(self._outcome, Position) or self.cancelled() else super().exception()
 
     def _when_done(self, call: Callable[[], object]) -> None:
         """As `add_done_callback`, for the library."""

@@ -77,7 +77,7 @@ def note(delivery: Delivery) -> None:
 
 
 class AsyncDelivery(asyncio.Future[Position]):
-    """A delivery for a coroutine in a handler. With `asyncio.wrap_future`, each outcome would count as asked for."""
+    """A delivery for a coroutine. With `asyncio.wrap_future`, each outcome would count as asked for."""
 
     def __init__(self, delivery: Delivery) -> None:
         """Belongs to the running event loop."""
@@ -95,6 +95,16 @@ class AsyncDelivery(asyncio.Future[Position]):
         """Calls `fn` when the outcome is known."""
         self._delivery._is_seen = True
         super().add_done_callback(fn, context=context)
+
+    def result(self) -> Position:
+        """The position of the record. Raises the error if the record has failed."""
+        self._delivery._is_seen |= self.done()
+        return super().result()
+
+    def exception(self) -> BaseException | None:
+        """The error if the record has failed."""
+        self._delivery._is_seen |= self.done()
+        return super().exception()
 
     def _wake(self) -> None:
         # The event loop may have been closed meanwhile.

@@ -77,6 +77,10 @@ class Monitor:
         """What to append to the message of a timeout."""
         return self._explanation if time.monotonic() < self._explains_until else ""
 
+    def cause(self) -> str:
+        """What to append to the message of a `close` that has timed out."""
+        return (f": {failure}" if (failure := self._failure) else "") + self.explanation()
+
     def stats(self, buffered_bytes: int = 0) -> Stats:
         """The snapshot. The node counts the buffered bytes of a group's worker."""
         return Stats(

@@ -24,6 +24,7 @@ from thalweg import _errors, _fork
 from thalweg._admission import Admission
 from thalweg._delivery import Delivery, Outcomes, Position, keep
 from thalweg._errors import CertificateError, ThalwegError, UnavailableError
+from thalweg._failures import Failures, current_caller
 from thalweg._headers import NO_ATTRIBUTES, Attributes
 from thalweg._http2 import Sending
 from thalweg._monitor import Monitor, Stats
@@ -40,8 +41,6 @@ _BUSY_RECORDS = 1_000
 _LATER_MAX = 15
 # It does so for this long after the request was first sent.
 _REPEAT_SECONDS = 600.0
-# Failed records that `unseen_failures` looks at.
-_FAILURES_KEPT = 1_000
 # A node gives up this long before the deadline, so that its answer arrives in time. It names the cause.
 _ANSWER_SECONDS = 0.5
 
@@ -121,7 +120,7 @@ class Outbox:
         self._waiting: deque[Delivery] = deque()
         self._unanswered: dict[int, _Request] = {}
         self._buffered_bytes = 0
-        self._failed: deque[Delivery] = deque(maxlen=_FAILURES_KEPT)
+        self._failures = Failures()
         #: What each thread tells the program at present, or has told it last.
         self._latest: dict[int, Outcomes] = {}
         self._call = Call([], lambda: None)
@@ -145,7 +144,7 @@ class Outbox:
         with self._lock:
             if self._is_closed:
                 raise _errors.InvalidRequestError("the producer is closed", reason="INVALID_ARGUMENT")
-            delivery = Delivery(content, counted_bytes, time.monotonic() + self._timeout)
+            delivery = Delivery(content, counted_bytes, time.monotonic() + self._timeout, current_caller())
             if attributes.size:
                 delivery._has_attributes = True
                 delivery._has_kafka_fields = attributes.has_kafka_fields
@@ -192,12 +191,18 @@ class Outbox:
             sent = [delivery for request in self._unanswered.values() for delivery in request.deliveries]
             return sent + list(self._waiting)
 
-    def unseen_failures(self) -> list[ThalwegError]:
-        """The failures of which the program has not heard. Forgets all."""
+    def begin_flush(self) -> list[Delivery]:
+        """The records that the caller's flush covers: unreported failures, and those without an outcome."""
         with self._lock:
-            failed, self._failed = self._failed, deque(maxlen=_FAILURES_KEPT)
-        errors = [delivery._failure() for delivery in failed if not delivery._is_seen]
-        return [error for error in errors if isinstance(error, ThalwegError)]
+            sent = [one for request in self._unanswered.values() for one in request.deliveries[request.expired :]]
+            return self._failures.due(current_caller()) + sent + list(self._waiting)
+
+    def end_flush(self, covered: list[Delivery]) -> list[BaseException]:
+        """The errors that the program has not read, which the caller must report. All records need their outcome."""
+        errors = {one: error for one in covered if (error := one._failure()) is not None}
+        with self._lock:
+            self._failures.reported(current_caller(), set(errors))
+        return [error for delivery, error in errors.items() if not delivery._is_seen]
 
     def close(self) -> None:
         """Refuses further records."""
@@ -215,7 +220,7 @@ class Outbox:
             delivery._settle_after_fork(outcome)
         self._waiting.clear()
         self._unanswered.clear()
-        self._failed.clear()
+        self._failures = Failures()
         self.close()
 
     # What the thread with the calls does.
@@ -447,7 +452,8 @@ class Outbox:
     def _noted(self, outcomes: Outcomes) -> Outcomes:
         self._latest[threading.get_ident()] = outcomes
         failed = [delivery for delivery, outcome in outcomes if type(outcome) is not Position]
-        self._failed += failed
+        for delivery in failed:
+            self._failures.add(delivery)
         self.monitor.failures += len(failed)
         self.monitor.records += len(outcomes) - len(failed)
         return outcomes

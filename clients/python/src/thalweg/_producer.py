@@ -11,16 +11,17 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from datetime import datetime
 from functools import partial
 from types import TracebackType
 
 from thalweg import _forwarded, _headers, _put_record, _tracing
 from thalweg._cluster import Cluster
-from thalweg._delivery import Delivery, Position
-from thalweg._errors import InvalidRequestError, ThalwegError
+from thalweg._delivery import Delivery, Position, wait_for_all
+from thalweg._errors import InvalidRequestError
 from thalweg._headers import Attributes, Headers
 from thalweg._monitor import Stats
 from thalweg._record import ReadRecord
@@ -83,7 +84,8 @@ class Producer:
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         """Waits for all records."""
-        self._close(is_failing=kind is not None)
+        with self._closing(is_failing=kind is not None) as wait:
+            wait()
 
     def __getstate__(self) -> dict[str, object]:
         """What another process gets, of `multiprocessing` for example: a producer with an identity of its own."""
@@ -97,7 +99,8 @@ class Producer:
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         """Waits for all records."""
-        await asyncio.to_thread(self._close, is_failing=kind is not None)
+        with self._closing(is_failing=kind is not None) as wait:
+            await asyncio.to_thread(wait)
 
     def send(
         self,
@@ -173,8 +176,7 @@ class Producer:
     async def _await_room(sender: Sender, delivery: Delivery) -> asyncio.Future[Position]:
         """Waits while the buffer is full, and returns the future of the record."""
         loop = asyncio.get_running_loop()
-        is_forwarded = _forwarded.current.get() is not None
-        outcome = _forwarded.AsyncDelivery(delivery) if is_forwarded else asyncio.wrap_future(delivery, loop=loop)
+        outcome = _forwarded.AsyncDelivery(delivery)
         if not sender.outbox.has_room():
             room = loop.create_future()
 
@@ -195,43 +197,61 @@ class Producer:
     def flush(self) -> None:
         """Waits until all records that were sent before have an outcome.
 
-        Raises the first error of which the program has not heard, by `result()` for example.
+        Raises the first error that the program has not read, by `result()` for example. A failure is raised by every
+        flush that waits for the record, or else by the next one, and always once in the thread or task that sent it.
         """
-        if (sender := self._senders.get(os.getpid())) is not None:
-            sender.flush()
+        with self._flushing() as covered:
+            wait_for_all(covered)
 
     async def flush_async(self) -> None:
         """As `flush`, for coroutines."""
-        await asyncio.to_thread(self.flush)
+        with self._flushing() as covered:
+            await asyncio.to_thread(wait_for_all, covered)
 
     def close(self, timeout: float | None = None) -> None:
         """Refuses further records, and then does the same as `flush`.
 
         timeout: seconds after which the records without an outcome fail. Default: they have their own timeout.
         """
-        self._close(timeout, is_failing=False)
+        with self._closing(timeout) as wait:
+            wait()
 
     async def close_async(self, timeout: float | None = None) -> None:
         """As `close`, for coroutines."""
-        await asyncio.to_thread(self.close, timeout)
+        with self._closing(timeout) as wait:
+            await asyncio.to_thread(wait)
 
     def stats(self) -> Stats:
         """The current state, for health checks and metrics."""
         sender = self._senders.get(os.getpid())
         return Stats() if sender is None else sender.outbox.stats()
 
-    def _close(self, timeout: float | None = None, *, is_failing: bool) -> None:
+    @contextmanager
+    def _flushing(self, *, is_failing: bool = False) -> Iterator[list[Delivery]]:
+        """Yields the records to wait for, and then reports their first failure. Must run in the caller's task."""
+        sender = self._senders.get(os.getpid())
+        if sender is None:
+            yield []
+            return
+        covered = sender.outbox.begin_flush()
+        yield covered
+        if errors := sender.outbox.end_flush(covered):
+            if not is_failing:
+                raise errors[0]
+            # The exception that ends the `with` says more.
+            _log.warning("a record has failed: %s", errors[0])
+
+    @contextmanager
+    def _closing(self, timeout: float | None = None, *, is_failing: bool = False) -> Iterator[Callable[[], None]]:
+        """As `_flushing`, but refuses further records, and yields the function that waits."""
         self._is_closed = True
         sender = self._senders.get(os.getpid())
         if sender is None:
+            yield lambda: None
             return
-        try:
-            sender.close(timeout)
-        except ThalwegError as error:
-            if not is_failing:
-                raise
-            # The exception that ends the `with` says more.
-            _log.warning("a record has failed: %s", error)
+        sender.outbox.close()
+        with self._flushing(is_failing=is_failing) as covered:
+            yield partial(sender.close, covered, timeout)
 
     def _add_copy(self, record: ReadRecord, *, only_if_room: bool) -> tuple[Sender, Delivery]:
         if not isinstance(record, ReadRecord):

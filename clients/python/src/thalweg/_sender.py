@@ -71,23 +71,14 @@ class Sender:
         if self._is_exiting:
             wait_for_all([delivery])
 
-    def flush(self) -> None:
-        """Waits until all records that were sent before have an outcome. Raises the first unseen error."""
-        wait_for_all(self.outbox.outstanding())
-        for failure in self.outbox.unseen_failures():
-            raise failure
-
-    def close(self, timeout: float | None) -> None:
-        """Refuses further records, waits for the others, and ends the threads."""
-        self.outbox.close()
+    def close(self, covered: list[Delivery], timeout: float | None) -> None:
+        """Waits for the last records of the closed outbox, and ends the threads."""
         try:
             if timeout is not None:
-                wait_for_all(self.outbox.outstanding(), time.monotonic() + timeout)
+                wait_for_all(covered, time.monotonic() + timeout)
                 message = f"the producer was closed, and the record was not confirmed within {timeout:g} s"
-                settle(
-                    self.outbox.fail_all(_errors.from_reason("TIMEOUT", message + self.outbox.monitor.explanation()))
-                )
-            self.flush()
+                settle(self.outbox.fail_all(_errors.from_reason("TIMEOUT", message + self.outbox.monitor.cause())))
+            wait_for_all(covered)
         finally:
             self._forget_exit()
             self._closing.set()
@@ -100,8 +91,9 @@ class Sender:
     def _flush_at_exit(self) -> None:
         """A program that ends without `close` must not lose records."""
         self._is_exiting = True
-        wait_for_all(self.outbox.outstanding())
-        failures = self.outbox.unseen_failures()
+        covered = self.outbox.begin_flush()
+        wait_for_all(covered)
+        failures = self.outbox.end_flush(covered)
         if failures:
             # Logging may be shut down already.
             what = f"{len(failures)} record{'s' if len(failures) > 1 else ''} for the stream `{self._stream}`"
