@@ -95,6 +95,17 @@ func (m *Monitor) heartbeat(heartbeat *thalwegv1.Heartbeat, log *slog.Logger, su
 	}
 }
 
+// cause returns what to append to the message of a flush or shutdown whose context is done.
+func (m *Monitor) cause() string {
+	m.mu.Lock()
+	failure := m.stats.Problem
+	m.mu.Unlock()
+	if failure == "" {
+		return m.explanation()
+	}
+	return ": " + failure + m.explanation()
+}
+
 // explanation returns what to append to the message of a timeout.
 func (m *Monitor) explanation() string {
 	m.mu.Lock()

@@ -2,6 +2,7 @@ package thalweg
 
 import (
 	"crypto/rand"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,7 +19,7 @@ const (
 	repeatsFor = 10 * time.Minute
 	// What a record needs in memory besides its data, partition key and headers.
 	recordOverhead = 256
-	// Failed records that unseenFailure looks at.
+	// Bounds the memory of a program that never flushes. One unread failure is enough for a flush to fail.
 	failuresKept = 1000
 	// A node gives up this long before the deadline, so that its answer arrives in time. It names the cause.
 	answerTime = 500 * time.Millisecond
@@ -217,29 +218,40 @@ func (o *outbox) waitsForMore() bool {
 	return isBusy && len(o.waiting) < int(o.full.GetRecords()) && waitingBytes < o.admission.requestBytes(o.full.GetBytes())
 }
 
-// outstanding returns the records without an outcome.
-func (o *outbox) outstanding() []*Result {
+// beginFlush returns the records that a flush covers: unreported failures, and those without an outcome.
+func (o *outbox) beginFlush() []*Result {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	var found []*Result
+	covered := slices.Clone(o.failed)
 	for _, request := range o.unanswered {
-		found = append(found, request.results...)
+		covered = append(covered, request.results[request.expired:]...)
 	}
-	return append(found, o.waiting...)
+	return append(covered, o.waiting...)
 }
 
-// unseenFailure returns the first failure for which the program has not asked, and forgets all.
-func (o *outbox) unseenFailure() error {
+// endFlush returns the first failure among the records that the program has not read. Flushes that begin later no longer
+// cover these records.
+func (o *outbox) endFlush(covered []*Result) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	failed := o.failed
-	o.failed = nil
-	for _, one := range failed {
-		if !one.isSeen.Load() {
-			return one.err
+	var first error
+	for _, one := range covered {
+		one.isFlushed = true
+		if first == nil && one.err != nil && !one.isSeen.Load() {
+			first = one.err
 		}
 	}
-	return nil
+	o.failed = slices.DeleteFunc(o.failed, func(one *Result) bool { return one.isFlushed })
+	return first
+}
+
+// keepFailure notes a failed record for the next flush.
+func (o *outbox) keepFailure(one *Result) {
+	for len(o.failed) > 0 && o.failed[0].isSeen.Load() {
+		o.failed = o.failed[1:]
+	}
+	// The newest failure is always kept, because a running flush may remove all the others.
+	o.failed = append(o.failed[:min(len(o.failed), failuresKept-1)], one)
 }
 
 func (o *outbox) stats() Stats {
@@ -272,9 +284,7 @@ func (o *outbox) settle(one *Result, position Position, err *Error) {
 		o.written++
 	} else {
 		o.failures++
-	}
-	if err != nil && len(o.failed) < failuresKept {
-		o.failed = append(o.failed, one)
+		o.keepFailure(one)
 	}
 	close(one.done)
 }

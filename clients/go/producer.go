@@ -93,16 +93,24 @@ func (p *Producer) TrySend(record *Record) *Result {
 
 // Flush waits until all records that were sent before have their outcome. It returns the first error of a record for
 // whose result the program has not asked.
+//
+// Concurrent calls all report a failure, but a call that begins after it was reported does not. Goroutines that share a
+// producer and flush independently must therefore check their own results with Get.
 func (p *Producer) Flush(ctx context.Context) error {
 	outbox := p.opened()
-	for _, one := range outbox.outstanding() {
+	covered := outbox.beginFlush()
+	for _, one := range covered {
 		select {
 		case <-one.done:
 		case <-ctx.Done():
-			return contextEnded(ctx, true)
+			if !one.isDone() {
+				err := contextEnded(ctx, true)
+				err.Message += outbox.monitor.cause()
+				return err
+			}
 		}
 	}
-	return outbox.unseenFailure()
+	return outbox.endFlush(covered)
 }
 
 // Close refuses further records, and then does the same as Flush. It ends at the latest when the time of all records is
@@ -118,7 +126,7 @@ func (p *Producer) Shutdown(ctx context.Context) error {
 	err := p.Flush(ctx)
 	if ctx.Err() != nil {
 		cause := contextEnded(ctx, false)
-		cause.Message = "the producer was shut down before the record was confirmed" + p.outbox.monitor.explanation()
+		cause.Message = "the producer was shut down before the record was confirmed" + p.outbox.monitor.cause()
 		p.outbox.abandon(cause)
 	}
 	if p.cancel != nil {

@@ -21,6 +21,8 @@ type Result struct {
 	err      *Error
 	// Whether the program has asked for the outcome.
 	isSeen atomic.Bool
+	// Whether a flush has covered the outcome. Guarded by the mutex of the outbox.
+	isFlushed bool
 
 	// Until the record is part of a request.
 	record   *thalwegv1.PutRecord
@@ -30,6 +32,15 @@ type Result struct {
 
 // Done is closed when the outcome is known.
 func (r *Result) Done() <-chan struct{} { return r.done }
+
+func (r *Result) isDone() bool {
+	select {
+	case <-r.done:
+		return true
+	default:
+		return false
+	}
+}
 
 // Get waits until the record is written, and returns its position. It always ends, because each record has a deadline.
 // If the context is done before, its error
