@@ -23,7 +23,8 @@ final class Buffer implements PutCall.Events {
     private final String stream;
     private final long memoryMax;
     private final Outbox outbox;
-    private final Results results = new Results();
+    private final Failures failures = new Failures();
+    private final Results results = new Results(failures);
 
     private final ReentrantLock lock = new ReentrantLock();
 
@@ -68,7 +69,7 @@ final class Buffer implements PutCall.Events {
         this.monitor = outbox.monitor;
         this.sender = sender.apply(this);
         this.guard =
-                new ExitGuard(lock, () -> !outbox.isEmpty() || results.areDue(), results::hasUnseen, this::finish);
+                new ExitGuard(lock, () -> !outbox.isEmpty() || results.areDue(), failures::hasUnseen, this::finish);
     }
 
     /**
@@ -79,7 +80,7 @@ final class Buffer implements PutCall.Events {
     void send(PendingRecord record, boolean waits) {
         if (!accept(record, waits)) {
             results.awaitAtExit();
-            results.lastWords().ifPresent(this::tell);
+            failures.lastWords().ifPresent(this::tell);
         }
     }
 
@@ -128,6 +129,13 @@ final class Buffer implements PutCall.Events {
      * @throws ThalwegException if one has failed without the knowledge of the program
      */
     void flush() throws InterruptedException {
+        try (Failures.Flush flush = failures.beginFlush()) {
+            awaitResults();
+            flush.report();
+        }
+    }
+
+    private void awaitResults() throws InterruptedException {
         if (results.isOwnThread()) {
             throw new IllegalStateException("a callback on a record's result must not wait for other records");
         }
@@ -141,7 +149,6 @@ final class Buffer implements PutCall.Events {
             lock.unlock();
         }
         results.await();
-        results.unseenFailure().ifPresent(Errors::throwHere);
     }
 
     Stats stats() {
@@ -155,6 +162,16 @@ final class Buffer implements PutCall.Events {
 
     /** Accepts no more records, and then flushes. The records fail after the timeout, or if interrupted. */
     void close(Optional<Duration> timeout) {
+        try (Failures.Flush flush = failures.beginFlush()) {
+            drain(timeout);
+            flush.report();
+        } finally {
+            results.close();
+            guard.release();
+        }
+    }
+
+    private void drain(Optional<Duration> timeout) {
         lock.lock();
         try {
             isClosing = true;
@@ -162,22 +179,18 @@ final class Buffer implements PutCall.Events {
             settled.signalAll();
             if (timeout.isPresent()) {
                 awaitSettled(outbox.newest(), TimeUnit.NANOSECONDS.convert(timeout.get()));
-                String why = monitor.explanation().map(text -> "; " + text).orElse("");
+                String why = monitor.cause();
                 fail(Errors.local("TIMEOUT", "the producer was closed before the record was confirmed" + why));
             }
         } finally {
             lock.unlock();
         }
         try {
-            flush();
+            awaitResults();
         } catch (InterruptedException interrupted) {
             Thread.currentThread().interrupt();
             fail(Errors.local("UNAVAILABLE", "the producer was closed before the cluster had answered"));
             results.await();
-            results.unseenFailure().ifPresent(Errors::throwHere);
-        } finally {
-            results.close();
-            guard.release();
         }
     }
 
@@ -413,7 +426,7 @@ final class Buffer implements PutCall.Events {
             lock.unlock();
         }
         results.awaitAtExit();
-        results.lastWords().ifPresent(this::tell);
+        failures.lastWords().ifPresent(this::tell);
     }
 
     /** Logs may be closed when the process ends. */

@@ -29,8 +29,14 @@ final class Delivery extends CompletableFuture<Position> {
 
     @Override
     public Position get(long timeout, TimeUnit unit) throws InterruptedException, ExecutionException, TimeoutException {
+        boolean wasSeen = isSeen;
         isSeen = true;
-        return super.get(timeout, unit);
+        try {
+            return super.get(timeout, unit);
+        } catch (TimeoutException | InterruptedException unread) {
+            isSeen = wasSeen;
+            throw unread;
+        }
     }
 
     @Override
@@ -41,12 +47,14 @@ final class Delivery extends CompletableFuture<Position> {
 
     @Override
     public Position getNow(Position valueIfAbsent) {
-        isSeen = true;
-        return super.getNow(valueIfAbsent);
+        return isDone() ? join() : valueIfAbsent;
     }
 
     @Override
     public boolean isCompletedExceptionally() {
+        if (!isDone()) {
+            return false;
+        }
         isSeen = true;
         return super.isCompletedExceptionally();
     }

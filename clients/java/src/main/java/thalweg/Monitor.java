@@ -88,6 +88,11 @@ final class Monitor {
         return explanation.filter(text -> System.nanoTime() - explainedAt < EXPLAINS_FOR.toNanos());
     }
 
+    /** What to append to the message of a {@code close} that has timed out. */
+    synchronized String cause() {
+        return failure.map(text -> ": " + text).orElse("") + explanation().map(text -> "; " + text).orElse("");
+    }
+
     /** The node counts the buffered bytes of a group's worker. */
     synchronized Stats stats(long bufferedBytes) {
         Optional<String> reported = Optional.of(heartbeat.getProblem()).filter(text -> !text.isEmpty());

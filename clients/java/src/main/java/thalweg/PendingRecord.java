@@ -18,6 +18,9 @@ final class PendingRecord {
 
     final Delivery result = new Delivery();
 
+    /** The thread that has sent the record. */
+    final Thread thread = Thread.currentThread();
+
     /** Rises with each record of the producer. */
     long order;
 

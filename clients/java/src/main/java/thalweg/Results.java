@@ -1,7 +1,6 @@
 package thalweg;
 
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
@@ -18,9 +17,6 @@ import thalweg.PendingRecord.Outcome;
  * Completes the results of records in a thread of its own, so that what a program does with one holds up no others.
  */
 final class Results {
-    /** Bounds the memory of a program that never asks. */
-    private static final int UNSEEN_MAX = 1000;
-
     /** How long the thread stays without results. */
     private static final Duration IDLE_TIMEOUT = Duration.ofSeconds(10);
 
@@ -36,13 +32,10 @@ final class Results {
     /** Groups of results that were given and are not complete. */
     private final AtomicInteger due = new AtomicInteger();
 
-    /** Failures that the program has not asked for. */
-    private final List<Outcome> unseen = new ArrayList<>();
+    private final Failures failures;
 
-    /** Further ones, which are not kept. */
-    private long unseenMore;
-
-    Results() {
+    Results(Failures failures) {
+        this.failures = failures;
         executor.allowCoreThreadTimeOut(true);
     }
 
@@ -85,25 +78,6 @@ final class Results {
         }
     }
 
-    /** The first failure of which the program does not know. It is returned once. */
-    synchronized Optional<ThalwegException> unseenFailure() {
-        Optional<Outcome> first = unseen.stream().filter(outcome -> !outcome.record().result.isSeen()).findFirst();
-        unseen.clear();
-        unseenMore = 0;
-        return first.map(Outcome::failure);
-    }
-
-    synchronized boolean hasUnseen() {
-        return unseen.stream().anyMatch(outcome -> !outcome.record().result.isSeen());
-    }
-
-    /** What to tell at the end of the process about failures of which the program does not know. */
-    synchronized Optional<String> lastWords() {
-        long number = unseen.stream().filter(outcome -> !outcome.record().result.isSeen()).count() + unseenMore;
-        String form = "failed records: %d. The first one: %s";
-        return unseenFailure().map(first -> form.formatted(number, first.getMessage()));
-    }
-
     /** Whether this thread completes the results, so that it must not wait for one. */
     boolean isOwnThread() {
         return Thread.currentThread() == thread;
@@ -128,17 +102,9 @@ final class Results {
         }
         boolean isSeen = result.isSeen();
         if (!isSeen) {
-            keep(outcome);
+            failures.add(outcome.record(), outcome.failure());
         }
         result.completeExceptionally(outcome.failure());
         outcome.record().settle(isSeen ? Optional.empty() : Optional.of(outcome.failure()));
-    }
-
-    private synchronized void keep(Outcome outcome) {
-        if (unseen.size() < UNSEEN_MAX) {
-            unseen.add(outcome);
-        } else {
-            unseenMore++;
-        }
     }
 }

@@ -7,6 +7,8 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.math.BigInteger;
+import java.net.InetSocketAddress;
+import java.net.Socket;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -15,6 +17,10 @@ import java.util.Random;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
@@ -220,6 +226,72 @@ class ProducerTest {
             assertThrows(IllegalStateException.class, () -> producer.send("key", "b"));
             producer.flush();
             producer.close();
+        }
+    }
+
+    /** A producer whose connections are refused while the socket is open. */
+    private static Producer unconnected(Socket unused) throws Exception {
+        unused.bind(new InetSocketAddress("127.0.0.1", 0));
+        Cluster cluster = new Cluster.Builder(Map.of()).endpoints("127.0.0.1:" + unused.getLocalPort()).build();
+        return Producer.builder("orders").cluster(cluster).build();
+    }
+
+    /** Returns when the flush waits or has ended. */
+    private static FutureTask<Void> flushInAnotherThread(Producer producer) {
+        FutureTask<Void> flush =
+                new FutureTask<>(
+                        () -> {
+                            producer.flush();
+                            return null;
+                        });
+        Thread thread = new Thread(flush);
+        thread.start();
+        Eventually.check(() -> flush.isDone() || thread.getState() == Thread.State.WAITING);
+        return flush;
+    }
+
+    @Test
+    void everyFlushThatWaitsForAFailedRecordThrows() throws Exception {
+        try (Socket unused = new Socket()) {
+            Producer producer = unconnected(unused);
+            producer.send("key", "a");
+            List<FutureTask<Void>> flushes = List.of(flushInAnotherThread(producer), flushInAnotherThread(producer));
+            assertThrows(UnavailableException.class, () -> producer.close(Duration.ZERO));
+            flushes.forEach(flush -> assertThrows(ExecutionException.class, flush::get));
+        }
+    }
+
+    @Test
+    void aThreadLearnsOfItsFailureOnceAlthoughAnotherThreadHasFlushed() throws Exception {
+        try (Socket unused = new Socket();
+                Producer producer = unconnected(unused)) {
+            producer.send("", "a");
+            assertThrows(ExecutionException.class, flushInAnotherThread(producer)::get);
+            flushInAnotherThread(producer).get();
+            assertThrows(InvalidRequestException.class, producer::flush);
+        }
+    }
+
+    @Test
+    void pollingAPendingResultDoesNotHideItsFailure() throws Exception {
+        try (Socket unused = new Socket()) {
+            Producer producer = unconnected(unused);
+            CompletableFuture<Position> result = producer.send("key", "a");
+            assertThrows(TimeoutException.class, () -> result.get(1, TimeUnit.MILLISECONDS));
+            assertFalse(result.isCompletedExceptionally());
+            result.getNow(null);
+            assertThrows(UnavailableException.class, () -> producer.close(Duration.ZERO));
+        }
+    }
+
+    @Test
+    void aBoundedCloseNamesTheCurrentProblem() throws Exception {
+        try (Socket unused = new Socket()) {
+            Producer producer = unconnected(unused);
+            producer.send("key", "a");
+            Eventually.check(() -> producer.stats().problem().isPresent());
+            String message = assertThrows(UnavailableException.class, () -> producer.close(Duration.ZERO)).getMessage();
+            assertTrue(message.contains("127.0.0.1"), message);
         }
     }
 
