@@ -63,6 +63,11 @@ export class Monitor {
     return performance.now() < this.#explainsUntil ? this.#explanation : "";
   }
 
+  /** What to append to the message of a `close` that has timed out. */
+  get cause(): string {
+    return (this.#failure === undefined ? "" : `: ${this.#failure}`) + this.explanation;
+  }
+
   /** The node counts the buffered bytes of a group's worker. */
   stats(bufferedBytes = 0): Stats {
     return {

@@ -57,7 +57,8 @@ test("each record gets its own result, and records of one moment leave together"
   );
   assert.deepEqual(
     node.requests.map((request) => request.records.length),
-    [1_553, 2_000, 1_447],
+    // 320,000 bytes are admitted before the first answer, and each record counts 203 bytes plus its digits.
+    [1_551, 2_000, 1_449],
     "the first request is smaller",
   );
   assert.ok(node.requests.every((request) => !request.isRetry && request.timeoutMs > 25_000));
@@ -425,4 +426,14 @@ test("sends beyond the buffer cause one warning, and sends after `ready` none", 
     lines.map((line) => line.includes("await `ready`")),
     [true],
   );
+});
+
+test("a bounded `close` names the current problem", async (context) => {
+  const { address, release } = await refusingAddress();
+  context.after(release);
+  const one = producer({}, [address]);
+  const failed = assert.rejects(one.send(record(0)), new RegExp(`was closed before .*${address}`));
+  await eventually(() => one.stats().problem !== undefined);
+  await one.close({ timeoutMs: 1 });
+  await failed;
 });

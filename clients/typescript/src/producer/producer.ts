@@ -185,7 +185,7 @@ export class Producer implements AsyncDisposable {
   }
 
   #abandon(): void {
-    const message = `the producer was closed before the record was confirmed${this.#sender.monitor.explanation}`;
+    const message = `the producer was closed before the record was confirmed${this.#sender.monitor.cause}`;
     this.#outbox.fail("all", (perhapsApplied) => new UnavailableError(message, { reason: "TIMEOUT", perhapsApplied }));
   }
 
