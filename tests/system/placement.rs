@@ -84,7 +84,7 @@ async fn a_small_disk_is_not_filled_and_a_drain_that_needs_it_says_why_it_waits(
     let wrapper = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this")).join("small-disk");
     let program = std::mem::replace(&mut options.binary, wrapper);
     // About 1 MiB is left beside the reserve, the first log segment and the room for another.
-    let options = options.set("NODE_PROGRAM", program.to_str().unwrap()).set("SMALL_NODE", "5").set("SMALL_MIB", "369");
+    let options = options.set("NODE_PROGRAM", program.to_str().unwrap()).set("SMALL_NODE", "5").set("SMALL_MIB", "353");
     let mut cluster = TestCluster::start(options).await.unwrap();
     let [orders, later] = ["orders", "later"].map(|name| name.parse::<StreamName>().unwrap());
     cluster.create_stream(&orders, 28).await.unwrap();
