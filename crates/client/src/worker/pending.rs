@@ -185,7 +185,11 @@ impl Pending {
 
 #[cfg(test)]
 mod tests {
+    use thalweg_proto::errors::{Reason, WireError};
+
     use super::*;
+    use crate::WorkError;
+    use crate::worker::inbox::{EndGuard, Inbox};
 
     fn begin_with_batch(pending: &mut Pending, call: u64, now: Instant) {
         let lease = LeaseId { call, lease: 1 };
@@ -223,5 +227,17 @@ mod tests {
             begin_with_batch(&mut pending, call, now);
         }
         assert_eq!(taken(&mut pending, now + wait_max), ["Lost", "Assigned", "batch 3"]);
+    }
+
+    #[tokio::test]
+    async fn the_error_of_a_worker_follows_its_batches_and_is_returned_once() {
+        let inbox = Inbox::new(Batching { records_max: 500, wait_max: Duration::ZERO });
+        inbox.change(|pending| begin_with_batch(pending, 2, Instant::now()));
+        inbox.end(Some(WorkError::Refused(WireError::new(Reason::GroupNotFound, "deleted"))));
+        drop(EndGuard(&inbox));
+        let next = || inbox.next(|item| matches!(item, WorkItem::Batch(_)));
+        assert!(matches!(next().await, Some(Ok(WorkItem::Batch(batch))) if batch.lease.call == 2));
+        assert!(next().await.unwrap().is_err());
+        assert!(next().await.is_none());
     }
 }
