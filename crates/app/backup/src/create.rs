@@ -74,15 +74,8 @@ pub async fn create(
     now: UnixMillis,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
-    let refers_to_tiered = !is_former_location(client, store, now.0).await;
-    let how = How {
-        without_majority: false,
-        refers_to_tiered,
-        schedule: None,
-        known: &[],
-        memory: &Memory::of_command(),
-        now,
-    };
+    let memory = Memory::of_command();
+    let how = How::manual(client, store, &memory, now).await;
     create_from(client, store, streams, how, progress).await
 }
 
@@ -95,15 +88,8 @@ pub async fn create_without_majority(
     now: UnixMillis,
     progress: &Progress,
 ) -> Result<Created, BackupError> {
-    let refers_to_tiered = !is_former_location(client, store, now.0).await;
-    let how = How {
-        without_majority: true,
-        refers_to_tiered,
-        schedule: None,
-        known: &[],
-        memory: &Memory::of_command(),
-        now,
-    };
+    let memory = Memory::of_command();
+    let how = How { without_majority: true, ..How::manual(client, store, &memory, now).await };
     create_from(client, store, streams, how, progress).await
 }
 
@@ -141,6 +127,13 @@ struct How<'a> {
     memory: &'a Memory,
     /// The time of the backup.
     now: UnixMillis,
+}
+
+impl<'a> How<'a> {
+    async fn manual(client: &Client, store: &Store, memory: &'a Memory, now: UnixMillis) -> How<'a> {
+        let refers_to_tiered = !is_former_location(client, store, now.0).await;
+        How { without_majority: false, refers_to_tiered, schedule: None, known: &[], memory, now }
+    }
 }
 
 async fn create_from(
