@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
@@ -38,6 +39,11 @@ type Cluster struct {
 	// Logger gets a warning when a connection breaks or a handler of a queue fails, and a line when a worker waits for a
 	// shard. Default: slog.Default().
 	Logger *slog.Logger
+	// Zone is the zone of this process, whose nodes it prefers. Default: THALWEG_ZONE.
+	Zone string
+	// Compression is that of records on the network: "auto", "gzip" or "none". Default: THALWEG_COMPRESSION, or else
+	// "auto", which compresses unless the node is on this machine or in this zone.
+	Compression string
 }
 
 // nodes is a cluster whose settings were read and checked.
@@ -49,6 +55,8 @@ type nodes struct {
 	// The files of `transport`; nil without TLS.
 	tls *tlsFiles
 	log *slog.Logger
+
+	zone, compression string
 }
 
 // tlsFiles are the paths of PEM files. They may be empty.
@@ -65,6 +73,15 @@ func (c *Cluster) open() (*nodes, error) {
 	found := &nodes{log: c.Logger, transport: insecure.NewCredentials()}
 	if found.log == nil {
 		found.log = slog.Default()
+	}
+
+	found.zone = strings.TrimSpace(orVariable(c.Zone, "THALWEG_ZONE"))
+	found.compression = cmp.Or(strings.TrimSpace(orVariable(c.Compression, "THALWEG_COMPRESSION")), "auto")
+	if strings.ContainsFunc(found.zone, func(one rune) bool { return one < ' ' || one > '~' }) {
+		return nil, invalid("the zone %q is not printable ASCII: use the `zone` of a node", found.zone)
+	}
+	if !slices.Contains([]string{"auto", "gzip", "none"}, found.compression) {
+		return nil, invalid("the compression is %q: expected auto, gzip or none", found.compression)
 	}
 
 	given := c.Endpoints

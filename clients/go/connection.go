@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/stats"
@@ -44,9 +45,11 @@ type connection struct {
 	remedy   atomic.Pointer[string]
 	watch    silenceWatch
 	endWatch context.CancelFunc
+	// Whether the node may send a long call to another one in the client's zone.
+	mayRedirect bool
 }
 
-func (n *nodes) connect(address string) (*connection, *Error) {
+func (n *nodes) connect(address string, options ...grpc.DialOption) (*connection, *Error) {
 	made := &connection{address: address, nodes: *n}
 	if n.tls != nil {
 		// Certificates are renewed on disk. While the files cannot be used, the earlier ones serve.
@@ -58,7 +61,8 @@ func (n *nodes) connect(address string) (*connection, *Error) {
 	if n.tls != nil {
 		transport = handshakeWatch{transport, address, &made.remedy}
 	}
-	conn, err := grpc.NewClient(resolverScheme+":///"+address,
+	conn, err := grpc.NewClient(resolverScheme+":///"+address, append(options,
+		decompressResponses,
 		grpc.WithResolvers(nameResolver(address)),
 		grpc.WithContextDialer(made.watch.dial),
 		grpc.WithTransportCredentials(transport),
@@ -74,7 +78,7 @@ func (n *nodes) connect(address string) (*connection, *Error) {
 		grpc.WithDisableServiceConfig(),
 		// The library repeats calls itself, at other nodes.
 		grpc.WithDisableRetry(),
-	)
+	)...)
 	if err != nil {
 		return nil, invalid("cannot connect to %s: %w", address, err)
 	}
@@ -104,6 +108,12 @@ func (c *connection) avoidAfter(ctx context.Context, err *Error) {
 }
 
 func (c *connection) authorize(ctx context.Context, method string) (context.Context, *Error) {
+	if c.nodes.zone != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, "thalweg-zone", c.nodes.zone)
+	}
+	if c.nodes.compresses(c.address) {
+		ctx = metadata.AppendToOutgoingContext(ctx, "thalweg-compression", c.nodes.compression)
+	}
 	key := c.nodes.key
 	if c.nodes.role != nil && method != thalwegv1.SessionService_AssumeRole_FullMethodName && method != probeMethod {
 		var err *Error
@@ -124,7 +134,8 @@ func (c *connection) authorizeUnary(ctx context.Context, method string, request,
 	if err != nil {
 		return err
 	}
-	return invoke(signed, method, request, response, conn, options...)
+	// A producer's connection also carries the exchange of a token.
+	return invoke(signed, method, request, response, conn, append(options, grpc.UseCompressor(encoding.Identity))...)
 }
 
 func (c *connection) authorizeStream(ctx context.Context, description *grpc.StreamDesc, conn *grpc.ClientConn, method string,
@@ -133,6 +144,9 @@ func (c *connection) authorizeStream(ctx context.Context, description *grpc.Stre
 	signed, err := c.authorize(ctx, method)
 	if err != nil {
 		return nil, err
+	}
+	if c.mayRedirect {
+		signed = metadata.AppendToOutgoingContext(signed, "thalweg-redirect", "1")
 	}
 	return open(metadata.AppendToOutgoingContext(signed, "thalweg-heartbeats", "1"), description, conn, method, options...)
 }
@@ -185,6 +199,7 @@ func (c *connection) errorOf(err error, header metadata.MD) *Error {
 	if info, ok := errorInfoIn(said.Proto().GetDetails()); ok {
 		made := newError(Reason(info.reason), info.metadata["applied"] == "unknown", said.Message())
 		made.RequestID = requestIDIn(header)
+		made.redirect = info.metadata["leader_address"]
 		made.isMisfit = strings.HasPrefix(said.Message(), tlsDemand)
 		if delay, err := strconv.ParseUint(info.metadata["retry_after_ms"], 10, 32); err == nil {
 			made.retryAfter = min(durationOf(delay), retryAfterMax)
@@ -219,8 +234,9 @@ func (c *connection) errorOf(err error, header metadata.MD) *Error {
 	}
 	perhapsApplied := c.isReached.Load() && (reason == ErrTimeout || reason == ErrOutcomeUnknown || reason == ErrThrottled)
 	made := newError(reason, perhapsApplied, message)
+	made.isUnimplemented = said.Code() == codes.Unimplemented
 	// While a cluster is being upgraded, another node may know the call.
-	made.mayBeOutdated = made.mayBeOutdated || said.Code() == codes.Unimplemented
+	made.mayBeOutdated = made.mayBeOutdated || made.isUnimplemented
 	made.RequestID = requestIDIn(header)
 	return made
 }

@@ -66,11 +66,14 @@ func (c *Control) setPaused(shards []uint32, isPaused bool) {
 	}
 }
 
-func (c *Control) isPaused(shard uint32) bool {
+// isPaused returns the setting of a shard, or else that of its nearest ancestor.
+func (c *Control) isPaused(lineage []uint32) bool {
 	c.pausing.Lock()
 	defer c.pausing.Unlock()
-	if isPaused, ok := c.paused[shard]; ok {
-		return isPaused
+	for _, shard := range lineage {
+		if isPaused, ok := c.paused[shard]; ok {
+			return isPaused
+		}
 	}
 	return c.areAllPaused
 }

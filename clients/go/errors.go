@@ -70,6 +70,10 @@ type Error struct {
 	mayBeOutdated bool
 	// Whether a certificate does not fit.
 	isMisfit bool
+	// Whether the node does not know the call, or its compression.
+	isUnimplemented bool
+	// The address to which the node has sent the client.
+	redirect string
 	// How long the node has asked the client to wait.
 	retryAfter time.Duration
 	cause      error

@@ -19,11 +19,16 @@ func unconnected() *Producer {
 // awaitedContext reports when a call begins to wait.
 type awaitedContext struct {
 	context.Context
-	onWait func()
+	onWait       func()
+	isIdentified bool
 }
 
-func (c awaitedContext) Done() <-chan struct{} {
-	c.onWait()
+func (c *awaitedContext) Done() <-chan struct{} {
+	// The first call only identifies the caller.
+	if c.isIdentified {
+		c.onWait()
+	}
+	c.isIdentified = true
 	return c.Context.Done()
 }
 
@@ -34,7 +39,9 @@ func TestEveryFlushThatWaitsForAFailedRecordReportsIt(t *testing.T) {
 	outcomes := make(chan error, 3)
 	for range cap(outcomes) {
 		waiting.Add(1)
-		go func() { outcomes <- producer.Flush(awaitedContext{context.Background(), sync.OnceFunc(waiting.Done)}) }()
+		go func() {
+			outcomes <- producer.Flush(&awaitedContext{Context: context.Background(), onWait: sync.OnceFunc(waiting.Done)})
+		}()
 	}
 	waiting.Wait()
 	producer.outbox.abandon(errSilent())
@@ -48,10 +55,21 @@ func TestEveryFlushThatWaitsForAFailedRecordReportsIt(t *testing.T) {
 	}
 }
 
+func TestTheSenderLearnsOnceOfAFailureThatAnotherFlushHasReported(t *testing.T) {
+	producer := unconnected()
+	producer.Send(t.Context(), &Record{PartitionKey: "key"})
+	producer.outbox.abandon(errSilent())
+	other := producer.Flush(context.Background())
+	own := producer.Flush(t.Context())
+	if again := producer.Flush(t.Context()); other == nil || own == nil || again != nil {
+		t.Fatal("expected two errors and a success, got", other, own, again)
+	}
+}
+
 func TestAFlushLeavesTheFailureOfALaterRecordToTheNext(t *testing.T) {
 	producer := unconnected()
 	producer.TrySend(&Record{PartitionKey: "earlier"})
-	first := producer.Flush(awaitedContext{context.Background(), sync.OnceFunc(func() {
+	first := producer.Flush(&awaitedContext{Context: context.Background(), onWait: sync.OnceFunc(func() {
 		producer.TrySend(&Record{PartitionKey: "later"})
 		producer.outbox.abandon(errSilent())
 	})})

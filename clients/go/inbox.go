@@ -210,12 +210,14 @@ func (in *inbox) applyPauses() {
 	})
 }
 
-func (in *inbox) mayRun(of *lease) bool { return of.isAnnounced && !in.control.isPaused(of.shard) }
+func (in *inbox) mayRun(of *lease) bool { return of.isAnnounced && !in.control.isPaused(of.lineage) }
+
+func (in *inbox) isFillingByKey(of *lease) bool { return in.lanes.byKey && time.Now().Before(of.dueAt) }
 
 // offer lets handlers take the held records that are due: full batches, and after the waiting time the rest.
 func (in *inbox) offer(of *lease) {
 	switch {
-	case !in.mayRun(of):
+	case !in.mayRun(of), in.isFillingByKey(of):
 	case time.Now().Before(of.dueAt):
 		in.offerFirst(of, len(of.held)-len(of.held)%in.batchRecords)
 	default:
@@ -235,7 +237,9 @@ func (in *inbox) offerFirst(of *lease, count int) {
 // handOver leaves the waiting records to the next member, except for a batch that was filling.
 func (in *inbox) handOver(of *lease) {
 	in.withhold(of)
-	if in.batchWait > 0 && in.mayRun(of) {
+	if in.isFillingByKey(of) && in.mayRun(of) {
+		in.offerFirst(of, len(of.held))
+	} else if in.batchWait > 0 && in.mayRun(of) {
 		in.offerFirst(of, min(len(of.held), in.batchRecords))
 	}
 	of.isComplete = of.isComplete && len(of.held) == 0
@@ -257,7 +261,7 @@ func (in *inbox) withhold(of *lease) {
 func (in *inbox) receive(to *lease, records []Record) {
 	deliveries := make([]delivery, len(records))
 	// A new batch begins with this message, unless it only adds to one that is filling.
-	if in.batchWait > 0 && (len(to.held) == 0 || len(to.held)+len(records) >= in.batchRecords) {
+	if in.batchWait > 0 && (len(to.held) == 0 || !in.lanes.byKey && len(to.held)+len(records) >= in.batchRecords) {
 		in.beginBatch(to)
 	}
 	for i := range records {
@@ -265,12 +269,19 @@ func (in *inbox) receive(to *lease, records []Record) {
 		bytes := len(records[i].Data) + records[i].attributes.memory()
 		deliveries[i] = delivery{lease: to, record: &records[i], bytes: int32(bytes)}
 		to.held = append(to.held, &deliveries[i])
+		if in.batchWait > 0 && in.lanes.byKey {
+			key := records[i].PartitionKey
+			if to.keyCounts[key]++; to.keyCounts[key] >= in.batchRecords {
+				to.stopWaiting()
+			}
+		}
 	}
 	in.offer(to)
 }
 
 func (in *inbox) beginBatch(of *lease) {
 	of.stopWaiting()
+	of.keyCounts = map[string]int{}
 	of.dueAt = time.Now().Add(in.batchWait)
 	of.timer = time.AfterFunc(in.batchWait, func() {
 		in.mu.Lock()

@@ -21,6 +21,7 @@ const (
 type membership struct {
 	cluster        *Cluster
 	nodes          *nodes
+	route          route
 	join           *thalwegv1.Join
 	connectTimeout time.Duration
 	inbox          *inbox
@@ -74,6 +75,10 @@ func (m *membership) makeCalls(ctx context.Context) *Error {
 		if m.leaving.Err() != nil {
 			return nil
 		}
+		m.route.isAnswered = wasAccepted
+		if err = m.route.failure(err); err == nil {
+			continue
+		}
 		m.inbox.control.failed(err)
 		hasReached = hasReached || wasAccepted
 		attempts.hasReached = hasReached
@@ -99,7 +104,7 @@ func (m *membership) makeCalls(ctx context.Context) *Error {
 
 // makeCall works until the call ends. It returns whether the node had accepted the call, and why it has ended.
 func (m *membership) makeCall(ctx context.Context, address string) (wasAccepted bool, err *Error) {
-	conn, err := m.nodes.connect(address)
+	conn, err := m.route.connect(m.nodes, address)
 	if err != nil {
 		return false, err
 	}

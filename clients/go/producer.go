@@ -72,7 +72,7 @@ func (p *Producer) Send(ctx context.Context, record *Record) *Result {
 	if err == nil {
 		message.Traceparent = p.Tracing.traceparentOf(ctx)
 	}
-	made, room := p.opened().add(message, err, false)
+	made, room := p.opened().add(message, err, false, ctx.Done())
 	noteForwarded(ctx, made)
 	if room != nil {
 		select {
@@ -87,18 +87,19 @@ func (p *Producer) Send(ctx context.Context, record *Record) *Result {
 // TrySend is Send for programs that cannot wait: if the buffer is full, the result is ErrThrottled.
 func (p *Producer) TrySend(record *Record) *Result {
 	message, err := messageOf(record)
-	made, _ := p.opened().add(message, err, true)
+	made, _ := p.opened().add(message, err, true, nil)
 	return made
 }
 
 // Flush waits until all records that were sent before have their outcome. It returns the first error of a record for
 // whose result the program has not asked.
 //
-// Concurrent calls all report a failure, but a call that begins after it was reported does not. Goroutines that share a
-// producer and flush independently must therefore check their own results with Get.
+// Concurrent calls all report a failure. So does the next call with the context of the record's Send, if that context can
+// be cancelled. Goroutines that share a producer and flush independently therefore each need a context of their own.
 func (p *Producer) Flush(ctx context.Context) error {
 	outbox := p.opened()
-	covered := outbox.beginFlush()
+	caller := ctx.Done()
+	covered := outbox.beginFlush(caller)
 	for _, one := range covered {
 		select {
 		case <-one.done:
@@ -110,7 +111,7 @@ func (p *Producer) Flush(ctx context.Context) error {
 			}
 		}
 	}
-	return outbox.endFlush(covered)
+	return outbox.endFlush(caller, covered)
 }
 
 // Close refuses further records, and then does the same as Flush. It ends at the latest when the time of all records is
@@ -171,6 +172,7 @@ func (p *Producer) opened() *outbox {
 func (p *Producer) makeCalls() {
 	defer p.ended.Done()
 	attempts := attempts{addresses: p.nodes.addresses}
+	route := route{sendsRecords: true}
 	for {
 		for !p.outbox.hasWork() {
 			select {
@@ -179,9 +181,12 @@ func (p *Producer) makeCalls() {
 				return
 			}
 		}
-		call, err := p.makeCall(attempts.begin())
+		call, err := p.makeCall(&route, attempts.begin())
 		if p.ctx.Err() != nil {
 			return
+		}
+		if err = route.failure(err); err == nil {
+			continue
 		}
 		if call.hasWorked {
 			attempts.hasReached = true
@@ -199,11 +204,11 @@ func (p *Producer) makeCalls() {
 }
 
 // makeCall writes until the call ends. It returns why it has ended.
-func (p *Producer) makeCall(address string) (_ *putCall, err *Error) {
+func (p *Producer) makeCall(route *route, address string) (_ *putCall, err *Error) {
 	ctx, cancel := context.WithCancelCause(p.ctx)
 	defer cancel(nil)
 	state := p.outbox.begin(func(err *Error) { cancel(err) })
-	conn, err := p.nodes.connect(address)
+	conn, err := route.connect(p.nodes, address)
 	if err != nil {
 		return state, err
 	}
@@ -240,6 +245,7 @@ func (p *Producer) makeCall(address string) (_ *putCall, err *Error) {
 			}
 			return state, conn.failure(failed, orMetadata(header, call.Trailer()))
 		}
+		route.isAnswered = true
 		p.outbox.monitor.answered(conn, 0)
 		if heartbeat := response.GetHeartbeat(); heartbeat != nil {
 			conn.watch.expectsHeartbeats.Store(true)

@@ -101,6 +101,7 @@ func (r Reader) request() (*thalwegv1.FollowRequest, error) {
 		made.Start = Latest.message()
 	default:
 		made.Start = At(r.Start).message()
+		made.ExactStart = r.Start.After(time.Now())
 	}
 	switch {
 	case r.Follow:

@@ -22,6 +22,7 @@ import (
 // latest when no node has answered for the timeout.
 type reading struct {
 	nodes    *nodes
+	route    route
 	attempts attempts
 	monitor  *Monitor
 	timeout  time.Duration
@@ -64,6 +65,9 @@ func (r *reading) run(ctx context.Context, yield func(*Record, error) bool) erro
 			}
 			return contextEnded(ctx, false)
 		}
+		if err = r.route.failure(err); err == nil {
+			continue
+		}
 		if hasAdvanced || r.hasBegun() && time.Since(began) >= pauseMax {
 			r.attempts.worked()
 			cause = nil
@@ -101,7 +105,7 @@ func (r *reading) pause(ctx context.Context) {
 func (r *reading) makeCall(
 	ctx context.Context, address string, yield func(*Record, error) bool,
 ) (hasAdvanced bool, err *Error) {
-	conn, err := r.nodes.connect(address)
+	conn, err := r.route.connect(r.nodes, address)
 	if err != nil {
 		return false, err
 	}
@@ -133,6 +137,7 @@ func (r *reading) makeCall(
 			header, _ := call.Header()
 			return hasAdvanced, r.failure(calling, conn, failed, orMetadata(header, call.Trailer()))
 		}
+		r.route.isAnswered = true
 		r.monitor.answered(conn, len(response.GetRecords()))
 		if heartbeat := response.GetHeartbeat(); heartbeat != nil {
 			hasHeartbeats = true

@@ -40,6 +40,8 @@ type lease struct {
 	id      uint64
 	shard   uint32
 	token   uint64
+	// The shard, and then its ancestors.
+	lineage []uint32
 	// In the order of the shard, from the oldest record that is not acknowledged.
 	unacked []*delivery
 	// The newest record that is acknowledged, and whether the node has yet to hear of it.
@@ -52,6 +54,8 @@ type lease struct {
 	held  []*delivery
 	dueAt time.Time
 	timer *time.Timer
+	// If each key has its own batches, the sizes of those that are filling.
+	keyCounts map[string]int
 	// The program has had the first event, and the last one has yet to be queued.
 	isAnnounced, isOpen bool
 	// The program gets all records up to the end of the shard.
@@ -83,6 +87,7 @@ func (s *session) receive(message *workMessage) error {
 		made := what.Leased
 		s.leases[made.GetLease()] = &lease{
 			inbox: s.inbox, session: s, id: made.GetLease(), shard: made.GetShard(), token: made.GetToken(),
+			lineage: append([]uint32{made.GetShard()}, made.GetAncestors()...),
 		}
 		if !s.inbox.isStopping {
 			s.inbox.events.open(s.leases[made.GetLease()])

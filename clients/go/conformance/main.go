@@ -265,7 +265,8 @@ func (a *agent) work(ctx context.Context, given command) error {
 			}
 		}
 		return nil
-	case "batches":
+	case "batches", "key_batches":
+		worker.ConcurrentKeys = given.Form == "key_batches"
 		return worker.RunBatches(ctx, handleAll)
 	default:
 		log.Fatalf("unknown form %q", given.Form)

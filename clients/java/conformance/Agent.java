@@ -239,7 +239,7 @@ final class Agent {
         return builder.autoAck(!command.form.equals("collect"))
                 .member(command.member)
                 .threads(THREADS)
-                .concurrentKeys(command.form.equals("keys"))
+                .concurrentKeys(command.form.startsWith("key"))
                 .connectTimeout(TIMEOUT)
                 .build();
     }
@@ -261,7 +261,8 @@ final class Agent {
                         command.collected.add(record);
                     }
                 }
-                case "batches" -> worker.runBatches(command.batch_records, wait, records -> handle(command, records));
+                case "batches", "key_batches" ->
+                        worker.runBatches(command.batch_records, wait, records -> handle(command, records));
                 default -> throw new IllegalArgumentException("unknown form: " + command.form);
             }
         }

@@ -134,7 +134,7 @@ def work(command: Command) -> None:
             with worker:
                 for record in worker:
                     handle(record)
-        case "batches":
+        case "batches" | "key_batches":
             wait = command.get("batch_wait_ms", 0) / 1000
             worker.run_batches(
                 handle_all, threads=_THREADS, max_records=command.get("batch_records", 1_000), max_wait=wait
@@ -175,7 +175,7 @@ def new_worker(command: Command) -> thalweg.Worker:
             time_limit=queue["time_limit_ms"] / 1000 or None,
             connect_timeout=_TIMEOUT,
         )
-    order: Literal["shard", "key"] = "key" if command.get("form") == "keys" else "shard"
+    order: Literal["shard", "key"] = "key" if command.get("form") in {"keys", "key_batches"} else "shard"
     return thalweg.Worker(
         command["stream"],
         command["group"],

@@ -16,7 +16,7 @@ import {
   Worker,
 } from "../src/index.js";
 
-type Form = "shards" | "keys" | "loop" | "batches" | "collect";
+type Form = "shards" | "keys" | "loop" | "batches" | "key_batches" | "collect";
 interface Queue {
   visibility_ms: number;
   max_receives: number;
@@ -121,6 +121,8 @@ async function run(
       return;
     case "batches":
       return worker.runBatches(handleAll, batching);
+    case "key_batches":
+      return worker.runBatches(handleAll, { ...batching, order: "key" });
   }
 }
 

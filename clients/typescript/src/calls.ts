@@ -119,6 +119,10 @@ export async function callOnce<Request, Response>(
     const error = await cluster.role.openSession(node.address, deadline, signal);
     if (error !== undefined) return { error };
   }
-  const answer = await callUnary(node, method, request, { metadata: cluster.metadata(method.path), deadline, signal });
+  const answer = await callUnary(node, method, request, {
+    metadata: cluster.metadata(method.path, node.client),
+    deadline,
+    signal,
+  });
   return "error" in answer && cluster.role ? { error: cluster.role.noteFailure(answer.error) } : answer;
 }

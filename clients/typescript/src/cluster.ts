@@ -13,6 +13,7 @@ import { findRole, type Role } from "./role.js";
 const DEFAULT_ENDPOINT = "127.0.0.1:4567";
 const PORTS: Readonly<Record<string, string>> = { "http://": "80", "https://": "443" };
 const ENDPOINT = /^(https?:\/\/)?([a-z0-9._-]+|\[[0-9a-f:.]+\])(?::(\d{1,5}))?\/*$/i;
+const LOOPBACK = /^(localhost|127[0-9.]+|\[::1\]):\d+$/;
 
 const SILENCE_MS = 10_000;
 
@@ -52,6 +53,13 @@ export interface ClusterOptions {
   tlsCertificate?: string | undefined;
   /** PEM file with its private key. Default: `THALWEG_TLS_KEY`. */
   tlsKey?: string | undefined;
+  /** The zone of this process, whose nodes it prefers. Default: `THALWEG_ZONE`. */
+  zone?: string | undefined;
+  /**
+   * The compression of records on the network. Default: `THALWEG_COMPRESSION`, or else `"auto"`, which compresses unless
+   * the node is on this machine or in this zone.
+   */
+  compression?: "auto" | "gzip" | "none" | undefined;
   /**
    * Gets a line when a producer, worker or reader connects again, when a worker waits for a shard, when a
    * handler of a queue fails, and when the program ends before its records are written. Default: `console.warn`.
@@ -67,6 +75,10 @@ export class Cluster {
   readonly log: (message: string) => void;
   /** @internal */
   readonly role: Role | undefined;
+  /** @internal */
+  readonly zone: string;
+  /** @internal */
+  readonly compression: string;
   readonly #accessKey: AccessKey | undefined;
   /** Reads the TLS files, if there are any. */
   readonly #readCredentials: () => ChannelCredentials;
@@ -78,6 +90,14 @@ export class Cluster {
     const environment = process.env;
     const endpoints = parseEndpoints(options.endpoints, environment.THALWEG_ENDPOINT);
     this.addresses = endpoints.map((endpoint) => endpoint.address);
+    this.zone = (options.zone ?? environment.THALWEG_ZONE ?? "").trim();
+    this.compression = (options.compression ?? environment.THALWEG_COMPRESSION ?? "").trim() || "auto";
+    if (/[^ -~]/.test(this.zone)) {
+      throw new InvalidRequestError(`the zone "${this.zone}" is not printable ASCII: use the \`zone\` of a node`);
+    }
+    if (!["auto", "gzip", "none"].includes(this.compression)) {
+      throw new InvalidRequestError(`the compression is "${this.compression}": expected auto, gzip or none`);
+    }
     const log = options.log ?? ((message) => console.warn(`thalweg: ${message}`));
     this.log = (message) => {
       try {
@@ -124,7 +144,7 @@ export class Cluster {
    * Connects for one call. After `silenceMs` without a message, the node has to show that it is there.
    * @internal
    */
-  connect(address: string, silenceMs = SILENCE_MS): Connection {
+  connect(address: string, silenceMs = SILENCE_MS, options: ChannelOptions = {}): Connection {
     try {
       this.#channelCredentials = this.#readCredentials();
     } catch {
@@ -132,6 +152,7 @@ export class Cluster {
     }
     return new Connection(address, this.#channelCredentials, {
       ...CHANNEL_OPTIONS,
+      ...options,
       // Finds a connection whose other end is gone, if that node sends no heartbeats.
       "grpc.keepalive_time_ms": silenceMs,
       "grpc.keepalive_timeout_ms": silenceMs,
@@ -139,12 +160,23 @@ export class Cluster {
   }
 
   /**
+   * Whether the settings allow compression on the way to this node.
+   * @internal
+   */
+  compresses(address: string): boolean {
+    return this.compression === "gzip" || (this.compression === "auto" && !LOOPBACK.test(address));
+  }
+
+  /**
    * What a call of this method shows to the node.
    * @internal
    */
-  metadata(method: string): Metadata {
+  metadata(method: string, client?: Connection): Metadata {
     const metadata = new Metadata();
     metadata.set("thalweg-heartbeats", "1");
+    if (this.zone !== "") metadata.set("thalweg-zone", this.zone);
+    if (client?.mayRedirect) metadata.set("thalweg-redirect", "1");
+    if (client && this.compresses(client.address)) metadata.set("thalweg-compression", this.compression);
     const key = this.role?.useSession() ?? this.#accessKey;
     if (key !== undefined) metadata.set("authorization", authorize(key, method));
     return metadata;

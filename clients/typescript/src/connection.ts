@@ -49,19 +49,23 @@ class Watching extends ChannelCredentials {
 export class Connection extends Client {
   /** Whether the node has sent a heartbeat. It then does so in later calls too. */
   hasHeartbeats = false;
-  readonly #address: string;
+  /** Whether the node may send a long call to another one in the client's zone. */
+  mayRedirect = false;
+  /** Whether the node has accepted the latest long call. */
+  isAccepted = false;
+  readonly address: string;
   readonly #sockets: Map<Socket, string>;
 
   constructor(address: string, credentials: ChannelCredentials, options: ChannelOptions) {
     const watching = new Watching(credentials);
     super(`${SCHEME}:${address}`, watching, options);
-    this.#address = address;
+    this.address = address;
     this.#sockets = watching.sockets;
   }
 
   /** The numeric address of the node. */
   get peer(): string {
-    return [...this.#sockets].sort(([one], [other]) => other.bytesRead - one.bytesRead)[0]?.[1] ?? this.#address;
+    return [...this.#sockets].sort(([one], [other]) => other.bytesRead - one.bytesRead)[0]?.[1] ?? this.address;
   }
 
   /** Lets later connections prefer the other addresses of the name, if another node may not have this error. */
@@ -82,9 +86,9 @@ export class Connection extends Client {
       known = bytes;
       if (silentMs === PROBE_AFTER_MS && bytes > 0 && !this.hasHeartbeats) this.#probe();
       if (silentMs !== SILENCE_MAX_MS) return;
-      const message = `no answer from ${this.#address}: the node stopped responding`;
+      const message = `no answer from ${this.address}: the node stopped responding`;
       const details = { reason: "OUTCOME_UNKNOWN", perhapsApplied: true };
-      onSilence(bytes === 0 ? errors.noAnswer(this.#address) : new errors.UnavailableError(message, details));
+      onSilence(bytes === 0 ? errors.noAnswer(this.address) : new errors.UnavailableError(message, details));
     }, TICK_MS).unref();
     return () => clearInterval(timer);
   }

@@ -9,6 +9,8 @@ import type { Method } from "./unary-call.js";
 
 /** A node that hangs accepts connections and does not answer. */
 export const CONNECT_TIMEOUT_MS = 5_000;
+/** A flag of one message, which gRPC takes in place of an encoding. */
+const NO_COMPRESS = 2;
 
 interface Events<Response> {
   /** The node is connected: what is written leaves. */
@@ -37,14 +39,14 @@ export class DuplexCall<Request, Response> {
   constructor(
     cluster: Cluster,
     client: Connection,
-    address: string,
     method: Method<Request, Response>,
     events: Events<Response>,
     { connectTimeoutMs = CONNECT_TIMEOUT_MS, ...options }: CallOptions & { connectTimeoutMs?: number } = {},
   ) {
     const { path, requestSerialize, responseDeserialize } = method;
+    const { address } = client;
     const start = async (): Promise<errors.ThalwegError | undefined> => {
-      const metadata = cluster.metadata(path);
+      const metadata = cluster.metadata(path, client);
       const call = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata, options);
       const deadline = Date.now() + connectTimeoutMs;
       // The caller gets this object before the first event.
@@ -53,6 +55,7 @@ export class DuplexCall<Request, Response> {
       const unwatch = client.watch(isDue, (silence) => this.break(silence));
       const error = await this.#run(call, address, events);
       unwatch();
+      client.isAccepted = this.requestId !== undefined;
       return error && cluster.role ? cluster.role.noteFailure(error) : error;
     };
     this.ended = cluster.role?.needsSession
@@ -91,9 +94,9 @@ export class DuplexCall<Request, Response> {
     return this.#call?.writable === true && this.#breakReason === undefined;
   }
 
-  write(request: Request): void {
+  write(request: Request, { mayCompress = false } = {}): void {
     if (this.#call === undefined) this.#early.push(request);
-    else this.#call.write(request);
+    else this.#call.write(request, (mayCompress ? 0 : NO_COMPRESS) as unknown as BufferEncoding);
   }
 
   /** Ends this side. The node answers what it has received, and then ends the call. */

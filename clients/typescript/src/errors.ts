@@ -166,8 +166,17 @@ export function retryAfterMs(error: ThalwegError): number {
   return Math.min(delaysMs.get(error) ?? 0, RETRY_AFTER_MAX_MS);
 }
 
-/** Errors of nodes that run a version without the call. During an upgrade, others may know it. */
-const errorsOfOldNodes = new WeakSet<ThalwegError>();
+/**
+ * The addresses to which nodes have sent the client with their errors.
+ * @internal
+ */
+export const redirects = new WeakMap<ThalwegError, string>();
+
+/**
+ * Errors of nodes that run a version without the call. During an upgrade, others may know it.
+ * @internal
+ */
+export const errorsOfOldNodes = new WeakSet<ThalwegError>();
 
 /**
  * Whether another node may know what the call names, or the call itself.
@@ -279,6 +288,7 @@ export function fromStatus(status: StatusObject, address: string, headersId?: st
   if (info !== undefined) {
     const perhapsApplied = info.metadata.applied === "unknown";
     const error = withReason(status.details, { reason: info.reason, perhapsApplied, requestId });
+    if (info.metadata.leader_address) redirects.set(error, info.metadata.leader_address);
     delaysMs.set(error, Number(info.metadata.retry_after_ms) || 0);
     if (status.details.startsWith(TLS_DEMAND)) errorsOfCertificates.add(error);
     return error;

@@ -73,6 +73,8 @@ const OPTIONS = {
     tlsAuthority: TEXT,
     tlsCertificate: TEXT,
     tlsKey: TEXT,
+    zone: TEXT,
+    compression: TEXT,
     log: FUNCTION,
   } satisfies Kinds<ClusterOptions>,
   "new Streams": { cluster: CLUSTER, timeoutMs: NUMBER } satisfies Kinds<AdminOptions>,

@@ -28,7 +28,7 @@ class Scene {
   }
 
   lease(lease: bigint, shard: number): void {
-    this.receive({ $case: "leased", value: { lease, shard, token: 1n, position: "" } });
+    this.receive({ $case: "leased", value: { lease, shard, token: 1n, position: "", ancestors: [] } });
   }
 
   batch(lease: bigint, keys: string): void {
@@ -224,6 +224,8 @@ test("a closed worker leaves no listener on its signal", async () => {
 test("a heartbeat is answered once", () => {
   const scene = new Scene("shard");
   scene.receive({ $case: "heartbeat", value: { problem: "", lagMs: 0n, unackedBytes: 0n, nodeAddress: "" } });
-  assert.deepEqual(scene.session.takeRequests(), [{ what: { $case: "heartbeat", value: { problem: "", lagMs: 0n, unackedBytes: 0n, nodeAddress: "" } } }]);
+  assert.deepEqual(scene.session.takeRequests(), [
+    { what: { $case: "heartbeat", value: { problem: "", lagMs: 0n, unackedBytes: 0n, nodeAddress: "" } } },
+  ]);
   assert.deepEqual(scene.session.takeRequests(), []);
 });

@@ -487,7 +487,9 @@ type CursorNote struct {
 	// Rises with each new note. A note without a higher number is ignored, so a request that arrives late undoes nothing.
 	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	// At most 16 KiB.
-	Text          []byte `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	Text []byte `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	// Identifies the destination that received the record at `done`; 0 if unknown. Stored from feature level 6 on.
+	Destination   uint64 `protobuf:"varint,3,opt,name=destination,proto3" json:"destination,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -534,6 +536,13 @@ func (x *CursorNote) GetText() []byte {
 		return x.Text
 	}
 	return nil
+}
+
+func (x *CursorNote) GetDestination() uint64 {
+	if x != nil {
+		return x.Destination
+	}
+	return 0
 }
 
 type ClaimCursorRequest struct {
@@ -1244,7 +1253,9 @@ type AdviseRequest struct {
 	// The revision of the catalog by which `finished_shards` are finished.
 	Revision uint64 `protobuf:"varint,13,opt,name=revision,proto3" json:"revision,omitempty"`
 	// What keeps a member that is a node from its work; empty if nothing does.
-	Problem       string `protobuf:"bytes,14,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,14,opt,name=problem,proto3" json:"problem,omitempty"`
+	// As in GroupMember.
+	StalledMs     *uint64 `protobuf:"varint,15,opt,name=stalled_ms,json=stalledMs,proto3,oneof" json:"stalled_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1377,6 +1388,13 @@ func (x *AdviseRequest) GetProblem() string {
 	return ""
 }
 
+func (x *AdviseRequest) GetStalledMs() uint64 {
+	if x != nil && x.StalledMs != nil {
+		return *x.StalledMs
+	}
+	return 0
+}
+
 type AdviseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The shards that the member should hold. It gives back all others.
@@ -1388,6 +1406,8 @@ type AdviseResponse struct {
 	OnlyFree bool `protobuf:"varint,3,opt,name=only_free,json=onlyFree,proto3" json:"only_free,omitempty"`
 	// Some of the shards that no member gets, because their leaders do not report the group's position.
 	UnavailableShards []uint32 `protobuf:"varint,4,rep,packed,name=unavailable_shards,json=unavailableShards,proto3" json:"unavailable_shards,omitempty"`
+	// An earlier call of the member still holds shards, so the member should report again soon.
+	AwaitsEarlierCall bool `protobuf:"varint,5,opt,name=awaits_earlier_call,json=awaitsEarlierCall,proto3" json:"awaits_earlier_call,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1448,6 +1468,13 @@ func (x *AdviseResponse) GetUnavailableShards() []uint32 {
 		return x.UnavailableShards
 	}
 	return nil
+}
+
+func (x *AdviseResponse) GetAwaitsEarlierCall() bool {
+	if x != nil {
+		return x.AwaitsEarlierCall
+	}
+	return false
 }
 
 type ListMembersRequest struct {
@@ -1810,8 +1837,10 @@ type GroupMember struct {
 	// What keeps it from its work, if it is a node; otherwise empty.
 	Problem string `protobuf:"bytes,7,opt,name=problem,proto3" json:"problem,omitempty"`
 	// Only for a client of Kafka: its partitions of the stream, and the address from which it has joined.
-	Partitions    []uint32 `protobuf:"varint,8,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
-	Host          string   `protobuf:"bytes,9,opt,name=host,proto3" json:"host,omitempty"`
+	Partitions []uint32 `protobuf:"varint,8,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	Host       string   `protobuf:"bytes,9,opt,name=host,proto3" json:"host,omitempty"`
+	// How long one of its shards has had unacknowledged records without any acknowledgement. Absent in earlier releases.
+	StalledMs     *uint64 `protobuf:"varint,10,opt,name=stalled_ms,json=stalledMs,proto3,oneof" json:"stalled_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1909,6 +1938,13 @@ func (x *GroupMember) GetHost() string {
 	return ""
 }
 
+func (x *GroupMember) GetStalledMs() uint64 {
+	if x != nil && x.StalledMs != nil {
+		return *x.StalledMs
+	}
+	return 0
+}
+
 var File_thalweg_v1_cursor_proto protoreflect.FileDescriptor
 
 const file_thalweg_v1_cursor_proto_rawDesc = "" +
@@ -1947,11 +1983,12 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\x05shard\x12*\n" +
 	"\x05group\x18\x02 \x01(\v2\x14.thalweg.v1.GroupRefR\x05group\x120\n" +
 	"\x06counts\x18\x03 \x01(\v2\x18.thalweg.v1.ReaderCountsR\x06counts\"\x13\n" +
-	"\x11AddCountsResponse\"8\n" +
+	"\x11AddCountsResponse\"Z\n" +
 	"\n" +
 	"CursorNote\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\fR\x04text\"\xb8\x02\n" +
+	"\x04text\x18\x02 \x01(\fR\x04text\x12 \n" +
+	"\vdestination\x18\x03 \x01(\x04R\vdestination\"\xb8\x02\n" +
 	"\x12ClaimCursorRequest\x12*\n" +
 	"\x05shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\x05shard\x12*\n" +
 	"\x05group\x18\x02 \x01(\v2\x14.thalweg.v1.GroupRefR\x05group\x12\x16\n" +
@@ -2005,7 +2042,7 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x19\n" +
 	"\bhas_more\x18\x02 \x01(\bR\ahasMore\x12*\n" +
 	"\x11oldest_arrived_ms\x18\x03 \x01(\x04R\x0foldestArrivedMs\x12\x14\n" +
-	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"\x80\x04\n" +
+	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"\xb3\x04\n" +
 	"\rAdviseRequest\x129\n" +
 	"\radviser_shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\fadviserShard\x12*\n" +
 	"\x05group\x18\x02 \x01(\v2\x14.thalweg.v1.GroupRefR\x05group\x12\x16\n" +
@@ -2024,12 +2061,16 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\vone_process\x18\f \x01(\bR\n" +
 	"oneProcess\x12\x1a\n" +
 	"\brevision\x18\r \x01(\x04R\brevision\x12\x18\n" +
-	"\aproblem\x18\x0e \x01(\tR\aproblem\"\x90\x01\n" +
+	"\aproblem\x18\x0e \x01(\tR\aproblem\x12\"\n" +
+	"\n" +
+	"stalled_ms\x18\x0f \x01(\x04H\x00R\tstalledMs\x88\x01\x01B\r\n" +
+	"\v_stalled_ms\"\xc0\x01\n" +
 	"\x0eAdviseResponse\x12\x16\n" +
 	"\x06shards\x18\x01 \x03(\rR\x06shards\x12\x1a\n" +
 	"\breplaced\x18\x02 \x01(\bR\breplaced\x12\x1b\n" +
 	"\tonly_free\x18\x03 \x01(\bR\bonlyFree\x12-\n" +
-	"\x12unavailable_shards\x18\x04 \x03(\rR\x11unavailableShards\"{\n" +
+	"\x12unavailable_shards\x18\x04 \x03(\rR\x11unavailableShards\x12.\n" +
+	"\x13awaits_earlier_call\x18\x05 \x01(\bR\x11awaitsEarlierCall\"{\n" +
 	"\x12ListMembersRequest\x129\n" +
 	"\radviser_shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\fadviserShard\x12*\n" +
 	"\x05group\x18\x02 \x01(\v2\x14.thalweg.v1.GroupRefR\x05group\"H\n" +
@@ -2049,7 +2090,7 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"streamName\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x17\n" +
-	"\alast_ms\x18\x04 \x01(\x04R\x06lastMs\"\xa2\x02\n" +
+	"\alast_ms\x18\x04 \x01(\x04R\x06lastMs\"\xd5\x02\n" +
 	"\vGroupMember\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x17.thalweg.v1.MemberStateR\x05state\x12\x16\n" +
@@ -2061,7 +2102,11 @@ const file_thalweg_v1_cursor_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\b \x03(\rR\n" +
 	"partitions\x12\x12\n" +
-	"\x04host\x18\t \x01(\tR\x04host*{\n" +
+	"\x04host\x18\t \x01(\tR\x04host\x12\"\n" +
+	"\n" +
+	"stalled_ms\x18\n" +
+	" \x01(\x04H\x00R\tstalledMs\x88\x01\x01B\r\n" +
+	"\v_stalled_ms*{\n" +
 	"\vMemberState\x12\x1c\n" +
 	"\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14MEMBER_STATE_WORKING\x10\x01\x12\x1d\n" +
@@ -2194,6 +2239,8 @@ func file_thalweg_v1_cursor_proto_init() {
 	file_thalweg_v1_record_proto_init()
 	file_thalweg_v1_cursor_proto_msgTypes[2].OneofWrappers = []any{}
 	file_thalweg_v1_cursor_proto_msgTypes[15].OneofWrappers = []any{}
+	file_thalweg_v1_cursor_proto_msgTypes[17].OneofWrappers = []any{}
+	file_thalweg_v1_cursor_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

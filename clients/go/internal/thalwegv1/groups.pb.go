@@ -1855,7 +1855,9 @@ type Leased struct {
 	// Rises with each owner of the shard, and from parent to child.
 	Token uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
 	// The last record that is done; empty if none is. Batches continue after it.
-	Position      string `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
+	Position string `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
+	// The nearest shards from which this one descends by splits and merges, at most 64.
+	Ancestors     []uint32 `protobuf:"varint,5,rep,packed,name=ancestors,proto3" json:"ancestors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1916,6 +1918,13 @@ func (x *Leased) GetPosition() string {
 		return x.Position
 	}
 	return ""
+}
+
+func (x *Leased) GetAncestors() []uint32 {
+	if x != nil {
+		return x.Ancestors
+	}
+	return nil
 }
 
 type Batch struct {
@@ -4503,12 +4512,13 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\bfinished\x18\x06 \x01(\v2\x14.thalweg.v1.FinishedH\x00R\bfinished\x125\n" +
 	"\theartbeat\x18\a \x01(\v2\x15.thalweg.v1.HeartbeatH\x00R\theartbeat\x12)\n" +
 	"\x05flush\x18\b \x01(\v2\x11.thalweg.v1.FlushH\x00R\x05flushB\x06\n" +
-	"\x04what\"f\n" +
+	"\x04what\"\x84\x01\n" +
 	"\x06Leased\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x1a\n" +
-	"\bposition\x18\x04 \x01(\tR\bposition\"\xb8\x01\n" +
+	"\bposition\x18\x04 \x01(\tR\bposition\x12\x1c\n" +
+	"\tancestors\x18\x05 \x03(\rR\tancestors\"\xb8\x01\n" +
 	"\x05Batch\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x120\n" +
 	"\arecords\x18\x02 \x03(\v2\x16.thalweg.v1.WorkRecordR\arecords\x120\n" +

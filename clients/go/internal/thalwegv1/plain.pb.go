@@ -713,7 +713,10 @@ type FollowRequest struct {
 	End *FollowEnd `protobuf:"bytes,8,opt,name=end,proto3" json:"end,omitempty"`
 	// A condition of SQL, such as `status = 'failed'`. Responses have only the records that meet it, and their positions pass
 	// the others. `last` counts all records.
-	Filter        string `protobuf:"bytes,9,opt,name=filter,proto3" json:"filter,omitempty"`
+	Filter string `protobuf:"bytes,9,opt,name=filter,proto3" json:"filter,omitempty"`
+	// If `start` is a time in the future, leaves out the records that arrive before it. By default they are returned, because
+	// the time may be "now" by a clock that is ahead.
+	ExactStart    bool `protobuf:"varint,10,opt,name=exact_start,json=exactStart,proto3" json:"exact_start,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -809,6 +812,13 @@ func (x *FollowRequest) GetFilter() string {
 		return x.Filter
 	}
 	return ""
+}
+
+func (x *FollowRequest) GetExactStart() bool {
+	if x != nil {
+		return x.ExactStart
+	}
+	return false
 }
 
 type FollowResponse struct {
@@ -1175,7 +1185,7 @@ const file_thalweg_v1_plain_proto_rawDesc = "" +
 	"\x03now\x18\x01 \x01(\bH\x00R\x03now\x12(\n" +
 	"\x0fat_timestamp_ms\x18\x02 \x01(\x04H\x00R\ratTimestampMs\x128\n" +
 	"\tpositions\x18\x03 \x03(\v2\x1a.thalweg.v1.FollowPositionR\tpositionsB\x04\n" +
-	"\x02at\"\xd4\x02\n" +
+	"\x02at\"\xf5\x02\n" +
 	"\rFollowRequest\x12\x1f\n" +
 	"\vstream_name\x18\x01 \x01(\tR\n" +
 	"streamName\x12,\n" +
@@ -1186,7 +1196,10 @@ const file_thalweg_v1_plain_proto_rawDesc = "" +
 	"\rwhole_records\x18\x06 \x01(\bR\fwholeRecords\x12\x12\n" +
 	"\x04last\x18\a \x01(\rR\x04last\x12'\n" +
 	"\x03end\x18\b \x01(\v2\x15.thalweg.v1.FollowEndR\x03end\x12\x16\n" +
-	"\x06filter\x18\t \x01(\tR\x06filterB\b\n" +
+	"\x06filter\x18\t \x01(\tR\x06filter\x12\x1f\n" +
+	"\vexact_start\x18\n" +
+	" \x01(\bR\n" +
+	"exactStartB\b\n" +
 	"\x06_shard\"\xb0\x02\n" +
 	"\x0eFollowResponse\x120\n" +
 	"\arecords\x18\x01 \x03(\v2\x16.thalweg.v1.WorkRecordR\arecords\x128\n" +

@@ -128,7 +128,10 @@ type ProducerTag struct {
 	// would follow a later one is refused with OUT_OF_ORDER.
 	HasGaps bool `protobuf:"varint,3,opt,name=has_gaps,json=hasGaps,proto3" json:"has_gaps,omitempty"`
 	// Whether the batch was sent before. Only with `has_gaps`.
-	IsRetry       bool `protobuf:"varint,4,opt,name=is_retry,json=isRetry,proto3" json:"is_retry,omitempty"`
+	IsRetry bool `protobuf:"varint,4,opt,name=is_retry,json=isRetry,proto3" json:"is_retry,omitempty"`
+	// Only for nodes, with `has_gaps`: the sequence of a batch that has no response yet. Unless the shard stores that batch
+	// or a later one first, this batch is refused with OUT_OF_ORDER.
+	Follows       *uint64 `protobuf:"varint,5,opt,name=follows,proto3,oneof" json:"follows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -189,6 +192,13 @@ func (x *ProducerTag) GetIsRetry() bool {
 		return x.IsRetry
 	}
 	return false
+}
+
+func (x *ProducerTag) GetFollows() uint64 {
+	if x != nil && x.Follows != nil {
+		return *x.Follows
+	}
+	return 0
 }
 
 type AppendRequest struct {
@@ -853,8 +863,13 @@ type ReadRequest struct {
 	WithBase bool `protobuf:"varint,8,opt,name=with_base,json=withBase,proto3" json:"with_base,omitempty"`
 	// For backups: return encrypted batches as they are stored, which needs no key. Otherwise the node decrypts them.
 	AcceptsEncrypted bool `protobuf:"varint,9,opt,name=accepts_encrypted,json=acceptsEncrypted,proto3" json:"accepts_encrypted,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// For a client that has a nearer replica: if there are records, the node may return only `deferred_index`.
+	DefersRecords bool `protobuf:"varint,10,opt,name=defers_records,json=defersRecords,proto3" json:"defers_records,omitempty"`
+	// A `deferred_index`. The replica waits briefly until it has applied this index, or fails with UNAVAILABLE. So the page
+	// contains everything that the first node would have returned.
+	MinAppliedIndex uint64 `protobuf:"varint,11,opt,name=min_applied_index,json=minAppliedIndex,proto3" json:"min_applied_index,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
@@ -948,6 +963,20 @@ func (x *ReadRequest) GetAcceptsEncrypted() bool {
 		return x.AcceptsEncrypted
 	}
 	return false
+}
+
+func (x *ReadRequest) GetDefersRecords() bool {
+	if x != nil {
+		return x.DefersRecords
+	}
+	return false
+}
+
+func (x *ReadRequest) GetMinAppliedIndex() uint64 {
+	if x != nil {
+		return x.MinAppliedIndex
+	}
+	return 0
 }
 
 // One committed batch as stored in the log.
@@ -1052,7 +1081,9 @@ type ReadResponse struct {
 	// For backups. Only Read sets it: whether the shard has had a batch with large headers.
 	HasLargeHeaders bool `protobuf:"varint,9,opt,name=has_large_headers,json=hasLargeHeaders,proto3" json:"has_large_headers,omitempty"`
 	// Set if the shard has been compacted. Only Read sets it, after it has read the page.
-	Base          *ShardBase `protobuf:"bytes,10,opt,name=base,proto3" json:"base,omitempty"`
+	Base *ShardBase `protobuf:"bytes,10,opt,name=base,proto3" json:"base,omitempty"`
+	// If this is not 0, no other field is set. Repeat the request at another replica, with this as `min_applied_index`.
+	DeferredIndex uint64 `protobuf:"varint,11,opt,name=deferred_index,json=deferredIndex,proto3" json:"deferred_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1157,6 +1188,13 @@ func (x *ReadResponse) GetBase() *ShardBase {
 	return nil
 }
 
+func (x *ReadResponse) GetDeferredIndex() uint64 {
+	if x != nil {
+		return x.DeferredIndex
+	}
+	return 0
+}
+
 // The records that have survived the last compaction of a shard.
 type ShardBase struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1255,7 +1293,9 @@ type TieredRecords struct {
 	// The log index below which all records are tiered or have expired.
 	NextIndex uint64 `protobuf:"varint,2,opt,name=next_index,json=nextIndex,proto3" json:"next_index,omitempty"`
 	// The log index below which all records have expired.
-	FirstIndex    uint64 `protobuf:"varint,3,opt,name=first_index,json=firstIndex,proto3" json:"first_index,omitempty"`
+	FirstIndex uint64 `protobuf:"varint,3,opt,name=first_index,json=firstIndex,proto3" json:"first_index,omitempty"`
+	// When the last tiered batch arrived; 0 from earlier releases.
+	LastArrivedMs uint64 `protobuf:"varint,4,opt,name=last_arrived_ms,json=lastArrivedMs,proto3" json:"last_arrived_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1307,6 +1347,13 @@ func (x *TieredRecords) GetNextIndex() uint64 {
 func (x *TieredRecords) GetFirstIndex() uint64 {
 	if x != nil {
 		return x.FirstIndex
+	}
+	return 0
+}
+
+func (x *TieredRecords) GetLastArrivedMs() uint64 {
+	if x != nil {
+		return x.LastArrivedMs
 	}
 	return 0
 }
@@ -1512,8 +1559,12 @@ type TailRequest struct {
 	AcceptsLargeHeaders bool `protobuf:"varint,8,opt,name=accepts_large_headers,json=acceptsLargeHeaders,proto3" json:"accepts_large_headers,omitempty"`
 	// For backups: return encrypted batches as they are stored, which needs no key. Otherwise the node decrypts them.
 	AcceptsEncrypted bool `protobuf:"varint,9,opt,name=accepts_encrypted,json=acceptsEncrypted,proto3" json:"accepts_encrypted,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// For tails at a follower: the call fails with UNAVAILABLE when the replica lags or loses contact with its leader.
+	RequiresCurrent bool `protobuf:"varint,10,opt,name=requires_current,json=requiresCurrent,proto3" json:"requires_current,omitempty"`
+	// All pages are empty. The call only holds the name of a subscriber that reads the records from another replica.
+	OmitsRecords  bool `protobuf:"varint,11,opt,name=omits_records,json=omitsRecords,proto3" json:"omits_records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TailRequest) Reset() {
@@ -1609,6 +1660,20 @@ func (x *TailRequest) GetAcceptsEncrypted() bool {
 	return false
 }
 
+func (x *TailRequest) GetRequiresCurrent() bool {
+	if x != nil {
+		return x.RequiresCurrent
+	}
+	return false
+}
+
+func (x *TailRequest) GetOmitsRecords() bool {
+	if x != nil {
+		return x.OmitsRecords
+	}
+	return false
+}
+
 type TailResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first page is sent at once, even if it is empty, because it shows where reading starts. An empty
@@ -1663,13 +1728,16 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"thalweg.v1\x1a\x17thalweg/v1/stream.proto\"=\n" +
 	"\bShardRef\x12\x1b\n" +
 	"\tstream_id\x18\x01 \x01(\x04R\bstreamId\x12\x14\n" +
-	"\x05shard\x18\x02 \x01(\rR\x05shard\"\x80\x01\n" +
+	"\x05shard\x18\x02 \x01(\rR\x05shard\"\xab\x01\n" +
 	"\vProducerTag\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\fR\n" +
 	"producerId\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x19\n" +
 	"\bhas_gaps\x18\x03 \x01(\bR\ahasGaps\x12\x19\n" +
-	"\bis_retry\x18\x04 \x01(\bR\aisRetry\"\xdc\x01\n" +
+	"\bis_retry\x18\x04 \x01(\bR\aisRetry\x12\x1d\n" +
+	"\afollows\x18\x05 \x01(\x04H\x00R\afollows\x88\x01\x01B\n" +
+	"\n" +
+	"\b_follows\"\xdc\x01\n" +
 	"\rAppendRequest\x12*\n" +
 	"\x05shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\x05shard\x12\x14\n" +
 	"\x05batch\x18\x02 \x01(\fR\x05batch\x123\n" +
@@ -1720,7 +1788,7 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\x15after_sequence_number\x18\x04 \x01(\tH\x00R\x13afterSequenceNumber\x12(\n" +
 	"\x0fat_timestamp_ms\x18\x05 \x01(\x04H\x00R\ratTimestampMs\x12\x1b\n" +
 	"\bat_index\x18\x06 \x01(\x04H\x00R\aatIndexB\x04\n" +
-	"\x02at\"\xf9\x02\n" +
+	"\x02at\"\xcc\x03\n" +
 	"\vReadRequest\x12*\n" +
 	"\x05shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\x05shard\x120\n" +
 	"\bposition\x18\x02 \x01(\v2\x14.thalweg.v1.PositionR\bposition\x12\x1b\n" +
@@ -1730,14 +1798,17 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\x10accepts_extended\x18\x06 \x01(\bR\x0facceptsExtended\x122\n" +
 	"\x15accepts_large_headers\x18\a \x01(\bR\x13acceptsLargeHeaders\x12\x1b\n" +
 	"\twith_base\x18\b \x01(\bR\bwithBase\x12+\n" +
-	"\x11accepts_encrypted\x18\t \x01(\bR\x10acceptsEncrypted\"\x99\x01\n" +
+	"\x11accepts_encrypted\x18\t \x01(\bR\x10acceptsEncrypted\x12%\n" +
+	"\x0edefers_records\x18\n" +
+	" \x01(\bR\rdefersRecords\x12*\n" +
+	"\x11min_applied_index\x18\v \x01(\x04R\x0fminAppliedIndex\"\x99\x01\n" +
 	"\vStoredBatch\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
 	"arrived_ms\x18\x02 \x01(\x04R\tarrivedMs\x12!\n" +
 	"\fskip_records\x18\x03 \x01(\rR\vskipRecords\x12\x14\n" +
 	"\x05batch\x18\x04 \x01(\fR\x05batch\x12\x1c\n" +
-	"\tencrypted\x18\x05 \x01(\bR\tencrypted\"\xce\x03\n" +
+	"\tencrypted\x18\x05 \x01(\bR\tencrypted\"\xf5\x03\n" +
 	"\fReadResponse\x121\n" +
 	"\abatches\x18\x01 \x03(\v2\x17.thalweg.v1.StoredBatchR\abatches\x12\x1d\n" +
 	"\n" +
@@ -1750,20 +1821,22 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\x14first_extended_index\x18\b \x01(\x04R\x12firstExtendedIndex\x12*\n" +
 	"\x11has_large_headers\x18\t \x01(\bR\x0fhasLargeHeaders\x12)\n" +
 	"\x04base\x18\n" +
-	" \x01(\v2\x15.thalweg.v1.ShardBaseR\x04base\"\xc0\x01\n" +
+	" \x01(\v2\x15.thalweg.v1.ShardBaseR\x04base\x12%\n" +
+	"\x0edeferred_index\x18\v \x01(\x04R\rdeferredIndex\"\xc0\x01\n" +
 	"\tShardBase\x12\x1b\n" +
 	"\tcut_index\x18\x01 \x01(\x04R\bcutIndex\x12#\n" +
 	"\rclosing_index\x18\x02 \x01(\x04R\fclosingIndex\x12$\n" +
 	"\x0ecut_arrived_ms\x18\x03 \x01(\x04R\fcutArrivedMs\x12\x1b\n" +
 	"\tclosed_ms\x18\x04 \x01(\x04R\bclosedMs\x12\x18\n" +
 	"\arecords\x18\x05 \x01(\x04R\arecords\x12\x14\n" +
-	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\"g\n" +
+	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\"\x8f\x01\n" +
 	"\rTieredRecords\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\tR\x06folder\x12\x1d\n" +
 	"\n" +
 	"next_index\x18\x02 \x01(\x04R\tnextIndex\x12\x1f\n" +
 	"\vfirst_index\x18\x03 \x01(\x04R\n" +
-	"firstIndex\"\xc4\x01\n" +
+	"firstIndex\x12&\n" +
+	"\x0flast_arrived_ms\x18\x04 \x01(\x04R\rlastArrivedMs\"\xc4\x01\n" +
 	"\rChargeRequest\x12*\n" +
 	"\x05shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\x05shard\x12/\n" +
 	"\x06limits\x18\x02 \x01(\v2\x17.thalweg.v1.ShardLimitsR\x06limits\x12!\n" +
@@ -1775,7 +1848,7 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\x0frefused_records\x18\x01 \x03(\rR\x0erefusedRecords\x12!\n" +
 	"\fread_refused\x18\x02 \x01(\bR\vreadRefused\"-\n" +
 	"\bShardEnd\x12!\n" +
-	"\fchild_shards\x18\x01 \x03(\rR\vchildShards\"\x8c\x03\n" +
+	"\fchild_shards\x18\x01 \x03(\rR\vchildShards\"\xdc\x03\n" +
 	"\vTailRequest\x12*\n" +
 	"\x05shard\x18\x01 \x01(\v2\x14.thalweg.v1.ShardRefR\x05shard\x120\n" +
 	"\bposition\x18\x02 \x01(\v2\x14.thalweg.v1.PositionR\bposition\x12\x1b\n" +
@@ -1787,7 +1860,10 @@ const file_thalweg_v1_record_proto_rawDesc = "" +
 	"\x12accepts_compressed\x18\x06 \x01(\bR\x11acceptsCompressed\x12)\n" +
 	"\x10accepts_extended\x18\a \x01(\bR\x0facceptsExtended\x122\n" +
 	"\x15accepts_large_headers\x18\b \x01(\bR\x13acceptsLargeHeaders\x12+\n" +
-	"\x11accepts_encrypted\x18\t \x01(\bR\x10acceptsEncrypted\"<\n" +
+	"\x11accepts_encrypted\x18\t \x01(\bR\x10acceptsEncrypted\x12)\n" +
+	"\x10requires_current\x18\n" +
+	" \x01(\bR\x0frequiresCurrent\x12#\n" +
+	"\romits_records\x18\v \x01(\bR\fomitsRecords\"<\n" +
 	"\fTailResponse\x12,\n" +
 	"\x04page\x18\x01 \x01(\v2\x18.thalweg.v1.ReadResponseR\x04page2\xe0\x02\n" +
 	"\rRecordService\x12?\n" +
@@ -1876,6 +1952,7 @@ func file_thalweg_v1_record_proto_init() {
 		return
 	}
 	file_thalweg_v1_stream_proto_init()
+	file_thalweg_v1_record_proto_msgTypes[1].OneofWrappers = []any{}
 	file_thalweg_v1_record_proto_msgTypes[3].OneofWrappers = []any{}
 	file_thalweg_v1_record_proto_msgTypes[6].OneofWrappers = []any{
 		(*AppendStreamResponse_Appended)(nil),

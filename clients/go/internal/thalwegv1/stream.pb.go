@@ -1321,9 +1321,13 @@ type StreamSummary struct {
 	// The replicas that exist; `replication` is the number that is wanted. Absent in routing images.
 	Replicas *ReplicaCounts `protobuf:"bytes,12,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	// Absent if the stream needs no encryption key.
-	Encryption    *StreamEncryption `protobuf:"bytes,13,opt,name=encryption,proto3" json:"encryption,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Encryption *StreamEncryption `protobuf:"bytes,13,opt,name=encryption,proto3" json:"encryption,omitempty"`
+	// Records that arrived before this time are deleted, whatever the retention. Absent in routing images.
+	TrimmedUntilMs *uint64 `protobuf:"varint,14,opt,name=trimmed_until_ms,json=trimmedUntilMs,proto3,oneof" json:"trimmed_until_ms,omitempty"`
+	// Set after the retention of a tiered stream was lowered. Absent in routing images.
+	RetentionGrace *RetentionGrace `protobuf:"bytes,15,opt,name=retention_grace,json=retentionGrace,proto3" json:"retention_grace,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StreamSummary) Reset() {
@@ -1447,6 +1451,74 @@ func (x *StreamSummary) GetEncryption() *StreamEncryption {
 	return nil
 }
 
+func (x *StreamSummary) GetTrimmedUntilMs() uint64 {
+	if x != nil && x.TrimmedUntilMs != nil {
+		return *x.TrimmedUntilMs
+	}
+	return 0
+}
+
+func (x *StreamSummary) GetRetentionGrace() *RetentionGrace {
+	if x != nil {
+		return x.RetentionGrace
+	}
+	return nil
+}
+
+// The period in which a lower retention only hides records, so that raising it again brings them back.
+type RetentionGrace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	PreviousHours uint32                 `protobuf:"varint,1,opt,name=previous_hours,json=previousHours,proto3" json:"previous_hours,omitempty"`
+	// When the period ends; absent until the nodes agree on the time.
+	UntilMs       *uint64 `protobuf:"varint,2,opt,name=until_ms,json=untilMs,proto3,oneof" json:"until_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetentionGrace) Reset() {
+	*x = RetentionGrace{}
+	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetentionGrace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetentionGrace) ProtoMessage() {}
+
+func (x *RetentionGrace) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetentionGrace.ProtoReflect.Descriptor instead.
+func (*RetentionGrace) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *RetentionGrace) GetPreviousHours() uint32 {
+	if x != nil {
+		return x.PreviousHours
+	}
+	return 0
+}
+
+func (x *RetentionGrace) GetUntilMs() uint64 {
+	if x != nil && x.UntilMs != nil {
+		return *x.UntilMs
+	}
+	return 0
+}
+
 // How the records of a stream are encrypted at rest.
 type StreamEncryption struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1464,7 +1536,7 @@ type StreamEncryption struct {
 
 func (x *StreamEncryption) Reset() {
 	*x = StreamEncryption{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1548,7 @@ func (x *StreamEncryption) String() string {
 func (*StreamEncryption) ProtoMessage() {}
 
 func (x *StreamEncryption) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[10]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1561,7 @@ func (x *StreamEncryption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamEncryption.ProtoReflect.Descriptor instead.
 func (*StreamEncryption) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StreamEncryption) GetKey() *EncryptionKeyVersion {
@@ -1532,7 +1604,7 @@ type EncryptionKeyVersion struct {
 
 func (x *EncryptionKeyVersion) Reset() {
 	*x = EncryptionKeyVersion{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1544,7 +1616,7 @@ func (x *EncryptionKeyVersion) String() string {
 func (*EncryptionKeyVersion) ProtoMessage() {}
 
 func (x *EncryptionKeyVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[11]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1557,7 +1629,7 @@ func (x *EncryptionKeyVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncryptionKeyVersion.ProtoReflect.Descriptor instead.
 func (*EncryptionKeyVersion) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EncryptionKeyVersion) GetName() string {
@@ -1589,7 +1661,7 @@ type ReplicaCounts struct {
 
 func (x *ReplicaCounts) Reset() {
 	*x = ReplicaCounts{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1601,7 +1673,7 @@ func (x *ReplicaCounts) String() string {
 func (*ReplicaCounts) ProtoMessage() {}
 
 func (x *ReplicaCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[12]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1614,7 +1686,7 @@ func (x *ReplicaCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaCounts.ProtoReflect.Descriptor instead.
 func (*ReplicaCounts) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReplicaCounts) GetPlaced() uint32 {
@@ -1671,7 +1743,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1683,7 +1755,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[13]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1696,7 +1768,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Shard) GetShardId() string {
@@ -1819,7 +1891,7 @@ type CreateStreamRequest struct {
 
 func (x *CreateStreamRequest) Reset() {
 	*x = CreateStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1831,7 +1903,7 @@ func (x *CreateStreamRequest) String() string {
 func (*CreateStreamRequest) ProtoMessage() {}
 
 func (x *CreateStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[14]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1844,7 +1916,7 @@ func (x *CreateStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStreamRequest.ProtoReflect.Descriptor instead.
 func (*CreateStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CreateStreamRequest) GetName() string {
@@ -1912,7 +1984,7 @@ type CreateStreamResponse struct {
 
 func (x *CreateStreamResponse) Reset() {
 	*x = CreateStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1924,7 +1996,7 @@ func (x *CreateStreamResponse) String() string {
 func (*CreateStreamResponse) ProtoMessage() {}
 
 func (x *CreateStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[15]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1937,7 +2009,7 @@ func (x *CreateStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStreamResponse.ProtoReflect.Descriptor instead.
 func (*CreateStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CreateStreamResponse) GetStream() *StreamSummary {
@@ -1960,7 +2032,7 @@ type DeleteStreamRequest struct {
 
 func (x *DeleteStreamRequest) Reset() {
 	*x = DeleteStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1972,7 +2044,7 @@ func (x *DeleteStreamRequest) String() string {
 func (*DeleteStreamRequest) ProtoMessage() {}
 
 func (x *DeleteStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[16]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1985,7 +2057,7 @@ func (x *DeleteStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStreamRequest.ProtoReflect.Descriptor instead.
 func (*DeleteStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{16}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeleteStreamRequest) GetName() string {
@@ -2017,7 +2089,7 @@ type DeleteStreamResponse struct {
 
 func (x *DeleteStreamResponse) Reset() {
 	*x = DeleteStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2029,7 +2101,7 @@ func (x *DeleteStreamResponse) String() string {
 func (*DeleteStreamResponse) ProtoMessage() {}
 
 func (x *DeleteStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[17]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2042,7 +2114,7 @@ func (x *DeleteStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStreamResponse.ProtoReflect.Descriptor instead.
 func (*DeleteStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{17}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{18}
 }
 
 type DescribeStreamRequest struct {
@@ -2054,7 +2126,7 @@ type DescribeStreamRequest struct {
 
 func (x *DescribeStreamRequest) Reset() {
 	*x = DescribeStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2066,7 +2138,7 @@ func (x *DescribeStreamRequest) String() string {
 func (*DescribeStreamRequest) ProtoMessage() {}
 
 func (x *DescribeStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[18]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2079,7 +2151,7 @@ func (x *DescribeStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeStreamRequest.ProtoReflect.Descriptor instead.
 func (*DescribeStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{18}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DescribeStreamRequest) GetName() string {
@@ -2098,7 +2170,7 @@ type DescribeStreamResponse struct {
 
 func (x *DescribeStreamResponse) Reset() {
 	*x = DescribeStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2110,7 +2182,7 @@ func (x *DescribeStreamResponse) String() string {
 func (*DescribeStreamResponse) ProtoMessage() {}
 
 func (x *DescribeStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[19]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2123,7 +2195,7 @@ func (x *DescribeStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeStreamResponse.ProtoReflect.Descriptor instead.
 func (*DescribeStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{19}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DescribeStreamResponse) GetStream() *StreamSummary {
@@ -2145,7 +2217,7 @@ type ListStreamsRequest struct {
 
 func (x *ListStreamsRequest) Reset() {
 	*x = ListStreamsRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2157,7 +2229,7 @@ func (x *ListStreamsRequest) String() string {
 func (*ListStreamsRequest) ProtoMessage() {}
 
 func (x *ListStreamsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[20]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2170,7 +2242,7 @@ func (x *ListStreamsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStreamsRequest.ProtoReflect.Descriptor instead.
 func (*ListStreamsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{20}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListStreamsRequest) GetPageSize() uint32 {
@@ -2198,7 +2270,7 @@ type ListStreamsResponse struct {
 
 func (x *ListStreamsResponse) Reset() {
 	*x = ListStreamsResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2210,7 +2282,7 @@ func (x *ListStreamsResponse) String() string {
 func (*ListStreamsResponse) ProtoMessage() {}
 
 func (x *ListStreamsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[21]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2223,7 +2295,7 @@ func (x *ListStreamsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStreamsResponse.ProtoReflect.Descriptor instead.
 func (*ListStreamsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{21}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListStreamsResponse) GetStreams() []*StreamSummary {
@@ -2256,7 +2328,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2268,7 +2340,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[22]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2281,7 +2353,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{22}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListShardsRequest) GetName() string {
@@ -2330,7 +2402,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2342,7 +2414,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[23]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2355,7 +2427,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{23}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListShardsResponse) GetShards() []*Shard {
@@ -2388,7 +2460,7 @@ type SplitShardRequest struct {
 
 func (x *SplitShardRequest) Reset() {
 	*x = SplitShardRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2400,7 +2472,7 @@ func (x *SplitShardRequest) String() string {
 func (*SplitShardRequest) ProtoMessage() {}
 
 func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[24]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2413,7 +2485,7 @@ func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardRequest.ProtoReflect.Descriptor instead.
 func (*SplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{24}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SplitShardRequest) GetName() string {
@@ -2460,7 +2532,7 @@ type SplitShardResponse struct {
 
 func (x *SplitShardResponse) Reset() {
 	*x = SplitShardResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2472,7 +2544,7 @@ func (x *SplitShardResponse) String() string {
 func (*SplitShardResponse) ProtoMessage() {}
 
 func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[25]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2485,7 +2557,7 @@ func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardResponse.ProtoReflect.Descriptor instead.
 func (*SplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{25}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SplitShardResponse) GetChildren() []*Shard {
@@ -2512,7 +2584,7 @@ type MergeShardsRequest struct {
 
 func (x *MergeShardsRequest) Reset() {
 	*x = MergeShardsRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2524,7 +2596,7 @@ func (x *MergeShardsRequest) String() string {
 func (*MergeShardsRequest) ProtoMessage() {}
 
 func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[26]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2537,7 +2609,7 @@ func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsRequest.ProtoReflect.Descriptor instead.
 func (*MergeShardsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{26}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MergeShardsRequest) GetName() string {
@@ -2584,7 +2656,7 @@ type MergeShardsResponse struct {
 
 func (x *MergeShardsResponse) Reset() {
 	*x = MergeShardsResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2596,7 +2668,7 @@ func (x *MergeShardsResponse) String() string {
 func (*MergeShardsResponse) ProtoMessage() {}
 
 func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[27]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2609,7 +2681,7 @@ func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsResponse.ProtoReflect.Descriptor instead.
 func (*MergeShardsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{27}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *MergeShardsResponse) GetChild() *Shard {
@@ -2634,7 +2706,7 @@ type UpdateShardCountRequest struct {
 
 func (x *UpdateShardCountRequest) Reset() {
 	*x = UpdateShardCountRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2646,7 +2718,7 @@ func (x *UpdateShardCountRequest) String() string {
 func (*UpdateShardCountRequest) ProtoMessage() {}
 
 func (x *UpdateShardCountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[28]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2659,7 +2731,7 @@ func (x *UpdateShardCountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateShardCountRequest.ProtoReflect.Descriptor instead.
 func (*UpdateShardCountRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{28}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *UpdateShardCountRequest) GetName() string {
@@ -2700,7 +2772,7 @@ type UpdateShardCountResponse struct {
 
 func (x *UpdateShardCountResponse) Reset() {
 	*x = UpdateShardCountResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +2784,7 @@ func (x *UpdateShardCountResponse) String() string {
 func (*UpdateShardCountResponse) ProtoMessage() {}
 
 func (x *UpdateShardCountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[29]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +2797,7 @@ func (x *UpdateShardCountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateShardCountResponse.ProtoReflect.Descriptor instead.
 func (*UpdateShardCountResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{29}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *UpdateShardCountResponse) GetCurrentShardCount() uint32 {
@@ -2755,7 +2827,7 @@ type SetPartitionsRequest struct {
 
 func (x *SetPartitionsRequest) Reset() {
 	*x = SetPartitionsRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2767,7 +2839,7 @@ func (x *SetPartitionsRequest) String() string {
 func (*SetPartitionsRequest) ProtoMessage() {}
 
 func (x *SetPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[30]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2780,7 +2852,7 @@ func (x *SetPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*SetPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{30}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetPartitionsRequest) GetName() string {
@@ -2812,7 +2884,7 @@ type SetPartitionsResponse struct {
 
 func (x *SetPartitionsResponse) Reset() {
 	*x = SetPartitionsResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2824,7 +2896,7 @@ func (x *SetPartitionsResponse) String() string {
 func (*SetPartitionsResponse) ProtoMessage() {}
 
 func (x *SetPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[31]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2837,7 +2909,7 @@ func (x *SetPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*SetPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{31}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{32}
 }
 
 type UpdateRetentionRequest struct {
@@ -2854,7 +2926,7 @@ type UpdateRetentionRequest struct {
 
 func (x *UpdateRetentionRequest) Reset() {
 	*x = UpdateRetentionRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2866,7 +2938,7 @@ func (x *UpdateRetentionRequest) String() string {
 func (*UpdateRetentionRequest) ProtoMessage() {}
 
 func (x *UpdateRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[32]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2879,7 +2951,7 @@ func (x *UpdateRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRetentionRequest.ProtoReflect.Descriptor instead.
 func (*UpdateRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{32}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *UpdateRetentionRequest) GetName() string {
@@ -2919,7 +2991,7 @@ type UpdateRetentionResponse struct {
 
 func (x *UpdateRetentionResponse) Reset() {
 	*x = UpdateRetentionResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2931,7 +3003,7 @@ func (x *UpdateRetentionResponse) String() string {
 func (*UpdateRetentionResponse) ProtoMessage() {}
 
 func (x *UpdateRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[33]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2944,7 +3016,7 @@ func (x *UpdateRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRetentionResponse.ProtoReflect.Descriptor instead.
 func (*UpdateRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{33}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *UpdateRetentionResponse) GetStream() *StreamSummary {
@@ -2968,7 +3040,7 @@ type UpdateStreamRequest struct {
 
 func (x *UpdateStreamRequest) Reset() {
 	*x = UpdateStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2980,7 +3052,7 @@ func (x *UpdateStreamRequest) String() string {
 func (*UpdateStreamRequest) ProtoMessage() {}
 
 func (x *UpdateStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[34]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2993,7 +3065,7 @@ func (x *UpdateStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStreamRequest.ProtoReflect.Descriptor instead.
 func (*UpdateStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{34}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *UpdateStreamRequest) GetName() string {
@@ -3033,7 +3105,7 @@ type UpdateStreamResponse struct {
 
 func (x *UpdateStreamResponse) Reset() {
 	*x = UpdateStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3045,7 +3117,7 @@ func (x *UpdateStreamResponse) String() string {
 func (*UpdateStreamResponse) ProtoMessage() {}
 
 func (x *UpdateStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[35]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3058,7 +3130,7 @@ func (x *UpdateStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateStreamResponse.ProtoReflect.Descriptor instead.
 func (*UpdateStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{35}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *UpdateStreamResponse) GetStream() *StreamSummary {
@@ -3082,7 +3154,7 @@ type TagStreamRequest struct {
 
 func (x *TagStreamRequest) Reset() {
 	*x = TagStreamRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3094,7 +3166,7 @@ func (x *TagStreamRequest) String() string {
 func (*TagStreamRequest) ProtoMessage() {}
 
 func (x *TagStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[36]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3107,7 +3179,7 @@ func (x *TagStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TagStreamRequest.ProtoReflect.Descriptor instead.
 func (*TagStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{36}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TagStreamRequest) GetName() string {
@@ -3147,7 +3219,7 @@ type TagStreamResponse struct {
 
 func (x *TagStreamResponse) Reset() {
 	*x = TagStreamResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3159,7 +3231,7 @@ func (x *TagStreamResponse) String() string {
 func (*TagStreamResponse) ProtoMessage() {}
 
 func (x *TagStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[37]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3172,7 +3244,7 @@ func (x *TagStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TagStreamResponse.ProtoReflect.Descriptor instead.
 func (*TagStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{37}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TagStreamResponse) GetStream() *StreamSummary {
@@ -3196,7 +3268,7 @@ type RegisterConsumerRequest struct {
 
 func (x *RegisterConsumerRequest) Reset() {
 	*x = RegisterConsumerRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[38]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3208,7 +3280,7 @@ func (x *RegisterConsumerRequest) String() string {
 func (*RegisterConsumerRequest) ProtoMessage() {}
 
 func (x *RegisterConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[38]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3221,7 +3293,7 @@ func (x *RegisterConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumerRequest.ProtoReflect.Descriptor instead.
 func (*RegisterConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{38}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RegisterConsumerRequest) GetStreamName() string {
@@ -3261,7 +3333,7 @@ type RegisterConsumerResponse struct {
 
 func (x *RegisterConsumerResponse) Reset() {
 	*x = RegisterConsumerResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[39]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3273,7 +3345,7 @@ func (x *RegisterConsumerResponse) String() string {
 func (*RegisterConsumerResponse) ProtoMessage() {}
 
 func (x *RegisterConsumerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[39]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3286,7 +3358,7 @@ func (x *RegisterConsumerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumerResponse.ProtoReflect.Descriptor instead.
 func (*RegisterConsumerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{39}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RegisterConsumerResponse) GetConsumer() *FanOutConsumer {
@@ -3310,7 +3382,7 @@ type DeregisterConsumerRequest struct {
 
 func (x *DeregisterConsumerRequest) Reset() {
 	*x = DeregisterConsumerRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[40]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3322,7 +3394,7 @@ func (x *DeregisterConsumerRequest) String() string {
 func (*DeregisterConsumerRequest) ProtoMessage() {}
 
 func (x *DeregisterConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[40]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3335,7 +3407,7 @@ func (x *DeregisterConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeregisterConsumerRequest.ProtoReflect.Descriptor instead.
 func (*DeregisterConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{40}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DeregisterConsumerRequest) GetStreamName() string {
@@ -3374,7 +3446,7 @@ type DeregisterConsumerResponse struct {
 
 func (x *DeregisterConsumerResponse) Reset() {
 	*x = DeregisterConsumerResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[41]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3386,7 +3458,7 @@ func (x *DeregisterConsumerResponse) String() string {
 func (*DeregisterConsumerResponse) ProtoMessage() {}
 
 func (x *DeregisterConsumerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[41]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3399,7 +3471,7 @@ func (x *DeregisterConsumerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeregisterConsumerResponse.ProtoReflect.Descriptor instead.
 func (*DeregisterConsumerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{41}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{42}
 }
 
 type ListConsumersRequest struct {
@@ -3411,7 +3483,7 @@ type ListConsumersRequest struct {
 
 func (x *ListConsumersRequest) Reset() {
 	*x = ListConsumersRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[42]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3423,7 +3495,7 @@ func (x *ListConsumersRequest) String() string {
 func (*ListConsumersRequest) ProtoMessage() {}
 
 func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[42]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3436,7 +3508,7 @@ func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConsumersRequest.ProtoReflect.Descriptor instead.
 func (*ListConsumersRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{42}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListConsumersRequest) GetStreamName() string {
@@ -3456,7 +3528,7 @@ type ListConsumersResponse struct {
 
 func (x *ListConsumersResponse) Reset() {
 	*x = ListConsumersResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[43]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3468,7 +3540,7 @@ func (x *ListConsumersResponse) String() string {
 func (*ListConsumersResponse) ProtoMessage() {}
 
 func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[43]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3481,7 +3553,7 @@ func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConsumersResponse.ProtoReflect.Descriptor instead.
 func (*ListConsumersResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{43}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListConsumersResponse) GetConsumers() []*FanOutConsumer {
@@ -3510,7 +3582,7 @@ type UpdateConsumerRequest struct {
 
 func (x *UpdateConsumerRequest) Reset() {
 	*x = UpdateConsumerRequest{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[44]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3522,7 +3594,7 @@ func (x *UpdateConsumerRequest) String() string {
 func (*UpdateConsumerRequest) ProtoMessage() {}
 
 func (x *UpdateConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[44]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3535,7 +3607,7 @@ func (x *UpdateConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConsumerRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{44}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UpdateConsumerRequest) GetStreamName() string {
@@ -3596,7 +3668,7 @@ type UpdateConsumerResponse struct {
 
 func (x *UpdateConsumerResponse) Reset() {
 	*x = UpdateConsumerResponse{}
-	mi := &file_thalweg_v1_stream_proto_msgTypes[45]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3608,7 +3680,7 @@ func (x *UpdateConsumerResponse) String() string {
 func (*UpdateConsumerResponse) ProtoMessage() {}
 
 func (x *UpdateConsumerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_stream_proto_msgTypes[45]
+	mi := &file_thalweg_v1_stream_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3621,7 +3693,7 @@ func (x *UpdateConsumerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConsumerResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConsumerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{45}
+	return file_thalweg_v1_stream_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UpdateConsumerResponse) GetConsumer() *FanOutConsumer {
@@ -3734,7 +3806,7 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\x06policy\x18\x04 \x01(\tR\x06policy\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbc\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc5\x05\n" +
 	"\rStreamSummary\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tstream_id\x18\x02 \x01(\x04R\bstreamId\x120\n" +
@@ -3754,7 +3826,14 @@ const file_thalweg_v1_stream_proto_rawDesc = "" +
 	"\breplicas\x18\f \x01(\v2\x19.thalweg.v1.ReplicaCountsR\breplicas\x12<\n" +
 	"\n" +
 	"encryption\x18\r \x01(\v2\x1c.thalweg.v1.StreamEncryptionR\n" +
-	"encryption\"\xd6\x01\n" +
+	"encryption\x12-\n" +
+	"\x10trimmed_until_ms\x18\x0e \x01(\x04H\x00R\x0etrimmedUntilMs\x88\x01\x01\x12C\n" +
+	"\x0fretention_grace\x18\x0f \x01(\v2\x1a.thalweg.v1.RetentionGraceR\x0eretentionGraceB\x13\n" +
+	"\x11_trimmed_until_ms\"d\n" +
+	"\x0eRetentionGrace\x12%\n" +
+	"\x0eprevious_hours\x18\x01 \x01(\rR\rpreviousHours\x12\x1e\n" +
+	"\buntil_ms\x18\x02 \x01(\x04H\x00R\auntilMs\x88\x01\x01B\v\n" +
+	"\t_until_ms\"\xd6\x01\n" +
 	"\x10StreamEncryption\x122\n" +
 	"\x03key\x18\x01 \x01(\v2 .thalweg.v1.EncryptionKeyVersionR\x03key\x12\x1f\n" +
 	"\vis_starting\x18\x02 \x01(\bR\n" +
@@ -4005,7 +4084,7 @@ func file_thalweg_v1_stream_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_thalweg_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_thalweg_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_thalweg_v1_stream_proto_goTypes = []any{
 	(Durability)(0),                    // 0: thalweg.v1.Durability
 	(StreamStatus)(0),                  // 1: thalweg.v1.StreamStatus
@@ -4026,62 +4105,63 @@ var file_thalweg_v1_stream_proto_goTypes = []any{
 	(*StreamPatch)(nil),                // 16: thalweg.v1.StreamPatch
 	(*FanOutConsumer)(nil),             // 17: thalweg.v1.FanOutConsumer
 	(*StreamSummary)(nil),              // 18: thalweg.v1.StreamSummary
-	(*StreamEncryption)(nil),           // 19: thalweg.v1.StreamEncryption
-	(*EncryptionKeyVersion)(nil),       // 20: thalweg.v1.EncryptionKeyVersion
-	(*ReplicaCounts)(nil),              // 21: thalweg.v1.ReplicaCounts
-	(*Shard)(nil),                      // 22: thalweg.v1.Shard
-	(*CreateStreamRequest)(nil),        // 23: thalweg.v1.CreateStreamRequest
-	(*CreateStreamResponse)(nil),       // 24: thalweg.v1.CreateStreamResponse
-	(*DeleteStreamRequest)(nil),        // 25: thalweg.v1.DeleteStreamRequest
-	(*DeleteStreamResponse)(nil),       // 26: thalweg.v1.DeleteStreamResponse
-	(*DescribeStreamRequest)(nil),      // 27: thalweg.v1.DescribeStreamRequest
-	(*DescribeStreamResponse)(nil),     // 28: thalweg.v1.DescribeStreamResponse
-	(*ListStreamsRequest)(nil),         // 29: thalweg.v1.ListStreamsRequest
-	(*ListStreamsResponse)(nil),        // 30: thalweg.v1.ListStreamsResponse
-	(*ListShardsRequest)(nil),          // 31: thalweg.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),         // 32: thalweg.v1.ListShardsResponse
-	(*SplitShardRequest)(nil),          // 33: thalweg.v1.SplitShardRequest
-	(*SplitShardResponse)(nil),         // 34: thalweg.v1.SplitShardResponse
-	(*MergeShardsRequest)(nil),         // 35: thalweg.v1.MergeShardsRequest
-	(*MergeShardsResponse)(nil),        // 36: thalweg.v1.MergeShardsResponse
-	(*UpdateShardCountRequest)(nil),    // 37: thalweg.v1.UpdateShardCountRequest
-	(*UpdateShardCountResponse)(nil),   // 38: thalweg.v1.UpdateShardCountResponse
-	(*SetPartitionsRequest)(nil),       // 39: thalweg.v1.SetPartitionsRequest
-	(*SetPartitionsResponse)(nil),      // 40: thalweg.v1.SetPartitionsResponse
-	(*UpdateRetentionRequest)(nil),     // 41: thalweg.v1.UpdateRetentionRequest
-	(*UpdateRetentionResponse)(nil),    // 42: thalweg.v1.UpdateRetentionResponse
-	(*UpdateStreamRequest)(nil),        // 43: thalweg.v1.UpdateStreamRequest
-	(*UpdateStreamResponse)(nil),       // 44: thalweg.v1.UpdateStreamResponse
-	(*TagStreamRequest)(nil),           // 45: thalweg.v1.TagStreamRequest
-	(*TagStreamResponse)(nil),          // 46: thalweg.v1.TagStreamResponse
-	(*RegisterConsumerRequest)(nil),    // 47: thalweg.v1.RegisterConsumerRequest
-	(*RegisterConsumerResponse)(nil),   // 48: thalweg.v1.RegisterConsumerResponse
-	(*DeregisterConsumerRequest)(nil),  // 49: thalweg.v1.DeregisterConsumerRequest
-	(*DeregisterConsumerResponse)(nil), // 50: thalweg.v1.DeregisterConsumerResponse
-	(*ListConsumersRequest)(nil),       // 51: thalweg.v1.ListConsumersRequest
-	(*ListConsumersResponse)(nil),      // 52: thalweg.v1.ListConsumersResponse
-	(*UpdateConsumerRequest)(nil),      // 53: thalweg.v1.UpdateConsumerRequest
-	(*UpdateConsumerResponse)(nil),     // 54: thalweg.v1.UpdateConsumerResponse
-	nil,                                // 55: thalweg.v1.StreamSettings.TagsEntry
-	nil,                                // 56: thalweg.v1.KafkaSettings.ValuesEntry
-	nil,                                // 57: thalweg.v1.FanOutConsumer.TagsEntry
-	nil,                                // 58: thalweg.v1.TagStreamRequest.SetEntry
-	nil,                                // 59: thalweg.v1.RegisterConsumerRequest.TagsEntry
-	nil,                                // 60: thalweg.v1.UpdateConsumerRequest.SetTagsEntry
+	(*RetentionGrace)(nil),             // 19: thalweg.v1.RetentionGrace
+	(*StreamEncryption)(nil),           // 20: thalweg.v1.StreamEncryption
+	(*EncryptionKeyVersion)(nil),       // 21: thalweg.v1.EncryptionKeyVersion
+	(*ReplicaCounts)(nil),              // 22: thalweg.v1.ReplicaCounts
+	(*Shard)(nil),                      // 23: thalweg.v1.Shard
+	(*CreateStreamRequest)(nil),        // 24: thalweg.v1.CreateStreamRequest
+	(*CreateStreamResponse)(nil),       // 25: thalweg.v1.CreateStreamResponse
+	(*DeleteStreamRequest)(nil),        // 26: thalweg.v1.DeleteStreamRequest
+	(*DeleteStreamResponse)(nil),       // 27: thalweg.v1.DeleteStreamResponse
+	(*DescribeStreamRequest)(nil),      // 28: thalweg.v1.DescribeStreamRequest
+	(*DescribeStreamResponse)(nil),     // 29: thalweg.v1.DescribeStreamResponse
+	(*ListStreamsRequest)(nil),         // 30: thalweg.v1.ListStreamsRequest
+	(*ListStreamsResponse)(nil),        // 31: thalweg.v1.ListStreamsResponse
+	(*ListShardsRequest)(nil),          // 32: thalweg.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),         // 33: thalweg.v1.ListShardsResponse
+	(*SplitShardRequest)(nil),          // 34: thalweg.v1.SplitShardRequest
+	(*SplitShardResponse)(nil),         // 35: thalweg.v1.SplitShardResponse
+	(*MergeShardsRequest)(nil),         // 36: thalweg.v1.MergeShardsRequest
+	(*MergeShardsResponse)(nil),        // 37: thalweg.v1.MergeShardsResponse
+	(*UpdateShardCountRequest)(nil),    // 38: thalweg.v1.UpdateShardCountRequest
+	(*UpdateShardCountResponse)(nil),   // 39: thalweg.v1.UpdateShardCountResponse
+	(*SetPartitionsRequest)(nil),       // 40: thalweg.v1.SetPartitionsRequest
+	(*SetPartitionsResponse)(nil),      // 41: thalweg.v1.SetPartitionsResponse
+	(*UpdateRetentionRequest)(nil),     // 42: thalweg.v1.UpdateRetentionRequest
+	(*UpdateRetentionResponse)(nil),    // 43: thalweg.v1.UpdateRetentionResponse
+	(*UpdateStreamRequest)(nil),        // 44: thalweg.v1.UpdateStreamRequest
+	(*UpdateStreamResponse)(nil),       // 45: thalweg.v1.UpdateStreamResponse
+	(*TagStreamRequest)(nil),           // 46: thalweg.v1.TagStreamRequest
+	(*TagStreamResponse)(nil),          // 47: thalweg.v1.TagStreamResponse
+	(*RegisterConsumerRequest)(nil),    // 48: thalweg.v1.RegisterConsumerRequest
+	(*RegisterConsumerResponse)(nil),   // 49: thalweg.v1.RegisterConsumerResponse
+	(*DeregisterConsumerRequest)(nil),  // 50: thalweg.v1.DeregisterConsumerRequest
+	(*DeregisterConsumerResponse)(nil), // 51: thalweg.v1.DeregisterConsumerResponse
+	(*ListConsumersRequest)(nil),       // 52: thalweg.v1.ListConsumersRequest
+	(*ListConsumersResponse)(nil),      // 53: thalweg.v1.ListConsumersResponse
+	(*UpdateConsumerRequest)(nil),      // 54: thalweg.v1.UpdateConsumerRequest
+	(*UpdateConsumerResponse)(nil),     // 55: thalweg.v1.UpdateConsumerResponse
+	nil,                                // 56: thalweg.v1.StreamSettings.TagsEntry
+	nil,                                // 57: thalweg.v1.KafkaSettings.ValuesEntry
+	nil,                                // 58: thalweg.v1.FanOutConsumer.TagsEntry
+	nil,                                // 59: thalweg.v1.TagStreamRequest.SetEntry
+	nil,                                // 60: thalweg.v1.RegisterConsumerRequest.TagsEntry
+	nil,                                // 61: thalweg.v1.UpdateConsumerRequest.SetTagsEntry
 }
 var file_thalweg_v1_stream_proto_depIdxs = []int32{
 	5,  // 0: thalweg.v1.Limits.kind:type_name -> thalweg.v1.LimitsKind
 	9,  // 1: thalweg.v1.Limits.custom:type_name -> thalweg.v1.ShardLimits
 	6,  // 2: thalweg.v1.SizeLimit.when_full:type_name -> thalweg.v1.WhenFull
 	2,  // 3: thalweg.v1.StreamSettings.mode:type_name -> thalweg.v1.StreamMode
-	55, // 4: thalweg.v1.StreamSettings.tags:type_name -> thalweg.v1.StreamSettings.TagsEntry
+	56, // 4: thalweg.v1.StreamSettings.tags:type_name -> thalweg.v1.StreamSettings.TagsEntry
 	4,  // 5: thalweg.v1.StreamSettings.metrics:type_name -> thalweg.v1.ShardMetric
 	3,  // 6: thalweg.v1.StreamSettings.distribution:type_name -> thalweg.v1.Distribution
 	10, // 7: thalweg.v1.StreamSettings.limits:type_name -> thalweg.v1.Limits
 	11, // 8: thalweg.v1.StreamSettings.size_limit:type_name -> thalweg.v1.SizeLimit
 	12, // 9: thalweg.v1.StreamSettings.video:type_name -> thalweg.v1.VideoSettings
 	15, // 10: thalweg.v1.StreamSettings.kafka:type_name -> thalweg.v1.KafkaSettings
-	56, // 11: thalweg.v1.KafkaSettings.values:type_name -> thalweg.v1.KafkaSettings.ValuesEntry
+	57, // 11: thalweg.v1.KafkaSettings.values:type_name -> thalweg.v1.KafkaSettings.ValuesEntry
 	2,  // 12: thalweg.v1.StreamPatch.mode:type_name -> thalweg.v1.StreamMode
 	4,  // 13: thalweg.v1.StreamPatch.enable_metrics:type_name -> thalweg.v1.ShardMetric
 	4,  // 14: thalweg.v1.StreamPatch.disable_metrics:type_name -> thalweg.v1.ShardMetric
@@ -4090,71 +4170,72 @@ var file_thalweg_v1_stream_proto_depIdxs = []int32{
 	11, // 17: thalweg.v1.StreamPatch.size_limit:type_name -> thalweg.v1.SizeLimit
 	13, // 18: thalweg.v1.StreamPatch.video:type_name -> thalweg.v1.VideoPatch
 	15, // 19: thalweg.v1.StreamPatch.set_kafka:type_name -> thalweg.v1.KafkaSettings
-	57, // 20: thalweg.v1.FanOutConsumer.tags:type_name -> thalweg.v1.FanOutConsumer.TagsEntry
+	58, // 20: thalweg.v1.FanOutConsumer.tags:type_name -> thalweg.v1.FanOutConsumer.TagsEntry
 	1,  // 21: thalweg.v1.StreamSummary.status:type_name -> thalweg.v1.StreamStatus
 	0,  // 22: thalweg.v1.StreamSummary.durability:type_name -> thalweg.v1.Durability
 	14, // 23: thalweg.v1.StreamSummary.settings:type_name -> thalweg.v1.StreamSettings
-	21, // 24: thalweg.v1.StreamSummary.replicas:type_name -> thalweg.v1.ReplicaCounts
-	19, // 25: thalweg.v1.StreamSummary.encryption:type_name -> thalweg.v1.StreamEncryption
-	20, // 26: thalweg.v1.StreamEncryption.key:type_name -> thalweg.v1.EncryptionKeyVersion
-	20, // 27: thalweg.v1.StreamEncryption.needed_keys:type_name -> thalweg.v1.EncryptionKeyVersion
-	0,  // 28: thalweg.v1.CreateStreamRequest.durability:type_name -> thalweg.v1.Durability
-	14, // 29: thalweg.v1.CreateStreamRequest.settings:type_name -> thalweg.v1.StreamSettings
-	18, // 30: thalweg.v1.CreateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	18, // 31: thalweg.v1.DescribeStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	18, // 32: thalweg.v1.ListStreamsResponse.streams:type_name -> thalweg.v1.StreamSummary
-	7,  // 33: thalweg.v1.ListShardsRequest.filter:type_name -> thalweg.v1.ShardFilter
-	22, // 34: thalweg.v1.ListShardsResponse.shards:type_name -> thalweg.v1.Shard
-	22, // 35: thalweg.v1.SplitShardResponse.children:type_name -> thalweg.v1.Shard
-	22, // 36: thalweg.v1.MergeShardsResponse.child:type_name -> thalweg.v1.Shard
-	8,  // 37: thalweg.v1.UpdateRetentionRequest.change:type_name -> thalweg.v1.RetentionChange
-	18, // 38: thalweg.v1.UpdateRetentionResponse.stream:type_name -> thalweg.v1.StreamSummary
-	16, // 39: thalweg.v1.UpdateStreamRequest.patch:type_name -> thalweg.v1.StreamPatch
-	18, // 40: thalweg.v1.UpdateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	58, // 41: thalweg.v1.TagStreamRequest.set:type_name -> thalweg.v1.TagStreamRequest.SetEntry
-	18, // 42: thalweg.v1.TagStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
-	59, // 43: thalweg.v1.RegisterConsumerRequest.tags:type_name -> thalweg.v1.RegisterConsumerRequest.TagsEntry
-	17, // 44: thalweg.v1.RegisterConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
-	17, // 45: thalweg.v1.ListConsumersResponse.consumers:type_name -> thalweg.v1.FanOutConsumer
-	60, // 46: thalweg.v1.UpdateConsumerRequest.set_tags:type_name -> thalweg.v1.UpdateConsumerRequest.SetTagsEntry
-	17, // 47: thalweg.v1.UpdateConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
-	23, // 48: thalweg.v1.StreamService.CreateStream:input_type -> thalweg.v1.CreateStreamRequest
-	25, // 49: thalweg.v1.StreamService.DeleteStream:input_type -> thalweg.v1.DeleteStreamRequest
-	27, // 50: thalweg.v1.StreamService.DescribeStream:input_type -> thalweg.v1.DescribeStreamRequest
-	29, // 51: thalweg.v1.StreamService.ListStreams:input_type -> thalweg.v1.ListStreamsRequest
-	31, // 52: thalweg.v1.StreamService.ListShards:input_type -> thalweg.v1.ListShardsRequest
-	33, // 53: thalweg.v1.StreamService.SplitShard:input_type -> thalweg.v1.SplitShardRequest
-	35, // 54: thalweg.v1.StreamService.MergeShards:input_type -> thalweg.v1.MergeShardsRequest
-	37, // 55: thalweg.v1.StreamService.UpdateShardCount:input_type -> thalweg.v1.UpdateShardCountRequest
-	39, // 56: thalweg.v1.StreamService.SetPartitions:input_type -> thalweg.v1.SetPartitionsRequest
-	41, // 57: thalweg.v1.StreamService.UpdateRetention:input_type -> thalweg.v1.UpdateRetentionRequest
-	43, // 58: thalweg.v1.StreamService.UpdateStream:input_type -> thalweg.v1.UpdateStreamRequest
-	45, // 59: thalweg.v1.StreamService.TagStream:input_type -> thalweg.v1.TagStreamRequest
-	47, // 60: thalweg.v1.StreamService.RegisterConsumer:input_type -> thalweg.v1.RegisterConsumerRequest
-	49, // 61: thalweg.v1.StreamService.DeregisterConsumer:input_type -> thalweg.v1.DeregisterConsumerRequest
-	51, // 62: thalweg.v1.StreamService.ListConsumers:input_type -> thalweg.v1.ListConsumersRequest
-	53, // 63: thalweg.v1.StreamService.UpdateConsumer:input_type -> thalweg.v1.UpdateConsumerRequest
-	24, // 64: thalweg.v1.StreamService.CreateStream:output_type -> thalweg.v1.CreateStreamResponse
-	26, // 65: thalweg.v1.StreamService.DeleteStream:output_type -> thalweg.v1.DeleteStreamResponse
-	28, // 66: thalweg.v1.StreamService.DescribeStream:output_type -> thalweg.v1.DescribeStreamResponse
-	30, // 67: thalweg.v1.StreamService.ListStreams:output_type -> thalweg.v1.ListStreamsResponse
-	32, // 68: thalweg.v1.StreamService.ListShards:output_type -> thalweg.v1.ListShardsResponse
-	34, // 69: thalweg.v1.StreamService.SplitShard:output_type -> thalweg.v1.SplitShardResponse
-	36, // 70: thalweg.v1.StreamService.MergeShards:output_type -> thalweg.v1.MergeShardsResponse
-	38, // 71: thalweg.v1.StreamService.UpdateShardCount:output_type -> thalweg.v1.UpdateShardCountResponse
-	40, // 72: thalweg.v1.StreamService.SetPartitions:output_type -> thalweg.v1.SetPartitionsResponse
-	42, // 73: thalweg.v1.StreamService.UpdateRetention:output_type -> thalweg.v1.UpdateRetentionResponse
-	44, // 74: thalweg.v1.StreamService.UpdateStream:output_type -> thalweg.v1.UpdateStreamResponse
-	46, // 75: thalweg.v1.StreamService.TagStream:output_type -> thalweg.v1.TagStreamResponse
-	48, // 76: thalweg.v1.StreamService.RegisterConsumer:output_type -> thalweg.v1.RegisterConsumerResponse
-	50, // 77: thalweg.v1.StreamService.DeregisterConsumer:output_type -> thalweg.v1.DeregisterConsumerResponse
-	52, // 78: thalweg.v1.StreamService.ListConsumers:output_type -> thalweg.v1.ListConsumersResponse
-	54, // 79: thalweg.v1.StreamService.UpdateConsumer:output_type -> thalweg.v1.UpdateConsumerResponse
-	64, // [64:80] is the sub-list for method output_type
-	48, // [48:64] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	22, // 24: thalweg.v1.StreamSummary.replicas:type_name -> thalweg.v1.ReplicaCounts
+	20, // 25: thalweg.v1.StreamSummary.encryption:type_name -> thalweg.v1.StreamEncryption
+	19, // 26: thalweg.v1.StreamSummary.retention_grace:type_name -> thalweg.v1.RetentionGrace
+	21, // 27: thalweg.v1.StreamEncryption.key:type_name -> thalweg.v1.EncryptionKeyVersion
+	21, // 28: thalweg.v1.StreamEncryption.needed_keys:type_name -> thalweg.v1.EncryptionKeyVersion
+	0,  // 29: thalweg.v1.CreateStreamRequest.durability:type_name -> thalweg.v1.Durability
+	14, // 30: thalweg.v1.CreateStreamRequest.settings:type_name -> thalweg.v1.StreamSettings
+	18, // 31: thalweg.v1.CreateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	18, // 32: thalweg.v1.DescribeStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	18, // 33: thalweg.v1.ListStreamsResponse.streams:type_name -> thalweg.v1.StreamSummary
+	7,  // 34: thalweg.v1.ListShardsRequest.filter:type_name -> thalweg.v1.ShardFilter
+	23, // 35: thalweg.v1.ListShardsResponse.shards:type_name -> thalweg.v1.Shard
+	23, // 36: thalweg.v1.SplitShardResponse.children:type_name -> thalweg.v1.Shard
+	23, // 37: thalweg.v1.MergeShardsResponse.child:type_name -> thalweg.v1.Shard
+	8,  // 38: thalweg.v1.UpdateRetentionRequest.change:type_name -> thalweg.v1.RetentionChange
+	18, // 39: thalweg.v1.UpdateRetentionResponse.stream:type_name -> thalweg.v1.StreamSummary
+	16, // 40: thalweg.v1.UpdateStreamRequest.patch:type_name -> thalweg.v1.StreamPatch
+	18, // 41: thalweg.v1.UpdateStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	59, // 42: thalweg.v1.TagStreamRequest.set:type_name -> thalweg.v1.TagStreamRequest.SetEntry
+	18, // 43: thalweg.v1.TagStreamResponse.stream:type_name -> thalweg.v1.StreamSummary
+	60, // 44: thalweg.v1.RegisterConsumerRequest.tags:type_name -> thalweg.v1.RegisterConsumerRequest.TagsEntry
+	17, // 45: thalweg.v1.RegisterConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
+	17, // 46: thalweg.v1.ListConsumersResponse.consumers:type_name -> thalweg.v1.FanOutConsumer
+	61, // 47: thalweg.v1.UpdateConsumerRequest.set_tags:type_name -> thalweg.v1.UpdateConsumerRequest.SetTagsEntry
+	17, // 48: thalweg.v1.UpdateConsumerResponse.consumer:type_name -> thalweg.v1.FanOutConsumer
+	24, // 49: thalweg.v1.StreamService.CreateStream:input_type -> thalweg.v1.CreateStreamRequest
+	26, // 50: thalweg.v1.StreamService.DeleteStream:input_type -> thalweg.v1.DeleteStreamRequest
+	28, // 51: thalweg.v1.StreamService.DescribeStream:input_type -> thalweg.v1.DescribeStreamRequest
+	30, // 52: thalweg.v1.StreamService.ListStreams:input_type -> thalweg.v1.ListStreamsRequest
+	32, // 53: thalweg.v1.StreamService.ListShards:input_type -> thalweg.v1.ListShardsRequest
+	34, // 54: thalweg.v1.StreamService.SplitShard:input_type -> thalweg.v1.SplitShardRequest
+	36, // 55: thalweg.v1.StreamService.MergeShards:input_type -> thalweg.v1.MergeShardsRequest
+	38, // 56: thalweg.v1.StreamService.UpdateShardCount:input_type -> thalweg.v1.UpdateShardCountRequest
+	40, // 57: thalweg.v1.StreamService.SetPartitions:input_type -> thalweg.v1.SetPartitionsRequest
+	42, // 58: thalweg.v1.StreamService.UpdateRetention:input_type -> thalweg.v1.UpdateRetentionRequest
+	44, // 59: thalweg.v1.StreamService.UpdateStream:input_type -> thalweg.v1.UpdateStreamRequest
+	46, // 60: thalweg.v1.StreamService.TagStream:input_type -> thalweg.v1.TagStreamRequest
+	48, // 61: thalweg.v1.StreamService.RegisterConsumer:input_type -> thalweg.v1.RegisterConsumerRequest
+	50, // 62: thalweg.v1.StreamService.DeregisterConsumer:input_type -> thalweg.v1.DeregisterConsumerRequest
+	52, // 63: thalweg.v1.StreamService.ListConsumers:input_type -> thalweg.v1.ListConsumersRequest
+	54, // 64: thalweg.v1.StreamService.UpdateConsumer:input_type -> thalweg.v1.UpdateConsumerRequest
+	25, // 65: thalweg.v1.StreamService.CreateStream:output_type -> thalweg.v1.CreateStreamResponse
+	27, // 66: thalweg.v1.StreamService.DeleteStream:output_type -> thalweg.v1.DeleteStreamResponse
+	29, // 67: thalweg.v1.StreamService.DescribeStream:output_type -> thalweg.v1.DescribeStreamResponse
+	31, // 68: thalweg.v1.StreamService.ListStreams:output_type -> thalweg.v1.ListStreamsResponse
+	33, // 69: thalweg.v1.StreamService.ListShards:output_type -> thalweg.v1.ListShardsResponse
+	35, // 70: thalweg.v1.StreamService.SplitShard:output_type -> thalweg.v1.SplitShardResponse
+	37, // 71: thalweg.v1.StreamService.MergeShards:output_type -> thalweg.v1.MergeShardsResponse
+	39, // 72: thalweg.v1.StreamService.UpdateShardCount:output_type -> thalweg.v1.UpdateShardCountResponse
+	41, // 73: thalweg.v1.StreamService.SetPartitions:output_type -> thalweg.v1.SetPartitionsResponse
+	43, // 74: thalweg.v1.StreamService.UpdateRetention:output_type -> thalweg.v1.UpdateRetentionResponse
+	45, // 75: thalweg.v1.StreamService.UpdateStream:output_type -> thalweg.v1.UpdateStreamResponse
+	47, // 76: thalweg.v1.StreamService.TagStream:output_type -> thalweg.v1.TagStreamResponse
+	49, // 77: thalweg.v1.StreamService.RegisterConsumer:output_type -> thalweg.v1.RegisterConsumerResponse
+	51, // 78: thalweg.v1.StreamService.DeregisterConsumer:output_type -> thalweg.v1.DeregisterConsumerResponse
+	53, // 79: thalweg.v1.StreamService.ListConsumers:output_type -> thalweg.v1.ListConsumersResponse
+	55, // 80: thalweg.v1.StreamService.UpdateConsumer:output_type -> thalweg.v1.UpdateConsumerResponse
+	65, // [65:81] is the sub-list for method output_type
+	49, // [49:65] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_stream_proto_init() }
@@ -4166,14 +4247,16 @@ func file_thalweg_v1_stream_proto_init() {
 	file_thalweg_v1_stream_proto_msgTypes[3].OneofWrappers = []any{}
 	file_thalweg_v1_stream_proto_msgTypes[4].OneofWrappers = []any{}
 	file_thalweg_v1_stream_proto_msgTypes[7].OneofWrappers = []any{}
-	file_thalweg_v1_stream_proto_msgTypes[44].OneofWrappers = []any{}
+	file_thalweg_v1_stream_proto_msgTypes[9].OneofWrappers = []any{}
+	file_thalweg_v1_stream_proto_msgTypes[10].OneofWrappers = []any{}
+	file_thalweg_v1_stream_proto_msgTypes[45].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_stream_proto_rawDesc), len(file_thalweg_v1_stream_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   52,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -8,6 +8,7 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from typing import Literal
 from urllib.parse import urlsplit
 
 from thalweg import _access_key, _role, _tls
@@ -18,6 +19,7 @@ from thalweg._errors import ThalwegError
 _DEFAULT_ENDPOINT = "127.0.0.1:4567"
 _PORTS = {"": 0, "http": 80, "https": 443}
 _HOST = re.compile(r"[A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]")
+_LOOPBACK = re.compile(r"(localhost|127[0-9.]+|\[::1\]):\d+")
 
 
 class Cluster:
@@ -36,6 +38,8 @@ class Cluster:
         tls_authority: str | os.PathLike[str] | None = None,
         tls_certificate: str | os.PathLike[str] | None = None,
         tls_key: str | os.PathLike[str] | None = None,
+        zone: str | None = None,
+        compression: Literal["auto", "gzip", "none"] | None = None,
     ) -> None:
         """Reads the files; connects to no node. Each new connection reads the TLS files again.
 
@@ -50,6 +54,9 @@ class Cluster:
             `http://` means TLS. Default: THALWEG_TLS_AUTHORITY, or else the authorities of this machine.
         tls_certificate, tls_key: PEM files with the certificate to show to nodes that demand one, and its private key.
             Default: THALWEG_TLS_CERTIFICATE and THALWEG_TLS_KEY.
+        zone: the zone of this process, whose nodes it prefers. Default: THALWEG_ZONE.
+        compression: of records on the network. Default: THALWEG_COMPRESSION, or else "auto", which compresses unless
+            the node is on this machine or in this zone.
         """
         environment = os.environ
         given = endpoints if endpoints is not None else environment.get("THALWEG_ENDPOINT", "")
@@ -60,6 +67,12 @@ class Cluster:
         parsed = [_parse(text) for text in texts or [_DEFAULT_ENDPOINT]]
         #: `host:port` of each node.
         self.addresses = tuple(address for _, address in parsed)
+        self._zone = (environment.get("THALWEG_ZONE", "") if zone is None else zone).strip()
+        self._compression = compression or environment.get("THALWEG_COMPRESSION", "").strip() or "auto"
+        if not re.fullmatch("[ -~]*", self._zone):
+            raise ValueError(f"the zone {self._zone!r} is not printable ASCII: use the `zone` of a node")
+        if self._compression not in {"auto", "gzip", "none"}:
+            raise ValueError(f"the compression is {self._compression!r}: expected auto, gzip or none")
 
         self._role: _role.Role | None = None
         if credentials is None:
@@ -103,7 +116,12 @@ class Cluster:
             # Certificates are renewed on disk. While the files cannot be used, the earlier ones serve.
             with suppress(OSError, ValueError):
                 self._tls = self._read_tls()
-        return Connection(address, self._tls, method, None if method == _role.METHOD else self, timeout)
+        connection = Connection(address, self._tls, method, None if method == _role.METHOD else self, timeout)
+        if self._zone:
+            connection.metadata["thalweg-zone"] = self._zone
+        if self._compression == "gzip" or (self._compression == "auto" and not _LOOPBACK.fullmatch(address)):
+            connection.metadata["thalweg-compression"] = self._compression
+        return connection
 
     def _sign(self, address: str, method: str, deadline: float) -> tuple[tuple[str, str], ...]:
         key = self._key if self._role is None else self._role.key(self, address, deadline)

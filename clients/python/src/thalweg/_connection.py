@@ -19,10 +19,10 @@ from typing import Protocol
 
 from google.protobuf.message import Message
 
-from thalweg import _addresses, _errors, _fork, _tls
+from thalweg import _addresses, _errors, _fork, _gzip, _tls
 from thalweg._errors import ThalwegError
 from thalweg._http2 import Sending, Stream
-from thalweg._incoming import ProtocolError
+from thalweg._incoming import Compressed, ProtocolError
 
 _USER_AGENT = "thalweg-python"
 #: The time for one attempt to connect.
@@ -35,6 +35,8 @@ SHORT_SILENCE_SECONDS = 3.0
 _TIMEOUT_MILLIS_MAX = 99_999_999
 _READ_BYTES = 256 * 1024
 _WRITE_BYTES = 512 * 1024
+# After the end of a call, its socket may be closed, and is of no use for waiting.
+_ROOM_POLL_SECONDS = 0.005
 
 #: Returns the next message to send.
 Source = Callable[[], "bytes | Sending"]
@@ -75,6 +77,8 @@ class Connection:
     ) -> None:
         """Does not connect yet. `timeout` tells the node when the call is over."""
         self.address = address
+        #: The headers of each call, besides its credentials.
+        self.metadata = {"thalweg-heartbeats": "1"}
         self._tls = tls
         self._method = method
         self._signer = signer
@@ -188,8 +192,8 @@ class Connection:
         assert stream is not None, "it is connected"
         self._received_at, self._pinged_at = time.monotonic(), None
         while stream.end is None:
-            _take_from(source, stream)
-            if limits.has_room():
+            _take_from(source, stream, compresses="grpc-encoding" in self.metadata)
+            if limits.has_room() and not stream.messages:
                 stream.give_room()
             try:
                 is_sent = self._write(stream)
@@ -204,17 +208,28 @@ class Connection:
                 raise _tls.failure(self.address, error) from None
             except (OSError, ProtocolError) as error:
                 raise self._lost_error(str(error)) from None
-            while stream.messages:
-                yield stream.messages.popleft()
-            if content is None:
+            waiting = len(stream.messages)
+            yield from self._messages(stream, limits)
+            if content is None and len(stream.messages) == waiting:
                 self._wait_for_node(stream, limits, read_at, for_writing=not is_sent)
             elif self._is_cancelled:
                 raise self._timeout_error()
+        while stream.messages and not self._is_cancelled:
+            time.sleep(_ROOM_POLL_SECONDS)
+            yield from self._messages(stream, limits)
         if stream.end.code:
             failure = _errors.from_end(stream.end, self.address)
             if failure.reason == "UNAUTHENTICATED" and self._signer is not None:
                 raise self._signer._note_refusal(failure)
             raise failure
+
+    def _messages(self, stream: Stream, limits: Limits) -> Iterator[bytes]:
+        """Compressed messages wait until the program has room, because flow control does not bound their originals."""
+        try:
+            while stream.messages and (limits.has_room() or not isinstance(stream.messages[0], Compressed)):
+                yield _gzip.decompress(stream.messages.popleft())
+        except ProtocolError as error:
+            raise self._lost_error(str(error)) from None
 
     def _wait_for_node(self, stream: Stream, limits: Limits, now: float, *, for_writing: bool) -> None:
         """Waits until there may be something to do. Raises an error if the node is silent for too long."""
@@ -266,7 +281,7 @@ class Connection:
         metadata = [] if self._signer is None else list(self._signer._sign(self.address, self._method, deadline))
         if self._timeout is not None:
             metadata.append(("grpc-timeout", f"{int(min(max(self._timeout * 1000, 1), _TIMEOUT_MILLIS_MAX))}m"))
-        return [*names, *fixed, ("thalweg-heartbeats", "1"), *metadata]
+        return [*names, *fixed, *self.metadata.items(), *metadata]
 
     def _write(self, stream: Stream) -> bool:
         """Sends what the network takes. Returns whether this was all."""
@@ -343,13 +358,13 @@ def ask(connection: Connection, request: Message, deadline: float, silence: floa
     return responses[0]
 
 
-def _take_from(source: Source, stream: Stream) -> None:
+def _take_from(source: Source, stream: Stream, *, compresses: bool) -> None:
     while stream.wants_message():
         message = source()
         if message is Sending.NONE_YET:
             return
         if isinstance(message, bytes):
-            stream.send(message)
+            stream.send(_gzip.compress(message) if compresses else message)
         else:
             stream.close()
 

@@ -25,6 +25,8 @@ class ThalwegError(Exception):
         self.request_id = request_id
         #: Seconds that the node has asked the client to wait.
         self._retry_after = 0.0
+        #: The address to which the node has sent the client.
+        self._redirect = ""
 
 
 class InvalidRequestError(ThalwegError):
@@ -211,6 +213,7 @@ def from_end(end: End, address: str) -> ThalwegError:
             return _CertificateRefusedError(end.message, reason=info.reason, request_id=request_id)
         applied = info.metadata.get("applied") == "unknown"
         error = from_reason(info.reason, end.message, perhaps_applied=applied, request_id=request_id)
+        error._redirect = info.metadata.get("leader_address", "")
         if (delay_ms := info.metadata.get("retry_after_ms", "")).isdecimal():
             error._retry_after = min(float(delay_ms) / 1000, _RETRY_AFTER_SECONDS_MAX)
         return error

@@ -24,7 +24,7 @@ from h2.exceptions import H2Error
 from h2.settings import SettingCodes
 from hyperframe.frame import WindowUpdateFrame
 
-from thalweg._incoming import FRAME_BYTES_MAX, Frames, Messages, ProtocolError
+from thalweg._incoming import FRAME_BYTES_MAX, Compressed, Frames, Messages, ProtocolError
 
 # After so many calls, a connection is made anew: `h2` remembers each, and certificates are renewed.
 _CALLS_MAX = 10_000
@@ -158,7 +158,8 @@ class Stream:
 
     def send(self, message: bytes) -> None:
         """Sends a message."""
-        self._body.append(memoryview(b"\0" + len(message).to_bytes(4, "big") + message))
+        flags = b"\1" if isinstance(message, Compressed) else b"\0"
+        self._body.append(memoryview(flags + len(message).to_bytes(4, "big") + message))
         self.fill()
 
     def close(self) -> None:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 
 FRAME_BYTES_MAX = 256 * 1024
 # The largest message that a node may send. A record may have 10 MiB, and comes with its key.
-_MESSAGE_BYTES_MAX = 16 * 1024 * 1024
+MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 _FRAME_HEADER_BYTES, _MESSAGE_HEADER_BYTES = 9, 5
 # The kind DATA, without padding and without the end of its stream.
 _ORDINARY_DATA = b"\0\0"
@@ -20,6 +20,10 @@ _ORDINARY_DATA = b"\0\0"
 
 class ProtocolError(Exception):
     """The other side does not speak HTTP/2, or not as agreed."""
+
+
+class Compressed(bytes):
+    """A message in gzip format."""
 
 
 class Frames:
@@ -61,6 +65,7 @@ class Messages:
         self._parts: list[memoryview] = []
         self._missing = _MESSAGE_HEADER_BYTES
         self._is_header = True
+        self._is_compressed = False
 
     def cut(self, data: bytes | memoryview) -> Iterator[bytes]:
         """The messages that are complete with `data`."""
@@ -71,7 +76,9 @@ class Messages:
             self._missing = _size_in(whole) if self._is_header else _MESSAGE_HEADER_BYTES
             self._is_header = not self._is_header
             if self._is_header:
-                yield whole
+                yield Compressed(whole) if self._is_compressed else whole
+            else:
+                self._is_compressed = whole[0] == 1
         if rest:
             self._parts.append(rest)
             self._missing -= len(rest)
@@ -79,6 +86,6 @@ class Messages:
 
 def _size_in(header: bytes) -> int:
     size = int.from_bytes(header[1:], "big")
-    if header[0] != 0 or size > _MESSAGE_BYTES_MAX:
-        raise ProtocolError(f"it sent a message that is compressed or has more than {_MESSAGE_BYTES_MAX} bytes")
+    if header[0] > 1 or size > MESSAGE_BYTES_MAX:
+        raise ProtocolError(f"it sent a message with unknown flags or more than {MESSAGE_BYTES_MAX} bytes")
     return size

@@ -22,6 +22,7 @@ from thalweg._groups import GroupDescription, Groups
 from thalweg._monitor import Monitor, Stats
 from thalweg._pace import Pace
 from thalweg._proto.groups_pb2 import Join, WorkResponse
+from thalweg._route import Route
 from thalweg._session import LaneName, Record, Session
 from thalweg._shards import Shards
 
@@ -136,18 +137,20 @@ class Membership:
     def _make_calls(self) -> None:
         """Makes one call after the other, until the worker leaves or the cluster refuses it for good."""
         attempts = Attempts(self._cluster._shuffled())
+        route = Route(self._cluster, _METHOD)
         began = time.monotonic()
         while not self._leaving.is_set():
             call_began = time.monotonic()
-            was_accepted, error = self._make_call(attempts)
-            if self._leaving.is_set():
-                return
+            connection = route.connect(attempts.address)
+            error = route.failure(connection, self._make_call(connection))
+            if error is None or self._leaving.is_set():
+                continue
             self.monitor.failed(error)
             now = time.monotonic()
-            if was_accepted:
+            if connection.is_accepted:
                 attempts.reached()
             # Some calls are accepted, and refused a moment later.
-            if was_accepted and now - call_began >= PAUSE_MAX_SECONDS:
+            if connection.is_accepted and now - call_began >= PAUSE_MAX_SECONDS:
                 attempts.worked()
             if attempts.is_final(error, now):
                 raise error
@@ -156,10 +159,9 @@ class Membership:
             _log.log(_errors.log_level(error), "the worker is reconnecting: %s", error)
             self._leaving.wait(attempts.next_pause())
 
-    def _make_call(self, attempts: Attempts) -> tuple[bool, ThalwegError]:
-        """Works until the call ends. Returns whether the node had accepted the call, and why it has ended."""
-        address = attempts.address
-        with self._cluster._connect(address, _METHOD) as connection:
+    def _make_call(self, connection: Connection) -> ThalwegError:
+        """Works until the call ends. Returns why it has ended."""
+        with connection:
             session = Session(
                 self._join, self._lock, self._on_change, connection.wake, by_key=self._by_key, shards=self._shards
             )
@@ -187,7 +189,7 @@ class Membership:
                         connection.has_heartbeats = True
                         self.monitor.heartbeat(response.heartbeat)
                     session.receive(response)
-                error = ThalwegError(f"the node at {address} ended the call", reason="UNAVAILABLE")
+                error = ThalwegError(f"the node at {connection.address} ended the call", reason="UNAVAILABLE")
             except ThalwegError as failure:
                 error = failure
                 connection.avoid(error)
@@ -195,8 +197,7 @@ class Membership:
                 with self._lock:
                     session.end()
                     self._on_change()
-            # A node that accepts the call names it at once. Records may come much later.
-            return connection.is_accepted, error
+            return error
 
     def _explain_waiting(self) -> None:
         """Tells the log why the worker has no shard yet."""

@@ -65,6 +65,7 @@ def read(
         request.last = _checked_last(last)
     if start is not None:
         request.start.at_timestamp_ms = _millis(start, "start")
+        request.exact_start = start > datetime.now(start.tzinfo)
     else:
         # A node of an earlier version does not know `last`, and must not send everything.
         is_new = follow or last is not None

@@ -23,6 +23,7 @@ from thalweg._errors import ThalwegError
 from thalweg._http2 import Sending
 from thalweg._monitor import Monitor, Stats
 from thalweg._proto.plain_pb2 import FollowPosition, FollowRequest, FollowResponse
+from thalweg._route import Route
 from thalweg._waiting import Waiting
 
 _METHOD = "/thalweg.v1.PlainRecordService/Follow"
@@ -169,12 +170,16 @@ class Reading:
     def _make_calls(self) -> None:
         """Makes one call after the other, until all is read or the cluster refuses it for good."""
         attempts = Attempts(self._cluster._shuffled())
+        route = Route(self._cluster, _METHOD)
         cause: ThalwegError | None = None
         while not self._closing.is_set():
             began = time.monotonic()
-            error = self._make_call(attempts)
+            connection = route.connect(attempts.address)
+            error = self._make_call(connection, attempts)
             if error is None or self._closing.is_set():
                 return
+            if (error := route.failure(connection, error)) is None:
+                continue
             now = time.monotonic()
             if self._has_advanced or (attempts.has_reached and now - began >= PAUSE_MAX_SECONDS):
                 attempts.worked()
@@ -196,10 +201,10 @@ class Reading:
             )
             self._closing.wait(pause)
 
-    def _make_call(self, attempts: Attempts) -> ThalwegError | None:
+    def _make_call(self, connection: Connection, attempts: Attempts) -> ThalwegError | None:
         """Reads until the call ends. Returns why it has ended, or `None` if all is read."""
-        address = attempts.address
-        with self._cluster._connect(address, _METHOD) as connection:
+        address = connection.address
+        with connection:
             with self.lock:
                 if self._is_closed:
                     return None

@@ -20,6 +20,7 @@ from thalweg._delivery import Delivery, settle, wait_for_all
 from thalweg._errors import ThalwegError
 from thalweg._outbox import Call, Outbox
 from thalweg._proto.plain_pb2 import PutResponse
+from thalweg._route import Route
 
 _METHOD = "/thalweg.v1.PlainRecordService/PutStream"
 # How long the threads may take to end. Only functions that futures call may still run then.
@@ -102,11 +103,14 @@ class Sender:
     def _make_calls(self) -> None:
         """Makes one call after the other, as long as there are records."""
         attempts = Attempts(self._cluster._shuffled())
+        route = Route(self._cluster, _METHOD, sends_records=True)
         while self.outbox.wait_for_work():
-            connection = self._cluster._connect(attempts.address, _METHOD)
+            connection = route.connect(attempts.address)
             call = self.outbox.begin_call(connection.wake)
             with connection:
-                error = self._make_call(call, connection)
+                error = route.failure(connection, self._make_call(call, connection))
+            if error is None:
+                continue
             self.outbox.monitor.node = None
             if connection.is_accepted:
                 attempts.reached()

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Sequence
 
 from thalweg._errors import InvalidRequestError
@@ -87,12 +87,13 @@ def acknowledge(records: Sequence[Record]) -> None:
 class Lease:
     """One shard in the hands of this worker."""
 
-    def __init__(self, session: Session, lease_id: int, shard: int, token: int) -> None:
+    def __init__(self, session: Session, lease_id: int, shard: int, token: int, ancestors: Sequence[int] = ()) -> None:
         """Begins without records."""
         self.session = session
         self.id = lease_id
         self.shard = shard
         self.token = token
+        self.ancestors = ancestors
         #: All records from the oldest that is not acknowledged, as they are in the shard.
         self.unacked: deque[Record] = deque()
         #: Those of them that are not handed out.
@@ -101,6 +102,8 @@ class Lease:
         #: The records after `unacked`, which wait for a fuller batch until `due_at`, or for the end of a pause.
         self.held: list[Record] = []
         self.due_at = 0.0
+        #: If each key has its own batches, the sizes of those that are filling.
+        self.key_counts: Counter[str] = Counter()
         #: Whether the program has had the first event, and whether the last one has yet to be queued.
         self.is_announced = False
         self.is_open = False
@@ -191,7 +194,7 @@ class Session:
             kind = response.WhichOneof("what")
             if kind == "leased":
                 leased = response.leased
-                self._leases[leased.lease] = Lease(self, leased.lease, leased.shard, leased.token)
+                self._leases[leased.lease] = Lease(self, leased.lease, leased.shard, leased.token, leased.ancestors)
                 if not self._is_stopping:
                     self._shards.open(self._leases[leased.lease])
             elif kind == "batch" and (lease := self._receiving(response.batch.lease)):
@@ -219,8 +222,8 @@ class Session:
     def offer(self, lease: Lease) -> None:
         """Lets handlers take the held records that are due: full batches, and after the waiting time the rest."""
         if self._shards.may_run(lease):
-            rest = len(lease.held) % self._shards.max_records if time.monotonic() < lease.due_at else 0
-            self._offer_first(lease, len(lease.held) - rest)
+            rest = len(lease.held) if self._by_key else len(lease.held) % self._shards.max_records
+            self._offer_first(lease, len(lease.held) - (rest if time.monotonic() < lease.due_at else 0))
 
     def offer_due(self) -> float | None:
         """Offers the batches that have waited long enough. Returns when the next one has."""
@@ -352,8 +355,14 @@ class Session:
     def _take_batch(self, lease: Lease, batch: Batch) -> None:
         messages, behind = batch.records, batch.millis_behind_latest
         # A new batch begins with this message, unless it only adds to one that is filling.
-        if not 0 < len(lease.held) < self._shards.max_records - len(messages):
+        if not lease.held or (not self._by_key and len(lease.held) + len(messages) >= self._shards.max_records):
             lease.due_at = time.monotonic() + self._shards.max_wait
+            lease.key_counts.clear()
+        if self._by_key and self._shards.max_wait:
+            keys = [message.partition_key for message in messages]
+            lease.key_counts.update(keys)
+            if any(lease.key_counts[key] >= self._shards.max_records for key in keys):
+                lease.due_at = 0.0
         lease.held += [Record(lease, messages, place, behind) for place in range(len(messages))]
         self.offer(lease)
 
@@ -391,7 +400,8 @@ class Session:
         """Leaves the waiting records to the next owner of the shard, except for a batch that was filling."""
         self._withhold(lease)
         if self._shards.max_wait and self._shards.may_run(lease):
-            self._offer_first(lease, min(len(lease.held), self._shards.max_records))
+            is_filling = self._by_key and time.monotonic() < lease.due_at
+            self._offer_first(lease, len(lease.held) if is_filling else min(len(lease.held), self._shards.max_records))
         lease.is_complete &= not lease.held
         lease.held = []
         self._shards.close(lease)

@@ -33,8 +33,8 @@ class Shards:
         self.max_records = 1
         self.max_wait = 0.0
         self.are_all_paused = False
-        #: The shards to which the opposite of `are_all_paused` applies.
-        self._exceptions: set[int] = set()
+        #: The shards that were paused or resumed by their numbers.
+        self._paused: dict[int, bool] = {}
         self._has_listener = has_listener
         #: A lease for each event that the program has not finished, in order.
         self.events: list[Lease] = []
@@ -44,15 +44,13 @@ class Shards:
         """Pauses or resumes these shards; without any, all."""
         if not shards:
             self.are_all_paused = is_paused
-            self._exceptions.clear()
-        elif is_paused == self.are_all_paused:
-            self._exceptions.difference_update(shards)
-        else:
-            self._exceptions.update(shards)
+            self._paused.clear()
+        self._paused |= dict.fromkeys(shards, is_paused)
 
     def may_run(self, lease: Lease) -> bool:
-        """Whether handlers may get records of the lease."""
-        return lease.is_announced and self.are_all_paused == (lease.shard in self._exceptions)
+        """Whether handlers may get records of the lease. A shard without a setting has that of its nearest ancestor."""
+        settings = (self._paused[shard] for shard in (lease.shard, *lease.ancestors) if shard in self._paused)
+        return lease.is_announced and not next(settings, self.are_all_paused)
 
     def open(self, lease: Lease) -> None:
         """Queues the first event of a lease."""

@@ -20,7 +20,9 @@ import {
   type PutResponse,
   type PutResult,
 } from "../proto/thalweg/v1/plain.js";
+import { Route } from "../route.js";
 import type { Admission } from "./admission.js";
+import { isCompressible } from "./compression.js";
 import type { Outbox, Request } from "./outbox.js";
 
 /** How long a call stays open without records. An open call keeps the process alive. */
@@ -37,6 +39,7 @@ const PING_MS = 60_000;
 export class Sender {
   readonly monitor: Monitor;
   readonly #cluster: Cluster;
+  readonly #route: Route;
   readonly #stream: string;
   readonly #outbox: Outbox;
   readonly #admission: Admission;
@@ -70,6 +73,7 @@ export class Sender {
     this.monitor = new Monitor("producer", cluster.log);
     this.#admission = admission;
     this.#cluster = cluster;
+    this.#route = new Route(cluster);
     this.#stream = stream;
     this.#outbox = outbox;
     this.#addresses = cluster.shuffledAddresses();
@@ -123,14 +127,21 @@ export class Sender {
   async #run(): Promise<void> {
     this.#isRunning = true;
     while (this.#outbox.bytes > 0) {
-      const error = await this.#makeCall(this.#addresses[0]!);
+      const client = (this.#client ??= this.#route.connect(this.#addresses[0]!, PING_MS, { sendsRecords: true }));
+      const ended = await this.#makeCall(client);
+      const error = ended && this.#route.failure(client, ended);
       this.monitor.ended(this.#outbox.nextDeadline === undefined ? undefined : error);
-      if (error === undefined || this.#closing.signal.aborted) continue;
-      this.#admission.failed();
-      this.#client?.avoidAfter(error);
-      this.#client?.close();
+      if (ended === undefined || this.#closing.signal.aborted) continue;
+      client.avoidAfter(ended);
+      client.close();
       this.#client = undefined;
       this.#isNodeProven = false;
+      if (error === undefined) {
+        this.#outbox.refuseCall();
+        this.#outbox.repeat();
+        continue;
+      }
+      this.#admission.failed();
       const isHopeless = this.#misfits.add(this.#addresses[0]!, error) && !this.#hasReached;
       this.#addresses.push(this.#addresses.shift()!);
       // A node that refuses a call from its beginning has written nothing.
@@ -152,10 +163,9 @@ export class Sender {
   }
 
   /** Sends requests until the call ends. Returns why, or nothing if all was answered. */
-  async #makeCall(address: string): Promise<errors.ThalwegError | undefined> {
+  async #makeCall(client: Connection): Promise<errors.ThalwegError | undefined> {
     this.#hasAnswered = false;
-    const client = (this.#client ??= this.#cluster.connect(address, PING_MS));
-    const call = new DuplexCall(this.#cluster, client, address, PlainRecordServiceService.putStream, {
+    const call = new DuplexCall(this.#cluster, client, PlainRecordServiceService.putStream, {
       onConnected: () => {
         this.#call = call;
         this.#pump();
@@ -185,7 +195,8 @@ export class Sender {
     while (this.#call?.isWritable && (this.#isNodeProven || this.#onTheirWay === 0)) {
       const request = this.#outbox.next(this.#admission.requestBytes, performance.now() + REPEATS_MS);
       if (request === undefined) return;
-      this.#call.write(this.#toMessage(request));
+      const message = this.#toMessage(request);
+      this.#call.write(message, { mayCompress: this.#route.compresses && isCompressible(message) });
       request.wasSent = true;
       this.#admission.sent(request.number, request.bytes, performance.now());
       this.#onTheirWay += 1;

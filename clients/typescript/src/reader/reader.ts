@@ -76,6 +76,7 @@ export function read(stream: string, options: ReadOptions = {}): Reader {
     streamName: stream,
     // A node of an earlier version does not know `last`, and must not send everything.
     start: startAt(start, follow || last !== undefined),
+    exactStart: start !== undefined && start.getTime() > Date.now(),
     shard,
     positions: [],
     streamId: 0n,

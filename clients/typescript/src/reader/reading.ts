@@ -10,6 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Attempts } from "../attempts.js";
 import { PAUSE_MAX_MS } from "../backoff.js";
 import type { Cluster } from "../cluster.js";
+import type { Connection } from "../connection.js";
 import { CONNECT_TIMEOUT_MS, DuplexCall } from "../duplex-call.js";
 import * as errors from "../errors.js";
 import { Monitor } from "../monitor.js";
@@ -19,6 +20,7 @@ import {
   type FollowResponse,
   PlainRecordServiceService,
 } from "../proto/thalweg/v1/plain.js";
+import { Route } from "../route.js";
 import type { Stats } from "../stats.js";
 import { Gate } from "./gate.js";
 
@@ -149,11 +151,17 @@ export class Reading {
   async #makeCalls(): Promise<void> {
     const { addresses, log } = this.#cluster;
     const attempts = new Attempts(this.#cluster.shuffledAddresses());
+    const route = new Route(this.#cluster);
     let cause: errors.ThalwegError | undefined;
     for (;;) {
       const callBegan = performance.now();
-      const error = await this.#makeCall(attempts);
-      if (error === undefined || this.#closing.signal.aborted) return;
+      const client = route.connect(attempts.address, Math.min(10_000, this.#timeoutMs / 4));
+      const ended = await this.#makeCall(client, attempts);
+      const isOver = ended === undefined || this.#closing.signal.aborted;
+      const error = isOver ? undefined : route.failure(client, ended);
+      this.#monitor.ended(error);
+      if (isOver) return;
+      if (error === undefined) continue;
       const now = performance.now();
       if (this.#hasAdvanced || (attempts.hasReached && now - callBegan >= PAUSE_MAX_MS)) {
         attempts.worked();
@@ -176,11 +184,10 @@ export class Reading {
   }
 
   /** Reads until the call ends. Returns why it has ended, or nothing if all is read. */
-  async #makeCall(attempts: Attempts): Promise<errors.ThalwegError | undefined> {
-    const { address } = attempts;
+  async #makeCall(client: Connection, attempts: Attempts): Promise<errors.ThalwegError | undefined> {
+    const { address } = client;
     // A node that hangs leaves time for the next one.
     const connectTimeoutMs = Math.min(CONNECT_TIMEOUT_MS, this.#timeoutMs / 2);
-    const client = this.#cluster.connect(address, Math.min(10_000, this.#timeoutMs / 4));
     this.#gate = new Gate();
     this.#gate.isOpen = this.#hasRoom();
     this.#hasAdvanced = false;
@@ -198,7 +205,6 @@ export class Reading {
     const call = new DuplexCall(
       this.#cluster,
       client,
-      address,
       PlainRecordServiceService.follow,
       { onResponse, isReading: () => this.#hasRoom() },
       options,
@@ -216,7 +222,6 @@ export class Reading {
       error.message += this.#monitor.explanation;
       client.avoidAfter(error);
     }
-    this.#monitor.ended(isFailure ? error : undefined);
     if (error !== undefined) return error;
     // The end of a shard that is followed is the end of the reading.
     const isComplete = !isFirst && (!this.follows || this.#request.shard !== undefined);

@@ -18,14 +18,14 @@ interface Lane {
 }
 
 export class Lanes {
-  readonly #order: Order;
+  readonly order: Order;
   /** Lanes that are taken or have waiting records. */
   readonly #lanes = new Map<number | string, Lane>();
   /** Lanes that have waiting records and are not taken. They take turns. */
   readonly #ready = new Set<Lane>();
 
   constructor(order: Order) {
-    this.#order = order;
+    this.order = order;
   }
 
   add(delivery: Delivery): void {
@@ -82,6 +82,6 @@ export class Lanes {
   }
 
   #nameOf(delivery: Delivery): number | string {
-    return this.#order === "shard" ? delivery.record.shard : delivery.record.partitionKey;
+    return this.order === "shard" ? delivery.record.shard : delivery.record.partitionKey;
   }
 }

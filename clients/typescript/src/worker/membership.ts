@@ -6,11 +6,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Attempts } from "../attempts.js";
 import { PAUSE_MAX_MS } from "../backoff.js";
 import type { Cluster } from "../cluster.js";
+import type { Connection } from "../connection.js";
 import { DuplexCall } from "../duplex-call.js";
 import * as errors from "../errors.js";
 import { Groups } from "../groups.js";
 import type { Monitor } from "../monitor.js";
 import { GroupServiceService, type Join, type WorkRequest, type WorkResponse } from "../proto/thalweg/v1/groups.js";
+import { Route } from "../route.js";
 import { reasonsOfIdleness } from "./idle.js";
 import type { Lanes } from "./lanes.js";
 import { Session } from "./session.js";
@@ -69,17 +71,22 @@ export class Membership {
 
   /** Makes one call after the other, until the worker leaves or the cluster refuses it for good. */
   async #makeCalls(): Promise<void> {
-    const { cluster, connectTimeoutMs } = this.#options;
+    const { cluster, connectTimeoutMs, monitor } = this.#options;
     const attempts = new Attempts(cluster.shuffledAddresses());
+    const route = new Route(cluster);
     const began = performance.now();
     for (;;) {
       const callBegan = performance.now();
-      const { wasAccepted, error } = await this.#makeCall(attempts.address);
-      if (error === undefined || this.#leaving.signal.aborted) return;
+      const client = route.connect(attempts.address);
+      const ended = await this.#makeCall(client);
+      const error = ended && route.failure(client, ended);
+      monitor.ended(error);
+      if (ended === undefined || this.#leaving.signal.aborted) return;
+      if (error === undefined) continue;
       const now = performance.now();
-      attempts.hasReached ||= wasAccepted;
+      attempts.hasReached ||= client.isAccepted;
       // Other calls have only been refused later.
-      if (wasAccepted && now - callBegan >= PAUSE_MAX_MS) attempts.worked();
+      if (client.isAccepted && now - callBegan >= PAUSE_MAX_MS) attempts.worked();
       if (attempts.isFinal(error, now)) throw error;
       // A refusal is either outdated, or thrown soon.
       if (errors.isTransient(error)) {
@@ -94,15 +101,14 @@ export class Membership {
     }
   }
 
-  /** Works until the call ends. Returns whether the node had accepted the call, and the error that has ended it. */
-  async #makeCall(address: string): Promise<{ wasAccepted: boolean; error: errors.ThalwegError | undefined }> {
+  /** Works until the call ends. Returns the error that has ended it. */
+  async #makeCall(client: Connection): Promise<errors.ThalwegError | undefined> {
     const { cluster, join, lanes, shards, monitor } = this.#options;
     const session = new Session(lanes, () => this.#scheduleFlush(), shards);
-    const client = cluster.connect(address);
     let wasAccepted = false;
     this.#session = session;
     if (this.#isStopping) session.stop();
-    this.#call = new DuplexCall(cluster, client, address, GroupServiceService.work, {
+    this.#call = new DuplexCall(cluster, client, GroupServiceService.work, {
       // A node that accepts the call names it at once. Records may come much later.
       onAccepted: () => (wasAccepted = true),
       onResponse: (response) => {
@@ -119,11 +125,10 @@ export class Membership {
     clearInterval(noting);
     this.#call = undefined;
     session.end();
-    monitor.ended(error);
     if (error !== undefined) client.avoidAfter(error);
     shards.wake();
     client.close();
-    return { wasAccepted, error };
+    return error;
   }
 
   /** Says once what the worker waits for, each time that it has been without a shard for a while. */

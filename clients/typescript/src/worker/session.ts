@@ -7,7 +7,14 @@
 
 import Denque from "denque";
 
-import { type Ack, type Batch, Heartbeat, type WorkRequest, type WorkResponse } from "../proto/thalweg/v1/groups.js";
+import {
+  type Ack,
+  type Batch,
+  Heartbeat,
+  type Leased,
+  type WorkRequest,
+  type WorkResponse,
+} from "../proto/thalweg/v1/groups.js";
 import { delayOf } from "../record.js";
 import type { Lanes } from "./lanes.js";
 import { StreamRecord } from "./record.js";
@@ -27,11 +34,14 @@ export class Lease {
   readonly id: bigint;
   readonly shard: number;
   readonly token: bigint;
+  readonly ancestors: readonly number[];
   /** What is delivered, from the oldest record that is not acknowledged. */
   readonly open = new Denque<Delivery>();
   /** The records after `open`, which wait for a fuller batch while there is a timer, or for the end of a pause. */
   held: Delivery[] = [];
   timer: NodeJS.Timeout | undefined;
+  /** If each key has its own batches, the sizes of those that are filling. */
+  readonly keyCounts = new Map<string, number>();
   /** Whether the program has had the first event, and whether the last one has yet to be queued. */
   isAnnounced = false;
   isOpen = false;
@@ -41,11 +51,12 @@ export class Lease {
   isReleased = false;
   hasEnded = false;
 
-  constructor(session: Session, { lease, shard, token }: { lease: bigint; shard: number; token: bigint }) {
+  constructor(session: Session, { lease, shard, token, ancestors }: Leased) {
     this.session = session;
     this.id = lease;
     this.shard = shard;
     this.token = token;
+    this.ancestors = ancestors;
   }
 }
 
@@ -133,7 +144,7 @@ export class Session {
   /** Lets handlers take the held records that are due: full batches, and after the waiting time the rest. */
   offer(lease: Lease): void {
     const rest = lease.timer === undefined ? 0 : lease.held.length % this.#shards.maxRecords;
-    if (this.#shards.mayRun(lease)) this.#offerFirst(lease, lease.held.length - rest);
+    if (this.#shards.mayRun(lease) && !this.#isFillingByKey(lease)) this.#offerFirst(lease, lease.held.length - rest);
   }
 
   /** Notes that the call has ended. Its records are delivered again by the next one. */
@@ -145,10 +156,16 @@ export class Session {
     return !lease.isRevoked && !this.#isStopping;
   }
 
+  #isFillingByKey(lease: Lease): boolean {
+    return this.#lanes.order === "key" && lease.timer !== undefined;
+  }
+
   #deliver(lease: Lease, batch: Batch): void {
     const { maxRecords, maxWaitMs, wake } = this.#shards;
+    const isFull = this.#lanes.order !== "key" && lease.held.length + batch.records.length >= maxRecords;
     // A new batch begins with this message, unless it only adds to one that is filling.
-    if (maxWaitMs > 0 && (lease.held.length === 0 || lease.held.length + batch.records.length >= maxRecords)) {
+    if (maxWaitMs > 0 && (lease.held.length === 0 || isFull)) {
+      lease.keyCounts.clear();
       clearTimeout(lease.timer);
       lease.timer = setTimeout(() => {
         this.#flush(lease, false);
@@ -159,6 +176,10 @@ export class Session {
       const record = new StreamRecord(message, delayOf(message, batch), lease, () => this.#acknowledge(delivery));
       const delivery: Delivery = { record, lease, isHandedOut: false, isDone: false };
       lease.held.push(delivery);
+      if (!this.#isFillingByKey(lease)) continue;
+      const count = (lease.keyCounts.get(message.partitionKey) ?? 0) + 1;
+      lease.keyCounts.set(message.partitionKey, count);
+      if (count >= maxRecords) this.#flush(lease, false);
     }
     this.offer(lease);
   }
@@ -206,7 +227,8 @@ export class Session {
   /** Leaves the waiting records to the next owner of the shard, except for a batch that was filling. */
   #handOver(lease: Lease): void {
     this.#withhold(lease);
-    if (this.#shards.maxWaitMs > 0 && this.#shards.mayRun(lease)) this.#offerFirst(lease, this.#shards.maxRecords);
+    const filling = this.#isFillingByKey(lease) ? lease.held.length : this.#shards.maxRecords;
+    if (this.#shards.maxWaitMs > 0 && this.#shards.mayRun(lease)) this.#offerFirst(lease, filling);
     lease.isComplete &&= lease.held.length === 0;
     lease.held = [];
     this.#shards.close(lease);

@@ -41,8 +41,10 @@ export class Shards {
     for (const shard of shards) this.#paused.set(shard, isPaused);
   }
 
+  /** A shard without a setting of its own has that of its nearest ancestor. */
   mayRun(lease: Lease): boolean {
-    return lease.isAnnounced && !(this.#paused.get(lease.shard) ?? this.areAllPaused);
+    const shard = [lease.shard, ...lease.ancestors].find((one) => this.#paused.has(one));
+    return lease.isAnnounced && !(shard === undefined ? this.areAllPaused : this.#paused.get(shard));
   }
 
   countHandlers(shard: number, more: number): void {

@@ -39,7 +39,9 @@ export class FakeQueue {
         failed: isUnknown ? [{ index: 0, failure: ReceiptFailure.RECEIPT_FAILURE_UNKNOWN, message: "" }] : [],
       }));
     this.#server.addService(QueueServiceService, {
-      createQueue: this.#serve("createQueue", [] as unknown[], () => CreateQueueResponse.create({ queue: {} })),
+      createQueue: this.#serve("createQueue", [] as unknown[], () =>
+        CreateQueueResponse.create({ queue: {}, existed: true }),
+      ),
       receive: this.#serve("receive", [], (request: ReceiveRequest) => this.#receive(request)),
       ack: note("ack", this.acks),
       extend: note("extend", this.extensions),

@@ -88,12 +88,14 @@ class AddCountsResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class CursorNote(_message.Message):
-    __slots__ = ("number", "text")
+    __slots__ = ("number", "text", "destination")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
+    DESTINATION_FIELD_NUMBER: _ClassVar[int]
     number: int
     text: bytes
-    def __init__(self, number: _Optional[int] = ..., text: _Optional[bytes] = ...) -> None: ...
+    destination: int
+    def __init__(self, number: _Optional[int] = ..., text: _Optional[bytes] = ..., destination: _Optional[int] = ...) -> None: ...
 
 class ClaimCursorRequest(_message.Message):
     __slots__ = ("shard", "group", "member", "token_floor", "known_groups", "revision", "only_free", "start_after")
@@ -210,7 +212,7 @@ class CursorLag(_message.Message):
     def __init__(self, records: _Optional[int] = ..., has_more: _Optional[bool] = ..., oldest_arrived_ms: _Optional[int] = ..., bytes: _Optional[int] = ...) -> None: ...
 
 class AdviseRequest(_message.Message):
-    __slots__ = ("adviser_shard", "group", "member", "call_began_ms", "call_id", "max_shards", "held_shards", "finished_shards", "state", "oldest_unacked_ms", "address", "one_process", "revision", "problem")
+    __slots__ = ("adviser_shard", "group", "member", "call_began_ms", "call_id", "max_shards", "held_shards", "finished_shards", "state", "oldest_unacked_ms", "address", "one_process", "revision", "problem", "stalled_ms")
     ADVISER_SHARD_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
@@ -225,6 +227,7 @@ class AdviseRequest(_message.Message):
     ONE_PROCESS_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    STALLED_MS_FIELD_NUMBER: _ClassVar[int]
     adviser_shard: _record_pb2.ShardRef
     group: GroupRef
     member: str
@@ -239,19 +242,22 @@ class AdviseRequest(_message.Message):
     one_process: bool
     revision: int
     problem: str
-    def __init__(self, adviser_shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., member: _Optional[str] = ..., call_began_ms: _Optional[int] = ..., call_id: _Optional[int] = ..., max_shards: _Optional[int] = ..., held_shards: _Optional[_Iterable[int]] = ..., finished_shards: _Optional[_Iterable[int]] = ..., state: _Optional[_Union[MemberState, str]] = ..., oldest_unacked_ms: _Optional[int] = ..., address: _Optional[str] = ..., one_process: _Optional[bool] = ..., revision: _Optional[int] = ..., problem: _Optional[str] = ...) -> None: ...
+    stalled_ms: int
+    def __init__(self, adviser_shard: _Optional[_Union[_record_pb2.ShardRef, _Mapping]] = ..., group: _Optional[_Union[GroupRef, _Mapping]] = ..., member: _Optional[str] = ..., call_began_ms: _Optional[int] = ..., call_id: _Optional[int] = ..., max_shards: _Optional[int] = ..., held_shards: _Optional[_Iterable[int]] = ..., finished_shards: _Optional[_Iterable[int]] = ..., state: _Optional[_Union[MemberState, str]] = ..., oldest_unacked_ms: _Optional[int] = ..., address: _Optional[str] = ..., one_process: _Optional[bool] = ..., revision: _Optional[int] = ..., problem: _Optional[str] = ..., stalled_ms: _Optional[int] = ...) -> None: ...
 
 class AdviseResponse(_message.Message):
-    __slots__ = ("shards", "replaced", "only_free", "unavailable_shards")
+    __slots__ = ("shards", "replaced", "only_free", "unavailable_shards", "awaits_earlier_call")
     SHARDS_FIELD_NUMBER: _ClassVar[int]
     REPLACED_FIELD_NUMBER: _ClassVar[int]
     ONLY_FREE_FIELD_NUMBER: _ClassVar[int]
     UNAVAILABLE_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    AWAITS_EARLIER_CALL_FIELD_NUMBER: _ClassVar[int]
     shards: _containers.RepeatedScalarFieldContainer[int]
     replaced: bool
     only_free: bool
     unavailable_shards: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, shards: _Optional[_Iterable[int]] = ..., replaced: _Optional[bool] = ..., only_free: _Optional[bool] = ..., unavailable_shards: _Optional[_Iterable[int]] = ...) -> None: ...
+    awaits_earlier_call: bool
+    def __init__(self, shards: _Optional[_Iterable[int]] = ..., replaced: _Optional[bool] = ..., only_free: _Optional[bool] = ..., unavailable_shards: _Optional[_Iterable[int]] = ..., awaits_earlier_call: _Optional[bool] = ...) -> None: ...
 
 class ListMembersRequest(_message.Message):
     __slots__ = ("adviser_shard", "group")
@@ -304,7 +310,7 @@ class RefusedCommits(_message.Message):
     def __init__(self, stream_name: _Optional[str] = ..., group: _Optional[str] = ..., reason: _Optional[str] = ..., last_ms: _Optional[int] = ...) -> None: ...
 
 class GroupMember(_message.Message):
-    __slots__ = ("name", "state", "shards", "joined_ms", "oldest_unacked_ms", "node_address", "problem", "partitions", "host")
+    __slots__ = ("name", "state", "shards", "joined_ms", "oldest_unacked_ms", "node_address", "problem", "partitions", "host", "stalled_ms")
     NAME_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
@@ -314,6 +320,7 @@ class GroupMember(_message.Message):
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     HOST_FIELD_NUMBER: _ClassVar[int]
+    STALLED_MS_FIELD_NUMBER: _ClassVar[int]
     name: str
     state: MemberState
     shards: _containers.RepeatedScalarFieldContainer[int]
@@ -323,4 +330,5 @@ class GroupMember(_message.Message):
     problem: str
     partitions: _containers.RepeatedScalarFieldContainer[int]
     host: str
-    def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[MemberState, str]] = ..., shards: _Optional[_Iterable[int]] = ..., joined_ms: _Optional[int] = ..., oldest_unacked_ms: _Optional[int] = ..., node_address: _Optional[str] = ..., problem: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., host: _Optional[str] = ...) -> None: ...
+    stalled_ms: int
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[MemberState, str]] = ..., shards: _Optional[_Iterable[int]] = ..., joined_ms: _Optional[int] = ..., oldest_unacked_ms: _Optional[int] = ..., node_address: _Optional[str] = ..., problem: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., host: _Optional[str] = ..., stalled_ms: _Optional[int] = ...) -> None: ...

@@ -285,16 +285,18 @@ class WorkResponse(_message.Message):
     def __init__(self, leased: _Optional[_Union[Leased, _Mapping]] = ..., batch: _Optional[_Union[Batch, _Mapping]] = ..., revoking: _Optional[_Union[Revoking, _Mapping]] = ..., lost: _Optional[_Union[Lost, _Mapping]] = ..., committed: _Optional[_Union[Committed, _Mapping]] = ..., finished: _Optional[_Union[Finished, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., flush: _Optional[_Union[Flush, _Mapping]] = ...) -> None: ...
 
 class Leased(_message.Message):
-    __slots__ = ("lease", "shard", "token", "position")
+    __slots__ = ("lease", "shard", "token", "position", "ancestors")
     LEASE_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
+    ANCESTORS_FIELD_NUMBER: _ClassVar[int]
     lease: int
     shard: int
     token: int
     position: str
-    def __init__(self, lease: _Optional[int] = ..., shard: _Optional[int] = ..., token: _Optional[int] = ..., position: _Optional[str] = ...) -> None: ...
+    ancestors: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, lease: _Optional[int] = ..., shard: _Optional[int] = ..., token: _Optional[int] = ..., position: _Optional[str] = ..., ancestors: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Batch(_message.Message):
     __slots__ = ("lease", "records", "millis_behind_latest", "unopened")

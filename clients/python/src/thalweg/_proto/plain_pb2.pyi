@@ -115,7 +115,7 @@ class FollowEnd(_message.Message):
     def __init__(self, now: _Optional[bool] = ..., at_timestamp_ms: _Optional[int] = ..., positions: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ...) -> None: ...
 
 class FollowRequest(_message.Message):
-    __slots__ = ("stream_name", "start", "shard", "positions", "stream_id", "whole_records", "last", "end", "filter")
+    __slots__ = ("stream_name", "start", "shard", "positions", "stream_id", "whole_records", "last", "end", "filter", "exact_start")
     STREAM_NAME_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
@@ -125,6 +125,7 @@ class FollowRequest(_message.Message):
     LAST_FIELD_NUMBER: _ClassVar[int]
     END_FIELD_NUMBER: _ClassVar[int]
     FILTER_FIELD_NUMBER: _ClassVar[int]
+    EXACT_START_FIELD_NUMBER: _ClassVar[int]
     stream_name: str
     start: _groups_pb2.GroupStart
     shard: int
@@ -134,7 +135,8 @@ class FollowRequest(_message.Message):
     last: int
     end: FollowEnd
     filter: str
-    def __init__(self, stream_name: _Optional[str] = ..., start: _Optional[_Union[_groups_pb2.GroupStart, _Mapping]] = ..., shard: _Optional[int] = ..., positions: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ..., stream_id: _Optional[int] = ..., whole_records: _Optional[bool] = ..., last: _Optional[int] = ..., end: _Optional[_Union[FollowEnd, _Mapping]] = ..., filter: _Optional[str] = ...) -> None: ...
+    exact_start: bool
+    def __init__(self, stream_name: _Optional[str] = ..., start: _Optional[_Union[_groups_pb2.GroupStart, _Mapping]] = ..., shard: _Optional[int] = ..., positions: _Optional[_Iterable[_Union[FollowPosition, _Mapping]]] = ..., stream_id: _Optional[int] = ..., whole_records: _Optional[bool] = ..., last: _Optional[int] = ..., end: _Optional[_Union[FollowEnd, _Mapping]] = ..., filter: _Optional[str] = ..., exact_start: _Optional[bool] = ...) -> None: ...
 
 class FollowResponse(_message.Message):
     __slots__ = ("records", "positions", "millis_behind_latest", "stream_id", "ends", "heartbeat")

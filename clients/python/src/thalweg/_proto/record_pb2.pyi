@@ -16,16 +16,18 @@ class ShardRef(_message.Message):
     def __init__(self, stream_id: _Optional[int] = ..., shard: _Optional[int] = ...) -> None: ...
 
 class ProducerTag(_message.Message):
-    __slots__ = ("producer_id", "sequence", "has_gaps", "is_retry")
+    __slots__ = ("producer_id", "sequence", "has_gaps", "is_retry", "follows")
     PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     HAS_GAPS_FIELD_NUMBER: _ClassVar[int]
     IS_RETRY_FIELD_NUMBER: _ClassVar[int]
+    FOLLOWS_FIELD_NUMBER: _ClassVar[int]
     producer_id: bytes
     sequence: int
     has_gaps: bool
     is_retry: bool
-    def __init__(self, producer_id: _Optional[bytes] = ..., sequence: _Optional[int] = ..., has_gaps: _Optional[bool] = ..., is_retry: _Optional[bool] = ...) -> None: ...
+    follows: int
+    def __init__(self, producer_id: _Optional[bytes] = ..., sequence: _Optional[int] = ..., has_gaps: _Optional[bool] = ..., is_retry: _Optional[bool] = ..., follows: _Optional[int] = ...) -> None: ...
 
 class AppendRequest(_message.Message):
     __slots__ = ("shard", "batch", "producer", "timeout_ms", "request_ids", "calls")
@@ -129,7 +131,7 @@ class Position(_message.Message):
     def __init__(self, trim_horizon: _Optional[bool] = ..., latest: _Optional[bool] = ..., at_sequence_number: _Optional[str] = ..., after_sequence_number: _Optional[str] = ..., at_timestamp_ms: _Optional[int] = ..., at_index: _Optional[int] = ...) -> None: ...
 
 class ReadRequest(_message.Message):
-    __slots__ = ("shard", "position", "max_bytes", "wait_ms", "accepts_compressed", "accepts_extended", "accepts_large_headers", "with_base", "accepts_encrypted")
+    __slots__ = ("shard", "position", "max_bytes", "wait_ms", "accepts_compressed", "accepts_extended", "accepts_large_headers", "with_base", "accepts_encrypted", "defers_records", "min_applied_index")
     SHARD_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -139,6 +141,8 @@ class ReadRequest(_message.Message):
     ACCEPTS_LARGE_HEADERS_FIELD_NUMBER: _ClassVar[int]
     WITH_BASE_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_ENCRYPTED_FIELD_NUMBER: _ClassVar[int]
+    DEFERS_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    MIN_APPLIED_INDEX_FIELD_NUMBER: _ClassVar[int]
     shard: ShardRef
     position: Position
     max_bytes: int
@@ -148,7 +152,9 @@ class ReadRequest(_message.Message):
     accepts_large_headers: bool
     with_base: bool
     accepts_encrypted: bool
-    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., wait_ms: _Optional[int] = ..., accepts_compressed: _Optional[bool] = ..., accepts_extended: _Optional[bool] = ..., accepts_large_headers: _Optional[bool] = ..., with_base: _Optional[bool] = ..., accepts_encrypted: _Optional[bool] = ...) -> None: ...
+    defers_records: bool
+    min_applied_index: int
+    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., wait_ms: _Optional[int] = ..., accepts_compressed: _Optional[bool] = ..., accepts_extended: _Optional[bool] = ..., accepts_large_headers: _Optional[bool] = ..., with_base: _Optional[bool] = ..., accepts_encrypted: _Optional[bool] = ..., defers_records: _Optional[bool] = ..., min_applied_index: _Optional[int] = ...) -> None: ...
 
 class StoredBatch(_message.Message):
     __slots__ = ("index", "arrived_ms", "skip_records", "batch", "encrypted")
@@ -165,7 +171,7 @@ class StoredBatch(_message.Message):
     def __init__(self, index: _Optional[int] = ..., arrived_ms: _Optional[int] = ..., skip_records: _Optional[int] = ..., batch: _Optional[bytes] = ..., encrypted: _Optional[bool] = ...) -> None: ...
 
 class ReadResponse(_message.Message):
-    __slots__ = ("batches", "next_index", "millis_behind_latest", "end", "shard_created_ms", "write_load_percent", "tiered", "first_extended_index", "has_large_headers", "base")
+    __slots__ = ("batches", "next_index", "millis_behind_latest", "end", "shard_created_ms", "write_load_percent", "tiered", "first_extended_index", "has_large_headers", "base", "deferred_index")
     BATCHES_FIELD_NUMBER: _ClassVar[int]
     NEXT_INDEX_FIELD_NUMBER: _ClassVar[int]
     MILLIS_BEHIND_LATEST_FIELD_NUMBER: _ClassVar[int]
@@ -176,6 +182,7 @@ class ReadResponse(_message.Message):
     FIRST_EXTENDED_INDEX_FIELD_NUMBER: _ClassVar[int]
     HAS_LARGE_HEADERS_FIELD_NUMBER: _ClassVar[int]
     BASE_FIELD_NUMBER: _ClassVar[int]
+    DEFERRED_INDEX_FIELD_NUMBER: _ClassVar[int]
     batches: _containers.RepeatedCompositeFieldContainer[StoredBatch]
     next_index: int
     millis_behind_latest: int
@@ -186,7 +193,8 @@ class ReadResponse(_message.Message):
     first_extended_index: int
     has_large_headers: bool
     base: ShardBase
-    def __init__(self, batches: _Optional[_Iterable[_Union[StoredBatch, _Mapping]]] = ..., next_index: _Optional[int] = ..., millis_behind_latest: _Optional[int] = ..., end: _Optional[_Union[ShardEnd, _Mapping]] = ..., shard_created_ms: _Optional[int] = ..., write_load_percent: _Optional[int] = ..., tiered: _Optional[_Union[TieredRecords, _Mapping]] = ..., first_extended_index: _Optional[int] = ..., has_large_headers: _Optional[bool] = ..., base: _Optional[_Union[ShardBase, _Mapping]] = ...) -> None: ...
+    deferred_index: int
+    def __init__(self, batches: _Optional[_Iterable[_Union[StoredBatch, _Mapping]]] = ..., next_index: _Optional[int] = ..., millis_behind_latest: _Optional[int] = ..., end: _Optional[_Union[ShardEnd, _Mapping]] = ..., shard_created_ms: _Optional[int] = ..., write_load_percent: _Optional[int] = ..., tiered: _Optional[_Union[TieredRecords, _Mapping]] = ..., first_extended_index: _Optional[int] = ..., has_large_headers: _Optional[bool] = ..., base: _Optional[_Union[ShardBase, _Mapping]] = ..., deferred_index: _Optional[int] = ...) -> None: ...
 
 class ShardBase(_message.Message):
     __slots__ = ("cut_index", "closing_index", "cut_arrived_ms", "closed_ms", "records", "bytes")
@@ -205,14 +213,16 @@ class ShardBase(_message.Message):
     def __init__(self, cut_index: _Optional[int] = ..., closing_index: _Optional[int] = ..., cut_arrived_ms: _Optional[int] = ..., closed_ms: _Optional[int] = ..., records: _Optional[int] = ..., bytes: _Optional[int] = ...) -> None: ...
 
 class TieredRecords(_message.Message):
-    __slots__ = ("folder", "next_index", "first_index")
+    __slots__ = ("folder", "next_index", "first_index", "last_arrived_ms")
     FOLDER_FIELD_NUMBER: _ClassVar[int]
     NEXT_INDEX_FIELD_NUMBER: _ClassVar[int]
     FIRST_INDEX_FIELD_NUMBER: _ClassVar[int]
+    LAST_ARRIVED_MS_FIELD_NUMBER: _ClassVar[int]
     folder: str
     next_index: int
     first_index: int
-    def __init__(self, folder: _Optional[str] = ..., next_index: _Optional[int] = ..., first_index: _Optional[int] = ...) -> None: ...
+    last_arrived_ms: int
+    def __init__(self, folder: _Optional[str] = ..., next_index: _Optional[int] = ..., first_index: _Optional[int] = ..., last_arrived_ms: _Optional[int] = ...) -> None: ...
 
 class ChargeRequest(_message.Message):
     __slots__ = ("shard", "limits", "record_bytes", "reads", "bytes_read")
@@ -243,7 +253,7 @@ class ShardEnd(_message.Message):
     def __init__(self, child_shards: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class TailRequest(_message.Message):
-    __slots__ = ("shard", "position", "max_bytes", "subscriber", "subscription_id", "accepts_compressed", "accepts_extended", "accepts_large_headers", "accepts_encrypted")
+    __slots__ = ("shard", "position", "max_bytes", "subscriber", "subscription_id", "accepts_compressed", "accepts_extended", "accepts_large_headers", "accepts_encrypted", "requires_current", "omits_records")
     SHARD_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -253,6 +263,8 @@ class TailRequest(_message.Message):
     ACCEPTS_EXTENDED_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_LARGE_HEADERS_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_ENCRYPTED_FIELD_NUMBER: _ClassVar[int]
+    REQUIRES_CURRENT_FIELD_NUMBER: _ClassVar[int]
+    OMITS_RECORDS_FIELD_NUMBER: _ClassVar[int]
     shard: ShardRef
     position: Position
     max_bytes: int
@@ -262,7 +274,9 @@ class TailRequest(_message.Message):
     accepts_extended: bool
     accepts_large_headers: bool
     accepts_encrypted: bool
-    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., subscriber: _Optional[str] = ..., subscription_id: _Optional[int] = ..., accepts_compressed: _Optional[bool] = ..., accepts_extended: _Optional[bool] = ..., accepts_large_headers: _Optional[bool] = ..., accepts_encrypted: _Optional[bool] = ...) -> None: ...
+    requires_current: bool
+    omits_records: bool
+    def __init__(self, shard: _Optional[_Union[ShardRef, _Mapping]] = ..., position: _Optional[_Union[Position, _Mapping]] = ..., max_bytes: _Optional[int] = ..., subscriber: _Optional[str] = ..., subscription_id: _Optional[int] = ..., accepts_compressed: _Optional[bool] = ..., accepts_extended: _Optional[bool] = ..., accepts_large_headers: _Optional[bool] = ..., accepts_encrypted: _Optional[bool] = ..., requires_current: _Optional[bool] = ..., omits_records: _Optional[bool] = ...) -> None: ...
 
 class TailResponse(_message.Message):
     __slots__ = ("page",)

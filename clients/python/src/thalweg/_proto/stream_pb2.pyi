@@ -270,7 +270,7 @@ class FanOutConsumer(_message.Message):
     def __init__(self, name: _Optional[str] = ..., created_ms: _Optional[int] = ..., tags: _Optional[_Mapping[str, str]] = ..., policy: _Optional[str] = ...) -> None: ...
 
 class StreamSummary(_message.Message):
-    __slots__ = ("name", "stream_id", "status", "open_shard_count", "retention_hours", "replication", "durability", "record_bytes_max", "created_ms", "settings", "consumer_count", "replicas", "encryption")
+    __slots__ = ("name", "stream_id", "status", "open_shard_count", "retention_hours", "replication", "durability", "record_bytes_max", "created_ms", "settings", "consumer_count", "replicas", "encryption", "trimmed_until_ms", "retention_grace")
     NAME_FIELD_NUMBER: _ClassVar[int]
     STREAM_ID_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
@@ -284,6 +284,8 @@ class StreamSummary(_message.Message):
     CONSUMER_COUNT_FIELD_NUMBER: _ClassVar[int]
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
     ENCRYPTION_FIELD_NUMBER: _ClassVar[int]
+    TRIMMED_UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
+    RETENTION_GRACE_FIELD_NUMBER: _ClassVar[int]
     name: str
     stream_id: int
     status: StreamStatus
@@ -297,7 +299,17 @@ class StreamSummary(_message.Message):
     consumer_count: int
     replicas: ReplicaCounts
     encryption: StreamEncryption
-    def __init__(self, name: _Optional[str] = ..., stream_id: _Optional[int] = ..., status: _Optional[_Union[StreamStatus, str]] = ..., open_shard_count: _Optional[int] = ..., retention_hours: _Optional[int] = ..., replication: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., record_bytes_max: _Optional[int] = ..., created_ms: _Optional[int] = ..., settings: _Optional[_Union[StreamSettings, _Mapping]] = ..., consumer_count: _Optional[int] = ..., replicas: _Optional[_Union[ReplicaCounts, _Mapping]] = ..., encryption: _Optional[_Union[StreamEncryption, _Mapping]] = ...) -> None: ...
+    trimmed_until_ms: int
+    retention_grace: RetentionGrace
+    def __init__(self, name: _Optional[str] = ..., stream_id: _Optional[int] = ..., status: _Optional[_Union[StreamStatus, str]] = ..., open_shard_count: _Optional[int] = ..., retention_hours: _Optional[int] = ..., replication: _Optional[int] = ..., durability: _Optional[_Union[Durability, str]] = ..., record_bytes_max: _Optional[int] = ..., created_ms: _Optional[int] = ..., settings: _Optional[_Union[StreamSettings, _Mapping]] = ..., consumer_count: _Optional[int] = ..., replicas: _Optional[_Union[ReplicaCounts, _Mapping]] = ..., encryption: _Optional[_Union[StreamEncryption, _Mapping]] = ..., trimmed_until_ms: _Optional[int] = ..., retention_grace: _Optional[_Union[RetentionGrace, _Mapping]] = ...) -> None: ...
+
+class RetentionGrace(_message.Message):
+    __slots__ = ("previous_hours", "until_ms")
+    PREVIOUS_HOURS_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
+    previous_hours: int
+    until_ms: int
+    def __init__(self, previous_hours: _Optional[int] = ..., until_ms: _Optional[int] = ...) -> None: ...
 
 class StreamEncryption(_message.Message):
     __slots__ = ("key", "is_starting", "needed_keys", "has_plain_records")

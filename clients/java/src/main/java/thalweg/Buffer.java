@@ -241,7 +241,7 @@ final class Buffer implements PutCall.Events {
     /**
      * Notes that a call has ended.
      *
-     * @param error why, unless there are no records
+     * @param error why, unless there are no records, or the node has read none
      * @return whether it had answered a request
      */
     boolean endCall(Optional<ThalwegException> error) {
@@ -249,7 +249,7 @@ final class Buffer implements PutCall.Events {
         try {
             boolean hasAnswered = outbox.hasAnswered();
             // A node that refuses a call from its beginning has written nothing.
-            boolean isRefused = error.isPresent() && !Errors.isTransient(error.get()) && !error.get().perhapsApplied();
+            boolean isRefused = error.map(one -> !Errors.isTransient(one) && !one.perhapsApplied()).orElse(true);
             outbox.onEnd(isRefused && !hasAnswered);
             if (error.isPresent() && !outbox.isEmpty()) {
                 monitor.failed(error.get());

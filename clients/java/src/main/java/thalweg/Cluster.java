@@ -5,6 +5,7 @@ import io.grpc.InsecureChannelCredentials;
 import io.grpc.ManagedChannel;
 import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
 import io.grpc.netty.shaded.io.netty.channel.ChannelOption;
+import io.grpc.stub.MetadataUtils;
 import java.net.InetSocketAddress;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -35,6 +36,8 @@ public final class Cluster {
 
     private static final int KEEP_ALIVE_SECONDS = 10;
 
+    final Traffic traffic;
+
     private final List<Endpoint> endpoints;
     private final Supplier<ChannelCredentials> transports;
     private volatile ChannelCredentials transport;
@@ -48,13 +51,15 @@ public final class Cluster {
             List<Endpoint> endpoints,
             Supplier<ChannelCredentials> transports,
             Optional<AccessKey> key,
-            Optional<Role> role) {
+            Optional<Role> role,
+            Traffic traffic) {
         GrpcProviders.register();
         this.endpoints = endpoints;
         this.transports = transports;
         this.transport = transports.get();
         this.signer = key.map(Signer::new);
         this.role = role;
+        this.traffic = traffic;
     }
 
     /**
@@ -87,14 +92,19 @@ public final class Cluster {
         return connect(node, new Monitor("client"));
     }
 
-    /** Callbacks of calls run in the thread that reads from the connection: they must not block. */
     ManagedChannel connect(Endpoint node, Monitor monitor) {
+        return connect(node, monitor, false);
+    }
+
+    /** Callbacks of calls run in the thread that reads from the connection: they must not block. */
+    ManagedChannel connect(Endpoint node, Monitor monitor, boolean mayRedirect) {
         String host = node.host().replaceAll("[\\[\\]]", "");
         Optional<InetSocketAddress> address = Addresses.choose(host, node.port());
         NettyChannelBuilder builder =
                 builder(address.orElseGet(() -> InetSocketAddress.createUnresolved(host, node.port())))
                         .directExecutor()
                         .disableRetry()
+                        .compressorRegistry(Gzip.registry())
                         .maxInboundMessageSize(RESPONSE_BYTES_MAX)
                         .withOption(ChannelOption.CONNECT_TIMEOUT_MILLIS, (int) CONNECT_TIMEOUT.toMillis())
                         // Finds a connection whose other end is gone, if that node sends no heartbeats.
@@ -106,7 +116,7 @@ public final class Cluster {
             return builder.intercept(new UnknownHost()).build();
         }
         NodeWatch watch = new NodeWatch(node, address.get(), monitor);
-        builder.intercept(watch);
+        builder.intercept(watch, MetadataUtils.newAttachHeadersInterceptor(traffic.headers(node, mayRedirect)));
         signer.ifPresent(builder::intercept);
         role.ifPresent(one -> builder.intercept(one.interceptor(this, node)));
         return watch.watching(builder.build());
@@ -140,12 +150,16 @@ public final class Cluster {
         private Optional<Path> tlsAuthority;
         private Optional<Path> tlsCertificate;
         private Optional<Path> tlsKey;
+        private String zone;
+        private String compression;
 
         Builder(Map<String, String> environment) {
             this.environment = environment;
             this.tlsAuthority = variable("THALWEG_TLS_AUTHORITY").map(Path::of);
             this.tlsCertificate = variable("THALWEG_TLS_CERTIFICATE").map(Path::of);
             this.tlsKey = variable("THALWEG_TLS_KEY").map(Path::of);
+            this.zone = variable("THALWEG_ZONE").orElse("");
+            this.compression = variable("THALWEG_COMPRESSION").orElse("auto");
         }
 
         /**
@@ -229,6 +243,29 @@ public final class Cluster {
         }
 
         /**
+         * The zone of this process, whose nodes it prefers.
+         *
+         * @param zone by default that in THALWEG_ZONE
+         * @return this builder
+         */
+        public Builder zone(String zone) {
+            this.zone = zone.strip();
+            return this;
+        }
+
+        /**
+         * The compression of records on the network.
+         *
+         * @param compression {@code auto}, {@code gzip} or {@code none}; by default that in THALWEG_COMPRESSION, or
+         *     else {@code auto}, which compresses unless the node is on this machine or in this zone
+         * @return this builder
+         */
+        public Builder compression(String compression) {
+            this.compression = compression;
+            return this;
+        }
+
+        /**
          * Reads the files; calls no node. Each new connection reads the TLS files again.
          *
          * @return the cluster
@@ -256,7 +293,7 @@ public final class Cluster {
             Optional<Role> found = findRole();
             Optional<AccessKey> accessKey =
                     found.isPresent() ? Optional.empty() : credentials.or(() -> AccessKey.fromEnvironment(environment));
-            return new Cluster(nodes, transports, accessKey, found);
+            return new Cluster(nodes, transports, accessKey, found, new Traffic(zone, compression));
         }
 
         private Optional<Role> findRole() {

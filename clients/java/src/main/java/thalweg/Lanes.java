@@ -14,7 +14,7 @@ import java.util.Map;
  * still has a record of the earlier call. Records of a lease that has ended are not handed out.
  */
 final class Lanes {
-    private final boolean isByKey;
+    final boolean isByKey;
     private final Map<Object, Lane> lanes = new HashMap<>();
 
     /** Lanes with waiting records that no handler works on. */

@@ -1,6 +1,9 @@
 package thalweg;
 
 import java.util.ArrayDeque;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
 
 /** One shard in the hands of a worker, during one call. Guarded by the lock of the session. */
 final class Lease {
@@ -10,6 +13,9 @@ final class Lease {
     final long id;
     final int shard;
     final long token;
+
+    /** The shard's ancestors, the nearest first. */
+    List<Integer> ancestors = List.of();
 
     /** In the order of the shard, from the oldest record that is not handled. */
     final ArrayDeque<StreamRecord> unacked = new ArrayDeque<>();
@@ -25,6 +31,9 @@ final class Lease {
 
     /** Until when they wait for a fuller batch, in the time of {@link System#nanoTime}. */
     long dueAt = System.nanoTime();
+
+    /** If each key has its own batches, the sizes of those that are filling. */
+    final Map<String, Integer> keyCounts = new HashMap<>();
 
     /** Whether the program has had the first event. */
     boolean isAnnounced;

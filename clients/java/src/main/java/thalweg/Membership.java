@@ -31,6 +31,7 @@ final class Membership {
     final Monitor monitor = new Monitor("worker");
 
     private final Cluster cluster;
+    private final Route route;
     private final Join join;
     private final Duration connectTimeout;
     private final Supplier<Session> sessions;
@@ -51,6 +52,7 @@ final class Membership {
      */
     Membership(Cluster cluster, Join join, Duration connectTimeout, Supplier<Session> sessions, Runnable onEnd) {
         this.cluster = cluster;
+        this.route = new Route(cluster);
         this.join = join;
         this.connectTimeout = connectTimeout;
         this.sessions = sessions;
@@ -140,15 +142,16 @@ final class Membership {
         while (!isLeaving()) {
             long callBegan = System.nanoTime();
             session = sessions.get();
-            WorkCall current = new WorkCall(cluster, nodes.get(0), session, monitor);
+            WorkCall current = new WorkCall(route, nodes.get(0), session, monitor);
             call = current;
             if (isLeaving()) {
                 current.leave();
             }
-            ThalwegException ended = current.run(join);
-            if (isLeaving()) {
-                return;
+            Optional<ThalwegException> failure = route.failure(current.run(join), current.wasAccepted());
+            if (isLeaving() || failure.isEmpty()) {
+                continue;
             }
+            ThalwegException ended = failure.get();
             monitor.failed(ended);
             hasReached |= current.wasAccepted();
             if (current.wasAccepted() && hasPassed(Backoff.MAX, callBegan)) {

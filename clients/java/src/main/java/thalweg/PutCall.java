@@ -14,6 +14,7 @@ import thalweg.proto.v1.PutResponse;
 final class PutCall extends ClientCall.Listener<PutResponse> {
     private final Endpoint node;
     private final Events events;
+    private final boolean compresses;
     private final ManagedChannel channel;
     private final ClientCall<PutRequest, PutResponse> call;
     private volatile String requestId = "";
@@ -31,11 +32,13 @@ final class PutCall extends ClientCall.Listener<PutResponse> {
         void onChange();
     }
 
-    PutCall(Cluster cluster, Endpoint node, Events events, Monitor monitor) {
-        this.node = node;
+    PutCall(Route route, Endpoint endpoint, Events events, Monitor monitor) {
+        this.node = route.node(endpoint);
         this.events = events;
-        this.channel = cluster.connect(node, monitor);
-        this.call = channel.newCall(PlainRecordServiceGrpc.getPutStreamMethod(), CallOptions.DEFAULT);
+        this.channel = route.connect(node, monitor);
+        this.compresses = route.beginCompressing(node);
+        CallOptions options = CallOptions.DEFAULT.withCompression(compresses ? "gzip" : null);
+        this.call = channel.newCall(PlainRecordServiceGrpc.getPutStreamMethod(), options);
     }
 
     void start() {
@@ -56,6 +59,7 @@ final class PutCall extends ClientCall.Listener<PutResponse> {
     }
 
     void send(PutRequest request) {
+        call.setMessageCompression(compresses && Gzip.isWorthwhile(request));
         call.sendMessage(request);
     }
 
@@ -74,6 +78,10 @@ final class PutCall extends ClientCall.Listener<PutResponse> {
     void close() {
         call.cancel("the producer needs the call no more", error);
         channel.shutdownNow();
+    }
+
+    boolean wasAccepted() {
+        return !requestId.isEmpty();
     }
 
     Endpoint node() {

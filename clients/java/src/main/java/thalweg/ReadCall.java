@@ -39,10 +39,10 @@ final class ReadCall extends ClientCall.Listener<FollowResponse> {
     private volatile String requestId = "";
 
     /** Makes the call. */
-    ReadCall(Cluster cluster, Endpoint node, FollowRequest request, Monitor monitor) {
+    ReadCall(Route route, Endpoint endpoint, FollowRequest request, Monitor monitor) {
         this.monitor = monitor;
-        this.node = node;
-        this.channel = cluster.connect(node, monitor);
+        this.node = route.node(endpoint);
+        this.channel = route.connect(node, monitor);
         this.call = channel.newCall(PlainRecordServiceGrpc.getFollowMethod(), CallOptions.DEFAULT);
         call.start(this, new Metadata());
         call.request(RESPONSES_AHEAD);

@@ -28,6 +28,7 @@ final class Reading implements Iterator<StreamRecord> {
     private static final Logger LOG = System.getLogger("thalweg");
 
     private final Cluster cluster;
+    private final Route route;
     private final Monitor monitor;
     private final List<Endpoint> nodes;
     private final Duration timeout;
@@ -68,6 +69,7 @@ final class Reading implements Iterator<StreamRecord> {
     Reading(Cluster cluster, FollowRequest first, Duration timeout, Monitor monitor, Consumer<Reading> onEnd) {
         this.monitor = monitor;
         this.cluster = cluster;
+        this.route = new Route(cluster);
         this.nodes = cluster.shuffled();
         this.request = first.toBuilder();
         this.timeout = timeout;
@@ -181,7 +183,10 @@ final class Reading implements Iterator<StreamRecord> {
             end();
         } else if (!isClosed()) {
             String ended = "the node at " + nodes.get(0) + " ended the call";
-            prepareNext(failure.orElseGet(() -> Errors.local("UNAVAILABLE", ended)));
+            failure = route.failure(failure.orElseGet(() -> Errors.local("UNAVAILABLE", ended)), !isFirst);
+            if (failure.isPresent()) {
+                prepareNext(failure.get());
+            }
         }
     }
 
@@ -190,7 +195,7 @@ final class Reading implements Iterator<StreamRecord> {
         hasAdvanced = false;
         isFirst = true;
         FollowRequest next = request.clone().addAllPositions(positions.values()).build();
-        ReadCall made = new ReadCall(cluster, nodes.get(0), next, monitor);
+        ReadCall made = new ReadCall(route, nodes.get(0), next, monitor);
         call = Optional.of(made);
         if (isClosed()) {
             made.cancel();

@@ -19,6 +19,7 @@ final class Sender implements Runnable {
     private static final Logger LOG = System.getLogger("thalweg");
 
     private final Cluster cluster;
+    private final Route route;
     private final PutRequest header;
     private final Buffer buffer;
 
@@ -28,6 +29,7 @@ final class Sender implements Runnable {
      */
     Sender(Cluster cluster, PutRequest header, Buffer buffer) {
         this.cluster = cluster;
+        this.route = new Route(cluster);
         this.header = header;
         this.buffer = buffer;
     }
@@ -83,15 +85,15 @@ final class Sender implements Runnable {
         }
     }
 
-    /** Sends what there is, until the call breaks. Returns why, or nothing if there are no records for long. */
+    /** Sends what there is, until the call breaks. Returns why, or nothing if it was idle or redirected. */
     private Optional<ThalwegException> makeCall(Endpoint node) {
-        PutCall call = new PutCall(cluster, node, buffer, buffer.monitor);
+        PutCall call = new PutCall(route, node, buffer, buffer.monitor);
         try {
             call.start();
             for (Optional<PutBatch> batch = buffer.next(call); batch.isPresent(); batch = buffer.next(call)) {
                 call.send(batch.get().message(header, System.nanoTime()));
             }
-            return call.error();
+            return call.error().flatMap(error -> route.failure(error, call.wasAccepted()));
         } finally {
             call.close();
         }

@@ -161,7 +161,7 @@ final class Session {
 
     /** Lets handlers take the held records that are due: full batches, and after the waiting time the rest. */
     void offer(Lease lease) {
-        if (shards.mayRun(lease)) {
+        if (shards.mayRun(lease) && !isFillingByKey(lease)) {
             int rest = System.nanoTime() - lease.dueAt < 0 ? lease.held.size() % shards.batchRecords : 0;
             offerFirst(lease, lease.held.size() - rest);
         }
@@ -202,14 +202,20 @@ final class Session {
     }
 
     private void begin(Leased leased) {
-        leases.put(leased.getLease(), new Lease(this, leased.getLease(), leased.getShard(), leased.getToken()));
+        Lease lease = new Lease(this, leased.getLease(), leased.getShard(), leased.getToken());
+        lease.ancestors = leased.getAncestorsList();
+        leases.put(lease.id, lease);
         if (!isStopping) {
-            shards.open(leases.get(leased.getLease()));
+            shards.open(lease);
         }
     }
 
     private boolean isReceiving(Lease lease) {
         return lease != null && !lease.isRevoked && !isStopping;
+    }
+
+    private boolean isFillingByKey(Lease lease) {
+        return lanes.isByKey && System.nanoTime() - lease.dueAt < 0;
     }
 
     private void add(Batch batch) {
@@ -218,8 +224,9 @@ final class Session {
             return;
         }
         // A new batch begins with this message, unless it only adds to one that is filling.
-        boolean isNew = lease.held.isEmpty() || lease.held.size() + batch.getRecordsCount() >= shards.batchRecords;
-        if (isNew && shards.batchWaitNanos > 0) {
+        boolean isFull = !lanes.isByKey && lease.held.size() + batch.getRecordsCount() >= shards.batchRecords;
+        if ((lease.held.isEmpty() || isFull) && shards.batchWaitNanos > 0) {
+            lease.keyCounts.clear();
             lease.dueAt = System.nanoTime() + shards.batchWaitNanos;
             outgoing.signalAll();
         }
@@ -227,6 +234,10 @@ final class Session {
         long behind = batch.getMillisBehindLatest();
         for (WorkRecord message : batch.getRecordsList()) {
             lease.held.add(new StreamRecord(lease, message, millisBehindLatest(behind, message, last)));
+            if (isFillingByKey(lease)
+                    && lease.keyCounts.merge(message.getPartitionKey(), 1, Integer::sum) >= shards.batchRecords) {
+                lease.dueAt = System.nanoTime();
+            }
         }
         offer(lease);
     }
@@ -295,7 +306,8 @@ final class Session {
     private void handOver(Lease lease) {
         withhold(lease);
         if (shards.batchWaitNanos > 0 && shards.mayRun(lease)) {
-            offerFirst(lease, Math.min(lease.held.size(), shards.batchRecords));
+            int held = lease.held.size();
+            offerFirst(lease, isFillingByKey(lease) ? held : Math.min(held, shards.batchRecords));
         }
         lease.isComplete &= lease.held.isEmpty();
         lease.held.clear();

@@ -48,8 +48,10 @@ final class Shards {
         Arrays.stream(shards).forEach(shard -> paused.put(shard, isPaused));
     }
 
+    /** A shard without a setting of its own has that of its nearest ancestor. */
     boolean mayRun(Lease lease) {
-        return lease.isAnnounced && !paused.getOrDefault(lease.shard, areAllPaused);
+        Optional<Boolean> inherited = lease.ancestors.stream().filter(paused::containsKey).findFirst().map(paused::get);
+        return lease.isAnnounced && !paused.getOrDefault(lease.shard, inherited.orElse(areAllPaused));
     }
 
     void countHandlers(int shard, int more) {

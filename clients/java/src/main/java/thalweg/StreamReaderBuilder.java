@@ -150,6 +150,7 @@ public final class StreamReaderBuilder {
         // A node of an earlier version does not know `last`, and must not send everything.
         Start otherwise = follows || last.isPresent() ? Start.LATEST : Start.TRIM_HORIZON;
         made.setStart(start.map(Start::at).orElse(otherwise).message());
+        made.setExactStart(start.filter(Instant.now()::isBefore).isPresent());
         if (!follows) {
             FollowEnd.Builder at = FollowEnd.newBuilder();
             end.ifPresentOrElse(

@@ -11,6 +11,9 @@ public class ThalwegException extends RuntimeException {
     /** Whether the node runs a version that does not know the call. During an upgrade, others may know it. */
     boolean isOfOldNode;
 
+    /** The address to which the node has sent the client. */
+    String redirect = "";
+
     /**
      * Whether the TLS settings of this side and the node do not fit. No call works before one of them is changed, but
      * that happens in a running system: certificates are renewed.

@@ -28,10 +28,10 @@ final class WorkCall extends ClientCall.Listener<WorkResponse> {
     private volatile String requestId = "";
     private boolean isCancelled;
 
-    WorkCall(Cluster cluster, Endpoint node, Session session, Monitor monitor) {
-        this.node = node;
+    WorkCall(Route route, Endpoint endpoint, Session session, Monitor monitor) {
+        this.node = route.node(endpoint);
         this.session = session;
-        this.channel = cluster.connect(node, monitor);
+        this.channel = route.connect(node, monitor);
         this.call = channel.newCall(GroupServiceGrpc.getWorkMethod(), CallOptions.DEFAULT);
     }
 

@@ -35,6 +35,7 @@ export interface GroupMember {
   problem: string;
   partitions: number[];
   host: string;
+  stalledMs?: bigint | undefined;
 }
 
 function createBasePartitionLag(): PartitionLag {
@@ -152,6 +153,7 @@ function createBaseGroupMember(): GroupMember {
     problem: "",
     partitions: [],
     host: "",
+    stalledMs: undefined,
   };
 }
 
@@ -197,6 +199,12 @@ export const GroupMember: MessageFns<GroupMember> = {
     }
     if (message.host !== "") {
       writer.uint32(74).string(message.host);
+    }
+    if (message.stalledMs !== undefined) {
+      if (BigInt.asUintN(64, message.stalledMs) !== message.stalledMs) {
+        throw new globalThis.Error("value provided for field message.stalledMs of type uint64 too large");
+      }
+      writer.uint32(80).uint64(message.stalledMs);
     }
     return writer;
   },
@@ -306,6 +314,14 @@ export const GroupMember: MessageFns<GroupMember> = {
             message.host = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.stalledMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -334,6 +350,9 @@ export const GroupMember: MessageFns<GroupMember> = {
     message.problem = object.problem ?? "";
     message.partitions = object.partitions?.map((e) => e) || [];
     message.host = object.host ?? "";
+    message.stalledMs = (object.stalledMs !== undefined && object.stalledMs !== null)
+      ? BigInt(object.stalledMs)
+      : undefined;
     return message;
   },
 };

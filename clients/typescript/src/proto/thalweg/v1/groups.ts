@@ -197,6 +197,7 @@ export interface Leased {
   shard: number;
   token: bigint;
   position: string;
+  ancestors: number[];
 }
 
 export interface Batch {
@@ -2545,7 +2546,7 @@ export const WorkResponse: MessageFns<WorkResponse> = {
 };
 
 function createBaseLeased(): Leased {
-  return { lease: 0n, shard: 0, token: 0n, position: "" };
+  return { lease: 0n, shard: 0, token: 0n, position: "", ancestors: [] };
 }
 
 export const Leased: MessageFns<Leased> = {
@@ -2567,6 +2568,13 @@ export const Leased: MessageFns<Leased> = {
     }
     if (message.position !== "") {
       writer.uint32(34).string(message.position);
+    }
+    if (message.ancestors.length !== 0) {
+      writer.uint32(42).fork();
+      for (const v of message.ancestors) {
+        writer.uint32(v);
+      }
+      writer.join();
     }
     return writer;
   },
@@ -2616,6 +2624,24 @@ export const Leased: MessageFns<Leased> = {
             message.position = reader.string();
             continue;
           }
+          case 5: {
+            if (tag === 40) {
+              message.ancestors.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 42) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.ancestors.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2637,6 +2663,7 @@ export const Leased: MessageFns<Leased> = {
     message.shard = object.shard ?? 0;
     message.token = (object.token !== undefined && object.token !== null) ? BigInt(object.token) : 0n;
     message.position = object.position ?? "";
+    message.ancestors = object.ancestors?.map((e) => e) || [];
     return message;
   },
 };

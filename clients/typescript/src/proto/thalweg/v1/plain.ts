@@ -96,6 +96,7 @@ export interface FollowRequest {
   last: number;
   end: FollowEnd | undefined;
   filter: string;
+  exactStart: boolean;
 }
 
 export interface FollowResponse {
@@ -963,6 +964,7 @@ function createBaseFollowRequest(): FollowRequest {
     last: 0,
     end: undefined,
     filter: "",
+    exactStart: false,
   };
 }
 
@@ -997,6 +999,9 @@ export const FollowRequest: MessageFns<FollowRequest> = {
     }
     if (message.filter !== "") {
       writer.uint32(74).string(message.filter);
+    }
+    if (message.exactStart !== false) {
+      writer.uint32(80).bool(message.exactStart);
     }
     return writer;
   },
@@ -1086,6 +1091,14 @@ export const FollowRequest: MessageFns<FollowRequest> = {
             message.filter = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.exactStart = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1114,6 +1127,7 @@ export const FollowRequest: MessageFns<FollowRequest> = {
     message.last = object.last ?? 0;
     message.end = (object.end !== undefined && object.end !== null) ? FollowEnd.fromPartial(object.end) : undefined;
     message.filter = object.filter ?? "";
+    message.exactStart = object.exactStart ?? false;
     return message;
   },
 };

@@ -143,6 +143,13 @@ export interface StreamSummary {
   consumerCount: number;
   replicas: ReplicaCounts | undefined;
   encryption: StreamEncryption | undefined;
+  trimmedUntilMs?: bigint | undefined;
+  retentionGrace: RetentionGrace | undefined;
+}
+
+export interface RetentionGrace {
+  previousHours: number;
+  untilMs?: bigint | undefined;
 }
 
 export interface StreamEncryption {
@@ -1064,6 +1071,8 @@ function createBaseStreamSummary(): StreamSummary {
     consumerCount: 0,
     replicas: undefined,
     encryption: undefined,
+    trimmedUntilMs: undefined,
+    retentionGrace: undefined,
   };
 }
 
@@ -1113,6 +1122,15 @@ export const StreamSummary: MessageFns<StreamSummary> = {
     }
     if (message.encryption !== undefined) {
       StreamEncryption.encode(message.encryption, writer.uint32(106).fork()).join();
+    }
+    if (message.trimmedUntilMs !== undefined) {
+      if (BigInt.asUintN(64, message.trimmedUntilMs) !== message.trimmedUntilMs) {
+        throw new globalThis.Error("value provided for field message.trimmedUntilMs of type uint64 too large");
+      }
+      writer.uint32(112).uint64(message.trimmedUntilMs);
+    }
+    if (message.retentionGrace !== undefined) {
+      RetentionGrace.encode(message.retentionGrace, writer.uint32(122).fork()).join();
     }
     return writer;
   },
@@ -1234,6 +1252,22 @@ export const StreamSummary: MessageFns<StreamSummary> = {
             message.encryption = StreamEncryption.decode(reader, reader.uint32());
             continue;
           }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.trimmedUntilMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.retentionGrace = RetentionGrace.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1270,6 +1304,82 @@ export const StreamSummary: MessageFns<StreamSummary> = {
     message.encryption = (object.encryption !== undefined && object.encryption !== null)
       ? StreamEncryption.fromPartial(object.encryption)
       : undefined;
+    message.trimmedUntilMs = (object.trimmedUntilMs !== undefined && object.trimmedUntilMs !== null)
+      ? BigInt(object.trimmedUntilMs)
+      : undefined;
+    message.retentionGrace = (object.retentionGrace !== undefined && object.retentionGrace !== null)
+      ? RetentionGrace.fromPartial(object.retentionGrace)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRetentionGrace(): RetentionGrace {
+  return { previousHours: 0, untilMs: undefined };
+}
+
+export const RetentionGrace: MessageFns<RetentionGrace> = {
+  encode(message: RetentionGrace, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.previousHours !== 0) {
+      writer.uint32(8).uint32(message.previousHours);
+    }
+    if (message.untilMs !== undefined) {
+      if (BigInt.asUintN(64, message.untilMs) !== message.untilMs) {
+        throw new globalThis.Error("value provided for field message.untilMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.untilMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RetentionGrace {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRetentionGrace();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.previousHours = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.untilMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RetentionGrace>): RetentionGrace {
+    return RetentionGrace.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RetentionGrace>): RetentionGrace {
+    const message = createBaseRetentionGrace();
+    message.previousHours = object.previousHours ?? 0;
+    message.untilMs = (object.untilMs !== undefined && object.untilMs !== null) ? BigInt(object.untilMs) : undefined;
     return message;
   },
 };
