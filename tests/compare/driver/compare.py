@@ -5,6 +5,7 @@ import contextlib
 import datetime
 import functools
 import itertools
+import os
 import platform
 import shutil
 import signal
@@ -22,13 +23,16 @@ import delivery
 import jobs
 import kafka_clients
 import kafka_tools
+import network
 import read_cost
 import restart
 import tiering
 import versions
+import zones
 from figures import SAME_CLIENT, Turn, in_order_of_round, table
 from servers import HOST, cpu_seconds, device_counters, written_bytes
 from systems import ALL, NODES, Earlier, Installed, Kafka, Load, Nats, System, Thalweg
+from zone_loads import LOADS
 
 DURABILITIES = {
     "fsync": "Acknowledged when it is on stable storage of a majority",
@@ -69,8 +73,8 @@ def checkout(text: str) -> Path:
     return Path(text).resolve()
 
 
-def arguments(words: list[str] | None = None) -> argparse.Namespace:
-    """Those of the command line."""
+def argument_parser() -> argparse.ArgumentParser:
+    """Declares the options."""
     systems, durabilities = [system.name for system in ALL], list(DURABILITIES)
     parser = argparse.ArgumentParser(prog="make compare", description=__doc__)
     add = parser.add_argument
@@ -80,6 +84,8 @@ def arguments(words: list[str] | None = None) -> argparse.Namespace:
     mode("--kafka-clients", action="store_true", help="measure Thalweg and Kafka, both with Kafka's client for Java")
     mode("--kafka-tools", action="store_true", help="measure Thalweg and Kafka as shipped, with Kafka's own tools")
     mode("--read-cost", action="store_true", help="measure the servers' CPU for reading 12 and 480 partitions")
+    mode("--zones", action="store_true", help="measure Thalweg and Kafka in three zones, as root: one round of 4 s")
+    add("--rows", type=one_or_more_of(list(LOADS)), metavar=",".join(LOADS), help="the loads of --zones (default: all)")
     sizes = ", ".join(f"{size} for --{name.replace('_', '-')}" for name, size in MEGABYTES.items())
     add("--megabytes", type=int, help=f"data of a turn (default: {sizes})")
     mode("--delivery", action="store_true", help="measure only Thalweg: its deliveries to SeaweedFS")
@@ -91,7 +97,7 @@ def arguments(words: list[str] | None = None) -> argparse.Namespace:
     )
     add("--before", type=Path, metavar="THALWEG", help="measure Thalweg beside the servers of this earlier build")
     mode("--all", action="store_true", help="with --before: measure both builds beside the other systems")
-    add("--before-checkout", type=checkout, metavar="FOLDER", help="with --before and --clients: its libraries")
+    add("--before-checkout", type=checkout, metavar="FOLDER", help="with --clients or --zones: earlier libraries")
     add("--durability", type=one_or_more_of(durabilities), default=durabilities, metavar=",".join(durabilities))
     add("--rounds", type=int, default=3, help="turns of each system (default: %(default)s)")
     add("--seconds", type=float, default=5, help="measured time of each load (default: %(default)s)")
@@ -103,11 +109,24 @@ def arguments(words: list[str] | None = None) -> argparse.Namespace:
         help="a folder on the disk to use (default: %(default)s)",
     )
     add("--results", type=Path, help="add the figures to this file, and print the medians of all that it has")
+    return parser
+
+
+def arguments(words: list[str] | None = None) -> argparse.Namespace:
+    """Parses the command line, checks that the options go together, and applies the defaults of the mode."""
+    parser = argument_parser()
+    durabilities = list(DURABILITIES)
+    if parser.parse_args(words).zones:
+        parser.set_defaults(rounds=1, seconds=4, rows=list(LOADS))
     options = parser.parse_args(words)
+    if options.rows and not options.zones:
+        parser.error("--rows needs --zones")
+    if options.zones and (options.results or options.durability != durabilities or not zones.chosen_systems(options)):
+        parser.error("--zones measures only thalweg and kafka, and supports neither --results nor --durability")
     if options.all and not options.before:
         parser.error("--all needs --before")
-    if options.before_checkout and not (options.before and options.clients):
-        parser.error("--before-checkout needs --before and --clients")
+    if options.before_checkout and not (options.before and (options.clients or options.zones)):
+        parser.error("--before-checkout needs --before, and --clients or --zones")
     default_size = next((size for name, size in MEGABYTES.items() if getattr(options, name)), None)
     options.megabytes = default_size and (options.megabytes or default_size)
     if options.before and (options.delivery or options.tiering or options.work or default_size):
@@ -275,6 +294,18 @@ def compare_as_shipped(options: argparse.Namespace) -> int:
     return 0 if figures else 1
 
 
+def compare_in_zones(options: argparse.Namespace) -> int:
+    """Builds the programs while the registries are reachable, and measures in three zones. Returns the exit code."""
+    if os.geteuid() != 0:
+        say("--zones creates network namespaces; run it as root")
+        return 2
+    python = clients.Python(earlier_checkout=options.before_checkout)
+    needed: list[Installed] = [network.Network(), Kafka(), python, *zones.chosen_systems(options).values()]
+    if not network.is_isolated() and len(list(built(needed))) < len(needed):
+        return 2
+    return zones.measure(options, say)
+
+
 def run_rounds(systems: list[System], measures: list[Measure], options: argparse.Namespace) -> list[Turn]:
     """Runs all rounds, and prints the machine and the date. Returns the turns, with those of the results file."""
     turns = []
@@ -302,11 +333,8 @@ def report(
     return turns
 
 
-def main() -> int:
-    """Runs the comparison."""
-    options = arguments()
-    for each in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(each, end)
+def compare_on_loopback(options: argparse.Namespace) -> int:
+    """Runs one of the modes that use the real disk. Returns the exit code."""
     needed = kafka_clients.disk_bytes(options.megabytes) if options.megabytes else FREE_BYTES_MIN
     if shutil.disk_usage(options.dir).free < needed:
         say(f"{options.dir} has less than {needed / 1e9:.0f} GB free; --dir names another folder")
@@ -322,6 +350,14 @@ def main() -> int:
         return compare_builds(options)
     others = compare_as_shipped if options.kafka_tools or options.read_cost else compare_systems
     return compare_with_kafka_clients(options) if options.kafka_clients else others(options)
+
+
+def main() -> int:
+    """Runs the comparison."""
+    options = arguments()
+    for each in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(each, end)
+    return compare_in_zones(options) if options.zones else compare_on_loopback(options)
 
 
 if __name__ == "__main__":

@@ -7,7 +7,6 @@ import argparse
 import json
 import os
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -17,19 +16,14 @@ from http import HTTPStatus
 from http.client import HTTPConnection
 from statistics import quantiles
 
+from network import isolate, run
 from waiting import PATIENCE_SECONDS, wait_until
 
 NODES = (1, 2, 3)
 
 
-def run(command: str) -> str:
-    """Returns the output of a command that must succeed."""
-    return subprocess.check_output(command.split(), text=True)
-
-
 def connect_nodes(congestion_control: str) -> None:
     """Gives each node a namespace on one bridge."""
-    run("mount -t tmpfs none /run")
     run("ip link add name switch up type bridge")
     run("ip addr add 10.78.0.250/24 dev switch")
     for node in NODES:
@@ -135,11 +129,8 @@ def main() -> None:
     parser.add_argument("--tcp", default="cubic", help="the nodes' congestion control")
     parser.add_argument("--limit", help="the catch-up rate, such as 2MB")
     parser.add_argument("--log", type=argparse.FileType("a"), default=os.devnull, help="a file for the nodes' logs")
-    parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
-    if not options.isolated:
-        unshare = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
-        os.execvp(unshare[0], [*unshare, sys.executable, *sys.argv, "--isolated"])
+    isolate()
     connect_nodes(options.tcp)
     for mbit in options.mbit:
         for programs in options.programs:

@@ -1,7 +1,7 @@
 """Server processes on this machine: starting and ending them, their ports, and the resources that they use.
 
 Holds: a process is ended by its own id, and only by the program that started it. Nothing listens on another address
-than 127.0.0.1.
+than 127.0.0.1, except in private network namespaces.
 """
 
 import os

@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import urllib.request
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, ClassVar
@@ -111,9 +112,34 @@ class Installed(ABC):
         """The commands that build it into `out`, run in its folder."""
 
 
+class Placement:
+    """Where servers run: by default on loopback, without zones."""
+
+    def host(self, node: int) -> str:
+        """The IP address of a server."""
+        return HOST
+
+    def zone(self, node: int) -> str | None:
+        """The zone of a server."""
+        return None
+
+    def launcher(self, node: int) -> list[str]:
+        """The words before a server's command."""
+        return []
+
+    def addresses(self, purposes: int) -> list[list[str]]:
+        """For each purpose, a free address for each node."""
+        return [
+            [f"{self.host(node)}:{port}" for node, port in zip(NODES, ports, strict=True)]
+            for ports in node_ports(purposes)
+        ]
+
+
 class System(Installed):
     """One system, as three servers on this machine."""
 
+    # Only Thalweg and Kafka support another one.
+    placement = Placement()
     # Where clients connect.
     endpoint: str
     # Those of all servers, with commas between them.
@@ -186,19 +212,21 @@ class Thalweg(System):
     def start(self, folder: Path, durability: str) -> None:
         """Three servers with their default settings."""
         super().start(folder, durability)
-        public, peer, admin = node_ports(3)
-        seeds = ",".join(f"{HOST}:{port}" for port in peer)
+        public, peer, admin = self.placement.addresses(3)
+        seeds = ",".join(peer)
         ready = [folder / f"ready-{node}" for node in NODES]
         self.commands = {}
         for i, node in enumerate(NODES):
             command = [self.server_binary, "server", "--node-id", str(node), "--data-dir", str(folder / f"data-{node}")]
-            command += ["--public-address", f"{HOST}:{public[i]}", "--peer-address", f"{HOST}:{peer[i]}"]
-            command += ["--admin-address", f"{HOST}:{admin[i]}", "--seeds", seeds, "--ready-file", str(ready[i])]
-            self.commands[f"server-{node}"] = [*command, *self.flags]
+            command += ["--public-address", public[i], "--peer-address", peer[i]]
+            command += ["--admin-address", admin[i], "--seeds", seeds, "--ready-file", str(ready[i])]
+            if zone := self.placement.zone(node):
+                command += ["--zone", zone]
+            self.commands[f"server-{node}"] = [*self.placement.launcher(node), *command, *self.flags]
         self.start_servers()
-        self.endpoint = f"{HOST}:{public[0]}"
-        self.addresses = ",".join(f"{HOST}:{port}" for port in public)
-        self.admin_addresses = [f"{HOST}:{port}" for port in admin]
+        self.endpoint = public[0]
+        self.addresses = ",".join(public)
+        self.admin_addresses = admin
         wait_until("all nodes are ready", lambda: all(path.exists() for path in ready))
 
     def start_servers(self) -> None:
@@ -230,18 +258,18 @@ class Thalweg(System):
         """Deletes it."""
         self.run("stream", "delete", stream, "--yes")
 
-    def bench(self, *words: str) -> dict[str, Any]:
+    def bench(self, *words: str, launcher: Sequence[str] = ()) -> dict[str, Any]:
         """What `thalweg bench` says about a load."""
         report: dict[str, Any] = json.loads(
-            self.run("bench", *words, "--record-size", str(RECORD_BYTES), "--no-host", "--json")
+            self.run("bench", *words, "--record-size", str(RECORD_BYTES), "--no-host", "--json", launcher=launcher)
         )
         if report.get("failed_calls"):
             raise RuntimeError(f"{report['failed_calls']} calls failed: {report.get('first_error')}")
         return report
 
-    def run(self, *words: str) -> str:
+    def run(self, *words: str, launcher: Sequence[str] = ()) -> str:
         """What a command says."""
-        command = [self.binary, *words, "--endpoint", self.endpoint]
+        command = [*launcher, self.binary, *words, "--endpoint", self.endpoint]
         said = subprocess.run(
             command, capture_output=True, text=True, env=environment(), check=False, timeout=GRACE_SECONDS * 2
         )
@@ -313,6 +341,14 @@ class Kafka(WithLoadProgram):
 
     # As Kafka's own start script has it.
     JVM = ("-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35")
+    IN_ZONE = """
+        broker.rack={}
+        replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector
+        # The kernel sizes the buffers. Kafka's fixed 64 and 100 KiB would limit each round trip to about that much.
+        socket.send.buffer.bytes=-1
+        socket.receive.buffer.bytes=-1
+        replica.socket.receive.buffer.bytes=-1
+        """
 
     def build_commands(self) -> list[list[str]]:
         """All jars, and the load."""
@@ -334,23 +370,25 @@ class Kafka(WithLoadProgram):
     def start(self, folder: Path, durability: str) -> None:
         """Formats the folders and starts the servers."""
         super().start(folder, durability)
-        ports, controllers = node_ports(2)
-        voters = ",".join(f"{node}@{HOST}:{port}" for node, port in zip(NODES, controllers, strict=True))
+        brokers, controllers = self.placement.addresses(2)
+        voters = ",".join(f"{node}@{address}" for node, address in zip(NODES, controllers, strict=True))
         java = self.java()
         cluster = base64.urlsafe_b64encode(b"thalweg-compare!").decode().rstrip("=")
         for i, node in enumerate(NODES):
             settings = folder / f"server-{node}.properties"
+            zone = self.placement.zone(node)
             settings.write_text(
                 f"""
                 process.roles=broker,controller
                 node.id={node}
                 controller.quorum.voters={voters}
                 controller.listener.names=CONTROLLER
-                listeners=PLAINTEXT://{HOST}:{ports[i]},CONTROLLER://{HOST}:{controllers[i]}
+                listeners=PLAINTEXT://{brokers[i]},CONTROLLER://{controllers[i]}
                 log.dirs={folder}/data-{node}
                 auto.create.topics.enable=false
                 # So that the disk does not fill up.
                 log.segment.delete.delay.ms=1000
+                {self.IN_ZONE.format(zone) if zone else ""}
                 """
             )
             self.clients.start(
@@ -361,8 +399,9 @@ class Kafka(WithLoadProgram):
             raise RuntimeError(f"cannot format the data folders:\n{self.logs()}")
         self.clients.end()
         for node in NODES:
-            self.servers.start(f"server-{node}", [*java, "kafka.Kafka", folder / f"server-{node}.properties"])
-        self.endpoint = ",".join(f"{HOST}:{port}" for port in ports)
+            command = [*self.placement.launcher(node), *java, "kafka.Kafka", f"{folder}/server-{node}.properties"]
+            self.servers.start(f"server-{node}", command)
+        self.endpoint = self.addresses = ",".join(brokers)
         self.start_load(self.load_command(self.endpoint))
 
 

@@ -35,6 +35,8 @@ class Options(unittest.TestCase):
             "--kafka-clients --durability os": "syncs every record",
             "--kafka-tools --durability os": "default durability",
             "--before old --read-cost": "THALWEG_BIN",
+            "--rows far": "needs --zones",
+            "--zones --only nats": "only thalweg and kafka",
             "--clients --restart 5": "not allowed with",
             "--before old --clients --before-checkout /nowhere": "git worktree add",
         }.items():

@@ -1,6 +1,8 @@
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.nio.ByteBuffer;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -23,6 +25,7 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
+import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
  * A load for Kafka. It takes the commands that README.md lists, one a line, and answers each with a line of JSON:
@@ -98,6 +101,10 @@ final class Load {
             case "fill" -> {
                 return fill(topic, Long.parseLong(words[2]));
             }
+            case "keyed" -> {
+                var values = Files.readAllLines(Path.of(words[4]));
+                return writeKeyed(topic, Integer.parseInt(words[2]), Integer.parseInt(words[3]), values);
+            }
             case "read" -> {
                 return read(topic, Long.parseLong(words[2]));
             }
@@ -167,6 +174,25 @@ final class Load {
             }
             return secondsSince(start);
         }
+    }
+
+    /** Writes the values in turn at a fixed rate, with lz4 and default batching. A record's key is its number. */
+    private String writeKeyed(String topic, int records, int rate, List<String> values) {
+        Map<String, Object> settings = Map.of("bootstrap.servers", servers, "compression.type", "lz4");
+        var failure = new AtomicReference<Exception>();
+        Callback done = (metadata, error) -> failure.compareAndSet(null, error);
+        try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+            producer.partitionsFor(topic);
+            long start = System.nanoTime();
+            for (int number = 0; number < records; number++) {
+                LockSupport.parkNanos(start + (long) (1e9 * number / rate) - System.nanoTime());
+                producer.send(new ProducerRecord<>(topic, "" + number, values.get(number % values.size())), done);
+            }
+        }
+        if (failure.get() != null) {
+            throw new IllegalStateException(failure.get());
+        }
+        return "{}";
     }
 
     /** Reads all partitions from their beginning, with the default settings. Fails unless they have so many records. */
