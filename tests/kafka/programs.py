@@ -16,6 +16,8 @@ from cluster import PATIENCE_SECONDS
 BUILT = Path(os.environ["KAFKA_CLIENTS"])
 PYTHON = [sys.executable, Path(__file__).parent / "clients/python.py"]
 CLIENTS = ("java", "confluent-kafka", "kcat", "franz-go", "sarama", "kafkajs", "kafka-python")
+# These send the request versions of a broker release without asking.
+PINNED = ("sarama@2.4.0", "sarama@3.6.0", "franz-go@2.8.0", "franz-go@4.0.0")
 
 
 def java(main, settings=None, project="java"):
@@ -39,7 +41,7 @@ def kcat(command, servers, topic, group=None, count=None):
 
 
 def client(name, *words):
-    match name:
+    match name.partition("@")[0]:
         case "java":
             return [*java("Client"), *words]
         case "kcat":

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from brokers import Record, Topic, grouped, numbered, offsets, texts
-from programs import CLIENTS, client, lines, output
+from programs import CLIENTS, PINNED, client, lines, output
 
 FIRST = numbered(range(300))
 SECOND = numbered(range(300, 500))
@@ -24,7 +24,7 @@ def write_and_read(name, topic, records):
 
 
 def two_runs(name, cluster):
-    topic = Topic(cluster, name=f"of-{name}").create()
+    topic = Topic(cluster, name=f"of-{name.replace('@', '-')}").create()
     return topic, write_and_read(name, topic, FIRST), write_and_read(name, topic, SECOND)
 
 
@@ -40,7 +40,7 @@ def ends_of(records):
     return {partition: len(each) for partition, each in offsets(records).items()}
 
 
-@pytest.mark.parametrize("name", CLIENTS)
+@pytest.mark.parametrize("name", CLIENTS + PINNED)
 def test_a_client_writes_reads_in_a_group_commits_and_goes_on_there(runs, name):
     topic, (first, first_commits), (second, second_commits) = runs[name].result()
 

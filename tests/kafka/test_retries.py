@@ -2,6 +2,8 @@
 
 import socket
 import struct
+import time
+from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
 
 import pytest
@@ -132,3 +134,21 @@ def test_requests_without_a_sequence_or_an_answer_keep_their_order(cluster):
         connection.sendall(unanswered + request(topic, 20, producer=-1))
         assert receive(connection, topic) == [(0, 20)]
     assert [record.value for record in topic.read()] == [str(value).encode() for value in range(21)]
+
+
+@pytest.mark.parametrize("producer", [PRODUCER, -1])
+def test_pipelined_requests_are_written_once_and_in_order_while_their_shard_is_replaced(cluster, producer):
+    topic, answers = Topic(cluster, 4).create(1), []
+    with connect(cluster) as connection, ThreadPoolExecutor() as pool:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        write(connection, topic, 0)
+        scaling = pool.submit(lambda: [topic.scale(shards) for shards in (2, 1)])
+        while not scaling.done():
+            for nth in range(1, 21):
+                connection.sendall(request(topic, len(answers) + nth, producer=producer))
+                # Requests that arrive together would be merged instead.
+                time.sleep(0.002)
+            answers += [receive(connection, topic)[0] for _ in range(20)]
+        scaling.result()
+    assert answers == [(0, nth + 1) for nth in range(len(answers))]
+    assert [int(record.value) for record in topic.read()] == list(range(len(answers) + 1))

@@ -1,11 +1,12 @@
 //! One connection: reads a request, carries it out, writes the answer, and reads the next. Produce requests that have
-//! arrived together are carried out together, as one round.
+//! arrived together are carried out together, as one round, and rounds form a [`pipeline`].
 //!
 //! Holds: answers are in the order of the requests. A request of another kind starts only after all earlier ones are
 //! answered. A client that stalls in the middle of a frame holds the memory for it for at most [`FRAME_TIMEOUT`] after that.
 
 mod cost;
 mod frames;
+mod pipeline;
 mod redirect;
 mod slots;
 mod throttle;
@@ -16,9 +17,7 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::{
-    ApiKey, ConsumerGroupHeartbeatResponse, DescribeConfigsRequest, FetchRequest, OffsetFetchRequest, ProduceRequest,
-};
+use kafka_protocol::messages::{ApiKey, ConsumerGroupHeartbeatResponse, DescribeConfigsRequest};
 use kafka_protocol::protocol::StrBytes;
 use thalweg_access::{Meter, Peer, cut_for_log, tenant_name};
 use thalweg_catalog::{Catalog, Stream};
@@ -33,7 +32,7 @@ use tokio::time::{Instant, timeout};
 use crate::failure::{Code, Failure, Result};
 use crate::login::Login;
 use crate::produce::Producers;
-use crate::read::{AnswerMemory, Fetcher};
+use crate::read::{AnswerMemory, Fetcher, codecs_of};
 use crate::tenant::{Shares, unless_stalled};
 use crate::wire::parts::Parts;
 use crate::wire::{Api, Request, text};
@@ -41,14 +40,15 @@ use crate::{Kafka, Listener};
 use cost::Cost;
 pub(crate) use cost::cpu_turns;
 use frames::{FRAME_TIMEOUT, Frame, Frames};
+use pipeline::Pipeline;
 pub(crate) use slots::Connections;
 use slots::Slot;
 pub(crate) use throttle::Pause;
 
 /// As in Kafka. Clients close an idle connection after nine minutes.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
-/// How often an idle connection checks that its access key is still valid.
-const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// How often an idle connection checks its access key and its preferred replicas.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a client has to close its side of a connection that the node ends.
 const LINGER: Duration = Duration::from_secs(1);
 /// An answer of this size needs no reservation.
@@ -84,7 +84,7 @@ pub(crate) struct Session {
     hidden_cost: AtomicUsize,
     /// See [`Session::take_refresh`].
     refreshes: u64,
-    /// Whether the connection ends after the current answer.
+    /// Whether the connection ends after the requests in flight are answered.
     pub(crate) is_closing: bool,
 }
 
@@ -94,6 +94,18 @@ pub(crate) struct Held {
     frame: Option<Reservation>,
     message: Option<Reservation>,
     pub(crate) answer: Option<AnswerMemory>,
+}
+
+/// Why a connection serves no further request.
+enum Ended {
+    ByClient,
+    ByNode(String),
+}
+
+impl From<String> for Ended {
+    fn from(why: String) -> Ended {
+        Ended::ByNode(why)
+    }
 }
 
 impl Kafka {
@@ -169,29 +181,17 @@ impl Session {
             let Some(frame) = frames.next(&mut io, is_trusted).await? else { break };
             let was_throttled = self.pause.take().is_some();
             // The futures of requests are large. On the heap, they take no memory while the connection is idle.
-            let (answer, outcome) = if frame.is_produce() && !self.login.expects_bare_token() {
-                // Requests that are read ahead would hold their memory throughout the next pause.
-                let round = if was_throttled { vec![frame] } else { frames.round(frame, &mut io) };
-                let reading = async {
-                    if !was_throttled {
-                        frames.read_ahead(&mut io).await;
-                    }
-                };
-                let mut answers = Vec::new();
-                let outcome = while_also(Box::pin(self.answer_round(round, &mut answers)), reading).await;
-                (Bytes::from(answers), outcome)
+            let outcome = if frame.is_produce() && !self.login.expects_bare_token() {
+                Box::pin(Pipeline::new(self, &mut frames, &mut io, was_throttled).run(frame, stop.as_mut())).await
             } else {
-                (Box::pin(self.answer_frame(frame)).await?, Ok(()))
+                let answer = Box::pin(self.answer_frame(frame)).await?;
+                self.respond(&answer, &mut frames, &mut io).await
             };
-            let is_open = timeout(FRAME_TIMEOUT, self.send(&answer, &mut io))
-                .await
-                .map_err(|_| "timed out waiting for the client to read the response")??;
-            outcome?;
-            if !is_open || self.is_closing || self.has_given_stale_directions() {
-                break;
+            match outcome {
+                Err(Ended::ByNode(why)) => return Err(why),
+                Ok(()) if !self.is_closing && !self.has_given_stale_directions() => {}
+                Ok(()) | Err(Ended::ByClient) => break,
             }
-            self.follow_login(&mut frames);
-            self.reserve_positions()?;
         }
         let _ = timeout(FRAME_TIMEOUT, io.shutdown()).await;
         if self.is_closing {
@@ -204,15 +204,31 @@ impl Session {
     /// Returns false if the client has disconnected or stayed idle. Fails if its access key has ended.
     async fn await_request(&self, frames: &mut Frames, io: &mut (impl AsyncRead + Unpin)) -> Result<bool, String> {
         self.serve_pause().await;
-        let interval = if self.login.signer().is_some() { LOGIN_CHECK_INTERVAL } else { IDLE_TIMEOUT };
+        let needs_checks = self.login.signer().is_some() || self.fetcher.redirects.count() > 0;
+        let interval = if needs_checks { IDLE_CHECK_INTERVAL } else { IDLE_TIMEOUT };
         let began = Instant::now();
         loop {
             match timeout(interval, frames.wait(io)).await {
                 Ok(has_request) => return Ok(has_request),
-                Err(_) if began.elapsed() >= IDLE_TIMEOUT => return Ok(false),
+                Err(_) if began.elapsed() >= IDLE_TIMEOUT || self.may_prefer_silent_broker() => return Ok(false),
                 Err(_) => self.check_login(None)?,
             }
         }
+    }
+
+    /// Sends an answer, and accounts for what its request has changed.
+    async fn respond(
+        &mut self,
+        answer: &[u8],
+        frames: &mut Frames,
+        io: &mut (impl AsyncWrite + Unpin),
+    ) -> Result<(), Ended> {
+        let sent = timeout(FRAME_TIMEOUT, self.send(answer, io)).await;
+        if !sent.map_err(|_| "timed out waiting for the client to read the response".to_owned())?? {
+            return Err(Ended::ByClient);
+        }
+        self.follow_login(frames);
+        Ok(self.reserve_positions()?)
     }
 
     /// Writes an answer, and meanwhile holds only the memory of its frame. Returns false if the client has disconnected.
@@ -261,38 +277,6 @@ impl Session {
         ))
     }
 
-    /// Writes the batches of these Produce requests, and appends their answers to `answers`. After an error the connection
-    /// has to end, but the answers to the earlier requests are still sent.
-    async fn answer_round(&mut self, round: Vec<Frame>, answers: &mut Vec<u8>) -> Result<(), String> {
-        let parsed = Vec::from_iter(round.iter().map(|frame| Request::parse(frame.bytes.clone())));
-        let cost = Cost::of_partitions(parsed.iter().flatten().map(Request::entries).sum());
-        self.admit(cost).await.run(pin!(self.answer_produce(parsed, answers))).await
-    }
-
-    async fn answer_produce(
-        &mut self,
-        parsed: Vec<Result<Request, String>>,
-        answers: &mut Vec<u8>,
-    ) -> Result<(), String> {
-        let mut requests = Vec::with_capacity(parsed.len());
-        let mut messages = Vec::with_capacity(parsed.len());
-        let decoded = parsed.into_iter().try_for_each(|request| -> Result<(), String> {
-            let request = request?;
-            self.begin(&request)?;
-            messages.push(request.decode::<ProduceRequest>()?.distinct()?);
-            requests.push(request);
-            Ok(())
-        });
-        let responses = self.produce(messages).await;
-        for (request, response) in requests.iter().zip(responses) {
-            if let Some(response) = response? {
-                answers.extend_from_slice(&request.answer(&response, request.version)?);
-            }
-            self.front.calls.note(request.api.name, None);
-        }
-        decoded
-    }
-
     /// The answer to anything but a Produce request.
     async fn answer_frame(&mut self, frame: Frame) -> Result<Bytes, String> {
         self.held.frame = Some(frame.memory);
@@ -327,14 +311,14 @@ impl Session {
         }
         let answer = match request.api.key {
             ApiKey::Produce => unreachable!("Produce requests are answered in rounds"),
-            ApiKey::Fetch => answer!(self.fetch(request.decode::<FetchRequest>()?.distinct()?).await),
+            ApiKey::Fetch => answer!(self.fetch_by_name_or_id(request.decode()?).await?),
             ApiKey::ListOffsets => answer!(self.list_offsets(request.decode()?).await),
             ApiKey::Metadata => answer!(self.metadata(request.decode()?).await),
             ApiKey::OffsetCommit => answer!(self.commit_offsets(request.decode()?).await),
             ApiKey::OffsetFetch => {
-                answer!(self.fetch_offsets_if_permitted(request.decode::<OffsetFetchRequest>()?.distinct()?).await)
+                answer!(self.fetch_offsets_of_groups(request.decode()?).await?)
             }
-            ApiKey::FindCoordinator => answer!(self.find_coordinator(&request.decode()?)),
+            ApiKey::FindCoordinator => answer!(self.find_coordinators(request.decode()?)),
             ApiKey::JoinGroup => answer!(self.join_group(request.take()?).await),
             ApiKey::Heartbeat => answer!(self.heartbeat(&request.decode()?)),
             ApiKey::LeaveGroup => answer!(self.leave_group(request.decode()?)),
@@ -357,7 +341,10 @@ impl Session {
                 answer!(self.describe_configs(request.decode::<DescribeConfigsRequest>()?.distinct()?).await)
             }
             ApiKey::InitProducerId => answer!(self.init_producer(&request.decode()?)),
-            _ => crate::metadata::api_versions(&request),
+            _ => {
+                self.fetcher.codecs = codecs_of(&request.client_software().unwrap_or_default());
+                crate::metadata::api_versions(&request)
+            }
         };
         self.front.calls.note(request.api.name, None);
         answer
@@ -417,17 +404,6 @@ impl Session {
         self.audit(Some(stream), outcome.as_ref().map(drop).map_err(|failure| &*failure.text));
         outcome
     }
-}
-
-/// Awaits `main`. Until it ends, `background` runs too.
-async fn while_also<T>(main: impl Future<Output = T>, background: impl Future<Output = ()>) -> T {
-    let mut main = pin!(main);
-    tokio::select! {
-        biased;
-        output = &mut main => return output,
-        () = background => {}
-    }
-    main.await
 }
 
 /// Audits a change whose outcome the request has not waited for.

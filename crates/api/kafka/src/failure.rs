@@ -75,6 +75,7 @@ codes! {
     FencedInstance = 82 "FENCED_INSTANCE_ID",
     GroupSubscribed = 86 "GROUP_SUBSCRIBED_TO_TOPIC",
     InvalidRecord = 87 "INVALID_RECORD",
+    UnknownTopicId = 100 "UNKNOWN_TOPIC_ID",
 }
 
 /// Why a request, or a part of it, was not carried out.

@@ -14,6 +14,7 @@
 //! again. So its change makes no member read a record twice, if its heartbeats are at most five seconds apart.
 
 mod admin;
+mod batched;
 mod commits;
 mod delete_offsets;
 mod expiry;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -17,11 +18,13 @@ use thalweg_access::OneOf;
 use thalweg_catalog::{Catalog, Shard, Stream};
 use thalweg_types::{GroupId, NodeId, Partition, ShardId, StreamName};
 use tokio::time::{Instant, timeout, timeout_at};
+use uuid::Uuid;
 
 use crate::Kafka;
 use crate::connection::{Session, serving, stream_name};
 use crate::failure::{Code, Failure, Result};
 use crate::produce::WRITE_PARTITIONS;
+use crate::topics::ids::{stream_with_id, topic_id, topic_name};
 use crate::wire::{APIS, Request, text};
 
 /// A caller may know a stream that it may use in any way.
@@ -31,6 +34,7 @@ const UNKNOWN_STREAM_WAIT: Duration = Duration::from_millis(200);
 /// About how many topics one request creates, and how long it waits for them to open. Clients ask again for the others.
 const CREATIONS_MAX: usize = 16;
 const CREATION_WAIT: Duration = Duration::from_secs(5);
+const NULL_NAMES_SINCE: i16 = 12;
 
 /// The port through which a client has connected. It decides which addresses of the nodes the client can reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,10 +114,7 @@ pub(crate) fn api_versions(request: &Request) -> Result<Bytes, String> {
     let versions = APIS.iter().map(|api| {
         // Unless Produce begins at 0, librdkafka before 2.1 takes the server for one without compression or Fetch.
         let lowest = if api.key == ApiKey::Produce { 0 } else { *api.versions.start() };
-        ApiVersion::default()
-            .with_api_key(api.key as i16)
-            .with_min_version(lowest)
-            .with_max_version(*api.versions.end())
+        ApiVersion::default().with_api_key(api.key as i16).with_min_version(lowest).with_max_version(api.offered)
     });
     let answer = ApiVersionsResponse::default().with_api_keys(versions.collect());
     match request.api.versions.contains(&request.version) {
@@ -142,7 +143,8 @@ impl Kafka {
 impl Session {
     pub(crate) async fn metadata(&self, request: MetadataRequest) -> MetadataResponse {
         let named = request.topics.filter(|topics| self.version > 0 || !topics.is_empty());
-        let mut named = named.map(|topics| Vec::from_iter(topics.into_iter().filter_map(|topic| topic.name)));
+        let mut unknown_ids = Vec::new();
+        let mut named = named.map(|topics| self.requested_names(topics, &mut unknown_ids));
         let mut uncreated = BTreeMap::new();
         if let Some(names) = &mut named {
             names.sort_unstable();
@@ -164,7 +166,8 @@ impl Session {
                 serving(&catalog, &name).map_err(|failure| uncreated.remove(&name).unwrap_or(failure))
             });
             let topic = MetadataResponseTopic::default().with_name(Some(name)).with_error_code(self.code(&stream));
-            topic.with_partitions(stream.map(|stream| partitions(&stream, &*cluster, &up)).unwrap_or_default())
+            let Ok(stream) = stream else { return topic };
+            topic.with_topic_id(topic_id(&catalog, &stream)).with_partitions(partitions(&stream, &*cluster, &up))
         });
         let brokers = brokers.into_iter().map(|Broker { node, host, port, zone }| {
             let broker = MetadataResponseBroker::default().with_node_id(broker_id(node));
@@ -176,7 +179,28 @@ impl Session {
             .with_brokers(brokers.collect())
             .with_cluster_id(catalog.cluster().map(|cluster| text(&cluster.id)))
             .with_controller_id(controller.map_or(BrokerId(-1), broker_id))
-            .with_topics(topics.collect())
+            .with_topics(topics.chain(unknown_ids).collect())
+    }
+
+    /// Replaces IDs with names, and adds the answers for the other IDs to `unknown`.
+    fn requested_names(
+        &self,
+        topics: Vec<MetadataRequestTopic>,
+        unknown: &mut Vec<MetadataResponseTopic>,
+    ) -> Vec<TopicName> {
+        let mut names = Vec::new();
+        for topic in topics {
+            match requested_id(&topic).map(|id| self.known_topic(id)) {
+                None => names.extend(topic.name),
+                Some(Ok(stream)) => names.push(topic_name(&stream)),
+                Some(failed) => {
+                    let name = (self.version < NULL_NAMES_SINCE).then(TopicName::default);
+                    let answer = MetadataResponseTopic::default().with_name(name).with_topic_id(topic.topic_id);
+                    unknown.push(answer.with_error_code(self.code(&failed)));
+                }
+            }
+        }
+        names
     }
 
     /// At most how many partitions the answer to a request has.
@@ -186,8 +210,11 @@ impl Session {
         let Some(topics) = request.topics.as_ref().filter(|topics| self.version > 0 || !topics.is_empty()) else {
             return catalog.streams().map(|stream| count(stream)).sum();
         };
-        let names = topics.iter().filter_map(|topic| stream_name(topic.name.as_ref()?).ok());
-        names.filter_map(|name| catalog.stream(&name).map(|stream| count(stream))).sum()
+        let streams = topics.iter().filter_map(|topic| match requested_id(topic) {
+            Some(id) => stream_with_id(&catalog, id).ok(),
+            None => catalog.stream(&stream_name(topic.name.as_ref()?).ok()?),
+        });
+        streams.map(|stream| count(stream)).sum()
     }
 
     /// The nodes that are up, at the addresses that this client can reach.
@@ -237,8 +264,12 @@ impl Session {
             .streams()
             .filter(|stream| stream.serves() && stream.settings.partitions.is_some() && stream.name.region().is_none());
         let known = streams.filter(|stream| self.denial(KNOWS_STREAM, Some(&stream.name)).is_none());
-        known.map(|stream| TopicName(text(stream.name.as_str()))).collect()
+        known.map(|stream| topic_name(stream)).collect()
     }
+}
+
+fn requested_id(topic: &MetadataRequestTopic) -> Option<Uuid> {
+    Some(topic.topic_id).filter(|id| !id.is_nil() && topic.name.as_ref().is_none_or(|name| name.is_empty()))
 }
 
 fn partitions(stream: &Stream, cluster: &dyn ClusterView, up: &[NodeId]) -> Vec<MetadataResponsePartition> {

@@ -9,11 +9,12 @@
 //! writers, so a batch has a part for several shards. Each part has the producer's [`sequence`], and so each shard knows a
 //! retry of its part.
 //!
-//! A [`round`] has the requests that a connection has received together. Its small batches for a topic are [`merge`]d into
-//! shared log entries. This file writes a single batch, which covers every other case.
+//! A [`round`] has the requests that a connection has received together. Its batches for a topic are [`merge`]d into
+//! shared log entries, and sent [`ahead`]. This file writes a single batch, which covers every other case.
 //!
 //! Holds: no part of a batch is written before all parts of its predecessor are, on whichever node either arrives.
 
+mod ahead;
 mod divide;
 mod epochs;
 mod merge;
@@ -47,7 +48,7 @@ use crate::wire::batch::Batch;
 use divide::Division;
 use epochs::Admission;
 pub(crate) use epochs::Epochs;
-pub(crate) use round::ROUND_REQUESTS_MAX;
+pub(crate) use round::{ROUND_REQUESTS_MAX, Round};
 use route::Route;
 use sequence::{Known, Numbered, Start, Windows};
 
@@ -312,6 +313,7 @@ impl Write<'_> {
                 producer_id: self.producer.to_le_bytes().to_vec().into(),
                 sequence: start.numbered.tag(),
                 has_gaps: true,
+                follows: None,
                 is_retry: self.is_retry,
             };
             let client = &self.session.front.parts.node.client;

@@ -9,12 +9,14 @@ mod alter;
 mod configs;
 mod create;
 mod describe;
+pub(crate) mod ids;
 pub(crate) mod missing;
 
 use std::time::Duration;
 
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreatePartitionsResponse, DeleteTopicsRequest, DeleteTopicsResponse, DescribeAclsRequest,
@@ -38,16 +40,29 @@ const RESOURCE_BROKER: i8 = 4;
 impl Session {
     pub(crate) async fn delete_topics(&self, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
         let mut results = Vec::new();
-        for topic in request.topic_names {
-            let deleted = async {
-                let name = stream_name(&topic)?;
-                self.permit(Code::TopicDenied, &[&["DeleteStream"]], Some(&name))?;
-                self.audited(&name, async { Ok(self.front.parts.node.client.streams().delete(&name).await?) }).await
-            };
-            let code = self.code(&deleted.await);
-            results.push(DeletableTopicResult::default().with_name(Some(topic)).with_error_code(code));
+        let named = request.topic_names.into_iter().map(|name| DeleteTopicState::default().with_name(Some(name)));
+        for mut topic in Vec::from_iter(named.chain(request.topics)) {
+            let (code, why) = self.code_and_text(&self.delete_topic(&mut topic).await);
+            let result = DeletableTopicResult::default().with_name(topic.name).with_topic_id(topic.topic_id);
+            results.push(result.with_error_code(code).with_error_message(why));
         }
         DeleteTopicsResponse::default().with_responses(results)
+    }
+
+    /// Fills in the name of a topic that is identified by its ID.
+    async fn delete_topic(&self, topic: &mut DeleteTopicState) -> Result<()> {
+        let mut streams = self.front.parts.node.client.streams();
+        let name = match (&topic.name, topic.topic_id.is_nil()) {
+            (Some(name), true) => stream_name(name)?,
+            (None, false) => {
+                let stream = self.known_topic(topic.topic_id)?;
+                streams = streams.incarnation(stream.id);
+                stream_name(topic.name.insert(ids::topic_name(&stream)))?
+            }
+            _ => return Err(Code::InvalidRequest.because("specify either the name or the ID of a topic")),
+        };
+        self.permit(Code::TopicDenied, &[&["DeleteStream"]], Some(&name))?;
+        self.audited(&name, async { Ok(streams.delete(&name).await?) }).await
     }
 
     pub(crate) async fn create_partitions(&self, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
@@ -104,11 +119,15 @@ impl Session {
 
     /// Applies the operations to this incarnation of the stream, in order, as one audited change.
     async fn change_topic(&self, stream: &Stream, operations: Vec<CatalogOperation>, if_invalid: Code) -> Result<()> {
+        let guarded = operations.into_iter().map(Box::new).map(|operation| CatalogOperation::OfIncarnation {
+            stream: stream.name.clone(),
+            id: stream.id,
+            operation,
+        });
+        let operations = CatalogOperation::together(guarded.collect(), self.catalog().feature_level());
         let changing = async {
             for operation in operations {
-                let operation = Box::new(operation);
-                let guarded = CatalogOperation::OfIncarnation { stream: stream.name.clone(), id: stream.id, operation };
-                self.change_catalog(guarded, if_invalid).await?;
+                self.change_catalog(operation, if_invalid).await?;
             }
             Ok(())
         };

@@ -4,11 +4,11 @@
 //! checked first. Record [`batch`]es are read and written here, because that crate keeps only one header of each name and
 //! [unpacks](codecs) without a bound.
 //!
-//! Clients ask which versions a server has, and all still know the older ones. A newer version is listed only if a client
-//! or a feature needs it.
+//! The front serves the versions of Kafka 4.0, because a client that is pinned to a broker release sends them without
+//! asking. Clients that ask are offered a newer version only if they need it: see docs/decisions/kafka.md.
 
 pub(crate) mod batch;
-mod codecs;
+pub(crate) mod codecs;
 pub(crate) mod consumer;
 pub(crate) mod parts;
 mod shape;
@@ -19,15 +19,19 @@ use std::ops::RangeInclusive;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+use thalweg_access::cut_for_log;
+use thalweg_types::visible;
 
 pub(crate) use shape::ENTRIES_MAX;
-use shape::Field::{self, Blob, Fixed, List, Since, Text, Until, Values};
+use shape::Field::{self, Blob, Fixed, List, Since, Tagged, Text, Until, Values};
 
 /// One kind of request.
 pub(crate) struct Api {
     pub(crate) key: ApiKey,
     pub(crate) name: &'static str,
     pub(crate) versions: RangeInclusive<i16>,
+    /// The highest version that ApiVersions reports.
+    pub(crate) offered: i16,
     shape: &'static [Field],
 }
 
@@ -38,27 +42,45 @@ impl Api {
 }
 
 macro_rules! apis {
-    ($($key:ident $versions:expr, $shape:expr;)*) => {
-        pub(crate) const APIS: &[Api] =
-            &[$(Api { key: ApiKey::$key, name: stringify!($key), versions: $versions, shape: &$shape },)*];
+    ($($key:ident $versions:expr, offers $offered:literal, $shape:expr;)*) => {
+        pub(crate) const APIS: &[Api] = &[$(
+            Api { key: ApiKey::$key, name: stringify!($key), versions: $versions, offered: $offered, shape: &$shape },
+        )*];
     };
 }
 
 const NUMBERS: Field = Values(&Fixed(4));
 const NAMES: Field = Values(&Text);
+const UUID: Field = Fixed(16);
+const PARTITIONS: Field = List(&[Text, NUMBERS]);
 
 apis! {
-    Produce 3..=8, [Text, Fixed(6), List(&[Text, List(&[Fixed(4), Blob])])];
-    Fetch 4..=12, [
-        Fixed(17),
+    Produce 3..=12, offers 8, [Text, Fixed(6), List(&[Text, List(&[Fixed(4), Blob])])];
+    Fetch 4..=17, offers 12, [
+        Until(14, &Fixed(4)),
+        Fixed(13),
         Since(7, &Fixed(8)),
-        List(&[Text, List(&[Fixed(16), Since(5, &Fixed(8)), Since(9, &Fixed(4)), Since(12, &Fixed(4))])]),
-        Since(7, &List(&[Text, NUMBERS])),
+        List(&[
+            Until(12, &Text),
+            Since(13, &UUID),
+            List(&[Fixed(16), Since(5, &Fixed(8)), Since(9, &Fixed(4)), Since(12, &Fixed(4)), Tagged(0, 16)]),
+        ]),
+        Since(7, &List(&[Until(12, &Text), Since(13, &UUID), NUMBERS])),
         Since(11, &Text),
     ];
-    ListOffsets 1..=7, [Fixed(4), Since(2, &Fixed(1)), List(&[Text, List(&[Fixed(12), Since(4, &Fixed(4))])])];
-    Metadata 0..=8, [List(&[Text]), Since(4, &Fixed(1)), Since(8, &Fixed(2))];
-    OffsetCommit 2..=7, [
+    ListOffsets 1..=10, offers 7, [
+        Fixed(4),
+        Since(2, &Fixed(1)),
+        List(&[Text, List(&[Fixed(12), Since(4, &Fixed(4))])]),
+        Since(10, &Fixed(4)),
+    ];
+    Metadata 0..=13, offers 8, [
+        List(&[Since(10, &UUID), Text]),
+        Since(4, &Fixed(1)),
+        Since(8, &Until(10, &Fixed(1))),
+        Since(8, &Fixed(1)),
+    ];
+    OffsetCommit 2..=9, offers 7, [
         Text,
         Fixed(4),
         Text,
@@ -66,30 +88,39 @@ apis! {
         Until(4, &Fixed(8)),
         List(&[Text, List(&[Fixed(12), Since(6, &Fixed(4)), Text])]),
     ];
-    OffsetFetch 1..=5, [Text, List(&[Text, NUMBERS])];
-    FindCoordinator 0..=2, [Text, Since(1, &Fixed(1))];
-    JoinGroup 0..=5, [Text, Fixed(4), Since(1, &Fixed(4)), Text, Since(5, &Text), Text, List(&[Text, Blob])];
-    Heartbeat 0..=3, [Text, Fixed(4), Text, Since(3, &Text)];
-    LeaveGroup 0..=3, [Text, Until(2, &Text), Since(3, &List(&[Text, Text]))];
-    SyncGroup 0..=3, [Text, Fixed(4), Text, Since(3, &Text), List(&[Text, Blob])];
-    DescribeGroups 0..=4, [NAMES, Since(3, &Fixed(1))];
-    ListGroups 0..=5, [Since(4, &NAMES), Since(5, &NAMES)];
-    SaslHandshake 0..=1, [Text];
-    ApiVersions 0..=3, [];
-    CreateTopics 2..=5, [List(&[Text, Fixed(6), List(&[Fixed(4), NUMBERS]), List(&[Text, Text])]), Fixed(5)];
-    DeleteTopics 1..=3, [NAMES, Fixed(4)];
-    InitProducerId 0..=1, [Text, Fixed(4)];
-    DescribeConfigs 1..=3, [List(&[Fixed(1), Text, NAMES]), Fixed(1), Since(3, &Fixed(1))];
-    SaslAuthenticate 0..=1, [Blob];
-    CreatePartitions 0..=1, [List(&[Text, Fixed(4), List(&[NUMBERS])]), Fixed(5)];
-    DeleteGroups 0..=1, [NAMES];
-    DeleteRecords 0..=2, [List(&[Text, List(&[Fixed(12)])]), Fixed(4)];
-    DescribeAcls 1..=3, [Fixed(1), Text, Fixed(1), Text, Text, Fixed(2)];
-    AlterConfigs 0..=2, [List(&[Fixed(1), Text, List(&[Text, Text])]), Fixed(1)];
-    IncrementalAlterConfigs 0..=1, [List(&[Fixed(1), Text, List(&[Text, Fixed(1), Text])]), Fixed(1)];
-    OffsetDelete 0..=0, [Text, List(&[Text, List(&[Fixed(4)])])];
+    OffsetFetch 1..=9, offers 5, [
+        Until(7, &Text),
+        Until(7, &PARTITIONS),
+        Since(8, &List(&[Text, Since(9, &Text), Since(9, &Fixed(4)), PARTITIONS])),
+        Since(7, &Fixed(1)),
+    ];
+    FindCoordinator 0..=6, offers 2, [Until(3, &Text), Since(1, &Fixed(1)), Since(4, &NAMES)];
+    JoinGroup 0..=9, offers 5, [
+        Text, Fixed(4), Since(1, &Fixed(4)), Text, Since(5, &Text), Text, List(&[Text, Blob]), Since(8, &Text),
+    ];
+    Heartbeat 0..=4, offers 3, [Text, Fixed(4), Text, Since(3, &Text)];
+    LeaveGroup 0..=5, offers 3, [Text, Until(2, &Text), Since(3, &List(&[Text, Text, Since(5, &Text)]))];
+    SyncGroup 0..=5, offers 3, [
+        Text, Fixed(4), Text, Since(3, &Text), Since(5, &Text), Since(5, &Text), List(&[Text, Blob]),
+    ];
+    DescribeGroups 0..=6, offers 4, [NAMES, Since(3, &Fixed(1))];
+    ListGroups 0..=5, offers 5, [Since(4, &NAMES), Since(5, &NAMES)];
+    SaslHandshake 0..=1, offers 1, [Text];
+    ApiVersions 0..=4, offers 4, [];
+    CreateTopics 2..=7, offers 5, [List(&[Text, Fixed(6), List(&[Fixed(4), NUMBERS]), List(&[Text, Text])]), Fixed(5)];
+    DeleteTopics 1..=6, offers 3, [Until(5, &NAMES), Since(6, &List(&[Text, UUID])), Fixed(4)];
+    InitProducerId 0..=5, offers 1, [Text, Fixed(4), Since(3, &Fixed(10))];
+    DescribeConfigs 1..=4, offers 3, [List(&[Fixed(1), Text, NAMES]), Fixed(1), Since(3, &Fixed(1))];
+    SaslAuthenticate 0..=2, offers 1, [Blob];
+    CreatePartitions 0..=3, offers 1, [List(&[Text, Fixed(4), List(&[NUMBERS])]), Fixed(5)];
+    DeleteGroups 0..=2, offers 1, [NAMES];
+    DeleteRecords 0..=2, offers 2, [List(&[Text, List(&[Fixed(12)])]), Fixed(4)];
+    DescribeAcls 1..=3, offers 3, [Fixed(1), Text, Fixed(1), Text, Text, Fixed(2)];
+    AlterConfigs 0..=2, offers 2, [List(&[Fixed(1), Text, List(&[Text, Text])]), Fixed(1)];
+    IncrementalAlterConfigs 0..=1, offers 1, [List(&[Fixed(1), Text, List(&[Text, Fixed(1), Text])]), Fixed(1)];
+    OffsetDelete 0..=0, offers 0, [Text, List(&[Text, List(&[Fixed(4)])])];
     // It is never decoded, and always refused. If it is not listed, librdkafka waits for ever without an error.
-    ConsumerGroupHeartbeat 0..=1, [];
+    ConsumerGroupHeartbeat 0..=1, offers 1, [];
 }
 
 /// A request whose header is read.
@@ -109,19 +140,27 @@ impl Request {
         let header = kafka_protocol::messages::RequestHeader::decode(&mut frame, 1);
         let header = header.map_err(|_| "the request does not use the Kafka protocol".to_owned())?;
         let (key, version) = (header.request_api_key, header.request_api_version);
-        let api = APIS
-            .iter()
-            .find(|api| api.key as i16 == key)
-            .ok_or_else(|| format!("Kafka API key {key} is not supported"))?;
+        let client_id = header.client_id.unwrap_or_default();
+        let sender = || format!("client `{}` sent", visible(cut_for_log(&client_id)));
+        let api = APIS.iter().find(|api| api.key as i16 == key).ok_or_else(|| {
+            let name = ApiKey::try_from(key).map_or("a request".to_owned(), |known| format!("{known:?}"));
+            format!("{} {name}, but Kafka API key {key} is not supported", sender())
+        })?;
         // A client asks for the versions in its own newest one.
         if !api.versions.contains(&version) && api.key != ApiKey::ApiVersions {
-            return Err(format!("version {version} of {} is not supported: upgrade the client", api.name));
+            return Err(format!(
+                "{} unsupported version {version} of {}; the node serves versions {} to {}: use a client that \
+                 negotiates versions, or set its broker version to one from 2.4 to 4.0",
+                sender(),
+                api.name,
+                api.versions.start(),
+                api.versions.end()
+            ));
         }
         if api.versions.contains(&version) && api.is_flexible(version) {
             let tagged = shape::tagged_bytes(&frame).map_err(|why| format!("malformed request header: {why}"))?;
             frame.advance(tagged);
         }
-        let client_id = header.client_id.unwrap_or_default();
         let entries = shape::check(&frame, api.shape, version, api.is_flexible(version));
         Ok(Request { api, version, client_id, correlation_id: header.correlation_id, body: frame, entries })
     }
@@ -132,6 +171,12 @@ impl Request {
 
     pub(crate) fn body_bytes(&self) -> usize {
         self.body.len()
+    }
+
+    /// The name in an ApiVersions request, which has no lists. A malformed request is answered all the same.
+    pub(crate) fn client_software(&self) -> Option<StrBytes> {
+        let request = kafka_protocol::messages::ApiVersionsRequest::decode(&mut self.body.clone(), self.version);
+        request.ok().map(|request| request.client_software_name)
     }
 
     /// Decodes the message, which is then all that keeps the frame in memory.
@@ -221,7 +266,7 @@ mod tests {
             Values(field) => twice(example_of(*field, version, is_flexible)),
             Since(first, field) if version >= first => example_of(*field, version, is_flexible),
             Until(last, field) if version <= last => example_of(*field, version, is_flexible),
-            Since(..) | Until(..) => Vec::new(),
+            Since(..) | Until(..) | Tagged(..) => Vec::new(),
         }
     }
 
@@ -245,6 +290,12 @@ mod tests {
     }
 
     #[test]
+    fn a_tagged_field_that_the_library_decodes_must_have_its_size() {
+        let is_valid = |body: &[u8]| shape::check(body, &[Tagged(0, 2)], 0, true).is_ok();
+        assert!(is_valid(&[1, 0, 2, 7, 7]) && is_valid(&ONE_TAGGED_FIELD) && !is_valid(&[1, 0, 1, 7]));
+    }
+
+    #[test]
     fn flexible_headers_have_tagged_fields_except_in_the_answer_to_api_versions() {
         let frame = |key, version, body: &[u8]| {
             let frame = [&[0, key, 0, version, 0, 0, 0, 9, 0, 1, b'c'][..], &ONE_TAGGED_FIELD, body].concat();
@@ -262,7 +313,7 @@ mod tests {
         #[test]
         fn a_changed_message_is_refused_or_decoded_whole(
             api: prop::sample::Index,
-            version in 0i16..=12,
+            version in 0i16..=17,
             changes in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 0..4),
         ) {
             let api = api.get(APIS);

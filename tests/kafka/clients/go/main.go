@@ -1,4 +1,5 @@
-// The two clients for Go, with the commands of programs.py after the word franz-go or sarama.
+// The two clients for Go, with the commands of programs.py after the word franz-go or sarama. With a suffix
+// such as @2.8.0, they send the request versions of that broker release without asking.
 package main
 
 import (
@@ -14,6 +15,7 @@ import (
 
 	"github.com/IBM/sarama"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kversion"
 )
 
 type client interface {
@@ -25,8 +27,23 @@ type record struct{ key, value string }
 
 func main() {
 	servers := strings.Split(os.Args[3], ",")
-	clients := map[string]client{"franz-go": franzGo{servers}, "sarama": saramaClient{servers}}
-	if err := run(clients[os.Args[1]], os.Args[2], os.Args[4], os.Args[5:]); err != nil {
+	options := []kgo.Opt{kgo.SeedBrokers(servers...)}
+	config := sarama.NewConfig()
+	name, release, isPinned := strings.Cut(os.Args[1], "@")
+	if isPinned {
+		const apiVersions = 18
+		versions := kversion.FromString(release)
+		versions.SetMaxKeyVersion(apiVersions, -1)
+		options = append(options, kgo.MaxVersions(versions), kgo.DisableClientMetrics())
+		version, err := sarama.ParseKafkaVersion(release)
+		if err != nil {
+			log.Fatal(err)
+		}
+		config.Version = version
+		config.ApiVersionsRequest = false
+	}
+	clients := map[string]client{"franz-go": franzGo{options}, "sarama": saramaClient{servers, config}}
+	if err := run(clients[name], os.Args[2], os.Args[4], os.Args[5:]); err != nil {
 		log.Fatal(err)
 	}
 }
@@ -51,10 +68,10 @@ func show(partition int32, offset int64, key, value []byte) {
 	fmt.Printf("%d\t%d\t%s\t%s\n", partition, offset, key, value)
 }
 
-type franzGo struct{ servers []string }
+type franzGo struct{ options []kgo.Opt }
 
 func (f franzGo) write(topic string, records []record) error {
-	client, err := kgo.NewClient(kgo.SeedBrokers(f.servers...), kgo.DefaultProduceTopic(topic))
+	client, err := kgo.NewClient(append(f.options, kgo.DefaultProduceTopic(topic))...)
 	if err != nil {
 		return err
 	}
@@ -67,7 +84,7 @@ func (f franzGo) write(topic string, records []record) error {
 }
 
 func (f franzGo) read(topic, group string, count int) error {
-	client, err := kgo.NewClient(kgo.SeedBrokers(f.servers...), kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group))
+	client, err := kgo.NewClient(append(f.options, kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group))...)
 	if err != nil {
 		return err
 	}
@@ -85,10 +102,14 @@ func (f franzGo) read(topic, group string, count int) error {
 	return client.CommitUncommittedOffsets(context.Background())
 }
 
-type saramaClient struct{ servers []string }
+type saramaClient struct {
+	servers []string
+	config  *sarama.Config
+}
 
 func (s saramaClient) write(topic string, records []record) error {
-	producer, err := sarama.NewSyncProducer(s.servers, nil)
+	s.config.Producer.Return.Successes = true
+	producer, err := sarama.NewSyncProducer(s.servers, s.config)
 	if err != nil {
 		return err
 	}
@@ -101,9 +122,8 @@ func (s saramaClient) write(topic string, records []record) error {
 }
 
 func (s saramaClient) read(topic, group string, count int) error {
-	config := sarama.NewConfig()
-	config.Consumer.Offsets.Initial = sarama.OffsetOldest
-	consumer, err := sarama.NewConsumerGroup(s.servers, group, config)
+	s.config.Consumer.Offsets.Initial = sarama.OffsetOldest
+	consumer, err := sarama.NewConsumerGroup(s.servers, group, s.config)
 	if err != nil {
 		return err
 	}

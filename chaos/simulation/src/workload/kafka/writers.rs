@@ -1,6 +1,7 @@
 //! Idempotent producers of Kafka, and a native one that writes into the same topic.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
@@ -76,9 +77,14 @@ pub(super) async fn produce(mut actor: Actor, partition: Partition) {
             sequence += count as i32;
         }
         let shared = actor.shared.clone();
+        // Requests that arrive together are merged, and those that arrive apart are pipelined.
+        let gap = Duration::from_millis(actor.random.random_range(0..4));
         let sending = async |connection: &mut Connection| {
             for batch in &waiting {
                 connection.produce(partition, &batch.records()).await?;
+                if !gap.is_zero() {
+                    tokio::time::sleep(gap).await;
+                }
             }
             while let Some(batch) = waiting.front() {
                 shared.acknowledge(partition, connection.produced().await?, &batch.marks);

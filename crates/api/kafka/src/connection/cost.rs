@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
 
-use kafka_protocol::messages::{ApiKey, MetadataRequest};
+use kafka_protocol::messages::{ApiKey, MetadataRequest, OffsetFetchRequest};
 use thalweg_memory::Share;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{block_in_place, yield_now};
@@ -74,6 +74,10 @@ impl Session {
             // These search all streams.
             ApiKey::ListGroups => listed + EXPENSIVE_ENTRIES,
             ApiKey::OffsetFetch if listed == 0 => EXPENSIVE_ENTRIES,
+            ApiKey::OffsetFetch if listed < EXPENSIVE_ENTRIES => {
+                let groups = request.decode::<OffsetFetchRequest>().unwrap_or_default().groups;
+                listed + groups.iter().filter(|group| group.topics.is_none()).count() * EXPENSIVE_ENTRIES
+            }
             _ => listed,
         };
         Cost { memory: entries.min(ENTRIES_MAX), cpu: entries }
@@ -84,9 +88,18 @@ impl Session {
         self.hidden_cost.fetch_max(entries, Ordering::Relaxed);
     }
 
+    /// Reserves the memory for [`Session::admit`] if it is free now.
+    pub(super) fn try_reserve(&mut self, cost: Cost) -> bool {
+        if cost.memory <= FREE_ENTRIES_MAX {
+            return true;
+        }
+        self.held.message = self.shares.messages.try_reserve(cost.memory * ENTRY_BYTES);
+        self.held.message.is_some()
+    }
+
     /// Reserves the memory of a request, and decides where it runs.
     pub(super) async fn admit(&mut self, cost: Cost) -> Runner {
-        if cost.memory > FREE_ENTRIES_MAX {
+        if cost.memory > FREE_ENTRIES_MAX && self.held.message.is_none() {
             self.held.message = Some(self.shares.messages.reserve(cost.memory * ENTRY_BYTES).await);
         }
         let entries = cost.cpu.max(std::mem::take(self.hidden_cost.get_mut()));
@@ -103,6 +116,7 @@ impl Session {
 }
 
 /// Where a request computes.
+#[derive(Clone)]
 pub(super) enum Runner {
     Inline,
     Apart { turns: Share, entries: usize },

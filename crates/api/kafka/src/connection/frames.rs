@@ -143,10 +143,20 @@ impl Frames {
         self.complete.drain(..count).collect()
     }
 
+    /// Waits for the next round. Returns `None` if the next request is of another kind, or cannot be read ahead.
+    pub(super) async fn next_round(&mut self, io: &mut (impl AsyncRead + Unpin)) -> Option<Vec<Frame>> {
+        self.read_up_to(1, io).await;
+        self.complete.front().filter(|frame| frame.is_produce())?;
+        self.complete.pop_front().map(|first| self.round(first, io))
+    }
+
     /// Reads further requests until a limit is reached. Call it only while a Produce request is being processed.
     pub(super) async fn read_ahead(&mut self, io: &mut (impl AsyncRead + Unpin)) {
-        while self.is_trusted && self.complete.len() < ROUND_REQUESTS_MAX && self.complete.iter().all(Frame::is_produce)
-        {
+        self.read_up_to(ROUND_REQUESTS_MAX, io).await;
+    }
+
+    async fn read_up_to(&mut self, count: usize, io: &mut (impl AsyncRead + Unpin)) {
+        while self.is_trusted && self.complete.len() < count && self.complete.iter().all(Frame::is_produce) {
             let Some(length) = self.read_length(io).await else { return };
             if self.partial.is_none() {
                 let held: usize = self.complete.iter().map(|frame| frame.bytes.len()).sum();

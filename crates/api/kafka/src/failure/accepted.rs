@@ -44,9 +44,10 @@ fn accepted(request: ApiKey) -> Accepted {
             ],
         ),
         // `FetchCollector`
-        ApiKey::Fetch => {
-            (&[NotLeader, Storage], &[Unknown, OffsetOutOfRange, CorruptMessage, UnknownTopic, TopicDenied])
-        }
+        ApiKey::Fetch => (
+            &[NotLeader, Storage],
+            &[Unknown, OffsetOutOfRange, CorruptMessage, UnknownTopic, UnknownTopicId, TopicDenied],
+        ),
         // `OffsetFetcherUtils` and `ListOffsetsHandler`
         ApiKey::ListOffsets => (
             &[LeaderNotAvailable, NotLeader, Storage],
@@ -58,9 +59,10 @@ fn accepted(request: ApiKey) -> Accepted {
             &[Unknown, OffsetOutOfRange, UnknownTopic, InvalidTopic, TopicDenied, UnsupportedVersion, PolicyViolation],
         ),
         // `Metadata` and `PartitionLeaderStrategy`
-        ApiKey::Metadata => {
-            (&[LeaderNotAvailable], &[Unknown, UnknownTopic, InvalidTopic, TopicDenied, PolicyViolation])
-        }
+        ApiKey::Metadata => (
+            &[LeaderNotAvailable],
+            &[Unknown, UnknownTopic, UnknownTopicId, InvalidTopic, TopicDenied, PolicyViolation],
+        ),
         // `AbstractCoordinator` and `TransactionManager`
         ApiKey::FindCoordinator => {
             (&[CoordinatorNotAvailable], &[Unknown, InvalidGroupId, GroupDenied, TransactionDenied])
@@ -156,6 +158,7 @@ fn accepted(request: ApiKey) -> Accepted {
                 InvalidRequest,
                 PolicyViolation,
                 SecurityDisabled,
+                UnknownTopicId,
             ],
         ),
     };

@@ -39,6 +39,10 @@ pub(super) fn streams_of<'c>(catalog: &'c Catalog, group: &'c str) -> impl Itera
         .map(|stream| &stream.name)
 }
 
+/// The state of a group that does not exist, and the version of DescribeGroups from which that is also an error.
+const DEAD: &str = "Dead";
+const NOT_FOUND_SINCE: i16 = 6;
+
 impl Session {
     /// Clients ask every node. The coordinator names all groups.
     pub(crate) fn list_groups(&self, request: &ListGroupsRequest) -> ListGroupsResponse {
@@ -95,7 +99,9 @@ impl Session {
         let names = BTreeSet::from_iter(request.groups);
         let groups = names.into_iter().map(|name| {
             let described = self.described(&name);
-            let code = self.code(&described);
+            let is_missing =
+                self.version >= NOT_FOUND_SINCE && described.as_ref().is_ok_and(|it| &*it.group_state == DEAD);
+            let code = if is_missing { Code::GroupNotFound as i16 } else { self.code(&described) };
             described.unwrap_or_default().with_error_code(code).with_group_id(name)
         });
         DescribeGroupsResponse::default().with_groups(groups.collect())
@@ -111,7 +117,7 @@ impl Session {
             // While its consumers have named no topic, only the offsets show whose group it is.
             let is_known_by_offsets = !saved.is_empty() && group.topics().is_empty() && !group.has_workers();
             if (group.is_empty() || is_known_by_offsets) && !sees_offsets {
-                return Ok(DescribedGroup::default().with_group_state(text("Dead")));
+                return Ok(DescribedGroup::default().with_group_state(text(DEAD)));
             }
             let (state, protocol) = group.state();
             let members = group.members().map(|(id, member)| {

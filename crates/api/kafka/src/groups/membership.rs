@@ -10,8 +10,8 @@ use bytes::Bytes;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{
-    BrokerId, FindCoordinatorRequest, FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest,
-    JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
+    BrokerId, FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse,
+    LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
 use thalweg_access::{READ_RECORDS, cut_for_log};
 use thalweg_catalog::{FeatureLevel, Refusal, check_kafka_group_name, kafka_group_level};
@@ -39,14 +39,14 @@ pub(super) fn check_name(group: &str) -> Result<()> {
 }
 
 impl Session {
-    pub(crate) fn find_coordinator(&self, request: &FindCoordinatorRequest) -> FindCoordinatorResponse {
+    pub(super) fn find_coordinator(&self, key_type: i8, key: &str) -> FindCoordinatorResponse {
         let found = || {
-            if request.key_type != 0 {
+            if key_type != 0 {
                 return Err(Failure::no_transactions());
             }
-            self.permit_group(&request.key)?;
+            self.permit_group(key)?;
             // This is the only answer about a group that has room for a text.
-            check_name(&request.key)?;
+            check_name(key)?;
             let cluster = (self.front.parts.cluster)();
             let leader = self.brokers(&*cluster).into_iter().find(|broker| Some(broker.node) == cluster.controller());
             leader.ok_or_else(|| Code::CoordinatorNotAvailable.because("the controller has no leader"))
@@ -76,6 +76,7 @@ impl Session {
             })
         };
         let joined = joined.await;
+        let protocol_type = joined.is_ok().then(|| text(request.protocol_type.as_str()));
         drop(request);
         self.held = Held::default();
         let joined = async { joined?.await.map_err(|_| Code::NotCoordinator)? }.await;
@@ -88,6 +89,7 @@ impl Session {
         });
         answer
             .with_generation_id(generation)
+            .with_protocol_type(protocol_type)
             .with_protocol_name(Some(text(protocol)))
             .with_leader(text(leader))
             .with_members(members.collect())
@@ -201,11 +203,16 @@ impl Session {
             generation: request.generation_id,
         };
         let assignments = request.assignments.iter().map(|it| (it.member_id.as_str(), &it.assignment[..])).collect();
-        let assigned = self.in_group(&request.group_id, |group, now| group.sync(from, assignments, now));
+        let mut answer = SyncGroupResponse::default();
+        let assigned = self.in_group(&request.group_id, |group, now| {
+            answer.protocol_type = Some(text(group.protocol_type()));
+            answer.protocol_name = Some(text(group.state().1));
+            group.sync(from, assignments, now)
+        });
         drop(request);
         self.held = Held::default();
         let assigned = async { assigned?.await.map_err(|_| Code::NotCoordinator)? }.await;
-        SyncGroupResponse::default().with_error_code(self.code(&assigned)).with_assignment(assigned.unwrap_or_default())
+        answer.with_error_code(self.code(&assigned)).with_assignment(assigned.unwrap_or_default())
     }
 
     pub(crate) fn heartbeat(&self, request: &HeartbeatRequest) -> HeartbeatResponse {

@@ -1,13 +1,16 @@
 //! Writes several batches of a round that go to the same shard of a topic as one log entry.
 //!
-//! Only the ordinary case is merged: each batch directly follows the last one that the connection has written for its
+//! Only the ordinary case is merged: each batch directly follows the last one that the connection has sent for its
 //! producer, and the partition is still in the same shard. The shard accepts all batches or none. If anything fails, each
 //! batch is written separately under the same tag, which finds out its own outcome.
 //!
 //! Holds: an entry has the batches of one producer for each partition, in their order.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
 use thalweg_client::internal::append_merged;
 use thalweg_memory::Reservation;
 use thalweg_proto::convert::to_shard_ref;
@@ -34,12 +37,24 @@ const ENTRY_BYTES_MAX: usize = 3 * 1024 * 1024;
 /// The size of a compressed batch is known only after it is unpacked.
 const ASSUMED_COMPRESSION_RATIO: usize = 4;
 
-/// What became of the mergeable batches of a group.
-pub(super) enum MergeOutcome {
-    /// The position of each batch, lane by lane.
-    Written(Vec<Written>),
-    NotApplied,
-    PerhapsApplied,
+/// Lanes whose mergeable batches share an entry.
+pub(super) struct Group {
+    pub(super) lanes: Vec<Lane>,
+    /// Set if the entry was sent ahead.
+    pub(super) attempt: Option<Attempt>,
+}
+
+/// The outcome of the call that appends an entry.
+pub(super) type Attempt = Shared<BoxFuture<'static, Result<Arc<Stored>, Failed>>>;
+
+pub(super) struct Stored {
+    response: AppendMergedResponse,
+    append_time_ms: Option<i64>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Failed {
+    pub(super) perhaps_applied: bool,
 }
 
 /// What a lane would add to an entry.
@@ -76,11 +91,40 @@ impl Lane {
         let bytes = self.merged().map(|incoming| estimated_bytes(&incoming.batch)).sum();
         Some(Load { shard: (route.stream.id, route.shard?), bytes, batches: self.mergeable })
     }
+
+    /// How many of the mergeable batches fit into one entry. The first one always does.
+    fn fitting(&self) -> usize {
+        let mut bytes = 0;
+        let fitting = self.merged().take_while(|incoming| {
+            bytes += estimated_bytes(&incoming.batch);
+            bytes <= LANE_BYTES_MAX
+        });
+        fitting.count().max(1).min(self.mergeable)
+    }
+
+    /// Moves the batches that do not fit into one entry to a lane that follows this one.
+    fn split_off_excess(&mut self) -> Option<Lane> {
+        self.mergeable = self.fitting();
+        let batches = self.batches.split_off(self.mergeable);
+        let follows = self.merged().last().map(|incoming| incoming.numbered);
+        (!batches.is_empty()).then_some(Lane { mergeable: batches.len(), batches, follows })
+    }
 }
 
-/// Divides the lanes into groups whose mergeable batches share an entry.
-pub(super) fn groups(lanes: Vec<Lane>) -> Vec<Vec<Lane>> {
-    group_by_load(lanes, Lane::load)
+/// Divides the lanes into groups, with one entry per lane.
+pub(super) fn groups(mut lanes: Vec<Lane>) -> Vec<Group> {
+    lanes.iter_mut().for_each(|lane| lane.mergeable = lane.fitting());
+    group_by_load(lanes, Lane::load).into_iter().map(|lanes| Group { lanes, attempt: None }).collect()
+}
+
+/// Divides lanes that are mergeable as a whole. The first wave has the first entry of each partition, and so on.
+pub(super) fn waves(mut lanes: Vec<Lane>) -> Vec<Vec<Group>> {
+    let mut waves = Vec::new();
+    while !lanes.is_empty() {
+        let excess = lanes.iter_mut().filter_map(Lane::split_off_excess).collect();
+        waves.push(groups(std::mem::replace(&mut lanes, excess)));
+    }
+    waves
 }
 
 /// An item without a load, or with too large a load, forms a group of its own.
@@ -107,7 +151,9 @@ fn group_by_load<T>(items: Vec<T>, load_of: impl Fn(&T) -> Option<Load>) -> Vec<
 
 impl Session {
     /// Determines how many of the first batches of a lane may be merged, and gives them their final numbers.
-    pub(super) fn find_mergeable(&self, lane: &mut Lane) {
+    pub(super) fn find_mergeable(&self, lane: &mut Lane, in_flight: Option<Numbered>) {
+        lane.mergeable = 0;
+        lane.follows = in_flight;
         let Some((_, first)) = lane.batches.first() else { return };
         let Some(route) = first.route.as_ref().ok().filter(|route| route.shard.is_some()) else { return };
         let producer = first.producer;
@@ -115,12 +161,11 @@ impl Session {
         let mut last = None;
         if let Some(id_and_epoch) = first.batch.producer {
             let Some(confirmed) = self.confirm_last(producer, id_and_epoch, route) else { return };
-            last = Some(confirmed);
+            last = in_flight.or(Some(confirmed));
         }
-        let mut bytes = 0;
         for (_, incoming) in &mut lane.batches {
-            bytes += estimated_bytes(&incoming.batch);
-            if incoming.producer != producer || incoming.route.is_err() || bytes > LANE_BYTES_MAX {
+            let bytes = estimated_bytes(&incoming.batch);
+            if incoming.producer != producer || incoming.route.is_err() || bytes > ENTRY_BYTES_MAX {
                 break;
             }
             if let Some(last) = &mut last {
@@ -148,23 +193,23 @@ impl Session {
         Some(last)
     }
 
-    /// Makes one attempt to write the mergeable batches of a group, if there are several.
-    pub(super) async fn write_merged(&self, lanes: &[Lane], deadline: Instant) -> MergeOutcome {
-        let count: usize = lanes.iter().map(|lane| lane.mergeable).sum();
-        let Some(route) = lanes.first().and_then(Lane::route).filter(|_| count > 1 && Instant::now() < deadline) else {
-            return MergeOutcome::NotApplied;
-        };
+    /// Starts the only attempt to write the mergeable batches of a group. It runs in a task of its own, so that it
+    /// proceeds and returns its memory while the connection finishes an earlier round.
+    pub(super) fn attempt(&self, lanes: &[Lane], deadline: Instant) -> Option<Attempt> {
+        let route = lanes.first().and_then(Lane::route).filter(|_| Instant::now() < deadline)?;
         let append_time_ms = self.append_time_ms(&route.stream);
-        let Some((request, _memory)) = self.merged_request(lanes, route, append_time_ms) else {
-            return MergeOutcome::NotApplied;
-        };
-        match append_merged(&self.front.parts.node.client, &route.stream.name, request, deadline).await {
-            Ok(response) => MergeOutcome::Written(self.note_merged(lanes, &response, append_time_ms)),
-            Err(error) => {
-                tracing::debug!(stream = %route.stream.name, %error, "writing merged batches separately");
-                if error.perhaps_applied() { MergeOutcome::PerhapsApplied } else { MergeOutcome::NotApplied }
-            }
-        }
+        let (request, memory) = self.merged_request(lanes, route, append_time_ms)?;
+        let front = self.front.clone();
+        let stream = route.stream.clone();
+        let call = tokio::spawn(async move {
+            let outcome = append_merged(&front.parts.node.client, &stream.name, request, deadline).await;
+            drop(memory);
+            outcome.map(|response| Arc::new(Stored { response, append_time_ms })).map_err(|error| {
+                tracing::debug!(stream = %stream.name, %error, "writing merged batches separately");
+                Failed { perhaps_applied: error.perhaps_applied() }
+            })
+        });
+        Some(call.map(|joined| joined.unwrap_or(Err(Failed { perhaps_applied: true }))).boxed().shared())
     }
 
     /// Returns `None` if a batch is invalid, or the entry cannot be written now. The separate writes report the reason.
@@ -180,7 +225,9 @@ impl Session {
         let mut builder = BatchBuilder::with_capacity(capacity);
         let mut merged = Vec::new();
         let mut is_compressed = false;
-        for Incoming { batch, producer, numbered, route } in lanes.iter().flat_map(Lane::merged) {
+        let batches =
+            lanes.iter().flat_map(|lane| lane.merged().map(|incoming| (incoming, lane.follows.map(Numbered::tag))));
+        for (Incoming { batch, producer, numbered, route }, follows) in batches {
             let start = Start::new(*numbered);
             let division = route.as_ref().ok()?.division(*producer, &start, append_time_ms);
             division.add_to(&mut builder, batch).ok()?;
@@ -188,7 +235,12 @@ impl Session {
                 return None;
             }
             let producer_id = producer.to_le_bytes().to_vec().into();
-            merged.push(MergedBatch { producer_id, sequence: numbered.tag(), record_count: batch.record_count });
+            merged.push(MergedBatch {
+                producer_id,
+                sequence: numbered.tag(),
+                record_count: batch.record_count,
+                follows,
+            });
             is_compressed |= batch.is_compressed();
         }
         let batch = builder.finish()?;
@@ -199,12 +251,8 @@ impl Session {
     }
 
     /// Remembers the last batch of each producer, and returns the position of each batch.
-    fn note_merged(
-        &self,
-        lanes: &[Lane],
-        response: &AppendMergedResponse,
-        append_time_ms: Option<i64>,
-    ) -> Vec<Written> {
+    pub(super) fn note_merged(&self, lanes: &[Lane], stored: &Stored) -> Vec<Written> {
+        let Stored { ref response, append_time_ms } = *stored;
         let mut written = Vec::new();
         for lane in lanes {
             let Some((route, last)) = lane.route().zip(lane.merged().last()) else { continue };

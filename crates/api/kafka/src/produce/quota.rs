@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use thalweg_access::Flow;
 use thalweg_catalog::Stream;
 use tokio::time::{Instant, sleep_until};
@@ -21,10 +22,18 @@ pub(super) struct Bill {
     pub(super) stream: Arc<Stream>,
     /// An estimate of the records' bytes, which is exact unless they are compressed.
     pub(super) prepaid_bytes: usize,
+    pub(super) is_paid: bool,
     pub(super) unpacked: Tally,
 }
 
 impl Session {
+    /// Pays if the quotas accept the bytes at once.
+    pub(super) fn try_prepay(&self, bill: &mut Bill) -> bool {
+        let paying = self.meter.pay(Flow::Write, &bill.stream.name, bill.prepaid_bytes);
+        bill.is_paid = bill.is_paid || paying.now_or_never().is_some();
+        bill.is_paid
+    }
+
     /// Waits until the quotas accept the bytes. The wait ends early if another tenant needs the memory of the requests.
     pub(super) async fn prepay(&self, bill: &mut Bill, deadline: Instant) -> Result<()> {
         let stream = &bill.stream.name;
@@ -42,7 +51,7 @@ impl Session {
     }
 
     /// Corrects the estimate, and returns the pause that is due.
-    pub(super) fn settle(&self, bill: &Bill) -> Option<Pause> {
+    pub(super) fn settle(&self, bill: &mut Bill) -> Option<Pause> {
         let stream = &bill.stream.name;
         let bytes = bill.unpacked.bytes();
         if bytes > bill.prepaid_bytes {
@@ -50,6 +59,7 @@ impl Session {
         } else if bytes < bill.prepaid_bytes {
             self.meter.refund(Flow::Write, stream, bill.prepaid_bytes - bytes);
         }
+        bill.prepaid_bytes = bytes;
         self.meter.check(Flow::Write, stream).err().map(|throttle| Pause::new(stream, &throttle))
     }
 }

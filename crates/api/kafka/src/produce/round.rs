@@ -4,10 +4,11 @@
 //!   requests ──► a lane for each partition ──► groups of lanes ──► one merged entry ──► the other batches of each lane,
 //!                                              of the same shard                        one after the other
 //! ```
-//! Holds: a lane has the batches of its partition in the order of their requests, and starts a write only when its previous
-//! one has an outcome. A connection runs one round at a time.
+//! Holds: a lane has the batches of its partition in the order of their requests. A batch is written separately only when
+//! all earlier ones of its partition have an outcome.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,7 +19,8 @@ use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 use thalweg_catalog::{Catalog, FeatureLevel, Stream};
 use tokio::time::Instant;
 
-use super::merge::{self, MergeOutcome};
+use super::ahead::Ahead;
+use super::merge::{self, Group};
 use super::quota::Bill;
 use super::route::Route;
 use super::sequence::{Numbered, WINDOW_BATCHES};
@@ -55,66 +57,98 @@ pub(super) struct Lane {
     pub(super) batches: Vec<(Slot, Incoming)>,
     /// How many of the first ones may be part of a merged entry.
     pub(super) mergeable: usize,
+    /// The previous batch of the producer, if this lane is sent before that batch has an outcome.
+    pub(super) follows: Option<Numbered>,
 }
 
 /// A round whose requests are checked.
-#[derive(Default)]
-struct Round {
+pub(crate) struct Round {
+    pub(super) level: FeatureLevel,
+    pub(super) timeout: Duration,
+    acks: Vec<i16>,
     /// They report a failure for each batch until it has an outcome.
     responses: Vec<ProduceResponse>,
-    lanes: BTreeMap<(TopicName, i32), Lane>,
+    pub(super) lanes: BTreeMap<(TopicName, i32), Lane>,
     malformed: Outcomes,
-    bills: BTreeMap<TopicName, Bill>,
+    pub(super) bills: BTreeMap<TopicName, Bill>,
     expansion: Expansion,
+    /// Replaces `lanes` if the round is sent ahead.
+    pub(super) ahead: Ahead,
 }
 
 impl Session {
-    /// The response to each request, or `None` if the producer wants none. It can then only learn of a failure by the end
-    /// of its connection, for which the error gives the reason.
-    pub(crate) async fn produce(
-        &mut self,
-        requests: Vec<ProduceRequest>,
-    ) -> Vec<Result<Option<ProduceResponse>, String>> {
+    pub(crate) async fn check_round(&mut self, requests: Vec<ProduceRequest>) -> Round {
         let timeout_ms = requests.iter().map(|request| request.timeout_ms).min().unwrap_or(0);
-        let timeout = Duration::from_millis(timeout_ms.max(0) as u64).clamp(TIMEOUT_MIN, TIMEOUT_MAX);
-        let acks = Vec::from_iter(requests.iter().map(|request| request.acks));
         let names = Vec::from_iter(requests.iter().flat_map(|it| &it.topic_data).map(|topic| topic.name.as_str()));
         let catalog = self.catalog_with(names.into_iter()).await;
-        let deadline = Instant::now() + timeout;
-
-        let packed_bytes = requests.iter().flat_map(batches).map(<[u8]>::len).sum();
-        let mut round = Round { expansion: Expansion::new(packed_bytes), ..Round::default() };
+        let mut round = Round {
+            level: catalog.feature_level(),
+            timeout: Duration::from_millis(timeout_ms.max(0) as u64).clamp(TIMEOUT_MIN, TIMEOUT_MAX),
+            acks: requests.iter().map(|request| request.acks).collect(),
+            responses: Vec::new(),
+            lanes: BTreeMap::new(),
+            malformed: Outcomes::new(),
+            bills: BTreeMap::new(),
+            expansion: Expansion::new(requests.iter().flat_map(batches).map(<[u8]>::len).sum()),
+            ahead: Ahead::default(),
+        };
         // Only an idempotent producer is sure to retry, and to keep its order when it changes brokers.
-        let is_idempotent = !acks.contains(&0) && requests.iter().flat_map(batches).all(Batch::has_producer);
+        let is_idempotent = !round.acks.contains(&0) && requests.iter().flat_map(batches).all(Batch::has_producer);
         let refresh = if is_idempotent { self.take_refresh() } else { Ok(()) };
-        self.is_closing = refresh.is_err();
+        self.is_closing |= refresh.is_err();
         for request in requests {
             self.add_request(&mut round, &catalog, request, &refresh);
         }
-        let Round { mut responses, mut lanes, malformed, mut bills, expansion } = round;
-        for (topic, bill) in &mut bills {
+        round
+    }
+
+    /// Writes what is not stored yet. All earlier rounds must be finished. The timeout counts from `since`.
+    ///
+    /// Returns the response to each request, or `None` if the producer wants none. It can then only learn of a failure by
+    /// the end of its connection, for which the error gives the reason.
+    pub(crate) async fn finish_round(
+        &mut self,
+        mut round: Round,
+        since: Instant,
+    ) -> Vec<Result<Option<ProduceResponse>, String>> {
+        let deadline = since + round.timeout;
+        for (topic, bill) in &mut round.bills {
             // The other half of the time is left for writing.
-            if let Err(failure) = self.prepay(bill, deadline - timeout / 2).await {
-                for (_, lane) in lanes.range_mut((topic.clone(), i32::MIN)..=(topic.clone(), i32::MAX)) {
+            if !bill.is_paid
+                && let Err(failure) = self.prepay(bill, deadline - round.timeout / 2).await
+            {
+                for (_, lane) in round.lanes.range_mut((topic.clone(), i32::MIN)..=(topic.clone(), i32::MAX)) {
                     lane.batches.iter_mut().for_each(|(_, incoming)| incoming.route = Err(failure.clone()));
                 }
             }
         }
-        let mut lanes = Vec::from_iter(lanes.into_values());
-        if catalog.feature_level() >= FeatureLevel::OWNERSHIP {
-            lanes.iter_mut().for_each(|lane| self.find_mergeable(lane));
+        let mut outcomes = take(&mut round.malformed);
+        let mut waves = take(&mut round.ahead.waves);
+        if waves.is_empty() {
+            let mut lanes = Vec::from_iter(take(&mut round.lanes).into_values());
+            if round.level >= FeatureLevel::OWNERSHIP {
+                lanes.iter_mut().for_each(|lane| self.find_mergeable(lane, None));
+            }
+            waves.push(merge::groups(lanes));
         }
-        let groups = futures::stream::iter(merge::groups(lanes)).map(|group| self.write_group(group, deadline));
-        let outcomes: Outcomes = groups.buffer_unordered(CALLS_MAX).concat().await;
-
-        for (slot, outcome) in malformed.into_iter().chain(outcomes) {
-            let topic = &mut responses[slot.request].responses[slot.topic];
+        for wave in waves {
+            let groups = futures::stream::iter(wave).map(|group| self.write_group(group, deadline));
+            outcomes.extend(groups.buffer_unordered(CALLS_MAX).concat().await);
+        }
+        for (slot, outcome) in outcomes {
+            let topic = &mut round.responses[slot.request].responses[slot.topic];
             self.fill(&mut topic.partition_responses[slot.partition], outcome);
         }
-        self.note_hidden_cost(expansion.excess_bytes() / UNPACKED_BYTES_PER_ENTRY);
-        self.pause = bills.values().filter_map(|bill| self.settle(bill)).max_by_key(|pause| pause.delay);
-        responses.iter_mut().for_each(|response| response.throttle_time_ms = self.throttle_time_ms());
-        acks.into_iter().zip(responses).map(|(acks, response)| response_for(acks, response)).collect()
+        self.settle_round(&mut round);
+        round.responses.iter_mut().for_each(|response| response.throttle_time_ms = self.throttle_time_ms());
+        round.acks.into_iter().zip(round.responses).map(|(acks, response)| response_for(acks, response)).collect()
+    }
+
+    /// Accounts for what the batches have decompressed to.
+    pub(super) fn settle_round(&mut self, round: &mut Round) {
+        self.note_hidden_cost(round.expansion.excess_bytes() / UNPACKED_BYTES_PER_ENTRY);
+        let pause = round.bills.values_mut().filter_map(|bill| self.settle(bill)).max_by_key(|pause| pause.delay);
+        self.pause = pause.or(self.pause.take());
     }
 
     /// Checks the caller's rights, and adds each batch to its lane.
@@ -128,7 +162,8 @@ impl Session {
                 serving(catalog, &name)
             });
             let mut bill = stream.as_ref().ok().map(|stream| {
-                let new = || Bill { stream: stream.clone(), prepaid_bytes: 0, unpacked: Tally::default() };
+                let new =
+                    || Bill { stream: stream.clone(), prepaid_bytes: 0, is_paid: false, unpacked: Tally::default() };
                 round.bills.entry(topic.name.clone()).or_insert_with(new)
             });
             let unpacked = bill.as_ref().map(|bill| bill.unpacked.clone()).unwrap_or_default();
@@ -171,17 +206,20 @@ impl Session {
     }
 
     /// Writes the mergeable batches of these lanes as one entry, and then all batches that are left separately.
-    async fn write_group(&self, mut lanes: Vec<Lane>, deadline: Instant) -> Outcomes {
+    async fn write_group(&self, Group { mut lanes, attempt }: Group, deadline: Instant) -> Outcomes {
         let mut outcomes = Outcomes::new();
         let mut is_in_doubt = false;
-        match self.write_merged(&lanes, deadline).await {
-            MergeOutcome::Written(written) => {
-                let slots = lanes.iter_mut().flat_map(Lane::take_mergeable);
-                outcomes.extend(slots.zip(written.into_iter().map(Ok)));
-                lanes.retain(|lane| !lane.batches.is_empty());
+        let has_several = lanes.iter().map(|lane| lane.mergeable).sum::<usize>() > 1;
+        if let Some(attempt) = attempt.or_else(|| has_several.then(|| self.attempt(&lanes, deadline))?) {
+            match attempt.await {
+                Ok(stored) => {
+                    let written = self.note_merged(&lanes, &stored);
+                    let slots = lanes.iter_mut().flat_map(Lane::take_mergeable);
+                    outcomes.extend(slots.zip(written.into_iter().map(Ok)));
+                    lanes.retain(|lane| !lane.batches.is_empty());
+                }
+                Err(failure) => is_in_doubt = failure.perhaps_applied,
             }
-            MergeOutcome::NotApplied => {}
-            MergeOutcome::PerhapsApplied => is_in_doubt = true,
         }
         let rest = futures::stream::iter(lanes).map(|lane| self.write_lane(lane, is_in_doubt, deadline).boxed());
         let rest: Outcomes = rest.buffer_unordered(GROUP_CALLS_MAX).concat().await;
@@ -216,7 +254,7 @@ impl Session {
 impl Lane {
     /// Removes the mergeable batches, and returns the positions of their answers.
     fn take_mergeable(&mut self) -> Vec<Slot> {
-        let count = std::mem::take(&mut self.mergeable);
+        let count = take(&mut self.mergeable);
         self.batches.drain(..count).map(|(slot, _)| slot).collect()
     }
 }

@@ -43,6 +43,9 @@ impl Session {
             let mut result =
                 CreatableTopicResult::default().with_name(topic.name).with_error_code(code).with_error_message(why);
             if let Ok((name, configs)) = outcome {
+                let catalog = self.catalog();
+                result.topic_id =
+                    catalog.stream(&name).map(|it| super::ids::topic_id(&catalog, it)).unwrap_or_default();
                 opening.push(name);
                 if self.version >= DESCRIBING_VERSION {
                     result = described(result, &configs);

@@ -23,6 +23,9 @@ pub(super) enum Field {
     Since(i16, &'static Field),
     /// Up to this version.
     Until(i16, &'static Field),
+    /// A tag and the size of its value. The library ignores the declared size of a tag that it knows, so after a wrong
+    /// size it would decode other lists than those that were checked.
+    Tagged(usize, usize),
 }
 
 /// Returns the number of entries in all lists.
@@ -51,8 +54,12 @@ impl Walk<'_> {
         fields.iter().try_for_each(|field| self.pass(*field))?;
         let tagged = if self.is_flexible { self.varint()? } else { 0 };
         for _ in 0..self.admit(tagged)? {
-            let _tag = self.varint()?;
+            let tag = self.varint()?;
             let bytes = self.varint()?;
+            if fields.iter().any(|field| matches!(*field, Field::Tagged(known, size) if known == tag && size != bytes))
+            {
+                return Err("a tagged field has the wrong size");
+            }
             self.skip(bytes)?;
         }
         Ok(())
@@ -67,7 +74,7 @@ impl Walk<'_> {
             Field::Values(field) => return (0..self.entries()?).try_for_each(|_| self.pass(*field)),
             Field::Since(first, field) if self.version >= first => return self.pass(*field),
             Field::Until(last, field) if self.version <= last => return self.pass(*field),
-            Field::Since(..) | Field::Until(..) => 0,
+            Field::Since(..) | Field::Until(..) | Field::Tagged(..) => 0,
         };
         self.skip(bytes)
     }

@@ -26,7 +26,7 @@ use crate::replica::traffic::WriteCounters;
 use crate::state::ApplyOutcome;
 
 /// Why merged batches were refused.
-pub(super) const NOT_ALL_NEW: &str = "it has another attempt of one of the merged batches";
+pub(super) const NOT_ALL_NEW: &str = "it has another attempt of one of the merged batches, or lacks a predecessor";
 
 /// A batch that is in flight, or waits for the seal of its shard, or whose outcome was known at once.
 #[derive(Debug)]

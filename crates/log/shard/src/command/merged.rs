@@ -1,8 +1,10 @@
 //! The list of producer batches whose records one log entry contains. Pure.
 //!
 //! ```text
-//! [producer u128 │ sequence u64 │ record count u32] …
+//! [producer u128 │ sequence u64 │ record count u32 [│ follows u64]] …
 //! ```
+//! The highest bit of the record count says whether `follows` is present.
+//!
 //! Holds: the list is not empty, is sorted by producer and sequence, and names no batch twice. The head of an entry
 //! has room for it.
 
@@ -14,6 +16,7 @@ use super::{Numbering, ProducerTag};
 
 const BATCHES_MAX: usize = 1_024;
 const BATCH_BYTES: usize = 28;
+const HAS_FOLLOWS: u32 = 1 << 31;
 
 /// One batch of a producer whose sequences rise with gaps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +27,8 @@ pub struct MergedBatch {
     pub sequence: u64,
     /// How many records of the entry belong to the batch.
     pub record_count: u32,
+    /// The sequence of a batch in an earlier entry, without which this entry is not stored.
+    pub follows: Option<u64>,
 }
 
 impl MergedBatch {
@@ -32,7 +37,9 @@ impl MergedBatch {
         ProducerTag {
             producer: self.producer,
             sequence: self.sequence,
-            numbering: Numbering::Rising { is_retry: false },
+            numbering: self
+                .follows
+                .map_or(Numbering::Rising { is_retry: false }, |previous| Numbering::After { previous }),
         }
     }
 }
@@ -44,12 +51,13 @@ pub struct MergedBatches(Vec<MergedBatch>);
 impl MergedBatches {
     /// Returns `None` if a batch is listed twice or has no records, or if the number of batches or records is out of range.
     pub fn new(mut batches: Vec<MergedBatch>) -> Option<MergedBatches> {
-        batches.sort_unstable_by_key(|batch| (batch.producer, batch.sequence));
+        let key = |batch: &MergedBatch| (batch.producer, batch.sequence);
+        batches.sort_unstable_by_key(key);
         let records: u64 = batches.iter().map(|batch| u64::from(batch.record_count)).sum();
         let is_valid = (1..=BATCHES_MAX).contains(&batches.len())
             && records <= BATCH_RECORDS_MAX as u64
             && batches.iter().all(|batch| batch.record_count > 0)
-            && batches.windows(2).all(|pair| pair[0].tag() != pair[1].tag());
+            && batches.windows(2).all(|pair| key(&pair[0]) != key(&pair[1]));
         is_valid.then_some(MergedBatches(batches))
     }
 
@@ -63,12 +71,19 @@ impl MergedBatches {
         self.0.iter().map(|batch| batch.record_count).sum()
     }
 
+    pub(super) fn is_pipelined(&self) -> bool {
+        self.0.iter().any(|batch| batch.follows.is_some())
+    }
+
     pub(super) fn encode(&self, to: &mut BytesMut) {
         to.reserve(self.0.len() * BATCH_BYTES);
         for batch in &self.0 {
             to.put_u128_le(batch.producer.0);
             to.put_u64_le(batch.sequence);
-            to.put_u32_le(batch.record_count);
+            to.put_u32_le(batch.record_count | batch.follows.map_or(0, |_| HAS_FOLLOWS));
+            if let Some(follows) = batch.follows {
+                to.put_u64_le(follows);
+            }
         }
     }
 
@@ -78,7 +93,8 @@ impl MergedBatches {
             let producer = ProducerId(from.try_get_u128_le().ok()?);
             let sequence = from.try_get_u64_le().ok()?;
             let record_count = from.try_get_u32_le().ok()?;
-            batches.push(MergedBatch { producer, sequence, record_count });
+            let follows = if record_count & HAS_FOLLOWS == 0 { None } else { Some(from.try_get_u64_le().ok()?) };
+            batches.push(MergedBatch { producer, sequence, record_count: record_count & !HAS_FOLLOWS, follows });
         }
         MergedBatches::new(batches)
     }
@@ -95,27 +111,30 @@ mod tests {
     use crate::command::ShardCommand;
 
     fn batch(producer: u128, sequence: u64, record_count: u32) -> MergedBatch {
-        MergedBatch { producer: ProducerId(producer), sequence, record_count }
+        MergedBatch { producer: ProducerId(producer), sequence, record_count, follows: None }
     }
 
     proptest! {
         #[test]
-        fn the_command_reads_back_and_needs_level_5(
+        fn the_command_reads_back_and_needs_level_5_or_6_if_pipelined(
             batches in prop::collection::btree_map((0u128..4, any::<u64>()), 1u32..100, 1..20),
+            follows: Option<u64>,
         ) {
             let batches = batches.into_iter().map(|((producer, sequence), count)| batch(producer, sequence, count));
-            let batches = MergedBatches::new(batches.collect()).unwrap();
+            let batches = MergedBatches::new(batches.chain([MergedBatch { follows, ..batch(2, 0, 1) }]).collect()).unwrap();
             let command = ShardCommand::AppendMerged { arrived: UnixMillis(7), batches };
-            prop_assert!(command.to_payload(Bytes::new(), FeatureLevel::MANAGED_JOBS).is_err());
-            let head = command.to_payload(Bytes::new(), FeatureLevel::OWNERSHIP).unwrap().head;
+            let level = if follows.is_some() { 6 } else { 5 };
+            prop_assert!(command.to_payload(Bytes::new(), FeatureLevel(level - 1)).is_err());
+            let head = command.to_payload(Bytes::new(), FeatureLevel(level)).unwrap().head;
             prop_assert_eq!(ShardCommand::decode(&head), Ok(command));
         }
     }
 
     #[test]
     fn a_list_that_no_replica_could_apply_is_refused() {
-        let many = |count: usize| Vec::from_iter((0..count as u64).map(|sequence| batch(1, sequence, 1)));
-        let repeated = vec![batch(1, 5, 1), batch(2, 5, 1), batch(1, 5, 2)];
+        let pipelined = |sequence| MergedBatch { follows: Some(0), ..batch(1, sequence, 1) };
+        let many = |count: usize| Vec::from_iter((0..count as u64).map(pipelined));
+        let repeated = vec![batch(1, 5, 1), batch(2, 5, 1), pipelined(5)];
         let overflowing = vec![batch(1, 5, u32::MAX), batch(1, 6, 2)];
         for invalid in [Vec::new(), vec![batch(1, 5, 0)], repeated, overflowing, many(BATCHES_MAX + 1)] {
             assert_eq!(MergedBatches::new(invalid), None);

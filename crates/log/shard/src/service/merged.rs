@@ -36,9 +36,9 @@ pub(super) async fn append(
 
 fn parse(messages: Vec<v1::MergedBatch>) -> Result<MergedBatches, WireError> {
     let mut batches = Vec::with_capacity(messages.len());
-    for v1::MergedBatch { producer_id, sequence, record_count } in messages {
+    for v1::MergedBatch { producer_id, sequence, record_count, follows } in messages {
         let (producer, sequence) = convert::producer_tag(&ProducerTag { producer_id, sequence, ..Default::default() })?;
-        batches.push(MergedBatch { producer, sequence, record_count });
+        batches.push(MergedBatch { producer, sequence, record_count, follows });
     }
     let text = "`merged` must list 1 to 1,024 different batches, each with at least one record";
     MergedBatches::new(batches).ok_or_else(|| WireError::new(Reason::InvalidArgument, text))

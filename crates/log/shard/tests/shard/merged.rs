@@ -13,7 +13,7 @@ use crate::topics::{INHERITED, PARTITIONS, SHARD, client, topic};
 type Part = (Partition, u64);
 
 fn part((partition, sequence): Part) -> MergedBatch {
-    MergedBatch { producer: ProducerId(partition.into()), sequence, record_count: 2 }
+    MergedBatch { producer: ProducerId(partition.into()), sequence, record_count: 2, follows: None }
 }
 
 fn records(parts: &[Part]) -> Bytes {
@@ -32,6 +32,7 @@ pub(crate) fn request(parts: &[Part]) -> AppendMergedRequest {
         producer_id: batch.producer.0.to_be_bytes().to_vec().into(),
         sequence: batch.sequence,
         record_count: batch.record_count,
+        follows: batch.follows,
     };
     let merged = parts.iter().copied().map(part).map(message).collect();
     AppendMergedRequest { shard: SHARD, batch: records(parts), merged }
@@ -64,6 +65,21 @@ async fn merged_batches_share_one_entry_and_none_is_written_twice() {
     indexes.dedup();
     assert_eq!(indexes.len(), 1);
     assert_eq!(all_payloads(&shard).await, ["10", "10", "20", "20", "30", "30", "10", "10", "10", "10"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pipelined_entry_is_stored_only_after_the_predecessors_of_all_its_batches() {
+    let cluster = Cluster::start(1).await;
+    cluster.apply(&[topic(&[1], 0)]);
+    let shard = cluster.leader(1).await;
+    let mut client = client(&cluster, 1).await;
+    let mut pipelined = request(&[(3, 20), (5, 30)]);
+    pipelined.merged[1].follows = Some(10);
+    assert!(client.append_merged(pipelined.clone()).await.is_err());
+
+    client.append_merged(request(&[(5, 10)])).await.unwrap();
+    client.append_merged(pipelined).await.unwrap();
+    assert_eq!(all_payloads(&shard).await, ["10", "10", "20", "20", "30", "30"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
