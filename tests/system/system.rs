@@ -60,3 +60,4 @@ mod trigger_memory;
 mod trigger_receivers;
 mod triggers;
 mod upgrade;
+mod zones;

@@ -24,6 +24,8 @@ pub struct Client {
     inner: Arc<Inner>,
     request_timeout: Duration,
     pub(crate) read_trouble: ReadTrouble,
+    /// Whether readers prefer a follower in the same zone or process to the leader.
+    pub(crate) reads_nearby: bool,
 }
 
 struct Inner {
@@ -58,6 +60,7 @@ impl Client {
         if options.endpoints.is_empty() {
             return Err(ConnectError::NoEndpoint);
         }
+        options.zone.take_if(|zone| zone.is_empty());
         let mut scheme = None;
         for given in &mut options.endpoints {
             let parsed = endpoint::parse(given).ok_or_else(|| ConnectError::BadEndpoint { given: given.clone() })?;
@@ -73,6 +76,7 @@ impl Client {
 
     fn of(options: Options, secure: bool) -> Client {
         let request_timeout = options.request_timeout;
+        let reads_nearby = options.zone.is_some();
         let inner = Inner {
             pool: Arc::new(Pool::new(options.clone())),
             random: Random::new(options.seed),
@@ -82,7 +86,7 @@ impl Client {
             secure,
             options,
         };
-        Client { inner: Arc::new(inner), request_timeout, read_trouble: ReadTrouble::default() }
+        Client { inner: Arc::new(inner), request_timeout, read_trouble: ReadTrouble::default(), reads_nearby }
     }
 
     /// Another client of the same cluster, which shows other credentials. It shares neither connections nor caches with
@@ -91,7 +95,7 @@ impl Client {
     pub fn with_credentials(&self, credentials: Credentials) -> Client {
         let (credentials, request_timeout) = (Some(credentials), self.request_timeout);
         let options = Options { credentials, request_timeout, seed: None, home_first: false, ..self.options().clone() };
-        Client::of(options, self.inner.secure)
+        Client { reads_nearby: self.reads_nearby, ..Client::of(options, self.inner.secure) }
     }
 
     /// The access key that its calls show.

@@ -14,6 +14,7 @@ use crate::{Credentials, Options};
 const ENDPOINT: &str = "THALWEG_ENDPOINT";
 /// The endpoint if [`ENDPOINT`] is unset.
 const ENDPOINT_DEFAULT: &str = "127.0.0.1:4567";
+const ZONE: &str = "THALWEG_ZONE";
 const KEY_FILE: &str = "THALWEG_CREDENTIALS";
 const TOKEN_FILE: &str = "THALWEG_TOKEN_FILE";
 const ROLE: &str = "THALWEG_ROLE";
@@ -37,6 +38,7 @@ impl Options {
     /// | variable | |
     /// |---|---|
     /// | `THALWEG_ENDPOINT` | nodes, separated by commas; default `127.0.0.1:4567` |
+    /// | `THALWEG_ZONE` | the client's zone: see [`Options::zone`] |
     /// | `THALWEG_CREDENTIALS` | file with the access key |
     /// | `THALWEG_TOKEN_FILE`, `THALWEG_ROLE` | without that file: see [`Credentials::from_token_file`] |
     /// | `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` | the key, without either file |
@@ -57,6 +59,7 @@ fn from_variables(read: impl Fn(&'static str) -> Option<OsString>) -> Result<Opt
         Err(path) => Some(PathBuf::from(path)),
     };
     let mut options = Options::new(endpoints(&variable(ENDPOINT).unwrap_or_default()));
+    options.zone = variable(ZONE);
     let id = variable(KEY_ID).zip(variable(KEY_SECRET));
     options.credentials = match (file(KEY_FILE), file(TOKEN_FILE), variable(ROLE)) {
         (Some(path), ..) => Some(key_in(&path)?),
@@ -138,6 +141,7 @@ mod tests {
         let set = [
             (ENDPOINT, "a:1, b:2,\n"),
             (KEY_FILE, dir.to_str().unwrap()),
+            (ZONE, "a\n"),
             (AUTHORITY, "ca.pem"),
             (CERTIFICATE, "c.pem"),
             (CERTIFICATE_KEY, "k.pem"),
@@ -146,6 +150,7 @@ mod tests {
         std::fs::remove_file(&dir).unwrap();
         assert_eq!(options.endpoints, ["a:1", "b:2"]);
         assert!(options.credentials.is_some());
+        assert_eq!(options.zone.as_deref(), Some("a"));
         assert_eq!(options.tls.identity, Some(("c.pem".into(), "k.pem".into())));
         assert_eq!(options.tls.authority, Some("ca.pem".into()));
     }

@@ -23,6 +23,9 @@ pub struct Options {
     /// The domain in which this client reaches the nodes, if the cluster advertises names for clients elsewhere: see
     /// [`in_domain`](crate::in_domain). Endpoints that are given stay as they are. Default empty: the advertised one.
     pub inner_domain: String,
+    /// The zone in which this client runs, as in the nodes' setting `zone`. The client then reads records from the replica
+    /// in that zone, up to 40 ms later, and from the leader while that replica lags. Default none.
+    pub zone: Option<String>,
     /// For one connection attempt; default 1 s.
     pub connect_timeout: Duration,
     /// For one call with its retries, unless the call has its own timeout; default 10 s.
@@ -46,6 +49,7 @@ impl Options {
             home_first: false,
             home_address: None,
             inner_domain: String::new(),
+            zone: None,
             connect_timeout: Duration::from_secs(1),
             request_timeout: Duration::from_secs(10),
             tls: TlsFiles::default(),

@@ -12,6 +12,7 @@ pub use thalweg_proto::v1::seek_partition_request::At as SeekTo;
 use thalweg_proto::v1::{FollowEnd, FollowPosition, FollowRequest, FollowResponse, follow_end};
 pub use thalweg_proto::v1::{PutRecord, PutRequest, PutResult, SeekPartitionRequest, SeekPartitionResponse};
 use thalweg_proto::wire;
+use thalweg_proto::zone::REDIRECT_HEADER;
 use thalweg_types::{ShardId, StreamName, UnixMillis};
 use tonic::Streaming;
 use tonic::metadata::MetadataValue;
@@ -140,11 +141,16 @@ impl Follow {
 
     async fn open(&self) -> Result<Streaming<FollowResponse>, CallError> {
         let needs = self.request.end.is_some().then_some((FeatureLevel::JOBS, "filtered reads with an end position"));
+        // Only the first attempt may be redirected, because the node in the client's zone may be unreachable.
+        let may_redirect = AtomicBool::new(self.client.reads_nearby);
         let follow = |line| {
             let request =
                 FollowRequest { positions: self.positions.values().copied().collect(), ..self.request.clone() };
             let mut request = tonic::Request::new(request);
             request.metadata_mut().insert(HEARTBEATS_HEADER, MetadataValue::from_static("1"));
+            if may_redirect.swap(false, Ordering::Relaxed) {
+                request.metadata_mut().insert(REDIRECT_HEADER, MetadataValue::from_static("1"));
+            }
             async move { stub::plain(version::checked(line, needs).await?).follow(request).await }
         };
         self.client.call(Idempotency::Idempotent, follow).await

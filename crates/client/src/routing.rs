@@ -5,6 +5,7 @@
 
 mod cache;
 mod image;
+pub(crate) mod nearby;
 mod watcher;
 
 use std::sync::{Arc, Weak};
@@ -113,6 +114,16 @@ struct RoutingCore {
     doubted: Mutex<Option<Instant>>,
     /// The refusal of the nodes, while all of them refuse this client.
     refusal: Mutex<Option<WireError>>,
+    /// The shortest time in which a node has begun to respond.
+    round_trip: Mutex<Option<Duration>>,
+    fallbacks: Mutex<nearby::Fallbacks>,
+}
+
+impl RoutingCore {
+    fn note_round_trip(&self, measured: Duration) {
+        let mut shortest = self.round_trip.lock();
+        *shortest = Some(shortest.map_or(measured, |shortest| shortest.min(measured)));
+    }
 }
 
 impl Drop for SharedRouting {
@@ -125,7 +136,15 @@ impl Routing {
     pub(crate) fn follow(pool: Arc<Pool>, stream: StreamName, seed: u64) -> Routing {
         let state = watch::Sender::new(RoutingState::Unknown(None));
         let (doubted, refusal) = (Mutex::new(None), Mutex::new(None));
-        let core = Arc::new(RoutingCore { stream, state, stale: Notify::new(), doubted, refusal });
+        let core = Arc::new(RoutingCore {
+            stream,
+            state,
+            stale: Notify::new(),
+            doubted,
+            refusal,
+            round_trip: Mutex::default(),
+            fallbacks: Mutex::default(),
+        });
         let task = tokio::spawn(watcher::run(core.clone(), pool, seed)).abort_handle();
         Routing { shared: Arc::new(SharedRouting { core, task }) }
     }
@@ -155,6 +174,15 @@ impl Routing {
     /// [watched](Self::watch) state is sent again when a refusal is recorded.
     pub(crate) fn refusal(&self) -> Option<WireError> {
         self.shared.core.refusal.lock().clone()
+    }
+
+    /// The network's delay to the cluster; zero before a node has responded.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.shared.core.round_trip.lock().unwrap_or_default()
+    }
+
+    pub(crate) fn note_round_trip(&self, measured: Duration) {
+        self.shared.core.note_round_trip(measured);
     }
 
     pub(crate) fn is_gone(&self) -> bool {

@@ -57,6 +57,8 @@ pub(crate) struct Subscription {
     consumer: FanOutConsumer,
     standing: Registration,
     tail: Tail,
+    /// Holds the consumer's name at the leader, if `tail` reads from a nearby replica.
+    claim: Option<Tail>,
     next: Next,
     pace: Pace,
     meter: Meter,
@@ -128,6 +130,16 @@ impl Registration {
     }
 }
 
+/// The error with which a claim ends, such as a takeover. `None` at once if there is no claim.
+async fn claim_lost(claim: Option<&mut Tail>) -> Option<TailError> {
+    let claim = claim?;
+    loop {
+        if let Err(error) = claim.next().await? {
+            return Some(error);
+        }
+    }
+}
+
 /// The next frame to send.
 enum Next {
     Hello(Box<PageAtRest>),
@@ -164,7 +176,24 @@ impl Subscription {
         };
         let next = Next::Hello(Box::new(first));
         let (ends, pace) = (now + gateway.subscription_life(), Pace::of(&stream, now));
-        Subscription { gateway, stream, shard, consumer, standing, tail, next, pace, meter: Meter::default(), ends }
+        Subscription {
+            gateway,
+            stream,
+            shard,
+            consumer,
+            standing,
+            tail,
+            claim: None,
+            next,
+            pace,
+            meter: Meter::default(),
+            ends,
+        }
+    }
+
+    pub(crate) fn with_claim(mut self, claim: Option<Tail>) -> Subscription {
+        self.claim = claim;
+        self
     }
 
     /// Keeps the pages after the first one to the quotas of the caller.
@@ -241,10 +270,11 @@ impl Subscription {
                     tokio::time::sleep_until(paid).await;
                     PageAtRest::next_of(&mut self.tail).await
                 };
-                // Both futures can be dropped without losing data.
+                // All futures can be dropped without losing data.
                 let came = tokio::select! {
                     biased;
                     gone = self.standing.lost() => Err(gone),
+                    Some(error) = claim_lost(self.claim.as_mut()) => Ok(Ok(Some(Err(error)))),
                     came = tokio::time::timeout_at(until, page) => Ok(came),
                 };
                 match came {

@@ -4,6 +4,7 @@
 //! So these crates need neither the controller nor each other to reach their node.
 
 mod leading;
+mod zone;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +12,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use thalweg_catalog::{AccountPatch, Applied, Catalog, CatalogOperation, FeatureLevel, JobTerms};
 use thalweg_client::Client;
+use thalweg_client::internal::CallsEnd;
 use thalweg_proto::errors::WireError;
 use thalweg_types::{Clock, UnixMillis};
 use tokio::sync::watch;
+
+pub use zone::{CallerZone, CrossZoneBytes, Traffic};
 
 /// How long a change that another node has confirmed may take to arrive in this node's catalog.
 pub const CATALOG_DELAY_MAX: Duration = Duration::from_secs(1);
@@ -40,10 +44,12 @@ pub struct NodeHandles {
     pub clock: Arc<dyn Clock>,
     /// A time that has certainly been reached, even if `clock` has jumped ahead or was wrong from the start.
     pub time_lower_bound: Arc<dyn Fn() -> UnixMillis + Send + Sync>,
-    /// Why the node ends its calls, once it does, such as "is stopping". Clients continue at another node.
-    pub calls_end: watch::Receiver<Option<&'static str>>,
+    /// Why the node ends its calls, once it does. Clients continue at another node.
+    pub calls_end: watch::Receiver<Option<CallsEnd>>,
     /// Distinguishes the calls of this node from those of others.
     pub seed: u64,
+    /// Counts the traffic with other zones.
+    pub cross_zone: Arc<CrossZoneBytes>,
 }
 
 impl NodeHandles {
@@ -59,6 +65,12 @@ impl NodeHandles {
     pub async fn confirmed_catalog(&self) -> Result<Arc<Catalog>, WireError> {
         (self.change)(CatalogOperation::UpdateAccount { patch: AccountPatch::default() }).await?;
         Ok(self.catalog.borrow().clone())
+    }
+
+    /// Resolves when the node ends its calls, with the error for their clients.
+    pub async fn calls_ended(&self) -> WireError {
+        let cause = self.calls_end.clone().wait_for(Option::is_some).await.ok().and_then(|cause| *cause);
+        cause.unwrap_or(CallsEnd::Stopping).into()
     }
 
     /// Whether deliveries and triggers wait for an operator. [`thalweg_catalog::JOBS_HELD`] is the text for it.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use thalweg_memory::Share;
+use thalweg_node_handles::CallerZone;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::origin::Origin;
 use thalweg_proto::permit::CallerPermit;
@@ -18,7 +19,7 @@ use tonic::{Request, Status, Streaming};
 
 use crate::heartbeats::{self, Waits};
 use crate::request::{bytes_of, failure};
-use crate::service::{NotAccepted, Shared, stopped};
+use crate::service::{NotAccepted, Shared};
 use crate::size::{Pace, is_reduced};
 use crate::turns::Turns;
 
@@ -35,6 +36,7 @@ pub(crate) fn serve(
 ) -> mpsc::Receiver<Result<PutResponse, Status>> {
     let (responses, receiver) = mpsc::channel(REQUESTS_MAX);
     let has_heartbeats = heartbeats::are_wanted(&call);
+    let zone = CallerZone::of(&call);
     let requests = call.into_inner();
     tokio::spawn(Origin::current().run(async move {
         let waits = Waits::default();
@@ -46,7 +48,8 @@ pub(crate) fn serve(
             ended = run(&shared, &permit, &meter, &memory, &waits, requests, &responses) => ended,
             never = heartbeats::send(&responses, heartbeat), if has_heartbeats => match never {},
             () = responses.closed() => Ok(()),
-            error = stopped(&shared.node) => Err(error),
+            error = shared.node.calls_ended() => Err(error),
+            error = zone.failback() => Err(error),
         };
         if let Err(error) = ended {
             let _ = responses.send(Err(error.into())).await;

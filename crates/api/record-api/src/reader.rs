@@ -11,7 +11,7 @@ use thalweg_client::{
     StartPosition, UserRecord, UserRecordBatch, UserRecordConsumer,
 };
 use thalweg_memory::Unsent;
-use thalweg_node_handles::NodeHandles;
+use thalweg_node_handles::{CallerZone, NodeHandles};
 use thalweg_proto::attributes;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
@@ -30,7 +30,7 @@ use tonic::Status;
 use crate::catalog::find_stream;
 use crate::chunk::Chunk;
 use crate::heartbeats;
-use crate::service::{PERMIT_INTERVAL, stopped};
+use crate::service::PERMIT_INTERVAL;
 
 /// Most bytes of records that are read ahead for a call.
 const BUFFER_BYTES: usize = 8 * 1024 * 1024;
@@ -53,6 +53,7 @@ pub(crate) async fn serve(
     meter: Meter,
     buffer_bytes: usize,
     has_heartbeats: bool,
+    zone: CallerZone,
     request: FollowRequest,
 ) -> Result<mpsc::Receiver<Result<FollowResponse, Status>>, WireError> {
     let stream = find_stream(&node, &stream_name(&request.stream_name)?).await?;
@@ -73,11 +74,12 @@ pub(crate) async fn serve(
     let filter = Filter::optional(&request.filter)
         .map_err(|error| WireError::new(Reason::InvalidArgument, error.to_string()))?;
     let end = request.end.as_ref().map(|end| end_of(end, stream.id, node.clock.now())).transpose()?;
-    let client = node.client.with_own_read_trouble();
+    let client = zone.reader(&node.client);
     let consumer = client.consumer(&stream.name).since(stream.id).max_buffered_bytes(buffer_bytes);
     let consumer = started(consumer, &request, stream.id)?;
     let consumer = if let Some(end) = end { consumer.until(end) } else { consumer };
     let consumer = if let Some(shard) = request.shard { consumer.shard(ShardId(shard)) } else { consumer };
+    let consumer = if request.exact_start { consumer.exact_start() } else { consumer };
     let consumer = if request.whole_records { consumer.whole_records() } else { consumer };
     let consumer = tokio::select! {
         started = consumer.start_user_records() => started.map_err(to_wire)?,
@@ -92,7 +94,8 @@ pub(crate) async fn serve(
             ended = read(&status, consumer, &stream, filter.as_ref(), &permit, &meter, &responses) => ended,
             never = heartbeats::send(&responses, || status.heartbeat()), if has_heartbeats => match never {},
             () = responses.closed() => Ok(()),
-            error = stopped(&node) => Err(error),
+            error = node.calls_ended() => Err(error),
+            error = zone.failback() => Err(error),
         };
         if let Err(error) = ended {
             let _ = responses.send(Err(error.into())).await;

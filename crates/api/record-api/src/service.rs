@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use thalweg_catalog::FeatureLevel;
 use thalweg_client::{ProduceError, Producers};
 use thalweg_memory::{Reservation, Share, Unsent};
-use thalweg_node_handles::NodeHandles;
+use thalweg_node_handles::{CallerZone, NodeHandles};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::plain_record_service_server::{PlainRecordService, PlainRecordServiceServer};
@@ -231,8 +231,9 @@ impl PlainRecordService for PlainRecordApi {
         let buffer_bytes = reader::buffer_bytes(request.extensions().get());
         let meter = Meter::of(request.extensions());
         let has_heartbeats = heartbeats::are_wanted(&request);
+        let zone = CallerZone::of(&request);
         let mut responses =
-            reader::serve(self.0.node.clone(), permit, meter, buffer_bytes, has_heartbeats, request.into_inner())
+            reader::serve(self.0.node.clone(), permit, meter, buffer_bytes, has_heartbeats, zone, request.into_inner())
                 .await?;
         Ok(Response::new(Box::pin(futures::stream::poll_fn(move |context| responses.poll_recv(context)))))
     }
@@ -244,13 +245,6 @@ impl PlainRecordService for PlainRecordApi {
         let permit = CallerPermit::of(&request);
         Ok(Response::new(seek::serve(&self.0.node, &permit, request.into_inner()).await?))
     }
-}
-
-/// Resolves when the node ends its calls.
-pub(crate) async fn stopped(node: &NodeHandles) -> WireError {
-    let mut calls_end = node.calls_end.clone();
-    let why = calls_end.wait_for(Option::is_some).await.ok().and_then(|why| *why).unwrap_or("is stopping");
-    WireError::new(Reason::Unavailable, format!("this node {why}: retry on another node"))
 }
 
 /// How often a long call checks that its caller still has the right.

@@ -13,6 +13,9 @@ pub struct ConnectArgs {
     // `connection` reads the variable and the default. If clap did, it would show this option in every usage line.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', help = ENDPOINT_HELP)]
     pub endpoint: Vec<String>,
+    /// The zone of this machine, to read records from the replicas there [env: THALWEG_ZONE]
+    #[arg(long, value_name = "ZONE")]
+    pub zone: Option<String>,
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, help = TIMEOUT_HELP)]
     pub timeout: Option<std::time::Duration>,
     #[arg(long, value_name = "FILE", help = CREDENTIALS_HELP)]

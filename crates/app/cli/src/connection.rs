@@ -26,6 +26,7 @@ use crate::progress;
 pub(crate) const ENDPOINT_VARIABLE: &str = "THALWEG_ENDPOINT";
 /// The setting of nodes: commands beside a node reach the others as it does.
 const INNER_DOMAIN_VARIABLE: &str = "THALWEG_INNER_DOMAIN";
+const ZONE_VARIABLE: &str = "THALWEG_ZONE";
 /// Time limit of each call if `--timeout` is not given.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
@@ -75,6 +76,7 @@ impl ConnectArgs {
         options.request_timeout = self.timeout.unwrap_or(TIMEOUT_DEFAULT);
         options.credentials = credentials(&options.endpoints)?;
         options.tls = context.tls_files()?;
+        options.zone = self.zone.clone().or_else(|| env::var(ZONE_VARIABLE).ok()).map(|zone| zone.trim().to_owned());
         options.inner_domain = env::var(INNER_DOMAIN_VARIABLE).unwrap_or_default();
         Client::connect(options).inspect(|client| on_outdated_view(client, warn_of_outdated_view)).map_err(|error| {
             match error {

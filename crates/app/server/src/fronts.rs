@@ -52,7 +52,7 @@ use thalweg_consumer_groups::{AdviserApi, KclApi, KclReports};
 use thalweg_delivery::Outside;
 use thalweg_jobs::Runner;
 use thalweg_kafka::Kafka;
-use thalweg_node_handles::NodeHandles;
+use thalweg_node_handles::{CrossZoneBytes, NodeHandles};
 use thalweg_ownership::Owner;
 use tonic::service::Routes;
 
@@ -163,6 +163,7 @@ pub struct PublicServices {
     /// Answers all requests that are not gRPC.
     pub(crate) http: Router,
     pub(crate) metrics: Collectors,
+    pub(crate) cross_zone: Arc<CrossZoneBytes>,
     /// Serves the connections that speak Kafka's protocol.
     pub kafka: Option<Arc<Kafka>>,
 }
@@ -175,8 +176,10 @@ pub(crate) fn build(
     kafka_access: Option<&Arc<Access>>,
 ) -> PublicServices {
     let calls_end = calls_end::watch(core);
-    let sizes = Sizes::new(core, calling.client.clone(), calling.compaction.window);
+    let sizes =
+        Sizes::new(core, calling.client.clone(), calling.compaction.window, http.map(|http| http.access.clone()));
     let steady_clock = core.host().steady_clock();
+    let cross_zone = Arc::new(CrossZoneBytes::new(http.map(|http| http.config.zone.clone()).unwrap_or_default()));
     let node = NodeHandles {
         client: calling.client.clone(),
         catalog: core.controller().catalog(),
@@ -187,9 +190,12 @@ pub(crate) fn build(
         time_lower_bound: Arc::new(move || steady_clock.lower_bound()),
         calls_end,
         seed: calling.seed,
+        cross_zone: cross_zone.clone(),
     };
     let topics = http.map(|http| http.config.topic_defaults()).unwrap_or_default();
-    let kafka = kafka_access.map(|access| kafka::kafka(core, calling, access.clone(), node.clone(), topics));
+    let compression = http.map(|http| http.config.kafka_fetch_compression).unwrap_or_default();
+    let kafka =
+        kafka_access.map(|access| kafka::kafka(core, calling, access.clone(), node.clone(), topics, compression));
     let consumer_groups =
         consumer_groups::parts(core, calling, node.clone(), kafka::coordinator(core, calling, kafka.clone()));
     let functions = functions::dispatcher(core, calling, http);
@@ -226,5 +232,5 @@ pub(crate) fn build(
         runner.run().await;
     });
     core.drain_at_shutdown(drains);
-    PublicServices { routes, jobs, tasks, http, metrics, kafka }
+    PublicServices { routes, jobs, tasks, http, metrics, cross_zone, kafka }
 }

@@ -27,6 +27,7 @@ mod text;
 pub(crate) mod tiering;
 pub(crate) mod triggers;
 pub(crate) mod video;
+pub(crate) mod zones;
 
 use std::sync::Arc;
 

@@ -23,6 +23,7 @@ pub mod readers;
 pub mod receipt;
 mod unary;
 pub mod wire;
+pub mod zone;
 
 pub use unary::SkipResponseEncoding;
 

@@ -13,8 +13,9 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use super::batches::{Queued, ShardBatch};
 use super::checkpoint::ShardProgress;
 use super::error::ConsumeError;
-use crate::internal::{ClusterSource, Step, Until, while_delivering};
+use crate::internal::{ClusterSource, Page, Step, Until, while_delivering};
 use crate::shard::read::{Position, ReadPage};
+use crate::shard::tail::window::long_round_trip;
 use crate::shard::tail::{Tail, TailError, TailOptions};
 use crate::user_record::UserRecord;
 
@@ -22,6 +23,8 @@ use crate::user_record::UserRecord;
 pub(super) const TURNS_MIN: usize = 4;
 /// A request that takes longer continues without its turn, so that unavailable shards do not block the others.
 const TURN_TIMEOUT: Duration = Duration::from_millis(500);
+/// A read with an end continues with single pages if its tail is silent for this long.
+const STREAMING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What all readers of a consumer share.
 pub(super) struct ReaderContext {
@@ -51,9 +54,7 @@ pub(super) async fn follow(
     position: Position,
     has_end: bool,
 ) -> Result<ReaderEnd, ConsumeError> {
-    let ClusterSource { client, routing, stream, .. } = context.source.clone();
-    let options = TailOptions { incarnation: Some(stream), max_bytes: context.page_bytes, ..TailOptions::default() };
-    let mut tail = Tail::begin(client, routing, shard, position, options).beginning_at_home();
+    let mut tail = context.tail(shard, position).beginning_at_home();
     tail.waits_for_key = !has_end;
     loop {
         let (page, _turn) = match tail.is_paging() {
@@ -77,24 +78,61 @@ pub(super) async fn read_up_to(
     position: Position,
     end: u64,
 ) -> Result<ReaderEnd, ConsumeError> {
+    let position = match long_round_trip(&context.source.client, &context.source.routing) {
+        Some(_) => stream_up_to(context, shard, range, position, end).await,
+        None => position,
+    };
     let mut reader = context.source.reader(shard, position, Until::Index(end));
     loop {
         let (step, _turn) = context.in_turn(reader.next(context.page_bytes)).await;
-        let mut page = match step? {
+        let page = match step? {
             Step::Page(page) => page,
             Step::Expired => return Ok(ReaderEnd::Finished),
             _ => return Ok(ReaderEnd::Reached),
         };
+        context.deliver_up_to(page, range, end).await;
+    }
+}
+
+/// Reads through a tail, which saves a round trip per page. Returns the position that it has reached. Failures and lagging
+/// replicas are left to single pages, because a tail would retry without a time limit.
+async fn stream_up_to(
+    context: &ReaderContext,
+    shard: ShardId,
+    range: HashRange,
+    mut position: Position,
+    end: u64,
+) -> Position {
+    let _turn = context.turns.acquire().await;
+    let mut tail = context.tail(shard, position);
+    tail.waits_for_key = false;
+    while !matches!(position, Position::Index(next) if next >= end)
+        && let Ok(Some(Ok(mut page))) = tokio::time::timeout(STREAMING_TIMEOUT, tail.next_with_headers()).await
+        && !page.records.is_empty()
+    {
+        page.truncate(Until::Index(end));
+        position = Position::Index(page.next_index);
+        context.deliver_up_to(page, range, end).await;
+    }
+    position
+}
+
+impl ReaderContext {
+    fn tail(&self, shard: ShardId, position: Position) -> Tail {
+        let ClusterSource { client, routing, stream, .. } = self.source.clone();
+        let options = TailOptions { incarnation: Some(stream), max_bytes: self.page_bytes, ..TailOptions::default() };
+        Tail::begin(client, routing, shard, position, options)
+    }
+
+    async fn deliver_up_to(&self, mut page: ReadPage<UserRecord>, range: HashRange, end: u64) {
         // The checkpoint stays at the requested end, even if the shard has been closed since.
         if page.end.take().is_some() {
             page.next_index = end;
         }
         let bytes = page.records.iter().map(UserRecord::counted_bytes).sum();
-        context.deliver(page, range, bytes).await;
+        self.deliver(page, range, bytes).await;
     }
-}
 
-impl ReaderContext {
     async fn in_turn<T>(&self, request: impl Future<Output = T>) -> (T, Option<SemaphorePermit<'_>>) {
         let turn = self.turns.acquire().await.expect("the semaphore is never closed");
         let mut request = pin!(request);

@@ -20,6 +20,8 @@ pub struct Image {
     shards: BTreeMap<ShardId, ShardDescription>,
     open: Vec<(HashKey, ShardId)>,
     nodes: BTreeMap<NodeId, String>,
+    /// The zones of the nodes that are connected to the controller.
+    zones: BTreeMap<NodeId, String>,
     accepts_compressed: bool,
     // Leaders that refusals have named since, by shard.
     hints: BTreeMap<ShardId, String>,
@@ -57,9 +59,11 @@ impl ImageParts {
         let stream = wire
             .stream
             .ok_or_else(|| WireError::new(Reason::Internal, "the routing information contains no stream"))?;
+        let connected = wire.nodes.iter().filter(|node| node.connected);
+        let zones = connected.map(|node| (NodeId(node.node_id), node.zone.clone())).collect();
         let nodes = wire.nodes.into_iter().map(|node| (NodeId(node.node_id), node.public_address)).collect();
         let image = Image::new(wire.revision, stream.try_into()?, self.0.values().cloned().collect(), nodes);
-        Ok(Some(Image { accepts_compressed: wire.accepts_compressed, ..image }))
+        Ok(Some(Image { accepts_compressed: wire.accepts_compressed, zones, ..image }))
     }
 }
 
@@ -75,7 +79,16 @@ impl Image {
         let mut open: Vec<_> =
             shards.values().filter(|shard| shard.is_open()).map(|shard| (shard.range.start(), shard.id)).collect();
         open.sort_unstable();
-        Image { revision, stream, shards, open, nodes, accepts_compressed: false, hints: BTreeMap::new() }
+        Image {
+            revision,
+            stream,
+            shards,
+            open,
+            nodes,
+            zones: BTreeMap::new(),
+            accepts_compressed: false,
+            hints: BTreeMap::new(),
+        }
     }
 
     /// The revision of the catalog; it rises with every change.
@@ -145,6 +158,12 @@ impl Image {
     /// Whether the node at this address has a replica of a shard.
     pub(crate) fn has_replica_at(&self, shard: ShardId, address: &str) -> bool {
         self.shard(shard).is_some_and(|shard| shard.replicas.iter().any(|node| self.address(*node) == Some(address)))
+    }
+
+    /// The address and the zone of each replica of a shard whose node is connected.
+    pub(super) fn live_replicas(&self, shard: ShardId) -> impl Iterator<Item = (&str, &str)> {
+        let replicas = self.shard(shard).into_iter().flat_map(|shard| &shard.replicas);
+        replicas.filter_map(|node| Some((self.address(*node)?, self.zones.get(node)?.as_str())))
     }
 
     /// The nodes to ask about a shard, in this order: its leader, its replicas, all others.

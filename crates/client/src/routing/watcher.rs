@@ -85,6 +85,7 @@ impl Watcher {
     async fn take_all(&mut self, connection: &Connection) -> Result<(), WireError> {
         let request = WatchRoutingRequest { stream_name: self.core.stream.to_string(), accepts_partial: true };
         let mut stub = stub::cluster(self.pool.call_channel(connection, None));
+        let sent = Instant::now();
         let answer = timeout(FIRST_IMAGE_TIMEOUT, stub.watch_routing(request)).await;
         let answer = answer.map_err(|_| unavailable(format!("{} sent no routing information", connection.address)))?;
         if outdated::is_marked(&answer)
@@ -93,6 +94,7 @@ impl Watcher {
             return Err(unavailable(format!("{} is cut off from the other nodes", connection.address)));
         }
         let mut images = answer.map_err(|status| WireError::from_status(&status))?.into_inner();
+        self.core.note_round_trip(sent.elapsed());
         let mut parts = ImageParts::default();
         loop {
             let part = timeout(FIRST_IMAGE_TIMEOUT, images.message()).await;
@@ -153,12 +155,11 @@ impl Watcher {
             self.refusal.as_ref().filter(|(_, attempts)| asked_all(*attempts) && !self.pool.belongs_to_front());
         let refusal = refused.map(|(refusal, _)| refusal.clone());
         let last_error = refusal.as_ref().unwrap_or(error).message.clone();
-        let wakes = refusal.is_some();
         *self.core.refusal.lock() = refusal;
         self.core.state.send_if_modified(|state| match state {
             RoutingState::Unknown(last) => {
                 *last = Some(last_error);
-                wakes
+                true
             }
             _ => false,
         });

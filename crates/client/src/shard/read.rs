@@ -4,6 +4,7 @@
 //! [`ReadPage::next_index`] continues right after the last of them. If a node returns an empty page but may lack
 //! records, a second node is asked before the caller gets the empty page.
 
+mod attempt;
 pub(crate) mod within;
 
 use std::sync::Arc;
@@ -16,7 +17,6 @@ use thalweg_proto::v1::record_service_client::RecordServiceClient;
 use thalweg_proto::v1::{self, position::At};
 use thalweg_types::{BatchOffsets, RecordBatch, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis};
 use tokio::time::Instant;
-use tonic::{Code, Status};
 
 pub use super::record::ConsumedRecord;
 use crate::client::Client;
@@ -478,34 +478,6 @@ impl PageRequest<'_> {
             Err(_) => Some(page),
         }
     }
-
-    /// Asks one node. `None` if the answer is larger than the limit.
-    async fn ask(
-        &self,
-        address: &str,
-        stream: StreamId,
-        deadline: Instant,
-    ) -> Result<Option<v1::ReadResponse>, WireError> {
-        let PageForm { with_base, accepts_encrypted } = self.form;
-        let request = v1::ReadRequest {
-            with_base,
-            accepts_encrypted,
-            ..request(stream, self.shard, self.position, self.options)
-        };
-        let limit = self.limit;
-        let mut too_large = false;
-        let read = async |stub: RecordServiceClient<_>| {
-            let answer = stub.max_decoding_message_size(limit).read(request).await;
-            too_large = answer.as_ref().is_err_and(is_too_large);
-            answer
-        };
-        let attempt = ask_at(self.client, address, "page", deadline, read);
-        match self.routing.unless_replaced(self.shard, address, attempt).await {
-            Ok(wire) => Ok(Some(wire)),
-            Err(_) if too_large => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
 }
 
 /// Adds the cause to the last error of a read, which only names the replica that was asked last.
@@ -518,11 +490,6 @@ fn without_leader(last: WireError) -> WireError {
     WireError { message: format!("{cause} (last error: {})", last.message), ..last }
 }
 
-/// Whether this client refused an answer because of its length. An error that a node sends has details.
-fn is_too_large(status: &Status) -> bool {
-    status.code() == Code::OutOfRange && status.details().is_empty()
-}
-
 pub(crate) fn request(stream: StreamId, shard: ShardId, position: Position, options: ReadOptions) -> v1::ReadRequest {
     v1::ReadRequest {
         shard: Some(to_shard_ref(stream, shard)),
@@ -532,8 +499,7 @@ pub(crate) fn request(stream: StreamId, shard: ShardId, position: Position, opti
         accepts_compressed: true,
         accepts_extended: true,
         accepts_large_headers: true,
-        with_base: false,
-        accepts_encrypted: false,
+        ..v1::ReadRequest::default()
     }
 }
 

@@ -6,20 +6,22 @@
 //!      └───────── broken ─────────────────┘   definite error or the shard's end ──► Ended
 //! ```
 //! The client of a node reads a long [`backlog`] by [`paging`], and then opens the tail again.
+//! A client with a zone prefers the [nearby follower](crate::routing::nearby), and returns to it after a fallback.
 //!
 //! Holds: after a failure, reading continues at the index that the last page named, so no record is missed or
 //! repeated. A connection counts as broken if it is silent for longer than a server ever is, or if its node has
 //! nothing for a while and may lack records. A tail follows one incarnation of its stream. A call of
 //! [`Tail::next`] may be dropped before it returns, and nothing is lost.
 //!
-//! A tail reads only while it is polled. If it is not polled, it holds at most 1 MiB of received bytes in this
-//! process and one page at the node, and does not block other calls: see [`connections`].
+//! A tail reads only while it is polled. If it is not polled, it holds at most one [`window`] of received bytes in
+//! this process and one page at the node, and does not block other calls: see [`connections`].
 
 mod backlog;
 pub(crate) mod connections;
 mod open;
 pub(crate) mod paging;
 mod route;
+pub(crate) mod window;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -157,6 +159,9 @@ pub struct Tail {
     key_search: KeySearch,
     /// Whether the tail waits or fails when no replica can use the encryption key.
     pub(crate) waits_for_key: bool,
+    /// The bytes per second for which the next window is sized.
+    rate: f64,
+    omits_records: bool,
     stage: TailStage,
 }
 
@@ -178,6 +183,13 @@ impl Client {
     pub fn tail(&self, stream: &StreamName, shard: ShardId, position: Position, options: TailOptions) -> Tail {
         Tail::begin(self.clone(), self.routing(stream), shard, position, options)
     }
+}
+
+/// Makes a new tail only hold the name of its subscriber, so that another tail can read the records from a follower.
+pub fn omitting_records(mut tail: Tail) -> Tail {
+    tail.omits_records = true;
+    tail.stage = tail.opening(Duration::ZERO);
+    tail
 }
 
 impl Tail {
@@ -203,6 +215,8 @@ impl Tail {
             trouble: None,
             key_search: KeySearch::default(),
             waits_for_key: true,
+            rate: window::INITIAL_RATE,
+            omits_records: false,
             stage: TailStage::Ended,
             client,
             routing,
@@ -274,6 +288,10 @@ impl Tail {
                     }
                 }
             };
+            let is_throttled = matches!(&broken, TailFailure::Failed { error, .. } if error.retry_after().is_some());
+            if matches!(&self.stage, TailStage::OpenTail(open) if open.is_nearby) && !is_throttled {
+                self.routing.fall_back_to_leader(self.shard);
+            }
             self.stage = TailStage::Ended;
             let pause = match self.search_key(&broken) {
                 Some(pause) => pause,
@@ -296,6 +314,8 @@ impl Tail {
             stream: self.stream,
             route: self.route.for_one_attempt(),
             pause,
+            rate: self.rate,
+            omits_records: self.omits_records,
         };
         TailStage::Opening(Box::pin(attempt.run()))
     }
@@ -306,9 +326,18 @@ impl Tail {
         decode: &Decode<'_, R, T>,
     ) -> Result<(ReadPage<R>, T), TailFailure> {
         let is_behind = is_part_of_backlog(&page) && page.end.is_none();
+        let bytes = page.batches.iter().map(|stored| stored.batch.len()).sum();
         let taken = self.take(page, decode).map_err(|what| self.damaged(what))?;
         if self.backlog.on_page(is_behind) {
             self.request_page();
+        }
+        if let TailStage::OpenTail(open) = &mut self.stage {
+            let new_rate = open.window.on_page(bytes, is_behind, Instant::now());
+            let may_move = !open.is_nearby && self.options.subscriber.is_none();
+            if new_rate.is_some() || (may_move && self.routing.nearby_follower(&self.client, self.shard).is_some()) {
+                self.rate = new_rate.unwrap_or(self.rate);
+                self.stage = self.opening(Duration::ZERO);
+            }
         }
         Ok(taken)
     }

@@ -9,6 +9,8 @@ use thalweg_proto::credentials::{PEER_HEADER, TOKEN_HEADER};
 use thalweg_proto::errors::{META_LEADER_ADDRESS, META_REFUSAL, Reason, WireError};
 use thalweg_proto::grant::Grant;
 use thalweg_proto::origin::Origin;
+use thalweg_proto::zone::ZONE_HEADER;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Code, GrpcMethod, Request, Status};
@@ -81,6 +83,7 @@ pub(crate) struct CallHeaders {
     /// How long the call waits for its answer; `None` for no limit.
     limit: Option<Duration>,
     credentials: Option<Credentials>,
+    zone: Option<AsciiMetadataValue>,
 }
 
 /// Added to the timeout that the node is told, so that the client's own clock ends the call and not the channel's.
@@ -102,6 +105,9 @@ impl Interceptor for CallHeaders {
             let shown = voucher.parse().map_err(|_| Status::unauthenticated("the voucher is not ASCII text"))?;
             request.metadata_mut().insert(PEER_HEADER, shown);
         }
+        if let Some(zone) = &self.zone {
+            request.metadata_mut().insert(ZONE_HEADER, zone.clone());
+        }
         Origin::current().write(request.metadata_mut());
         if let Some(grant) = Grant::current() {
             grant.write(request.metadata_mut());
@@ -112,13 +118,14 @@ impl Interceptor for CallHeaders {
 
 /// The channel for a call that waits for at most `limit` and shows the access key of the options.
 pub(crate) fn call_channel(link: Link, options: &Options, limit: Option<Duration>) -> CallChannel {
+    let zone = options.zone.as_ref().and_then(|zone| zone.parse().ok());
     if let Some(credentials) = &options.credentials
         && let Some(sessions) = credentials.sessions()
     {
         let link = Link::WithSession(Box::new(SessionLink { link, sessions, credentials: credentials.clone() }));
-        return InterceptedService::new(link, CallHeaders { limit, credentials: None });
+        return InterceptedService::new(link, CallHeaders { limit, credentials: None, zone });
     }
-    InterceptedService::new(link, CallHeaders { limit, credentials: options.credentials.clone() })
+    InterceptedService::new(link, CallHeaders { limit, credentials: options.credentials.clone(), zone })
 }
 
 /// What repeating a call means.

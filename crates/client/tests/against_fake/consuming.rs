@@ -8,6 +8,7 @@ use thalweg_client::{
     UnixMillis,
 };
 use thalweg_proto::aggregated::{PackedRecord, pack};
+use thalweg_proto::errors::Reason;
 use tokio::time::{Instant, timeout};
 
 use crate::fake::Fake;
@@ -329,5 +330,27 @@ async fn a_consumer_ends_before_the_records_of_a_time() {
         let consumer = client.consumer(&stream()).from(StartPosition::TrimHorizon);
         let consumer = consumer.until(EndPosition::Before(UnixMillis(time))).start().await.unwrap();
         assert_eq!(rest(consumer).await.len(), count);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_distant_consumer_streams_up_to_its_end_and_pages_only_if_tails_keep_failing() {
+    for refusals in [0, 10_000] {
+        let fake = Fake::start(1);
+        fake.look().routing_delay = Some(Duration::from_millis(50));
+        fake.look().tail_refusals.resize(refusals, Reason::Unavailable);
+        let client = fake.client();
+        write(&client, 0..100).await;
+        let all = client.consumer(&stream()).from(StartPosition::TrimHorizon);
+        let ends = all.clone().until(EndPosition::Now).start().await.unwrap().ends().cloned().unwrap();
+        write(&client, 100..120).await;
+        fake.look().read_requests.clear();
+        let mut consumer = all.until(EndPosition::SameAs(ends)).start().await.unwrap();
+        let mut serials = Vec::new();
+        while let Some(batch) = consumer.next().await {
+            serials.extend(batch.unwrap().records.iter().map(serial));
+        }
+        assert_eq!(serials, Vec::from_iter(0..100));
+        assert_eq!(fake.look().read_requests.is_empty(), refusals == 0);
     }
 }

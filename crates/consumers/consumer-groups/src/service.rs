@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::Stream;
 use thalweg_catalog::{CatalogOperation, FeatureLevel, GroupStart, HandledRecords, Refusal, is_job_group};
+use thalweg_node_handles::CallerZone;
 use thalweg_node_handles::catalog_with;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
@@ -231,7 +232,13 @@ impl GroupService for ConsumerGroupApi {
 
     async fn work(&self, request: Request<Streaming<WorkRequest>>) -> Result<Response<Self::WorkStream>, Status> {
         let permit = CallerPermit::of(&request);
-        let mut responses = work::serve(self.0.clone(), permit, Meter::of(request.extensions()), request.into_inner());
+        let mut responses = work::serve(
+            self.0.clone(),
+            permit,
+            Meter::of(request.extensions()),
+            CallerZone::of(&request),
+            request.into_inner(),
+        );
         let responses = futures::stream::poll_fn(move |context| responses.poll_recv(context));
         Ok(Response::new(Box::pin(responses)))
     }

@@ -33,7 +33,7 @@ use tokio::sync::watch;
 
 use crate::read::{self, Page, ReadBarrierError, ReadError, read_index};
 use crate::recovery::repair::Need;
-use crate::timing::FIRST_CONTACT_TIMEOUT;
+use crate::timing::{FIRST_CONTACT_TIMEOUT, READ_DELAY_MAX};
 use crate::{DamagedEntry, Payload, Proposal, ProposeError};
 use membership::MembershipError;
 use replica::GroupReplica;
@@ -77,6 +77,13 @@ impl Group {
         let leader =
             status.leader.filter(|leader| replica.core.node.peers.reaches_this_node(*leader) && !status.fenced);
         leads.or_else(|| leader.and_then(|_| replica.follower.entries_behind(status.term)))
+    }
+
+    /// Whether this replica may serve readers in place of its leader: it is in contact with the leader, has caught up,
+    /// and applies commits promptly. The delay is measured between calls, so a reader has to call this regularly.
+    pub fn is_current(&self) -> bool {
+        let delay = self.0.follower.apply_lag.measure_delay(self.0.applier.last_applied());
+        self.entries_behind().is_some() && !self.is_catching_up() && delay <= READ_DELAY_MAX
     }
 
     /// Whether this replica votes, but has not caught up with its leader since it was opened.

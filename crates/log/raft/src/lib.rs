@@ -60,4 +60,4 @@ pub use read::{CommittedEntry, Page, ReadBarrierError, ReadError};
 pub use recovery::repair::RepairCounts;
 pub use state_machine::{Payload, RestoreError, StateMachine, UnknownCommand};
 pub use thalweg_storage::Fence;
-pub use transport::{CatchUpCounts, Connector, PeerRecord, Run, RunKeeper, TcpConnector, look_up};
+pub use transport::{CatchUpCounts, Connector, PeerRecord, Run, RunKeeper, TcpConnector, look_up, named_sender};

@@ -17,5 +17,7 @@ pub(crate) const TAKEOVER_STAGGER: Duration = Duration::from_millis(250);
 pub(crate) const BUSY_TIMER_DELAY: Duration = Duration::from_millis(50);
 /// Maximum bytes of one AppendEntries message, or *page*; a message has at least one entry.
 pub(crate) const APPEND_BYTES_MAX: usize = 1024 * 1024;
+/// Readers leave a follower that needs longer to apply a commit that its leader has reported.
+pub(crate) const READ_DELAY_MAX: Duration = Duration::from_millis(500);
 /// A replica that lacks no more entries than this has caught up. Under load it is never exactly level.
 pub(crate) const CAUGHT_UP_ENTRIES: u64 = 64;

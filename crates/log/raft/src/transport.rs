@@ -35,7 +35,7 @@ pub(crate) use frame::Frame;
 pub(crate) use frame_reader::FrameReader;
 pub(crate) use frame_writer::FrameWriter;
 pub(crate) use identity::{Identities, PeerIdentity, PeerRefusal};
-pub use identity::{Run, RunKeeper};
+pub use identity::{Run, RunKeeper, named_sender};
 pub(crate) use message::{AppendResult, PingAnswer, Reply, Request};
 pub(crate) use peer_stream::EXCHANGE;
 pub use peers::PeerRecord;

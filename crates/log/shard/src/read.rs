@@ -13,6 +13,7 @@
 mod cold;
 mod data;
 mod error;
+mod follower;
 mod glance;
 mod memo;
 mod page;

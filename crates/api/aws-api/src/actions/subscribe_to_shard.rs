@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use thalweg_access::{Flow, Throttle};
 use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, texts};
-use thalweg_catalog::{FanOutConsumer, Shard, Stream};
-use thalweg_client::internal::{PageAtRest, failing_without_key};
+use thalweg_catalog::{FanOutConsumer, FeatureLevel, Shard, Stream};
+use thalweg_client::internal::{PageAtRest, failing_without_key, omitting_records, reads_nearby};
 use thalweg_client::{Position, Subscriber, Tail, TailError, TailOptions};
 use tokio::time::Instant;
 
@@ -45,12 +45,21 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
     meter.check(Flow::Read, &stream.name).map_err(over_quota)?;
     let max_bytes = meter.page_bytes(&stream.name, max_bytes as usize) as u32;
     let (incarnation, subscriber) = (Some(stream.id), Some(subscriber));
-    let options = TailOptions { incarnation, subscriber, max_bytes, heartbeats: true };
-    let mut tail = failing_without_key(gateway.client().tail(&stream.name, shard.id, position, options));
+    let mut options = TailOptions { incarnation, subscriber, max_bytes, heartbeats: true };
+    let open = |options| gateway.client().tail(&stream.name, shard.id, position, options);
+    let is_nearby = reads_nearby(gateway.client()) && gateway.catalog().feature_level() >= FeatureLevel::ZONE_READS;
+    let mut claim = is_nearby.then(|| omitting_records(open(options.clone())));
+    if let Some(claim) = &mut claim {
+        accepted(call, &stream, shard, &consumer, claim).await?;
+        options.subscriber = None;
+    }
+    let mut tail = failing_without_key(open(options));
     let first = accepted(call, &stream, shard, &consumer, &mut tail).await?;
     meter.admit(Flow::Read, &stream.name, read::bytes(&first.page.records)).map_err(over_quota)?;
     let subscription = Subscription::begin(gateway.clone(), &stream, shard.id, consumer, tail, first, Instant::now());
-    Ok(HandlerOutput::Events(subscription.metered(meter).frames(EventMemory::of(gateway, call), revoked)))
+    Ok(HandlerOutput::Events(
+        subscription.with_claim(claim).metered(meter).frames(EventMemory::of(gateway, call), revoked),
+    ))
 }
 
 /// The event size for a consumer with a rate limit: the bytes of one second, if batches are that small.

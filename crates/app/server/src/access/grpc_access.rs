@@ -380,7 +380,7 @@ fn shown(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// The access key that a token names, whether the token is valid or not.
-fn named_key(headers: &HeaderMap) -> Option<String> {
+pub(crate) fn named_key(headers: &HeaderMap) -> Option<String> {
     Some(CallToken::parse(shown(headers)?).map_or_else(String::new, |token| token.key.to_owned()))
 }
 

@@ -12,7 +12,7 @@ use thalweg_access::{Auth, SESSION_LIFETIME};
 use thalweg_aws_api::{AccountLimits, GatewayConfig, Regions};
 use thalweg_console::ConsoleMode;
 use thalweg_input::{duration, size};
-use thalweg_kafka::TopicDefaults;
+use thalweg_kafka::{FetchCompression, TopicDefaults};
 
 use super::value::{ReadAs, SettingValue, TableKey};
 use crate::{NodeIdSetting, ShardMetrics, TlsSettings};
@@ -162,8 +162,11 @@ settings! {
     /// node's own address. A new node without seeds forms a single-node cluster.
     seeds: Vec<String> as "HOST:PORT,..." = Vec::new();
     /// The failure domain of this node, such as its availability zone or rack. The replicas of a shard are spread
-    /// across zones.
+    /// across zones, and clients that name a zone read from the replica there.
     zone: String as "ZONE" = String::new();
+    /// Whether this node reads the records for Kinesis clients from the replica in its own zone instead of from the
+    /// leader. This saves traffic between zones, and delays new records by up to 40 ms.
+    kinesis_zone_reads: bool = false;
     /// Whether clients must authenticate with an access key. `off` accepts all clients. `optional` verifies signed
     /// requests, but also accepts unsigned ones. `required` accepts only requests that are signed with a valid access
     /// key. Use the same value on all nodes. As a safeguard, a node that is set to `off` still requires access keys if
@@ -217,6 +220,9 @@ settings! {
     /// The default number of partitions for topics that Kafka clients create. It applies to automatically created
     /// topics, and to requests that do not specify a partition count. Use the same value on all nodes.
     kafka_default_partitions: usize = TopicDefaults::default().default_partitions.0 as usize, bound = "1 to 10000";
+    /// How the node compresses the records that Kafka consumers fetch. `auto` compresses only for clients that are
+    /// known to have a codec. A named codec applies to all clients, and those that lack it fail.
+    kafka_fetch_compression: FetchCompression = FetchCompression::Auto;
     /// Web origins whose pages can call the Kinesis API without an access key, such as `https://app.example`, or `*`
     /// for all origins. This setting applies when the browser runs on the same machine as the node. Pages served from
     /// that machine are always allowed. The console also accepts requests for the host names of these origins.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use thalweg_aws_api::{Gateway, GatewayConfig, GatewayParts};
 use thalweg_client::Client;
 use thalweg_client::internal::calls::CallShard;
+use thalweg_client::internal::with_nearby_reads;
 use thalweg_console::ConsoleMode;
 use thalweg_consumer_groups::kcl_service;
 use thalweg_shard::FetchCalls;
@@ -26,7 +27,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let Some(HttpParts { config, access, dev, .. }) = parts.http else { return Front::default() };
     parts.core.host().fetch_calls_with(fetch_calls(parts.calling.client.clone()));
     let gateway = Gateway::new(GatewayParts {
-        client: parts.calling.client.clone(),
+        client: with_nearby_reads(&parts.calling.client, config.kinesis_zone_reads),
         catalog: parts.core.controller().catalog(),
         clock: parts.core.clock(),
         access: access.clone(),

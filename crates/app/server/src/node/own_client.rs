@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use thalweg_catalog::{Catalog, Secret};
+use thalweg_client::internal::with_nearby_reads;
 use thalweg_client::{Client, Connector, Credentials, Options};
 use thalweg_proto::credentials::{NODE_KEY, derived_secret};
 use thalweg_types::Clock;
@@ -30,7 +31,9 @@ pub(super) fn client(
     options.home_address = Some(advertised);
     options.inner_domain.clone_from(&config.inner_domain);
     options.credentials = Some(node_credentials(core.controller().catalog(), core.clock()));
-    Client::connect(options).expect("a socket address is an endpoint")
+    options.zone = Some(config.zone.clone());
+    // Followers are slightly behind, so each front chooses them only for the callers that want them.
+    with_nearby_reads(&Client::connect(options).expect("a socket address is an endpoint"), false)
 }
 
 /// The key with which this node calls the others, once it knows its cluster.

@@ -12,10 +12,12 @@ use crate::core::Core;
 use crate::descriptors::{DescriptorShare, Port, Refusals};
 use crate::health::disk;
 use crate::metrics::calls::CallMetrics;
+use crate::metrics::zones::ZoneMetrics;
 use crate::metrics::{self, Sources};
 use crate::ports::connection_memory::{ConnectionMemory, grpc_answers};
 use crate::ports::public::Connections;
-use crate::ports::{admin, grpc, outdated_view, public};
+use crate::ports::zones::Zones;
+use crate::ports::{admin, grpc, gzip, outdated_view, public};
 use crate::tls::{Tls, peer_sockets};
 use crate::{Calling, InProcessPort, Listeners, PublicServices, node_calls};
 
@@ -37,7 +39,8 @@ pub(super) fn start(
     parts: PortParts,
 ) {
     let PortParts { tls, grpc_access, metrics_token, unfound } = parts;
-    let PublicServices { routes, jobs, tasks, http, metrics: mut collectors, kafka } = fronts;
+    let PublicServices { routes, jobs, tasks, http, metrics: mut collectors, cross_zone, kafka } = fronts;
+    let zones = Zones { bytes: cross_zone.clone(), image: core.image() };
     let memory = ConnectionMemory::new(core.host().memory());
     core.add_task(tokio::spawn(grpc_answers::close_stalled(memory.clone())));
     let connections = Connections::new(memory.clone()).closed_during(core.checks().isolation());
@@ -70,6 +73,7 @@ pub(super) fn start(
         connections: connections.clone(),
     };
     collectors.push((None, Box::new(CallMetrics::of_grpc(grpc_access.calls()))));
+    collectors.push((None, Box::new(ZoneMetrics(cross_zone))));
     let (health, registry) = ((core.checks().clone(), unfound), metrics::registry(sources, collectors));
     let admin = admin::serve(
         monitoring,
@@ -81,7 +85,9 @@ pub(super) fn start(
         core.ending(),
     );
     let services = outdated_view::marked(routes.into_axum_router(), core.checks().isolation());
-    let router = public::by_content_type(services, http, grpc_access);
+    let router = public::by_content_type(zones.redirecting(services), http, grpc_access);
+    let router = zones.counting_clients(gzip::supported(router, zones.bytes.zone()));
+    let peer_routes = zones.counting_peers(core.peer_routes().into_axum_router()).into();
     if let Some(tls) = &tls {
         let reloading = tls.clone().keep_current(calling.address.clone(), core.clock(), core.controller().problems());
         core.add_task(tokio::spawn(reloading));
@@ -95,7 +101,7 @@ pub(super) fn start(
         tokio::join!(for_clients, for_nodes, OptionFuture::from(kafka_inner));
     };
     core.serve_clients(tokio::spawn(in_process.serve_with(sockets, core.stopping())));
-    core.add_task(tokio::spawn(grpc::serve(peer_sockets(peers, tls), core.peer_routes(), core.ending())));
+    core.add_task(tokio::spawn(grpc::serve(peer_sockets(peers, tls), peer_routes, core.ending())));
     core.add_task(tokio::spawn(admin));
     core.add_task(tokio::spawn(disk::watch(core, disk_seconds_left)));
     core.add_task(tokio::spawn(jobs));

@@ -236,7 +236,7 @@ impl Drop for Connection {
 }
 
 impl Charge {
-    fn set(&mut self, bytes: usize) {
+    pub(crate) fn set(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
         if before != bytes {
             self.connection.change(|state| state.charged_bytes = state.charged_bytes - before + bytes);

@@ -52,6 +52,12 @@ impl FeatureLevel {
     /// Shards remember the calls of AWS SDKs, and store a retry once.
     pub const SDK_RETRIES: FeatureLevel = FeatureLevel(6);
 
+    /// A batch can name the batch that it follows, so a front sends it before that one is committed.
+    pub const PIPELINED_APPENDS: FeatureLevel = FeatureLevel(6);
+
+    /// A leader can leave the records of a read to the replica in the reader's zone.
+    pub const ZONE_READS: FeatureLevel = FeatureLevel(6);
+
     /// An offset gap also covers partitions that are added later, and those whose last offset is unknown.
     pub const COMPLETE_GAPS: FeatureLevel = FeatureLevel(6);
 
@@ -66,6 +72,21 @@ impl FeatureLevel {
 
     /// A lease table stores when its leases were last renewed.
     pub const LEASE_ACTIVITY: FeatureLevel = FeatureLevel(6);
+
+    /// A change of the catalog can depend on a version, and can consist of several steps.
+    pub const TRANSACTIONS: FeatureLevel = FeatureLevel(6);
+
+    /// The catalog lists the console sessions that have logged out.
+    pub const LOGOUTS: FeatureLevel = FeatureLevel(6);
+
+    /// The cursor of a delivery names the table that received its last record.
+    pub const CURSOR_DESTINATIONS: FeatureLevel = FeatureLevel(6);
+
+    /// A standby remembers that a lower retention was hiding records while it loaded a stream.
+    pub const HIDDEN_AT_LOAD: FeatureLevel = FeatureLevel(6);
+
+    /// A new `--delete-where` condition refuses values of another type.
+    pub const TYPED_DELETES: FeatureLevel = FeatureLevel(6);
 
     /// The level of this version. It is not released yet.
     pub const CURRENT: FeatureLevel = FeatureLevel(6);

@@ -5,7 +5,7 @@
 //! stalled tails on a shared connection would stop everything on it, also the answers to appends.
 //!
 //! Holds: no connection carries more tails than its window has space for full stream windows. So a stalled tail
-//! takes [`WINDOW_BYTES`] and no more.
+//! takes its own [window](super::window) and no more.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -14,11 +14,10 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tonic::transport::Channel;
 
+use super::window::WindowBudget;
 use crate::Options;
 use crate::transport::pool::{self, Unreachable};
 
-/// Most bytes on their way to one tail, or received and not read.
-const WINDOW_BYTES: u32 = 1024 * 1024;
 /// Most tails on one connection.
 const TAILS_MAX: usize = 64;
 
@@ -26,10 +25,13 @@ const TAILS_MAX: usize = 64;
 #[derive(Default)]
 pub(crate) struct TailConnections {
     connections: Mutex<HashMap<String, Vec<Weak<SharedConnection>>>>,
+    pub(super) windows: WindowBudget,
 }
 
 struct SharedConnection {
     address: String,
+    /// Most bytes on their way to one tail, or received and not read.
+    window_bytes: u32,
     channel: OnceCell<Channel>,
 }
 
@@ -38,14 +40,18 @@ pub(crate) struct ConnectionShare(Arc<SharedConnection>);
 
 impl TailConnections {
     /// A share for one tail, of a connection to `address`.
-    pub(crate) fn share(&self, address: &str) -> ConnectionShare {
+    pub(crate) fn share(&self, address: &str, window_bytes: u32) -> ConnectionShare {
         let mut connections = self.connections.lock();
         let connections = connections.entry(address.to_owned()).or_default();
         connections.retain(|connection| connection.strong_count() > 0);
-        let with_room =
-            connections.iter().filter(|connection| connection.strong_count() < TAILS_MAX).find_map(Weak::upgrade);
+        let with_room = connections
+            .iter()
+            .filter(|connection| connection.strong_count() < TAILS_MAX)
+            .filter_map(Weak::upgrade)
+            .find(|connection| connection.window_bytes == window_bytes);
         ConnectionShare(with_room.unwrap_or_else(|| {
-            let connection = Arc::new(SharedConnection { address: address.to_owned(), channel: OnceCell::new() });
+            let connection =
+                Arc::new(SharedConnection { address: address.to_owned(), window_bytes, channel: OnceCell::new() });
             connections.push(Arc::downgrade(&connection));
             connection
         }))
@@ -65,8 +71,8 @@ impl ConnectionShare {
         let open = || {
             pool::open(&self.0.address, options, |endpoint| {
                 endpoint
-                    .initial_stream_window_size(WINDOW_BYTES)
-                    .initial_connection_window_size(WINDOW_BYTES * TAILS_MAX as u32)
+                    .initial_stream_window_size(self.0.window_bytes)
+                    .initial_connection_window_size(self.0.window_bytes * TAILS_MAX as u32)
             })
         };
         self.0.channel.get_or_try_init(open).await.cloned()
@@ -80,20 +86,21 @@ mod tests {
     #[test]
     fn a_connection_takes_as_many_tails_as_its_window_has_room_for() {
         let connections = TailConnections::default();
-        let mut shares: Vec<ConnectionShare> = (0..=TAILS_MAX).map(|_| connections.share("a:1")).collect();
+        let mut shares: Vec<ConnectionShare> = (0..=TAILS_MAX).map(|_| connections.share("a:1", 1)).collect();
         let last = shares.pop().unwrap();
         assert!(shares.iter().all(|share| Arc::ptr_eq(&share.0, &shares[0].0)));
         assert!(!Arc::ptr_eq(&last.0, &shares[0].0));
         shares.truncate(1);
-        assert!(Arc::ptr_eq(&connections.share("a:1").0, &shares[0].0), "room that became free is used again");
-        assert!(!Arc::ptr_eq(&connections.share("b:1").0, &shares[0].0));
+        assert!(Arc::ptr_eq(&connections.share("a:1", 1).0, &shares[0].0), "room that became free is used again");
+        assert!(!Arc::ptr_eq(&connections.share("a:1", 2).0, &shares[0].0));
+        assert!(!Arc::ptr_eq(&connections.share("b:1", 1).0, &shares[0].0));
     }
 
     #[test]
     fn a_broken_connection_gets_no_new_tails() {
         let connections = TailConnections::default();
-        let broken = connections.share("a:1");
+        let broken = connections.share("a:1", 1);
         connections.forget(&broken);
-        assert!(!Arc::ptr_eq(&connections.share("a:1").0, &broken.0));
+        assert!(!Arc::ptr_eq(&connections.share("a:1", 1).0, &broken.0));
     }
 }

@@ -11,6 +11,7 @@ use tonic::{Status, Streaming};
 
 use super::connections::ConnectionShare;
 use super::route::Route;
+use super::window::{Window, long_round_trip};
 use super::{TailError, TailOptions};
 use crate::client::Client;
 use crate::routing::Routing;
@@ -49,6 +50,9 @@ pub(super) struct TailAttempt {
     pub(super) stream: Option<StreamId>,
     pub(super) route: Route,
     pub(super) pause: Duration,
+    /// The bytes per second for which the window is sized.
+    pub(super) rate: f64,
+    pub(super) omits_records: bool,
 }
 
 /// An open stream of pages.
@@ -58,6 +62,9 @@ pub(super) struct OpenTail {
     stream: StreamId,
     pages: Streaming<TailResponse>,
     share: ConnectionShare,
+    pub(super) window: Window,
+    /// Whether the node was chosen as the follower in the client's zone.
+    pub(super) is_nearby: bool,
     /// Since when the next page has been awaited, also across dropped calls.
     awaited_since: Option<Instant>,
     /// Shows a newer leader of the shard.
@@ -79,15 +86,26 @@ impl TailAttempt {
         if image.shard(self.shard).is_none() {
             return Err(TailFailure::Missing);
         }
-        let address = self.route.choose(&image, self.shard);
-        let share = self.client.tail_connections().share(&address);
-        let opening = self.routing.unless_replaced(self.shard, &address, Box::pin(self.open(&share, stream)));
+        // A follower may place these positions too early. The tail moves there after its first page.
+        let needs_leader =
+            self.options.subscriber.is_some() || matches!(self.position, Position::Latest | Position::AtTime(_));
+        let follower = self.routing.nearby_follower(&self.client, self.shard).filter(|_| !needs_leader);
+        let is_nearby = follower.is_some();
+        let address = follower.unwrap_or_else(|| self.route.choose(&image, self.shard));
+        let connections = self.client.tail_connections();
+        let round_trip = long_round_trip(&self.client, &self.routing).unwrap_or_default();
+        let window = connections.windows.reserve(self.rate, round_trip);
+        let share = connections.share(&address, window.bytes());
+        let began = Instant::now();
+        let opening =
+            self.routing.unless_replaced(self.shard, &address, Box::pin(self.open(&share, stream, is_nearby)));
         let opened = match timeout(OPEN_TIMEOUT, opening).await {
             Ok(opened) => opened,
             Err(_) => Err(unavailable(format!("{address} did not start responding within {OPEN_TIMEOUT:?}"))),
         };
         match opened {
             Ok(pages) => {
+                self.routing.note_round_trip(began.elapsed());
                 let known_term = image.leader_term(self.shard);
                 let TailAttempt { client, routing, shard, .. } = self;
                 let (awaited_since, in_doubt) = (None, false);
@@ -97,6 +115,8 @@ impl TailAttempt {
                     stream,
                     pages,
                     share,
+                    window,
+                    is_nearby,
                     awaited_since,
                     routing,
                     shard,
@@ -104,11 +124,21 @@ impl TailAttempt {
                     in_doubt,
                 })
             }
-            Err(error) => Err(TailFailure::Failed { address, error }),
+            Err(error) => {
+                if is_nearby {
+                    self.routing.fall_back_to_leader(self.shard);
+                }
+                Err(TailFailure::Failed { address, error })
+            }
         }
     }
 
-    async fn open(&self, share: &ConnectionShare, stream: StreamId) -> Result<Streaming<TailResponse>, WireError> {
+    async fn open(
+        &self,
+        share: &ConnectionShare,
+        stream: StreamId,
+        requires_current: bool,
+    ) -> Result<Streaming<TailResponse>, WireError> {
         let channel = share.channel(self.client.options()).await?;
         let (subscriber, subscription_id) = match &self.options.subscriber {
             Some(subscriber) => (subscriber.name.clone(), subscriber.id),
@@ -124,6 +154,8 @@ impl TailAttempt {
             accepts_extended: true,
             accepts_large_headers: true,
             accepts_encrypted: false,
+            requires_current,
+            omits_records: self.omits_records,
         };
         match stub::records(call_channel(Link::Socket(channel), self.client.options(), None)).tail(request).await {
             Ok(answer) => Ok(answer.into_inner()),
@@ -143,7 +175,7 @@ impl OpenTail {
         let message = tokio::select! {
             biased;
             message = timeout_at(since + SILENCE_MAX, self.pages.message()) => message,
-            leader = successor => return Err(TailFailure::Succeeded(leader)),
+            leader = successor, if !self.is_nearby => return Err(TailFailure::Succeeded(leader)),
         };
         self.awaited_since = None;
         match message {

@@ -203,6 +203,10 @@ impl ClusterService for Node {
             return Err(WireError::new(Reason::StreamNotFound, "no such stream").into());
         }
         self.fake.look().routing_watches += 1;
+        let delay = self.fake.look().routing_delay;
+        if let Some(delay) = delay {
+            tokio::time::sleep(delay).await;
+        }
         let mut changes = self.fake.changes();
         let (fake, id) = (self.fake.clone(), self.id);
         let images = async_stream::try_stream! {

@@ -52,6 +52,8 @@ pub(crate) struct World {
     pub(crate) shards: Vec<Shard>,
     pub(crate) revision: u64,
     pub(crate) faults: HashMap<u64, VecDeque<Fault>>,
+    /// How long a request for the routing takes, from which a client infers its distance.
+    pub(crate) routing_delay: Option<std::time::Duration>,
     /// While true, appends are not answered.
     pub(crate) holding: bool,
     /// Every tail breaks after this many pages.
@@ -98,6 +100,7 @@ impl World {
             shards: Vec::new(),
             revision: 1,
             faults: HashMap::new(),
+            routing_delay: None,
             holding: false,
             tail_pages_max: None,
             repeat_pages: false,
@@ -267,6 +270,7 @@ impl World {
             first_extended_index: 0,
             has_large_headers: false,
             base: None,
+            deferred_index: 0,
         })
     }
 

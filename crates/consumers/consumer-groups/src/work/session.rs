@@ -1,14 +1,17 @@
 //! The session of a member: follows the advice which shards to hold, and distributes the client's messages.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use thalweg_client::internal::{HEARTBEAT_INTERVAL, KeyProblem, read_troubles, summarize};
+use thalweg_client::internal::{CallsEnd, HEARTBEAT_INTERVAL, KeyProblem, Outages, read_troubles, summarize};
 use thalweg_client::{CallError, Client};
+use thalweg_node_handles::CallerZone;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
@@ -26,7 +29,6 @@ use tonic::Streaming;
 
 use super::checkpoint::{LeaseEnd, REVOKE_TIMEOUT};
 use super::lease::Lease;
-use super::outages::Outages;
 use super::outbox::{Outbox, Responses};
 use super::progress::Stop;
 use crate::context::{ConsumerGroupImage, Context};
@@ -35,6 +37,16 @@ use crate::service::of_application;
 
 /// How often a member is reported to the adviser.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// The same while the member's shards are probably moving from one of its calls to the next.
+const HANDOVER_REPORT_INTERVAL: Duration = Duration::from_millis(100);
+/// After such a silence, a client that has lost its connection is about to join again.
+const REJOIN_SILENCE: Range<Duration> = Duration::from_millis(1_800)..Duration::from_secs(5);
+/// Shorter series of failures are normal during elections and splits.
+const OUTAGE_REPORT_AFTER: Duration = Duration::from_secs(2);
+/// Failed calls are repeated, and fail again within this time unless the outage is over.
+const OUTAGE_OVER_AFTER: Duration = Duration::from_secs(8);
+/// A call whose credentials expire sooner just runs until then: its client has evidently been unable to renew them.
+const CREDENTIALS_LIFE_MIN: Duration = Duration::from_secs(2);
 /// How long a client may take to finish its records when the node stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the client, or a node that is stopping, waits for the last acknowledgements of a call to be saved.
@@ -53,11 +65,12 @@ pub(crate) fn serve(
     context: Arc<Context>,
     permit: CallerPermit,
     meter: Meter,
+    zone: CallerZone,
     requests: Streaming<WorkRequest>,
 ) -> Responses {
     let (outbox, responses) = Outbox::new();
     tokio::spawn(async move {
-        if let Err(error) = join(context, permit, meter, requests, outbox.clone()).await {
+        if let Err(error) = join(context, permit, meter, zone, requests, outbox.clone()).await {
             outbox.fail(error).await;
         }
     });
@@ -68,6 +81,7 @@ async fn join(
     context: Arc<Context>,
     permit: CallerPermit,
     meter: Meter,
+    zone: CallerZone,
     mut requests: Streaming<WorkRequest>,
     mut outbox: Outbox,
 ) -> Result<(), WireError> {
@@ -81,7 +95,7 @@ async fn join(
         0 => UNACKED_BYTES_DEFAULT,
         bytes => bytes.min(UNACKED_BYTES_MAX),
     });
-    let _open = context.parts.worker_calls.begin().ok_or_else(|| calls_ended("is stopping"))?;
+    let _open = context.parts.worker_calls.begin().ok_or(CallsEnd::Stopping)?;
     // A caller that may not read the stream does not learn which groups it has.
     let known = context.parts.node.catalog.borrow().stream(&stream).map(|known| known.id);
     known.map_or(Ok(()), |known| permit.check(known, RecordUse::Read))?;
@@ -92,7 +106,8 @@ async fn join(
     tracing::debug!(%stream, group = join.group, member = join.member, "a worker joined");
     let (began_ms, call_id) = (context.parts.node.clock.now().0, context.next_call());
     let session = MemberSession {
-        reader: context.parts.node.client.with_own_read_trouble(),
+        reader: zone.reader(&context.parts.node.client),
+        zone,
         context,
         permit,
         meter,
@@ -105,7 +120,8 @@ async fn join(
         tasks: JoinSet::new(),
         next_lease: 1,
         finished: BTreeSet::new(),
-        outages: Outages::default(),
+        outages: Outages::over_after(OUTAGE_OVER_AFTER).reported_after(OUTAGE_REPORT_AFTER),
+        heard_at: None,
         advising: FuturesUnordered::new(),
         report_at: Instant::now(),
         is_ending: false,
@@ -137,6 +153,7 @@ struct MemberSession {
     context: Arc<Context>,
     /// Reads the shards of this member, and knows why it cannot.
     reader: Client,
+    zone: CallerZone,
     permit: CallerPermit,
     meter: Meter,
     join: Join,
@@ -149,11 +166,13 @@ struct MemberSession {
     next_lease: u64,
     /// Shards of this generation that the member has finished.
     finished: BTreeSet<ShardId>,
-    outages: Outages,
+    outages: Outages<ShardId>,
+    /// When the client last answered a heartbeat.
+    heard_at: Option<Instant>,
     /// The report on its way, if there is one.
     advising: FuturesUnordered<BoxFuture<'static, Result<AdviseResponse, CallError>>>,
     report_at: Instant,
-    /// The node is about to stop: shards are given back, and no others taken.
+    /// The call is about to end: shards are given back, and no others taken.
     is_ending: bool,
 }
 
@@ -262,15 +281,19 @@ impl MemberSession {
     fn start_report(&mut self, state: MemberState) {
         let report = self.report(state);
         self.advising.extend(report);
-        self.report_at = Instant::now() + REPORT_INTERVAL;
+        let may_rejoin = self.heard_at.is_some_and(|heard_at| REJOIN_SILENCE.contains(&heard_at.elapsed()));
+        self.report_at = Instant::now() + if may_rejoin { HANDOVER_REPORT_INTERVAL } else { REPORT_INTERVAL };
     }
 
     async fn work(&mut self, requests: &mut Streaming<WorkRequest>) -> Result<SessionEnd, WireError> {
-        let (mut catalog, mut calls_end) =
-            (self.context.parts.node.catalog.clone(), self.context.parts.node.calls_end.clone());
+        let node = self.context.parts.node.clone();
+        let mut catalog = node.catalog.clone();
+        let mut expiring = pin!(self.credentials_expiring());
         let (outbox, mut ending) = (self.outbox.clone(), self.context.parts.worker_calls.ending());
         let mut heartbeats = tokio::time::interval(HEARTBEAT_INTERVAL);
         heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let zone = self.zone.clone();
+        let mut cause = WireError::from(CallsEnd::Stopping);
         while !self.is_ending || !self.leases.is_empty() {
             tokio::select! {
                 request = requests.message() => match request {
@@ -291,20 +314,44 @@ impl MemberSession {
                 _ = heartbeats.tick(), if self.join.heartbeats => outbox.send_heartbeat(self.heartbeat()),
                 changed = catalog.changed() => match changed {
                     Ok(()) => self.follow_catalog()?,
-                    Err(_) => return Err(calls_ended("is stopping")),
+                    Err(_) => return Err(WireError::from(CallsEnd::Stopping)),
                 },
-                _ = ending.wait_for(|ending| *ending), if !self.is_ending => {
-                    self.is_ending = true;
-                    let until = Instant::now() + STOP_TIMEOUT;
-                    self.leases.values().for_each(|lease| lease.stop(Stop::Revoked { until }));
+                _ = ending.wait_for(|ending| *ending), if !self.is_ending => self.begin_ending(STOP_TIMEOUT),
+                error = zone.failback(), if !self.is_ending => {
+                    cause = error;
+                    self.begin_ending(STOP_TIMEOUT);
                 }
                 broken = outbox.broken() => return broken.map_or(Ok(SessionEnd::Broken), Err),
-                ended = calls_end.wait_for(Option::is_some) => {
-                    return Err(calls_ended(ended.ok().and_then(|why| *why).unwrap_or("is stopping")));
+                left = &mut expiring, if !self.is_ending => {
+                    cause = WireError::new(Reason::Unavailable, "the call's credentials are about to expire: rejoin");
+                    self.begin_ending(left);
                 }
+                error = node.calls_ended() => return Err(error),
             }
         }
-        Err(calls_ended("is stopping"))
+        Err(cause)
+    }
+
+    /// Resolves shortly before the credentials of the call expire, with the time that is left. Clients renew a session
+    /// after half of its life.
+    fn credentials_expiring(&self) -> impl Future<Output = Duration> + use<> {
+        let now = self.context.parts.node.clock.now();
+        let life = self.permit.expiry().map(|expiry| Duration::from_millis(expiry.0.saturating_sub(now.0)));
+        async move {
+            let Some(life) = life.filter(|life| *life >= CREDENTIALS_LIFE_MIN) else {
+                return std::future::pending().await;
+            };
+            let left = REVOKE_TIMEOUT.min(life / 4);
+            tokio::time::sleep(life.saturating_sub(left)).await;
+            left
+        }
+    }
+
+    /// Lets the client finish its records, so that the next node does not deliver them again.
+    fn begin_ending(&mut self, timeout: Duration) {
+        self.is_ending = true;
+        let until = Instant::now() + timeout;
+        self.leases.values().for_each(|lease| lease.stop(Stop::Revoked { until }));
     }
 
     fn handle(&mut self, request: WorkRequest) -> Result<(), WireError> {
@@ -320,7 +367,10 @@ impl MemberSession {
                 }
                 Ok(())
             }
-            Some(Heartbeat(_)) => Ok(()),
+            Some(Heartbeat(_)) => {
+                self.heard_at = Some(Instant::now());
+                Ok(())
+            }
             Some(Joined(_)) => Err(invalid("`join` is allowed only as the first message of a call")),
             None => Err(invalid("this node's version does not support the message type")),
         }
@@ -356,10 +406,11 @@ impl MemberSession {
     /// Tells the adviser of the member. `None` while the stream has no open shard.
     fn report(&self, state: MemberState) -> Option<BoxFuture<'static, Result<AdviseResponse, CallError>>> {
         let now = Instant::now();
-        let waiting = |lease: &Arc<Lease>| (lease.progress.lock().oldest_unacked(now), lease.shard.0);
+        let waiting = |lease: &Arc<Lease>| (lease.progress.lock().stalled(now), lease.shard.0);
         let mut held: Vec<(Duration, u32)> = self.leases.values().map(waiting).collect();
         // A shard with a record that takes long would be delivered to its next member while this one still handles it.
         held.sort_by_key(|(unacked, _)| std::cmp::Reverse(*unacked));
+        let oldest_unacked = self.leases.values().map(|lease| lease.progress.lock().oldest_unacked(now)).max();
         let request = AdviseRequest {
             adviser_shard: Some(self.image.shard_ref(self.image.adviser_shard()?)),
             group: Some(self.image.group_ref()),
@@ -370,7 +421,8 @@ impl MemberSession {
             held_shards: held.iter().map(|(_, shard)| *shard).collect(),
             finished_shards: self.finished.iter().map(|shard| shard.0).collect(),
             state: state.into(),
-            oldest_unacked_ms: held.first().map_or(0, |(unacked, _)| unacked.as_millis() as u64),
+            oldest_unacked_ms: oldest_unacked.unwrap_or_default().as_millis() as u64,
+            stalled_ms: Some(held.first().map_or(0, |(stalled, _)| stalled.as_millis() as u64)),
             address: self.context.parts.address.clone(),
             one_process: self.join.one_process,
             revision: self.image.revision,
@@ -399,6 +451,9 @@ impl MemberSession {
         }
         if self.is_ending {
             return Ok(());
+        }
+        if advice.awaits_earlier_call {
+            self.report_at = self.report_at.min(Instant::now() + HANDOVER_REPORT_INTERVAL);
         }
         for shard in advice.unavailable_shards.into_iter().map(ShardId) {
             let problem =
@@ -496,8 +551,4 @@ impl MemberSession {
         self.image = newest;
         Ok(())
     }
-}
-
-fn calls_ended(why: &str) -> WireError {
-    WireError::new(Reason::Unavailable, format!("this node {why}: rejoin through another node"))
 }

@@ -19,11 +19,41 @@ pub(crate) struct ApplyLag {
     /// The newest commit of a leader's own term that was reported.
     committed: Mutex<Option<LogId>>,
     has_caught_up: AtomicBool,
+    timed: Mutex<TimedCommit>,
+}
+
+/// A reported commit whose delay is being measured. The next one is chosen when this one is applied.
+struct TimedCommit {
+    index: u64,
+    reported: Instant,
+    /// The last delay that was seen for this commit, and for the previous one.
+    delay: Duration,
+    previous_delay: Duration,
 }
 
 impl ApplyLag {
     pub(crate) fn new() -> ApplyLag {
-        ApplyLag { opened: Instant::now(), committed: Mutex::new(None), has_caught_up: AtomicBool::new(false) }
+        let opened = Instant::now();
+        let timed = TimedCommit { index: 0, reported: opened, delay: Duration::ZERO, previous_delay: Duration::ZERO };
+        ApplyLag {
+            opened,
+            committed: Mutex::new(None),
+            has_caught_up: AtomicBool::new(false),
+            timed: Mutex::new(timed),
+        }
+    }
+
+    /// Measures how long reported commits wait until they are applied. Zero if none is waiting.
+    pub(crate) fn measure_delay(&self, applied: u64) -> Duration {
+        let index = self.committed.lock().map_or(0, |id| id.index);
+        let mut timed = self.timed.lock();
+        if applied >= timed.index {
+            let previous_delay = if applied < index { timed.delay } else { Duration::ZERO };
+            *timed = TimedCommit { index, reported: Instant::now(), delay: Duration::ZERO, previous_delay };
+        } else {
+            timed.delay = timed.reported.elapsed();
+        }
+        timed.delay.max(timed.previous_delay)
     }
 
     /// Notes what the leader of `term` reports as committed.
@@ -89,6 +119,20 @@ mod tests {
         assert!(!apply_lag.is_catching_up(5, 990, NOW));
         apply_lag.note_committed(5, Some(log_id(5, 5_000)));
         assert!(!apply_lag.is_catching_up(5, 1_000, NOW), "load does not change that");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replica_that_advances_but_stays_behind_keeps_its_delay() {
+        let second = Duration::from_secs(1);
+        let apply_lag = ApplyLag::new();
+        apply_lag.note_committed(5, Some(log_id(5, 100)));
+        assert_eq!(apply_lag.measure_delay(90), Duration::ZERO);
+        tokio::time::advance(second).await;
+        apply_lag.note_committed(5, Some(log_id(5, 200)));
+        assert_eq!([99, 150, 200].map(|applied| apply_lag.measure_delay(applied)), [second, second, Duration::ZERO]);
+        tokio::time::advance(second).await;
+        apply_lag.note_committed(5, Some(log_id(5, 201)));
+        assert_eq!(apply_lag.measure_delay(200), Duration::ZERO, "idle time is not a delay");
     }
 
     #[tokio::test(start_paused = true)]

@@ -113,6 +113,11 @@ impl PeerIdentity {
     }
 }
 
+/// The node that a request on the peer port names as its sender. The name is not verified.
+pub fn named_sender(headers: &HeaderMap) -> Option<NodeId> {
+    PeerIdentity::read(headers).map(|sender| sender.node)
+}
+
 /// The rule for both ends: the clusters must not differ. If all nodes name themselves, `strict` refuses those that do
 /// not.
 fn check(me: &PeerIdentity, other: &PeerIdentity, strict: bool) -> Result<(), PeerRefusal> {

@@ -40,6 +40,9 @@ pub enum ReadError {
         /// Why.
         reason: String,
     },
+    /// The reader requires newer records than this follower can promise.
+    #[error("this replica lags or has no contact with its leader: read from the leader")]
+    Lagging,
     /// The replica left this node while the read was waiting.
     #[error("the replica is no longer on this node")]
     Gone,

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use thalweg_memory::Unsent;
 use tokio::time::Instant;
 
@@ -19,6 +20,7 @@ const PAGE_BYTES_MIN: usize = 64 * 1024;
 pub(crate) struct Tail {
     pages: Pages,
     subscription: Option<Subscription>,
+    requires_current: bool,
 }
 
 struct Pages {
@@ -28,12 +30,22 @@ struct Pages {
     memory: Option<Unsent>,
     kinds: Batches,
     form: Form,
+    omits_records: bool,
 }
 
 impl Tail {
     pub(crate) fn new(replica: Arc<Replica>, from: ReadPosition, max_bytes: usize) -> Tail {
         Tail {
-            pages: Pages { replica, next: from, max_bytes, memory: None, kinds: Batches::Appended, form: Form::Plain },
+            pages: Pages {
+                replica,
+                next: from,
+                max_bytes,
+                memory: None,
+                kinds: Batches::Appended,
+                form: Form::Plain,
+                omits_records: false,
+            },
+            requires_current: false,
             subscription: None,
         }
     }
@@ -53,6 +65,17 @@ impl Tail {
     /// The same tail with encrypted batches in this form.
     pub(crate) fn in_form(mut self, form: Form) -> Tail {
         self.pages.form = form;
+        self
+    }
+
+    /// The same tail, which fails if its replica is not current.
+    pub(crate) fn requiring_current(self, requires_current: bool) -> Tail {
+        Tail { requires_current, ..self }
+    }
+
+    /// The same tail, whose pages are all empty.
+    pub(crate) fn omitting_records(mut self, omits_records: bool) -> Tail {
+        self.pages.omits_records = omits_records;
         self
     }
 
@@ -82,10 +105,12 @@ impl Tail {
 
     /// The next page; an empty one if nothing came within `wait`. Must not be called after an error.
     pub(crate) async fn next_page(&mut self, wait: Duration) -> Result<Page, ReadError> {
-        let Some(subscription) = &mut self.subscription else { return self.pages.next(wait).await };
+        let lost = OptionFuture::from(self.subscription.as_mut().map(Subscription::lost));
+        let replica = self.pages.replica.clone();
         tokio::select! {
             biased;
-            error = subscription.lost() => Err(error),
+            Some(error) = lost => Err(error),
+            () = replica.until_lagging(), if self.requires_current => Err(ReadError::Lagging),
             page = self.pages.next(wait) => page,
         }
     }
@@ -105,6 +130,10 @@ impl Pages {
     }
 
     async fn next(&mut self, wait: Duration) -> Result<Page, ReadError> {
+        if self.omits_records {
+            tokio::time::sleep(wait).await;
+            return Ok(Page { batches: Vec::new(), next: self.next, millis_behind_latest: 0, end: None });
+        }
         let deadline = Instant::now() + wait;
         let mut events = self.replica.reader_events();
         loop {

@@ -88,6 +88,7 @@ pub(super) fn to_response(page: Page, spec: &ReplicaSpec, accepted: Accepted) ->
         first_extended_index: 0,
         has_large_headers: false,
         base: None,
+        deferred_index: 0,
     }
 }
 

@@ -31,7 +31,7 @@ use crate::append::{APPEND_TIMEOUT_MAX, AppendError, Appended};
 use crate::calls::CallCheck;
 use crate::command::{Numbering, ProducerTag};
 use crate::host::ShardHost;
-use crate::read::{Batches, ReadError, StartPosition};
+use crate::read::{Batches, ReadError, ReadPosition, StartPosition};
 use crate::replica::Replica;
 use crate::replica::allowance::{Charge, Rates};
 use crate::state::ClosedBase;
@@ -187,11 +187,19 @@ impl RecordApi {
         }
         let max_bytes = meter.page_bytes(&stream, page_bytes(request.max_bytes, READ_BYTES));
         let kinds = if request.with_base { Batches::WithBase } else { Batches::Appended };
-        let page = async {
-            let tail = replica.tail(replica.resolve(start).await?, max_bytes).of(kinds);
-            tail.in_form(position::form(request.accepts_encrypted)).within(memory).next_page(wait).await
-        };
-        let mut page = page.await.map_err(|error| self.read_error(&replica, error))?;
+        let failed = |error| self.read_error(&replica, error);
+        replica.wait_for_deferred(request.min_applied_index).await.map_err(failed)?;
+        let from = replica.resolve(start).await.map_err(failed)?;
+        if let Some(deferred) = deferral(&replica, &request, from) {
+            return Ok(deferred);
+        }
+        let tail = replica.tail(from, max_bytes).of(kinds).in_form(position::form(request.accepts_encrypted));
+        let mut page = tail.within(memory).next_page(wait).await.map_err(failed)?;
+        // The records have arrived during the wait, or are the rest of a batch.
+        let first = page.batches.first().map(|first| ReadPosition::at(first.facts.index));
+        if let Some(deferred) = first.and_then(|first| deferral(&replica, &request, first)) {
+            return Ok(deferred);
+        }
         position::cut_for_earliest_backup(&mut page, &request, start);
         // Read after the page, so that a backup notices a round that has trimmed the batches it asked for.
         let (awaits_base, base) = replica.state().with(|state| (state.awaits_base(), state.bases().current.clone()));
@@ -271,6 +279,7 @@ impl RecordApi {
         let tail = async {
             // Resolve the position first: an invalid one must not cost another tail its place.
             let tail = replica.tail(replica.resolve(start).await?, max_bytes).in_form(form).within(memory);
+            let tail = tail.requiring_current(request.requires_current).omitting_records(request.omits_records);
             match subscriber {
                 Some(name) => Ok(tail.named(replica.subscribe(name, request.subscription_id).await?)),
                 None => Ok(tail),
@@ -287,6 +296,14 @@ impl RecordApi {
     }
 }
 
+/// The response that leaves the records to another replica. Nodes of earlier releases would not wait for its index.
+fn deferral(replica: &Replica, request: &ReadRequest, from: ReadPosition) -> Option<ReadResponse> {
+    if !request.defers_records || replica.node().feature_level() < FeatureLevel::ZONE_READS {
+        return None;
+    }
+    Some(ReadResponse { deferred_index: replica.deferred_index(from)?, ..ReadResponse::default() })
+}
+
 fn to_shard_base(ClosedBase { base, closing_index, closing }: &ClosedBase) -> ShardBase {
     ShardBase {
         cut_index: base.cut.index,
@@ -299,14 +316,23 @@ fn to_shard_base(ClosedBase { base, closing_index, closing }: &ClosedBase) -> Sh
 }
 
 fn tiered_records(replica: &Replica) -> Option<TieredRecords> {
-    let cold = Some(replica.extent().cold()).filter(|cold| !cold.is_empty())?;
+    let extent = replica.extent();
+    let cold = Some(extent.cold()).filter(|cold| !cold.is_empty())?;
     let folder = replica.node().catalog()?.tiering()?.folder.clone();
-    Some(TieredRecords { folder, first_index: cold.start, next_index: cold.end })
+    let last_arrived_ms = extent.tiered.map_or(0, |tiered| tiered.last.arrived.0);
+    Some(TieredRecords { folder, first_index: cold.start, next_index: cold.end, last_arrived_ms })
 }
 
 fn producer_tag(tag: &thalweg_proto::v1::ProducerTag) -> Result<ProducerTag, WireError> {
     let (producer, sequence) = convert::producer_tag(tag)?;
-    let numbering = if tag.has_gaps { Numbering::Rising { is_retry: tag.is_retry } } else { Numbering::Consecutive };
+    let numbering = match tag.follows {
+        Some(previous) if tag.has_gaps && previous < sequence => Numbering::After { previous },
+        Some(_) => {
+            return Err(WireError::new(Reason::InvalidArgument, "`follows` needs `has_gaps` and a higher `sequence`"));
+        }
+        None if tag.has_gaps => Numbering::Rising { is_retry: tag.is_retry },
+        None => Numbering::Consecutive,
+    };
     Ok(ProducerTag { producer, sequence, numbering })
 }
 

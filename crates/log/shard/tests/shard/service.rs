@@ -53,8 +53,7 @@ async fn an_append_reads_back_over_the_wire() {
         accepts_compressed: true,
         accepts_extended: true,
         accepts_large_headers: true,
-        with_base: false,
-        accepts_encrypted: false,
+        ..ReadRequest::default()
     };
     let page = client.read(request).await.unwrap().into_inner();
     assert_eq!((page.batches.len(), page.shard_created_ms), (1, START.0));
@@ -83,6 +82,21 @@ async fn pipelined_appends_of_several_shards_are_answered_in_order_within_each()
     }
     let expected: Vec<String> = (0..100).map(|i| (3 * i).to_string()).collect();
     assert_eq!(all_payloads(&cluster.replica(1, 1).await).await, expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_that_names_its_predecessor_is_stored_only_after_it() {
+    let cluster = cluster_of(1, 1).await;
+    let append = async |payload, sequence, follows| {
+        let mut request = append_request(1, payload, sequence);
+        request.producer = request.producer.map(|tag| ProducerTag { has_gaps: true, follows, ..tag });
+        cluster.client(1).await.append(request).await.map(drop).map_err(|status| WireError::from_status(&status).reason)
+    };
+    assert_eq!(append("b", 7, Some(3)).await, Err(Reason::OutOfOrder));
+    assert_eq!(append("b", 7, Some(7)).await, Err(Reason::InvalidArgument));
+    assert_eq!(append("a", 3, None).await, Ok(()));
+    assert_eq!(append("b", 7, Some(3)).await, Ok(()));
+    assert_eq!(all_payloads(&cluster.replica(1, 1).await).await, ["a", "b"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -80,6 +80,28 @@ async fn until_free(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_subscriber_holds_its_name_at_the_leader_and_reads_from_a_follower_until_that_is_cut_off() {
+    let cluster = cluster_of(3, holding(LONG_HOLD)).await;
+    append(&*cluster.leader(1).await, &["a"]).await;
+    let mut claim = tail(&cluster, 1, TailRequest { omits_records: true, ..named("reader", 1) }).await.unwrap();
+    assert!(page(&mut claim).await.unwrap().batches.is_empty());
+    assert_eq!(tail(&cluster, 1, named("reader", 2)).await.unwrap_err().reason, Reason::AlreadySubscribed);
+    let served = async {
+        loop {
+            let mut nearby = tail(&cluster, 2, TailRequest { requires_current: true, ..named("", 0) }).await.unwrap();
+            if page(&mut nearby).await.is_ok_and(|page| page.batches.len() == 1) {
+                return nearby;
+            }
+        }
+    };
+    let mut nearby = tokio::time::timeout(PATIENCE, served).await.expect("the follower catches up");
+    cluster.stop(3).await;
+    cluster.stop(1).await;
+    let error = tokio::time::timeout(PATIENCE, end(&mut nearby)).await.expect("the follower notices");
+    assert_eq!(error.reason, Reason::Unavailable);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_second_tail_of_a_name_is_refused_while_the_first_is_young() {
     let cluster = cluster_of(1, holding(LONG_HOLD)).await;
     let mut first = tail(&cluster, 1, named("reader", 1)).await.unwrap();

@@ -30,7 +30,7 @@ fn message_of(body: &Bytes) -> Result<Bytes, WireError> {
         return Err(invalid("the request has no message"));
     };
     if *compressed != 0 {
-        return Err(invalid("compressed messages are not supported: send them without compression"));
+        return Err(invalid("the message's compression is not supported: use gzip or none"));
     }
     let length = u32::from_be_bytes(length.try_into().expect("four bytes")) as usize;
     // A second message would not be judged.

@@ -19,7 +19,7 @@ use crate::ports::public::is_grpc;
 /// The task and the state of an open request.
 const REQUEST_BYTES: usize = 8 * 1024;
 /// A gRPC message begins with a flag for compression, and its length.
-const PREFIX_BYTES: usize = 5;
+pub(crate) const PREFIX_BYTES: usize = 5;
 
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
 
@@ -70,6 +70,11 @@ struct Leaving<F> {
     hold: F,
 }
 
+/// The same bytes, which keep `guard` until they are dropped.
+pub(crate) fn holding<G: Send + 'static>(data: Bytes, guard: G) -> Bytes {
+    Bytes::from_owner(HeldFrame { data, _guard: guard })
+}
+
 struct HeldFrame<G> {
     data: Bytes,
     _guard: G,
@@ -89,7 +94,7 @@ impl<G: Send + 'static, F: FnMut(usize) -> Option<G> + Unpin> HttpBody for Leavi
         let Leaving { body, hold } = self.get_mut();
         Pin::new(body).poll_frame(context).map_ok(|frame| {
             frame.map_data(|data| match hold(data.len()) {
-                Some(guard) => Bytes::from_owner(HeldFrame { data, _guard: guard }),
+                Some(guard) => holding(data, guard),
                 None => data,
             })
         })

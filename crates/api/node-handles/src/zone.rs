@@ -1,0 +1,98 @@
+//! What a service does for a caller that names its zone, and the counts of the bytes that cross zones.
+//!
+//! Holds: only the called node counts a call's bytes, in both directions, so the sum over all nodes has each byte once.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use thalweg_client::Client;
+use thalweg_client::internal::with_nearby_reads;
+use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::zone::ZONE_HEADER;
+use tonic::Request;
+
+/// How the zone of its caller affects a long call.
+#[derive(Clone)]
+pub struct CallerZone {
+    is_named: bool,
+    node_returned: Option<Shared<BoxFuture<'static, ()>>>,
+}
+
+impl CallerZone {
+    /// The request extension for a caller in another zone. The future resolves when a node has come up there.
+    pub fn elsewhere(node_returned: impl Future<Output = ()> + Send + 'static) -> CallerZone {
+        CallerZone { is_named: true, node_returned: Some(node_returned.boxed().shared()) }
+    }
+
+    /// The zone of this call.
+    pub fn of<T>(request: &Request<T>) -> CallerZone {
+        let is_named = request.metadata().contains_key(ZONE_HEADER);
+        request.extensions().get().cloned().unwrap_or(CallerZone { is_named, node_returned: None })
+    }
+
+    /// A client that reads only for this call: from nearby replicas, if the caller has named a zone.
+    pub fn reader(&self, client: &Client) -> Client {
+        with_nearby_reads(&client.with_own_read_trouble(), self.is_named)
+    }
+
+    /// Resolves with the error that ends the call when the caller should move back to its own zone.
+    pub async fn failback(&self) -> WireError {
+        let Some(node_returned) = self.node_returned.clone() else { return std::future::pending().await };
+        node_returned.await;
+        WireError::new(Reason::Unavailable, "a node in the client's zone is available again: reconnect")
+    }
+}
+
+/// Why bytes cross zones.
+#[derive(Clone, Copy, Debug)]
+pub enum Traffic {
+    /// Calls on the peer port.
+    Replication,
+    /// Calls that another node makes for its clients or jobs.
+    Forwarded,
+    /// Calls of clients that name their zone.
+    Client,
+}
+
+/// The bytes that this node has exchanged with callers in other zones.
+#[derive(Debug, Default)]
+pub struct CrossZoneBytes {
+    zone: String,
+    received: [AtomicU64; 3],
+    sent: [AtomicU64; 3],
+}
+
+impl CrossZoneBytes {
+    /// For a node in this zone.
+    pub fn new(zone: String) -> CrossZoneBytes {
+        CrossZoneBytes { zone, ..CrossZoneBytes::default() }
+    }
+
+    /// The zone of this node; empty if it has none.
+    pub fn zone(&self) -> &str {
+        &self.zone
+    }
+
+    /// Counts bytes if both zones are known and differ.
+    pub fn count(&self, traffic: Traffic, caller_zone: &str, received_bytes: usize, sent_bytes: usize) {
+        if !self.zone.is_empty() && !caller_zone.is_empty() && caller_zone != self.zone {
+            self.received[traffic as usize].fetch_add(received_bytes as u64, Relaxed);
+            self.sent[traffic as usize].fetch_add(sent_bytes as u64, Relaxed);
+        }
+    }
+
+    /// As [`Self::count`], for a client.
+    pub fn count_client(&self, zone: &str, received_bytes: usize, sent_bytes: usize) {
+        self.count(Traffic::Client, zone, received_bytes, sent_bytes);
+    }
+
+    /// The bytes so far, by the name of their direction.
+    pub fn totals(&self, traffic: Traffic) -> [(&'static str, u64); 2] {
+        [
+            ("received", self.received[traffic as usize].load(Relaxed)),
+            ("sent", self.sent[traffic as usize].load(Relaxed)),
+        ]
+    }
+}
