@@ -108,6 +108,9 @@ service:
   loadBalancerSourceRanges: []
   # The node port for the types NodePort and LoadBalancer. Default: Kubernetes chooses one.
   nodePort: null
+  # From Kubernetes 1.31 on, connect clients to a ready pod in their own zone, if there is one. Turn this off if most
+  # clients run in one zone and overload its pods.
+  preferSameZone: true
 
 ingress:
   # The host name at which an ingress controller serves the Kinesis API. Empty: no ingress.

@@ -11,6 +11,9 @@ metadata:
 spec:
   type: {{ .Values.service.type }}
   {{- with include "thalweg.loadBalancer" .Values.service }}{{ . | trim | nindent 2 }}{{ end }}
+  {{- if and (ne .Values.service.preferSameZone false) (semverCompare ">=1.31-0" .Capabilities.KubeVersion.Version) }}
+  trafficDistribution: {{ ternary "PreferSameZone" "PreferClose" (semverCompare ">=1.35-0" .Capabilities.KubeVersion.Version) }}
+  {{- end }}
   ipFamilyPolicy: PreferDualStack
   selector: {{- include "thalweg.selector" . | nindent 4 }}
   ports:

@@ -3065,6 +3065,7 @@ spec:
   loadBalancerClass: example.org/inner
   loadBalancerSourceRanges:
     - 10.0.0.0/8
+  trafficDistribution: PreferSameZone
   ipFamilyPolicy: PreferDualStack
   selector:
     app.kubernetes.io/name: thalweg

@@ -45,6 +45,7 @@ metadata:
     helm.sh/chart: thalweg-0.3.0
 spec:
   type: ClusterIP
+  trafficDistribution: PreferSameZone
   ipFamilyPolicy: PreferDualStack
   selector:
     app.kubernetes.io/name: thalweg
