@@ -55,6 +55,8 @@ pub const COMPACTION_SEEDS: std::ops::Range<u64> = 13_000_000..14_000_000;
 /// These seeds encrypt their streams. They take turns at having the additions of [`TIERING_SEED`], [`FAILOVER_SEED`],
 /// [`TOPIC_CHANGE_SEEDS`] and [`COMPACTION_SEEDS`].
 pub const ENCRYPTION_SEEDS: std::ops::Range<u64> = 14_000_000..15_000_000;
+/// These seeds have the additions of [`THIN_SEED`]. Their clients name zones, and plain producers pipeline their requests.
+pub const ZONE_SEEDS: std::ops::Range<u64> = 16_000_000..17_000_000;
 /// First event numbers of the additions, so that all other events keep their numbers.
 const FIRST_EVENT: u32 = 10_000;
 const LATER_EVENT: u32 = 20_000;
@@ -105,6 +107,8 @@ pub struct Extras {
     pub encryption: Option<EncryptionPlan>,
     /// The probes of [`crate::progress`]. The stream is encrypted, so that a node can lack its key.
     pub checks_progress: bool,
+    /// Clients read from the replicas in their zones.
+    pub has_zones: bool,
 }
 
 impl Extras {
@@ -122,7 +126,7 @@ fn without_encryption(seed: u64) -> u64 {
 
 /// The number that decides which additions a seed has, by comparison with the limits above.
 pub(crate) fn rank(seed: u64) -> u64 {
-    let seed = without_encryption(seed);
+    let seed = if ZONE_SEEDS.contains(&seed) { THIN_SEED } else { without_encryption(seed) };
     if TOPIC_CHANGE_SEEDS.contains(&seed) || COMPACTION_SEEDS.contains(&seed) { KAFKA_SEEDS.start } else { seed }
 }
 
@@ -134,7 +138,7 @@ pub(crate) fn add(plan: &mut Plan, only: &[FaultKind]) {
     }
     let mut random = StdRng::seed_from_u64(plan.seed ^ 0x6578_7472_6173_3031);
     let (probes_latest, misdirects) = (random.random_bool(0.6), random.random_bool(0.4));
-    plan.extras = Extras { probes_latest, misdirects, ..Extras::default() };
+    plan.extras = Extras { probes_latest, misdirects, has_zones: ZONE_SEEDS.contains(&plan.seed), ..Extras::default() };
     let mut drawing = Drawing { events: Vec::new(), nodes: plan.nodes, first: FIRST_EVENT };
     // Each part draws the same random numbers for any length of the load, so a shorter run has the same beginning.
     for (kind, chance) in

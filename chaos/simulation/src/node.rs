@@ -161,6 +161,11 @@ fn user(world: &World, machine: &Arc<Machine>) -> User {
     }
 }
 
+/// The zone of the node or client with this number.
+pub(crate) fn zone(number: u64) -> String {
+    format!("zone-{}", number % 3)
+}
+
 /// Calls the other nodes for the clients of this one.
 fn client(world: &World, machine: &Machine) -> Client {
     let mut options = Options::new([format!("{}:{PUBLIC_PORT}", machine.name)]);
@@ -192,7 +197,7 @@ fn core_options(world: &Arc<World>, machine: &Arc<Machine>) -> CoreOptions {
         peer_address: format!("{}:{PEER_PORT}", machine.name),
         public_address: format!("{}:{PUBLIC_PORT}", machine.name),
         admin_address: String::new(),
-        zone: format!("zone-{}", machine.id.0 % 3),
+        zone: zone(machine.id.0),
     };
     let first_nodes = || (1..=world.plan.nodes).map(|id| format!("node-{id}:{PEER_PORT}")).collect();
     let seeds = machine.seeds.clone().unwrap_or_else(first_nodes);

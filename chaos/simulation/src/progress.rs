@@ -16,6 +16,8 @@ use crate::plan::{Plan, Request};
 
 /// The seeds.
 pub const SEEDS: std::ops::Range<u64> = 15_000_000..16_000_000;
+/// From this seed on, the probes read from nearby replicas, and have to fall back from the affected one.
+const ZONE_SEED: u64 = 15_500_000;
 /// Consecutive seeds begin with each of these faults in turn.
 pub const KINDS: [FaultKind; 13] = [
     FaultKind::DiskFull,
@@ -53,6 +55,7 @@ pub struct Probe {
 pub(crate) fn replace_plan(plan: &mut Plan, request: &Request) {
     let mut random = StdRng::seed_from_u64(plan.seed ^ 0x7072_6f67_7265_7373);
     plan.extras.checks_progress = true;
+    plan.extras.has_zones = plan.seed >= ZONE_SEED;
     plan.nodes = [3, 5][plan.seed as usize % 2];
     plan.shards = plan.nodes as u32;
     plan.spares = 0;

@@ -34,7 +34,8 @@ pub struct Sweep {
     /// from 9,000,000 on all jobs with backups, from 10,000,000 on tiering, and from 11,000,000 on a standby.
     /// Those from 4,500,000 to 4,999,999 have Kafka's clients. Those from 12,000,000 to 12,999,999 have the same, and
     /// also delete records and add partitions. Those from 13,000,000 to 13,999,999 have a compacted topic. Those from
-    /// 14,000,000 to 14,999,999 repeat the four ranges before them with encrypted streams.
+    /// 14,000,000 to 14,999,999 repeat the four ranges before them with encrypted streams. Those from 16,000,000 to
+    /// 16,999,999 have follower reads and pipelined writes.
     #[arg(long, default_value_t = crate::extras::WORK_SEEDS.start)]
     from: u64,
     /// Maximum number of seeds; without `--hours` the exact number. Default 16, or unlimited with `--hours`.

@@ -12,6 +12,7 @@ pub mod failover;
 pub mod finale;
 pub mod kafka;
 pub mod operations;
+mod pipelined;
 pub mod plain;
 pub mod probes;
 pub mod producers;
@@ -62,6 +63,9 @@ pub fn client_of(world: &World, from: &str, machines: impl IntoIterator<Item = S
     let mut options = Options::new(endpoints);
     options.connector = Arc::new(Dialler::new(from, world.connections.clone()));
     options.seed = Some(world.plan.seed.wrapping_mul(31) ^ number);
+    // With one fault at a time, only the zone of the affected node is interesting.
+    let zone = crate::node::zone(if world.plan.extras.checks_progress { world.plan.victim } else { number });
+    options.zone = world.plan.extras.has_zones.then_some(zone);
     Client::connect(options).expect("the endpoints are well formed")
 }
 
@@ -97,7 +101,10 @@ pub async fn run(world: Arc<World>) -> turmoil::Result {
         tokio::spawn(probes::misdirect(world.clone()));
     }
     for number in 0..world.plan.extras.plain_producers {
-        producing.push(tokio::spawn(plain::produce(world.clone(), number)));
+        producing.push(match world.plan.extras.has_zones {
+            true => tokio::spawn(pipelined::produce(world.clone(), number)),
+            false => tokio::spawn(plain::produce(world.clone(), number)),
+        });
     }
     if let Some(plan) = world.plan.extras.trigger {
         tokio::spawn(trigger::operate(world.clone(), plan));

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
 use super::producers::{Records, note};
+use super::recorder::Sent;
 use super::{APP, stream};
 use crate::network::{Dialler, PUBLIC_PORT};
 use crate::world::{Phase, World};
@@ -22,39 +23,62 @@ const FIRST_CLIENT: u32 = 50;
 /// Most records of a request.
 const RECORDS_MAX: usize = 12;
 /// How long one node may take to answer.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// After this time, records that are not written count as failed.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(15);
+pub(super) const GIVE_UP_AFTER: Duration = Duration::from_secs(15);
 
-/// Runs a producer until the load ends and every record has an outcome.
-pub async fn produce(world: Arc<World>, number: u32) {
-    let mut random = StdRng::seed_from_u64(world.plan.seed.wrapping_add(600 + u64::from(number)));
-    let mut records = Records::new(&world, FIRST_CLIENT + number);
-    let producer_id: [u8; 16] = random.random();
-    for request_number in 1.. {
-        sleep(Duration::from_millis(random.random_range(0..400))).await;
-        if *world.phase.borrow() != Phase::Load {
-            return;
-        }
-        let count = random.random_range(1..=RECORDS_MAX);
-        let (records, sent): (Vec<_>, Vec<_>) = records.by_ref().take(count).unzip();
+/// Draws the requests of one producer.
+pub(super) struct Requests {
+    pub(super) random: StdRng,
+    records: Records,
+    producer_id: [u8; 16],
+    pub(super) last_number: u64,
+}
+
+impl Requests {
+    pub(super) fn new(world: &World, producer: u32) -> Requests {
+        let mut random = StdRng::seed_from_u64(world.plan.seed.wrapping_add(600 + u64::from(producer)));
+        let producer_id = random.random();
+        Requests { random, records: Records::new(world, FIRST_CLIENT + producer), producer_id, last_number: 0 }
+    }
+
+    pub(super) fn draw(&mut self) -> (PutRequest, Vec<Sent>) {
+        let count = self.random.random_range(1..=RECORDS_MAX);
+        let (records, sent): (Vec<_>, Vec<_>) = self.records.by_ref().take(count).unzip();
         let plain = |record: thalweg_client::Record| PutRecord {
             partition_key: record.partition_key,
             data: record.data,
             ..PutRecord::default()
         };
+        self.last_number += 1;
         let request = PutRequest {
             stream_name: stream().to_string(),
             records: records.into_iter().map(plain).collect(),
-            producer_id: producer_id.to_vec().into(),
-            number: request_number,
+            producer_id: self.producer_id.to_vec().into(),
+            number: self.last_number,
             is_retry: false,
             timeout_ms: ATTEMPT_TIMEOUT.as_millis() as u32,
         };
-        let results = put(&world, request, &mut random).await;
-        for (place, sent) in sent.into_iter().enumerate() {
-            note(&world, sent, outcome(results.get(place)));
+        (request, sent)
+    }
+}
+
+/// Runs a producer until the load ends and every record has an outcome.
+pub async fn produce(world: Arc<World>, number: u32) {
+    let mut requests = Requests::new(&world, number);
+    loop {
+        sleep(Duration::from_millis(requests.random.random_range(0..400))).await;
+        if *world.phase.borrow() != Phase::Load {
+            return;
         }
+        let (request, sent) = requests.draw();
+        note_results(&world, sent, &put(&world, request, &mut requests.random).await);
+    }
+}
+
+pub(super) fn note_results(world: &World, sent: Vec<Sent>, results: &[PutResult]) {
+    for (place, sent) in sent.into_iter().enumerate() {
+        note(world, sent, outcome(results.get(place)));
     }
 }
 
