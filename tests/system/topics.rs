@@ -91,6 +91,7 @@ impl Site {
                     partitions: vec![wanted],
                     max_bytes: 1 << 20,
                     wait_ms: 0,
+                    follower_index: None,
                 };
                 let page = calls.read(request).await.unwrap();
                 let progress = page.partitions[0];

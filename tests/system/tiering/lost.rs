@@ -118,7 +118,13 @@ pub(super) async fn fetched(client: &Client, mut offset: u64) -> (Vec<String>, u
     let mut texts = Vec::new();
     for _ in 0..100 {
         let partitions = vec![v1::PartitionRead { partition: 0, offset, index: 0, max_bytes: 1 }];
-        let request = v1::ReadPartitionsRequest { shard: Some(shard), partitions, max_bytes: 1 << 20, wait_ms: 0 };
+        let request = v1::ReadPartitionsRequest {
+            shard: Some(shard),
+            partitions,
+            max_bytes: 1 << 20,
+            wait_ms: 0,
+            follower_index: None,
+        };
         let page = client.partitions(&orders(), PATIENCE).read(request).await.unwrap();
         assert!(!page.partitions[0].is_expired, "a client would jump to the end");
         for batch in page.batches {

@@ -47,7 +47,13 @@ async fn keys_of(site: &Site, partition: Partition) -> Option<Keys> {
     let mut read = v1::PartitionRead { partition: partition.into(), offset: 0, index: 0, max_bytes: 1 << 20 };
     let mut keys = Keys::new();
     loop {
-        let request = v1::ReadPartitionsRequest { shard, partitions: vec![read], max_bytes: 1 << 20, wait_ms: 0 };
+        let request = v1::ReadPartitionsRequest {
+            shard,
+            partitions: vec![read],
+            max_bytes: 1 << 20,
+            wait_ms: 0,
+            follower_index: None,
+        };
         let page = site.client.partitions(&orders(), PATIENCE).read(request).await.unwrap();
         let progress = Some(page.partitions[0]).filter(|progress| !progress.is_expired)?;
         for batch in page.batches {

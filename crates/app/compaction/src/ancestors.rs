@@ -92,7 +92,13 @@ impl Ancestor {
         reads: &mut Vec<PartitionRead>,
     ) -> Result<Page, CompactionError> {
         let shard = Some(to_shard_ref(self.stream, self.shard));
-        let request = ReadPartitionsRequest { shard, partitions: reads.clone(), max_bytes: PAGE_BYTES, wait_ms: 0 };
+        let request = ReadPartitionsRequest {
+            shard,
+            partitions: reads.clone(),
+            max_bytes: PAGE_BYTES,
+            wait_ms: 0,
+            follower_index: None,
+        };
         let response = calls.read(request).await?;
         let before = reads.clone();
         let mut only = BTreeMap::new();

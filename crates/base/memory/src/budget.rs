@@ -27,12 +27,15 @@ impl Inner {
     /// The caller holds the lock of the replicated bytes, so that the last change sets the limits last.
     fn set_limits(&self, replicated_bytes: u64) {
         let replicated_bytes = replicated_bytes + self.closed_replica_bytes.load(Ordering::Relaxed);
-        let compaction = &self.shares[Purpose::Compaction as usize];
-        compaction.set_limit(self.division.share_bytes(Purpose::Compaction, replicated_bytes, 0));
+        let mut first_bytes = 0;
+        for (purpose, share) in Purpose::ALL.into_iter().zip(&self.shares).filter(|(purpose, _)| purpose.takes_first())
+        {
+            share.set_limit(self.division.share_bytes(purpose, replicated_bytes, 0));
+            first_bytes += share.used_bytes() as u64;
+        }
         // The other shares without a part may take all spare memory together, so they have to shrink as well.
-        let replicated_bytes = replicated_bytes.saturating_add(compaction.used_bytes() as u64);
-        let shares =
-            || Purpose::ALL.into_iter().zip(&self.shares).filter(|(purpose, _)| *purpose != Purpose::Compaction);
+        let replicated_bytes = replicated_bytes.saturating_add(first_bytes);
+        let shares = || Purpose::ALL.into_iter().zip(&self.shares).filter(|(purpose, _)| !purpose.takes_first());
         let takers = shares().filter(|(purpose, _)| purpose.takes_from_others());
         let taken_bytes = takers.map(|(_, share)| share.used_bytes() as u64).sum();
         for (purpose, share) in shares() {

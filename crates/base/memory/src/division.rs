@@ -6,7 +6,8 @@
 //!           └─ the rest, in proportion to the sizes on the smallest node: storage, and a share for each purpose
 //! ```
 //! Video, tiering, backups and the partition index have no parts of their own, because most nodes use none of them. What they
-//! use is taken from the other shares. Compaction has no part either, and its use shrinks these shares too.
+//! use is taken from the other shares. Compaction and the decoded batches of topics have no parts either, and their use
+//! shrinks these shares too.
 //!
 //! Holds: all parts, these uses and the replicated state together fit into the memory, until the shares have shrunk to their floors.
 
@@ -63,6 +64,8 @@ pub enum Purpose {
     PartitionIndex,
     /// The key map and the batches of a compaction round.
     Compaction,
+    /// Decoded batches that the readers of different partitions share.
+    PartitionBatches,
 }
 
 /// The name and the sizes of a share.
@@ -79,7 +82,7 @@ struct Row {
 
 impl Purpose {
     /// All, in the order of their declaration.
-    pub const ALL: [Purpose; 19] = [
+    pub const ALL: [Purpose; 20] = [
         Purpose::Appends,
         Purpose::PlainRecords,
         Purpose::Requests,
@@ -99,6 +102,7 @@ impl Purpose {
         Purpose::Backups,
         Purpose::PartitionIndex,
         Purpose::Compaction,
+        Purpose::PartitionBatches,
     ];
 
     /// Its label in metrics.
@@ -109,6 +113,11 @@ impl Purpose {
     /// Whether its use shrinks the shares that have a part of their own.
     pub(crate) fn takes_from_others(self) -> bool {
         self.row().taken_percent > 0
+    }
+
+    /// Whether its use also shrinks the other shares without a part, as replicated state does.
+    pub(crate) fn takes_first(self) -> bool {
+        matches!(self, Purpose::Compaction | Purpose::PartitionBatches)
     }
 
     fn row(self) -> Row {
@@ -140,6 +149,7 @@ impl Purpose {
             Purpose::Backups => Row { taken_percent: 8, ..row("backups", 0, 0, 256) },
             Purpose::PartitionIndex => Row { taken_percent: 1, ..row("partition_index", 0, 0, 64) },
             Purpose::Compaction => Row { taken_percent: 33, ..row("compaction", 0, 0, 1024) },
+            Purpose::PartitionBatches => Row { taken_percent: 12, ..row("partition_batches", 0, 0, 1024) },
         }
     }
 }
@@ -209,16 +219,17 @@ mod tests {
             cache_bytes in 0..1024 * MIB,
             replicated_percent in 0_u64..=25,
             video_percent in 0_u64..=100,
-            compaction_percent in 0_u64..=100,
+            first_percent in 0_u64..=100,
         ) {
             let division = Division::new(memory_bytes, cache_bytes);
             let replicated = memory_bytes / 100 * replicated_percent;
-            let compaction = division.share_bytes(Purpose::Compaction, replicated, 0) as u64 * compaction_percent / 100;
-            let replicated = replicated + compaction;
+            let first = Purpose::ALL.into_iter().filter(|purpose| purpose.takes_first());
+            let first_bytes: u64 = first.map(|purpose| division.share_bytes(purpose, replicated, 0) as u64).sum();
+            let replicated = replicated + first_bytes * first_percent / 100;
             let StorageBytes { cache, queue, store } = division.storage();
             let sum = |of_video: bool, taken: u64| -> u64 {
                 let purposes = Purpose::ALL.into_iter().filter(|purpose| purpose.takes_from_others() == of_video);
-                let purposes = purposes.filter(|purpose| *purpose != Purpose::Compaction);
+                let purposes = purposes.filter(|purpose| !purpose.takes_first());
                 purposes.map(|purpose| division.share_bytes(purpose, replicated, taken) as u64).sum()
             };
             let video = sum(true, 0) * video_percent / 100;

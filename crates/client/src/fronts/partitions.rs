@@ -1,6 +1,6 @@
 //! The partitions of topics, for the nodes that serve Kafka's clients and for backups.
 //!
-//! Every call goes to the leader of a shard.
+//! Every call goes to the leader of a shard, unless it names a node.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1;
 use thalweg_types::{Partition, PartitionRange, ShardId, StreamName};
 
+use crate::transport::call::ask_line_at;
 use crate::transport::leader_call::{ask_leader, at_leader, shard_of};
 use crate::transport::{stub, version};
 use crate::{CallError, Client};
@@ -66,6 +67,17 @@ impl PartitionCalls {
     /// Reads the batches with the next records of some partitions.
     pub async fn read(&self, request: v1::ReadPartitionsRequest) -> Result<v1::ReadPartitionsResponse, CallError> {
         at_leader!(self, shard_of(request.shard), partitions.read_partitions, request)
+    }
+
+    /// As [`read`](Self::read), with one attempt at one node.
+    pub async fn read_at(
+        &self,
+        address: &str,
+        request: v1::ReadPartitionsRequest,
+    ) -> Result<v1::ReadPartitionsResponse, CallError> {
+        let read = |channel| async move { stub::partitions(channel).read_partitions(request).await };
+        let deadline = tokio::time::Instant::now() + self.timeout;
+        ask_line_at(&self.client, address, "records", deadline, read).await.map_err(CallError::Refused)
     }
 
     /// The offsets of all partitions of a shard at a position.

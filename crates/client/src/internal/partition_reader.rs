@@ -84,6 +84,7 @@ impl PartitionReader {
                 partitions: vec![self.read],
                 max_bytes: self.read.max_bytes,
                 wait_ms: wait.min(WAIT_MAX).as_millis() as u32,
+                follower_index: None,
             };
             let calls = self.client.partitions(self.routing.stream(), WAIT_MAX + self.client.request_timeout());
             let page = match calls.read(request).await {

@@ -12,11 +12,13 @@
 //! positions of Kafka's groups. In a compacted topic, the offsets below the horizon are read from the [`base`].
 //!
 //! The cost of a consumer should not depend on the other partitions. So [`readers`] share an [`index`] in memory, with which a
-//! pass can [`select`] the batches that it needs, and an append wakes only its own [`waiters`].
+//! pass can [`select`] the batches that it needs, and an append wakes only its own [`waiters`]. A batch with several
+//! partitions is decoded once for all of them, and kept in a [`cache`].
 //!
 //! Holds: the offsets of a partition rise with the log, and are counted without gaps unless a proposed batch is refused.
 
 mod base;
+pub(crate) mod cache;
 pub(crate) mod commits;
 pub(crate) mod ends;
 pub(crate) mod index;

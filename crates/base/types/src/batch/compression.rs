@@ -84,7 +84,7 @@ pub(super) fn compress(plain: &Bytes, effort: Effort) -> Option<Bytes> {
 }
 
 /// Compresses records, and passes the frame to `pack`; `None` if the frame is hardly shorter.
-pub(super) fn with_frame<T>(records: &[u8], effort: Effort, pack: impl FnOnce(&[u8]) -> T) -> Option<T> {
+pub fn with_frame<T>(records: &[u8], effort: Effort, pack: impl FnOnce(&[u8]) -> T) -> Option<T> {
     let saved_min = records.len() / SAVING_MIN_PART + 1;
     COMPRESSOR.with_borrow_mut(|(zstd, buffer)| {
         // After a result that did not fit, the compressor is still within its frame.

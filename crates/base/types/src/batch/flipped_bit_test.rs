@@ -34,7 +34,6 @@ fn accepted_by(bytes: &Bytes) -> Vec<&'static str> {
         ("RecordBatch::parse", RecordBatch::parse(bytes.clone()).is_ok()),
         ("TopicBatch::parse", TopicBatch::parse(bytes.clone(), UnixMillis(0)).is_ok()),
         ("BatchSummary::of", BatchSummary::of(bytes).is_ok()),
-        ("BatchOffsets::select", BatchOffsets::select(bytes, &[1]).is_ok()),
         ("BaseSummary::of", BaseSummary::of(bytes).is_ok()),
         ("Envelope::checked", Envelope::checked(bytes).is_ok()),
     ];

@@ -4,36 +4,46 @@
 
 use bytes::Bytes;
 
+use super::topic::{Kind, TopicBatch};
 use super::{
-    BatchError, BatchFormat, BatchOffsets, HEADER_BYTES, OFFSET_BYTES_AT, check_checksum, compression, finish_header,
-    frame, offsets, record_area,
+    BatchError, BatchFormat, BatchOffsets, HEADER_BYTES, OFFSET_BYTES_AT, compression, finish_header, frame, offsets,
 };
 use crate::Partition;
 
-impl BatchOffsets<'_> {
-    /// An uncompressed copy of a stored batch with only the records of these partitions, which must be sorted. The other
+/// The start of each record, and the end of the last one.
+fn bounds_of(records: &[u8]) -> Vec<u32> {
+    let mut bounds = vec![0];
+    for (_, record) in frame::frames(records) {
+        bounds.push(bounds[bounds.len() - 1] + record.len() as u32);
+    }
+    bounds
+}
+
+impl TopicBatch {
+    /// An uncompressed copy of an ordinary batch with only the records of these partitions, which must be sorted. The other
     /// records are skipped without being decoded. Fails if the batch has no record of these partitions.
-    pub fn select(batch: &[u8], partitions: &[Partition]) -> Result<Bytes, BatchError> {
+    pub fn select(&self, partitions: &[Partition]) -> Result<Bytes, BatchError> {
+        let Kind::Ordinary { batch, bounds, .. } = &self.0 else {
+            return Err(BatchError::Malformed("a base batch has no runs to select"));
+        };
+        let records = batch.record_slice();
+        let bounds = bounds.get_or_init(|| bounds_of(records));
+        let batch = batch.bytes();
         let all = BatchOffsets::of(batch)?;
-        // The copy gets a new checksum, which must not hide damage.
-        check_checksum(batch)?;
-        let decompressed = compression::is_compressed(batch).then(|| compression::decompress(batch)).transpose()?;
-        let records = decompressed.as_deref().unwrap_or(&batch[record_area(batch)]);
 
         let is_selected = |run: &offsets::Run| run.records > 0 && partitions.binary_search(&run.partition).is_ok();
         let runs = Vec::from_iter(all.runs().filter(is_selected));
         let by_place = Vec::from_iter(all.runs().map(|run| is_selected(&run).then_some(run.partition)));
         let mut selected = Vec::new();
         let mut record_partitions = Vec::new();
-        for ((_, record), place) in frame::frames(records).zip(all.places()) {
+        for (record, place) in bounds.windows(2).zip(all.places()) {
             if let Some(Some(partition)) = by_place.get(place) {
-                selected.push(record);
+                selected.push(&records[record[0] as usize..record[1] as usize]);
                 record_partitions.push(*partition);
             }
         }
-        let expected: u64 = runs.iter().map(|run| u64::from(run.records)).sum();
-        if expected == 0 || expected != selected.len() as u64 {
-            return Err(BatchError::Malformed("its offsets do not match the records of the selected partitions"));
+        if selected.is_empty() {
+            return Err(BatchError::Malformed("it has no records of the selected partitions"));
         }
         if runs.len() == 1 {
             record_partitions.clear();
@@ -96,7 +106,7 @@ mod tests {
             let batch = stored(&partitions, is_compressed);
             let mut expected = numbered(&batch);
             expected.retain(|(partition, ..)| wanted.contains(partition));
-            let copy = BatchOffsets::select(&batch, &Vec::from_iter(wanted)).ok();
+            let copy = TopicBatch::parse(batch, crate::UnixMillis(0)).unwrap().select(&Vec::from_iter(wanted)).ok();
             prop_assert_eq!(copy.as_ref().map(numbered), (!expected.is_empty()).then_some(expected));
         }
     }
@@ -105,6 +115,6 @@ mod tests {
     fn a_damaged_batch_gets_no_new_checksum() {
         let mut batch = stored(&[0, 1], false).to_vec();
         batch[HEADER_BYTES + 50] ^= 1;
-        assert!(matches!(BatchOffsets::select(&batch, &[0]), Err(BatchError::Corrupt { .. })));
+        assert!(matches!(TopicBatch::parse(batch.into(), crate::UnixMillis(0)), Err(BatchError::Corrupt { .. })));
     }
 }

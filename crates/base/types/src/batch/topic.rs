@@ -1,5 +1,7 @@
 //! The records of a topic with their partitions and offsets, from an ordinary batch or a [base batch](super::base).
 
+use std::sync::OnceLock;
+
 use bytes::Bytes;
 
 use super::{BatchError, BatchOffsets, RecordBatch, RecordRef, base};
@@ -27,12 +29,19 @@ impl TopicRecord<'_> {
 
 /// A valid batch of a topic, of either kind.
 #[derive(Clone, Debug)]
-pub struct TopicBatch(Kind);
+pub struct TopicBatch(pub(super) Kind);
 
 #[derive(Clone, Debug)]
-enum Kind {
-    Ordinary { batch: RecordBatch, arrived: UnixMillis },
-    Base { body: Bytes },
+pub(super) enum Kind {
+    /// `bounds` are the positions between the records, once a selection has needed them.
+    Ordinary {
+        batch: RecordBatch,
+        arrived: UnixMillis,
+        bounds: OnceLock<Vec<u32>>,
+    },
+    Base {
+        body: Bytes,
+    },
 }
 
 impl TopicBatch {
@@ -45,13 +54,13 @@ impl TopicBatch {
         if BatchOffsets::of(batch.bytes())?.runs().next().is_none() {
             return Err(BatchError::Malformed("its records have no offsets"));
         }
-        Ok(TopicBatch(Kind::Ordinary { batch, arrived }))
+        Ok(TopicBatch(Kind::Ordinary { batch, arrived, bounds: OnceLock::new() }))
     }
 
     /// The records in order. The offsets of each partition rise.
     pub fn records(&self) -> impl Iterator<Item = TopicRecord<'_>> {
         let (ordinary, body) = match &self.0 {
-            Kind::Ordinary { batch, arrived } => (Some(counted_records(batch, *arrived)), &[][..]),
+            Kind::Ordinary { batch, arrived, .. } => (Some(counted_records(batch, *arrived)), &[][..]),
             Kind::Base { body } => (None, &body[..]),
         };
         ordinary.into_iter().flatten().chain(base::records(body))

@@ -2,6 +2,7 @@
 //! encrypted and proposed.
 
 mod encryption;
+mod predecessor;
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -16,7 +17,7 @@ use thalweg_quotas::{Flow, Meter};
 use thalweg_raft::{Group, GroupStatus};
 use thalweg_types::calls::BatchCalls;
 use thalweg_types::{BatchError, BatchOffsets, Clock, NodeId, RecordBatch, Run, UnixMillis};
-use tokio::sync::{MutexGuard, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{MutexGuard, Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
 
 use super::in_flight::{BatchDecision, InFlight};
@@ -37,6 +38,7 @@ use crate::replica::spec::ReplicaRules;
 use crate::replica::traffic::WriteCounters;
 use crate::size::gate::SizeGate;
 use crate::state::ApplyOutcome;
+use crate::topic::cache::BatchCache;
 use crate::topic::stamp::Tally;
 use encryption::WriteKey;
 
@@ -58,6 +60,7 @@ pub(crate) struct NodeLimits {
     catalog: parking_lot::Mutex<Option<Arc<Catalog>>>,
     pub(crate) cold: OnceLock<Arc<dyn ColdRecords>>,
     pub(crate) ancestors: Ancestors,
+    pub(crate) batches: BatchCache,
 }
 
 impl NodeLimits {
@@ -66,6 +69,7 @@ impl NodeLimits {
         let feature_level = Arc::new(AtomicU32::new(FeatureLevel::FIRST.0));
         let size_gate = SizeGate::default();
         Arc::new(NodeLimits {
+            batches: BatchCache::new(options.memory.share(Purpose::PartitionBatches)),
             options,
             clock,
             metrics: Arc::default(),
@@ -144,6 +148,8 @@ pub(crate) struct Appender {
     memory: Share,
     order: tokio::sync::Mutex<()>,
     in_flight: Arc<Mutex<InFlight>>,
+    /// Notified when `in_flight` receives a batch.
+    proposed: Notify,
     written: Arc<WriteCounters>,
     written_to_stream: Arc<WriteCounters>,
     /// Only while this replica leads a shard that is written to.
@@ -197,6 +203,7 @@ impl Appender {
             memory,
             order,
             in_flight,
+            proposed: Notify::new(),
             written,
             written_to_stream,
             heavy_keys,
@@ -227,6 +234,7 @@ impl Appender {
         check: &CallCheck,
         meter: &Meter,
     ) -> Result<SubmittedAppend, AppendError> {
+        self.wait_for_predecessors(tag.as_slice()).await;
         let admitted = match self.admit(RecordBatch::parse(batch)?, check.calls.clone(), meter) {
             Err(refused) if tag.is_none() => return Err(refused),
             admitted => admitted,
@@ -257,6 +265,7 @@ impl Appender {
         batch: Bytes,
         merged: MergedBatches,
     ) -> Result<(SubmittedAppend, Vec<Run>), AppendError> {
+        self.wait_for_predecessors(&Vec::from_iter(merged.as_slice().iter().map(|batch| batch.tag()))).await;
         let batch = RecordBatch::parse(batch)?;
         if batch.record_count() != merged.record_count() as usize {
             return Err(BatchError::Malformed("its record count differs from that of the merged batches").into());
@@ -498,6 +507,7 @@ impl Appender {
             }
             (arrived, stamped)
         };
+        self.proposed.notify_waiters();
         let since = Instant::now();
         let entry = PendingAppend {
             term,

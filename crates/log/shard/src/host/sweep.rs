@@ -55,6 +55,7 @@ pub(super) async fn run(host: Arc<Host>) {
             closed.iter().for_each(|replica| replica.state().topic_readers().clear_searches());
         }
         shrink_indexes(&host, &replicas, number);
+        host.node.batches.sweep(Instant::now());
         replicas.iter().for_each(|replica| replica.check_keys());
         replicas
             .iter()

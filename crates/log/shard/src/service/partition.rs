@@ -75,19 +75,32 @@ async fn read_within(
     memory: Option<Unsent>,
     wanted: &[PartitionRead],
     max_bytes: usize,
+    follower_index: Option<u64>,
 ) -> Result<ReadPartitionsResponse, ReadError> {
-    let Some(memory) = memory else { return read(replica, wanted, max_bytes).await };
+    let Some(memory) = memory else { return read(replica, wanted, max_bytes, follower_index).await };
     let copies = replica.page_copies(Form::Plain);
     let max_bytes = max_bytes.min((memory.share().free_bytes() / 2 / copies).max(1));
     let bytes_of = |response: &ReadPartitionsResponse| response.batches.iter().map(|batch| batch.len()).sum();
-    read_reserved(&memory, max_bytes * copies, || read(replica, wanted, max_bytes), bytes_of).await
+    read_reserved(&memory, max_bytes * copies, || read(replica, wanted, max_bytes, follower_index), bytes_of).await
 }
 
 async fn read(
     replica: &Replica,
     wanted: &[PartitionRead],
     max_bytes: usize,
+    follower_index: Option<u64>,
 ) -> Result<ReadPartitionsResponse, ReadError> {
+    if wanted.is_empty() {
+        let confirmed_index = Some(replica.read_barrier().await?);
+        let is_sealed = replica.extent().is_sealed;
+        return Ok(ReadPartitionsResponse { confirmed_index, is_sealed, ..ReadPartitionsResponse::default() });
+    }
+    if let Some(index) = follower_index
+        && !(replica.is_current() && replica.wait_for_deferred(index).await.is_ok())
+    {
+        return Err(replica.not_leader());
+    }
+    let is_confirmed = follower_index.is_some_and(|index| index > 0);
     let view = replica.topic().await?;
     let places = wanted.iter().map(|read| view.place(read.partition)).collect::<Result<Vec<_>, _>>()?;
     let is_outside = |(read, place): (&PartitionRead, &usize)| {
@@ -99,10 +112,15 @@ async fn read(
     let may_be_deleted =
         replica.spec().compaction.is_some() && max_bytes > 0 && wanted.iter().zip(&places).any(has_records);
     // The caller tells its client that the offset does not exist. A leader that was replaced cannot know that.
-    if may_be_deleted || wanted.iter().zip(&places).any(is_outside) {
+    if may_be_deleted && !is_confirmed || wanted.iter().zip(&places).any(is_outside) {
         replica.read_barrier().await?;
     }
-    replica.with_topic(|view| read_view(replica, view, wanted, &places, max_bytes)).await
+    let response = replica.with_topic(|view| read_view(replica, view, wanted, &places, max_bytes)).await?;
+    // The leader may have recalled the hidden records.
+    if follower_index.is_some() && response.partitions.iter().any(|progress| progress.is_expired) {
+        return Err(replica.not_leader());
+    }
+    Ok(response)
 }
 
 async fn read_view(
@@ -143,6 +161,7 @@ async fn read_view(
         batches,
         arrived_ms,
         partitions: partitions.collect(),
+        confirmed_index: None,
         is_sealed: view.extent.is_sealed,
     })
 }
@@ -228,18 +247,20 @@ impl PartitionService for PartitionApi {
         CallerPermit::of(&request).check(stream_id, RecordUse::Read)?;
         let meter = Meter::of(request.extensions());
         let memory = request.extensions().get::<Unsent>().cloned();
-        let ReadPartitionsRequest { shard, partitions, max_bytes, wait_ms } = request.into_inner();
+        let ReadPartitionsRequest { shard, partitions, max_bytes, wait_ms, follower_index } = request.into_inner();
         if !meter.is_exempt() && partitions.len() > PARTITIONS_MAX as usize {
             let text =
                 format!("the request exceeds the maximum of {PARTITIONS_MAX} partitions: list each partition once");
             return Err(WireError::new(Reason::InvalidArgument, text).into());
         }
-        let replica = self.0.replica(shard.as_ref())?;
+        let follower = follower_index.and_then(|_| self.0.any_replica(shard.as_ref()).ok());
+        let replica = follower.filter(|it| it.is_current()).map_or_else(|| self.0.replica(shard.as_ref()), Ok)?;
         let stream = replica.spec().stream.clone();
         meter.check(Flow::Read, &stream).map_err(WireError::from)?;
         wait_for_records(&replica, &partitions, Duration::from_millis(wait_ms.into()).min(READ_WAIT_MAX)).await;
         let max_bytes = meter.page_bytes(&stream, READ_BYTES_MAX).min(max_bytes as usize);
-        let response = self.answer(&replica, read_within(&replica, memory, &partitions, max_bytes).await)?;
+        let response =
+            self.answer(&replica, read_within(&replica, memory, &partitions, max_bytes, follower_index).await)?;
         let bytes = response.get_ref().batches.iter().map(|batch| uncompressed_len(batch)).sum();
         meter.admit(Flow::Read, &stream, bytes).map_err(WireError::from)?;
         Ok(response)
@@ -318,11 +339,18 @@ impl PartitionService for PartitionApi {
         &self,
         request: Request<CommitOffsetsRequest>,
     ) -> Result<Response<CommitOffsetsResponse>, Status> {
-        let CommitOffsetsRequest { shard, group, commits } = request.into_inner();
+        let CommitOffsetsRequest { shard, group, commits, coordinator } = request.into_inner();
         let replica = self.0.replica(shard.as_ref())?;
         let spec = replica.spec();
         let commits =
             parse_commits(commits, |partition| spec.topic.as_ref().is_some_and(|it| it.own.contains(partition)))?;
+        // A coordinator that was frozen would overwrite the commits of its successor.
+        if let Some((sender, known)) = coordinator.zip(self.0.directory.coordinator())
+            && sender != known.0
+        {
+            let text = format!("node {known} coordinates the groups, not node {sender}");
+            return Err(WireError::new(Reason::Unavailable, text).into());
+        }
         replica.commit_offsets(&consumer_group_key(group)?, commits).await.map_err(|error| match error {
             CommitError::TooLarge(error) => WireError::new(Reason::LimitExceeded, error.to_string()),
             CommitError::NotReplicated(error) => self.0.append_error(&replica, error),

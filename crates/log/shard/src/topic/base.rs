@@ -242,12 +242,16 @@ impl BaseView<'_> {
 
     /// Reads a batch, and adds its uncompressed size to `scanned`.
     async fn load(&self, index: u64, scanned: &mut usize) -> Result<TopicBatch, ReadError> {
-        let entry = self.view.replica.read_base(index).await?;
-        let bytes = uncompressed_len(&entry.batch);
-        *scanned += bytes;
-        self.view.replica.node().metrics.partition_loaded_bytes.add(bytes as u64);
-        let entry = self.view.replica.decrypt(entry).await?;
-        TopicBatch::parse(entry.batch, entry.facts.arrived).map_err(|error| ReadError::damaged(index, &error))
+        let entry = match self.view.cached(index) {
+            Some(entry) => entry,
+            None => {
+                let entry = self.view.replica.read_base(index).await?;
+                self.view.count_loaded(std::slice::from_ref(&entry));
+                entry
+            }
+        };
+        *scanned += uncompressed_len(&entry.batch);
+        Ok(self.view.decode(entry).await?.records.clone())
     }
 }
 

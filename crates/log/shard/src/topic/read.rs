@@ -6,11 +6,11 @@
 //! deleted. The offsets of an abandoned object are skipped like those of a compacted topic.
 
 use thalweg_types::compression::uncompressed_len;
-use thalweg_types::{BatchOffsets, Partition, Run, is_base, is_encrypted};
+use thalweg_types::{Partition, Run, is_base, is_encrypted};
 
 use super::ends::End;
 use super::seek::{PROBE_PAGE_BYTES, TopicView, offsets_of};
-use super::select::PAGE_BYTES;
+use super::select::{Loading, PAGE_BYTES};
 use crate::read::{DataEntry, DataPage, PlainEntry, ReadError, data_from};
 
 /// How many bytes a read passes over at most, unless it has searched and found nothing yet.
@@ -87,6 +87,8 @@ struct Read<'v> {
     batches: Vec<PlainEntry>,
     bytes_left: usize,
     scan_bytes_left: usize,
+    /// Of batches that also have other readers' records, before compression.
+    shared_bytes_left: usize,
 }
 
 impl TopicView<'_> {
@@ -117,7 +119,9 @@ impl TopicView<'_> {
         }
         let mut unread_base = self.base();
         let (bytes_left, scan_bytes_left) = (max_bytes, SCAN_BYTES_MAX);
-        let mut read = Read { view: self, progress, batches: Vec::new(), bytes_left, scan_bytes_left };
+        let shared_bytes_left = self.replica.node().batches.read_bytes_max();
+        let mut read =
+            Read { view: self, progress, batches: Vec::new(), bytes_left, scan_bytes_left, shared_bytes_left };
         for &place in order {
             if let Some(base) = unread_base.take_if(|_| read.progress[place].wants_base()) {
                 let copies = base.read(read.progress, &mut read.bytes_left).await?;
@@ -208,7 +212,7 @@ impl Read<'_> {
             && self.wanting().any(|place| is_reached(&self.progress[place], next))
         {
             let is_seeking = is_searched && *self.progress == *before;
-            let (page, offer) = self.page(from, next, is_seeking).await?;
+            let (page, offer, _loading) = self.page(from, next, is_seeking).await?;
             // After a trim, the page begins later than it was asked for. The next read finds out what has expired.
             if self.view.replica.extent().horizon() > next {
                 self.bytes_left = 0;
@@ -238,21 +242,21 @@ impl Read<'_> {
     }
 
     /// The page at `next` of a pass that began at `from`. The pass `is_seeking` from a search until a partition advances.
-    async fn page(&self, from: u64, next: u64, is_seeking: bool) -> Result<(DataPage, Offer), ReadError> {
+    async fn page(&self, from: u64, next: u64, is_seeking: bool) -> Result<(DataPage, Offer, Loading), ReadError> {
         let replica = self.view.replica;
         let is_cold = next < replica.extent().local_first();
-        let page = if is_cold {
-            data_from(replica, next, PAGE_BYTES).await?
+        let (page, loading) = if is_cold {
+            let page = data_from(replica, next, PAGE_BYTES).await?;
+            self.view.count_loaded(&page.entries);
+            (page, None)
         } else if is_seeking {
             // A search may lead to a table that only skips unused offsets, and the index does not list empty runs.
-            self.view.scan(next, PROBE_PAGE_BYTES).await?
+            (self.view.scan(next, PROBE_PAGE_BYTES).await?, None)
         } else {
             let (wanted, wanted_bytes) = self.wanted_from(from);
             self.view.select(&wanted, next, wanted_bytes.min(self.bytes_left)).await?
         };
-        let loaded_bytes = page.entries.iter().map(|entry| uncompressed_len(&entry.batch) as u64).sum();
-        replica.node().metrics.partition_loaded_bytes.add(loaded_bytes);
-        Ok((page, Offer { from, has_all_batches: is_cold || is_seeking }))
+        Ok((page, Offer { from, has_all_batches: is_cold || is_seeking }, loading))
     }
 
     /// The partitions that take part in a pass from `from`, sorted and with their indexes, and the bytes that they still take.
@@ -292,13 +296,20 @@ impl Read<'_> {
         if taken.is_empty() {
             return Ok(None);
         }
-        let entry = self.view.replica.decrypt(entry).await.inspect_err(|_| {
+        let plain = if has_others { self.select(entry, &taken).await } else { self.view.replica.decrypt(entry).await };
+        plain.map(Some).inspect_err(|_| {
             undo.into_iter().flatten().for_each(|(place, before)| self.progress[place] = before);
-        })?;
-        if !has_others {
-            return Ok(Some(entry));
+        })
+    }
+
+    /// Copies the records of some partitions, and ends the read if it has used its part of the cache.
+    async fn select(&mut self, entry: DataEntry, partitions: &[Partition]) -> Result<PlainEntry, ReadError> {
+        let facts = entry.facts;
+        self.shared_bytes_left = self.shared_bytes_left.saturating_sub(uncompressed_len(&entry.batch));
+        if self.shared_bytes_left == 0 {
+            self.bytes_left = 0;
         }
-        let batch = BatchOffsets::select(&entry.batch, &taken).map_err(|error| ReadError::damaged(index, &error))?;
-        Ok(Some(PlainEntry { facts: entry.facts, batch }))
+        let batch = self.view.decode(entry).await?.records.select(partitions);
+        Ok(PlainEntry { facts, batch: batch.map_err(|error| ReadError::damaged(facts.index, &error))? })
     }
 }

@@ -8,6 +8,7 @@ use thalweg_types::BatchOffsets;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 use super::base::Summaries;
+use super::cache::LogId;
 use super::index::PartitionIndex;
 use super::seek::Probes;
 use super::waiters::Waiters;
@@ -19,6 +20,8 @@ pub(crate) struct TopicReaders {
     pub(crate) probes: Probes,
     pub(crate) summaries: Summaries,
     pub(super) waiters: Waiters,
+    /// Assigned by the first reader.
+    pub(super) log: Mutex<Option<LogId>>,
     /// The scans that are running, by the log index near which they begin.
     scans: Mutex<BTreeMap<u64, Weak<AsyncMutex<()>>>>,
 }
@@ -36,6 +39,7 @@ impl TopicReaders {
     /// replica has applied, if its leader was elected without them after the loss of a disk.
     pub(crate) fn clear_caches(&self) {
         self.index.lock().clear();
+        *self.log.lock() = None;
         self.clear_searches();
     }
 

@@ -6,8 +6,10 @@
 use std::sync::Arc;
 
 use thalweg_catalog::TopicShard;
+use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{BatchOffsets, Partition};
 
+use super::cache::LogId;
 use super::ends::End;
 use crate::read::{DataEntry, Memo, ReadError, data_from};
 use crate::replica::Replica;
@@ -38,6 +40,7 @@ pub(crate) struct TopicView<'r> {
     /// For each partition, the offset below which its records were deleted; otherwise 0.
     pub(super) starts: Vec<u64>,
     pub(super) bases: Bases,
+    pub(super) log: LogId,
 }
 
 impl Replica {
@@ -62,6 +65,7 @@ impl Replica {
                 ends,
                 starts,
                 bases,
+                log: *self.state().topic_readers().log.lock().get_or_insert_with(|| self.node().batches.new_log()),
             })
         });
         let view = view.ok_or_else(ReadError::base_awaited)?;
@@ -103,6 +107,12 @@ impl TopicView<'_> {
     /// The index after the newest batch, or after the cut if that is later.
     pub(crate) fn end_index(&self) -> u64 {
         self.extent.last.map_or(1, |last| last.index + 1).max(self.extent.horizon())
+    }
+
+    /// Counts batches that were read from the log or from an object.
+    pub(super) fn count_loaded(&self, entries: &[DataEntry]) {
+        let bytes = entries.iter().map(|entry| uncompressed_len(&entry.batch) as u64).sum();
+        self.replica.node().metrics.partition_loaded_bytes.add(bytes);
     }
 
     /// The place of a partition in the lists of this shard.

@@ -106,7 +106,13 @@ impl Model {
 /// Reads the next record of a partition, if it has one, and keeps the bookmark.
 async fn next(client: &mut Client, at: &mut PartitionRead) -> Option<(u64, i64)> {
     for _ in 0..10 {
-        let request = ReadPartitionsRequest { shard: SHARD, partitions: vec![*at], max_bytes: 1, wait_ms: 0 };
+        let request = ReadPartitionsRequest {
+            shard: SHARD,
+            partitions: vec![*at],
+            max_bytes: 1,
+            wait_ms: 0,
+            follower_index: None,
+        };
         let answer = client.read_partitions(request).await.unwrap().into_inner();
         let progress = answer.partitions[0];
         assert!(!progress.is_expired && progress.removed_until == 0, "{progress:?}");
@@ -424,6 +430,7 @@ async fn a_native_group_loses_what_is_compacted_and_a_kafka_group_only_what_expi
         (facts.waiting.unwrap().records, facts.counts.unwrap().expired.unwrap_or_default().records)
     };
     let request = CommitOffsetsRequest {
+        coordinator: None,
         shard: Some(to_shard_ref(stream.id, ShardId(1))),
         group: Some(GroupRef { group: "kafka".into(), generation: stream.groups["kafka"].generation }),
         commits: (0..3)

@@ -116,7 +116,7 @@ async fn a_read_reports_where_retention_has_left_a_partition() {
     write(&cluster, &shard, &[(0, 30), (1, 40)]).await;
     is_trimmed_to(&shard, &[30, 40]).await;
     let partitions = [0, 1].map(|partition| PartitionRead { partition, ..PartitionRead::default() }).to_vec();
-    let request = ReadPartitionsRequest { shard: SHARD, partitions, max_bytes: 0, wait_ms: 0 };
+    let request = ReadPartitionsRequest { shard: SHARD, partitions, max_bytes: 0, wait_ms: 0, follower_index: None };
     let answer = client.read_partitions(request).await.unwrap().into_inner();
     assert_eq!(Vec::from_iter(answer.partitions.iter().map(|it| it.removed_until)), [INHERITED + 2, 0]);
 }

@@ -68,7 +68,7 @@ async fn stored(cluster: &Cluster, node: u64) -> Vec<StoredBatch> {
 }
 
 #[track_caller]
-fn assert_key_is_missing(status: &Status) {
+pub(crate) fn assert_key_is_missing(status: &Status) {
     assert!(status.message().contains(&KeyError::Missing { key: key(1).version() }.to_string()), "{status}");
 }
 
@@ -214,7 +214,7 @@ async fn a_partition_never_passes_a_batch_without_its_key_but_can_be_trimmed() {
     assert_key_is_missing(&client.find_time(by_time).await.unwrap_err());
     let from = |offset, index| {
         let partitions = vec![PartitionRead { partition: 0, offset, index, max_bytes: 10_000 }];
-        ReadPartitionsRequest { shard: SHARD, partitions, max_bytes: 10_000, wait_ms: 0 }
+        ReadPartitionsRequest { shard: SHARD, partitions, max_bytes: 10_000, wait_ms: 0, follower_index: None }
     };
     let first = client.read_partitions(from(INHERITED, 0)).await.unwrap().into_inner();
     assert_eq!((first.batches.len(), first.partitions[0].offset), (1, INHERITED + 1));

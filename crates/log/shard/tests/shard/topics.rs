@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::{ReplicaSpec, ShardOffsets, TopicShard};
+use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::partition_service_client::PartitionServiceClient;
 use thalweg_proto::v1::position::At;
 use thalweg_proto::v1::{
@@ -17,6 +18,8 @@ use thalweg_types::{
 };
 use tonic::transport::Channel;
 
+use crate::deleted_records::delete;
+use crate::encryption::{assert_key_is_missing, set_keys, with_key};
 use crate::support::*;
 
 pub(crate) const PARTITIONS: Partitions = Partitions(8);
@@ -84,8 +87,13 @@ pub(crate) async fn read(
     };
     let (mut partitions, mut found) = (Vec::from_iter(from.iter().map(wanted)), vec![Some(Vec::new()); from.len()]);
     for _ in 0..1_000 {
-        let request =
-            ReadPartitionsRequest { shard: SHARD, partitions: partitions.clone(), max_bytes: 8_000, wait_ms: 0 };
+        let request = ReadPartitionsRequest {
+            shard: SHARD,
+            partitions: partitions.clone(),
+            max_bytes: 8_000,
+            wait_ms: 0,
+            follower_index: None,
+        };
         let answer = client.read_partitions(request).await.unwrap().into_inner();
         for ((wanted, progress), found) in partitions.iter_mut().zip(&answer.partitions).zip(&mut found) {
             found.take_if(|_| progress.is_expired);
@@ -193,6 +201,62 @@ async fn consumers_of_single_partitions_together_load_the_log_about_once_also_af
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_of_many_partitions_is_loaded_once_and_served_only_while_its_key_exists() {
+    let cluster = Cluster::start(1).await;
+    set_keys(&cluster, &[1]);
+    cluster.apply(&[with_key(1, topic(&[1], 0))]);
+    let shard = cluster.leader(1).await;
+    let mut batch = BatchBuilder::with_capacity(0);
+    for partition in 0..8 {
+        let record = Record::new("k", i64::from(partition).to_le_bytes().to_vec());
+        batch.push(&Record { explicit_hash_key: Some(PARTITIONS.range(partition).end()), ..record }).unwrap();
+    }
+    let batch = batch.finish().unwrap().bytes().clone();
+    shard.append(batch.clone(), None, PATIENCE).await.unwrap();
+    let client = client(&cluster, 1).await;
+    let read = async |partition| client.clone().read_partitions(request(partition, INHERITED, None)).await;
+    for (partition, answer) in (0..).zip(futures::future::join_all((0..8).map(&read)).await) {
+        assert_eq!(records_of(&answer.unwrap().get_ref().batches[0], partition), [(INHERITED, i64::from(partition))]);
+    }
+    assert_eq!(cluster.node(1).host.metrics().partition_loaded_bytes.get(), batch.len() as u64);
+    set_keys(&cluster, &[]);
+    assert_key_is_missing(&read(0).await.unwrap_err());
+}
+
+/// A read with a bookmark at the start of the log, so that it needs no search.
+fn request(partition: u32, offset: u64, follower_index: Option<u64>) -> ReadPartitionsRequest {
+    let partitions = vec![PartitionRead { partition, offset, index: 1, max_bytes: 8_000 }];
+    ReadPartitionsRequest { shard: SHARD, partitions, max_bytes: 8_000, wait_ms: 0, follower_index }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_serves_what_its_leader_has_confirmed_and_never_judges_an_offset() {
+    let cluster = Cluster::start(3).await;
+    cluster.apply(&[topic(&[1, 2, 3], 0)]);
+    let shard = cluster.leader(1).await;
+    let mut leader = client(&cluster, shard.node_id().0).await;
+    let mut follower = client(&cluster, shard.node_id().0 % 3 + 1).await;
+    Model::default().write(&shard, 0..50).await;
+    delete(&mut leader, SHARD, 0, INHERITED + 1).await.unwrap();
+    let confirmation = leader.read_partitions(ReadPartitionsRequest { shard: SHARD, ..Default::default() }).await;
+    let index = confirmation.unwrap().into_inner().confirmed_index;
+    let served = tokio::time::timeout(PATIENCE, async {
+        loop {
+            if let Ok(answer) = follower.read_partitions(request(0, INHERITED + 1, index)).await {
+                return answer.into_inner();
+            }
+        }
+    });
+    let served = served.await.unwrap();
+    assert_eq!(served, leader.read_partitions(request(0, INHERITED + 1, None)).await.unwrap().into_inner());
+    let end = served.partitions[0].end;
+    for (offset, index) in [(INHERITED, index), (end + 1, index), (end, Some(u64::MAX)), (end, None)] {
+        let refusal = follower.read_partitions(request(0, offset, index)).await.unwrap_err();
+        assert_eq!(WireError::from_status(&refusal).reason, Reason::NotLeader);
+    }
+}
+
 /// A batch that a restore loads at `index`. One of its runs has a record.
 fn restored(index: u64, runs: &[Run]) -> LoadedBatch {
     let mut batch = BatchBuilder::with_capacity(0);
@@ -231,7 +295,8 @@ async fn a_waiting_read_returns_only_its_own_records_of_a_batch() {
     cluster.apply(&[topic(&[1], 0)]);
     let (shard, mut client) = (cluster.leader(1).await, client(&cluster, 1).await);
     let partitions = vec![PartitionRead { partition: 5, offset: INHERITED, index: 0, max_bytes: 8_000 }];
-    let request = ReadPartitionsRequest { shard: SHARD, partitions, max_bytes: 8_000, wait_ms: 30_000 };
+    let request =
+        ReadPartitionsRequest { shard: SHARD, partitions, max_bytes: 8_000, wait_ms: 30_000, follower_index: None };
     let mut model = Model::default();
     let reading = tokio::time::timeout(Duration::from_secs(25), client.read_partitions(request));
     let (answer, ()) = tokio::join!(reading, model.write(&shard, 0..100));
@@ -304,7 +369,8 @@ async fn many_groups_commit_a_thousand_partitions_with_metadata_and_keep_them_th
     };
     let mut before = client(&cluster, 1).await;
     for nth in 0..40 {
-        let request = CommitOffsetsRequest { shard: SHARD, group: group(nth), commits: commits(nth) };
+        let request =
+            CommitOffsetsRequest { shard: SHARD, group: group(nth), commits: commits(nth), coordinator: None };
         before.commit_offsets(request).await.unwrap();
     }
     drop(before);
@@ -316,4 +382,21 @@ async fn many_groups_commit_a_thousand_partitions_with_metadata_and_keep_them_th
         let listed = after.list_commits(ListCommitsRequest { shard: SHARD, group: group(nth) }).await.unwrap();
         assert!(listed.into_inner().commits == commits(nth), "group {nth}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_coordinator_cannot_move_an_offset_back() {
+    let cluster = Cluster::start(1).await;
+    let topic = TopicShard::new(Partitions(1).into(), HashRange::FULL, ShardOffsets::default());
+    cluster.apply(&[ReplicaSpec { topic: Some(topic), ..spec(1, &[1]) }]);
+    cluster.leader(1).await;
+    let mut client = client(&cluster, 1).await;
+    let group = Some(GroupRef { group: "g".to_owned(), generation: 1 });
+    for (node, offset) in [(1, 9), (2, 5)] {
+        let commits = vec![OffsetCommit { offset, ..OffsetCommit::default() }];
+        let request = CommitOffsetsRequest { shard: SHARD, group: group.clone(), commits, coordinator: Some(node) };
+        assert_eq!(client.commit_offsets(request).await.is_ok(), node == 1);
+    }
+    let listed = client.list_commits(ListCommitsRequest { shard: SHARD, group }).await.unwrap();
+    assert_eq!(listed.into_inner().commits[0].offset, 9);
 }
