@@ -34,16 +34,19 @@ use thalweg_access::{Access, CallCounts};
 use thalweg_memory::Budget;
 use thalweg_node_handles::NodeHandles;
 use thalweg_proto::failure_log::LineLimit;
-use thalweg_types::Partitions;
+use thalweg_types::{NodeId, Partitions};
 
 pub use groups::{KafkaMember, RefusedCommit};
 pub use metadata::{ClusterView, Listener, NodeAddresses};
+pub use read::FetchCompression;
 
 /// The first byte of a connection that speaks Kafka's protocol: that of the length of its first request.
 pub const FIRST_BYTE: u8 = 0;
 
 /// What the front needs of its node.
 pub struct KafkaParts {
+    /// Its id.
+    pub id: NodeId,
     /// Its client, its catalog and its clock.
     pub node: NodeHandles,
     /// Access control.
@@ -54,6 +57,8 @@ pub struct KafkaParts {
     pub cluster: Arc<dyn Fn() -> Arc<dyn ClusterView> + Send + Sync>,
     /// How topics are created.
     pub topics: TopicDefaults,
+    /// How fetched records are compressed.
+    pub fetch_compression: FetchCompression,
 }
 
 /// The node's settings for new topics.

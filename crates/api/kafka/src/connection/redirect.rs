@@ -43,6 +43,12 @@ impl Session {
         }
     }
 
+    /// A consumer that reads only from its preferred replica sends no fetch here that could be refused. Closing its idle
+    /// connection makes it refresh the metadata instead.
+    pub(super) fn may_prefer_silent_broker(&self) -> bool {
+        self.fetcher.redirects.count() > 0 && self.refreshes != self.front.refreshes()
+    }
+
     /// Clients repeat these requests on an open connection if they have one, so a node that is cut off has to close it.
     pub(super) fn has_given_stale_directions(&self) -> bool {
         let gives_directions =

@@ -5,13 +5,16 @@
 //!                                                                    └─► [`call`]: a task and its memory ──► [`shard`]
 //! ```
 //! A call may outlast its fetch. The fetch then answers without that shard, and a later fetch collects the result.
+//! A consumer that names its [`rack`] reads the replicas in that zone. [`compression`] is the last step.
 //!
 //! Holds: a fetch that waits for records holds no memory for them. A slow shard neither delays the others nor starves.
 
 mod bookmarks;
 mod call;
+mod compression;
 mod memory;
 mod quota;
+mod rack;
 mod rounds;
 mod shard;
 
@@ -24,22 +27,36 @@ use kafka_protocol::messages::fetch_request::FetchPartition;
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use thalweg_client::internal::{PartitionChain, PartitionRoute};
-use thalweg_types::Partition;
+use thalweg_types::{NodeId, Partition};
 use tokio::time::{Instant, timeout};
 
 use super::Topic;
 use crate::connection::Session;
 use crate::failure::{Code, Result};
+use crate::metadata::broker_id;
 use bookmarks::{Bookmark, Cursor};
 use call::Source;
+use compression::Compressor;
+pub use compression::FetchCompression;
+pub(crate) use compression::codecs_of;
 pub(crate) use memory::{AnswerMemory, FetchMemory};
 use quota::ReadQuotas;
+use rack::Rack;
 pub(crate) use rounds::Fetcher;
 use rounds::{Limits, Wanted};
+use shard::Reader;
 
 const ANSWER_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A call to a shard must end before its attempt does.
 const WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// How a partition of a request is answered.
+enum Plan {
+    /// With the records of this topic at this place in `wanted`.
+    Read(Topic, usize),
+    Throttled,
+    Redirected(NodeId),
+}
 
 impl Session {
     pub(crate) async fn fetch(&mut self, request: FetchRequest) -> FetchResponse {
@@ -48,52 +65,87 @@ impl Session {
         let names = request.topics.iter().map(|topic| topic.topic.as_str());
         let catalog = timeout(wait, self.catalog_with(names)).await.unwrap_or_else(|_| self.catalog());
         let mut wanted = Vec::new();
-        // For each partition of the request, its topic and its place in `wanted`; `None` if it is throttled.
-        let mut places = Vec::new();
+        let rack = Rack::new(&request.rack_id, self.front.parts.id, &*(self.front.parts.cluster)());
+        let mut plans = Vec::new();
         let mut quotas = ReadQuotas::default();
         let refresh = self.take_refresh();
         for asked in &request.topics {
             let topic = self.readable(&catalog, &asked.topic);
             let is_allowed = topic.as_ref().is_ok_and(|topic| quotas.allows(&self.meter, topic));
             for (nth, partition) in asked.partitions.iter().enumerate() {
-                places.push(topic.clone().and_then(|topic| {
+                plans.push(topic.clone().and_then(|topic| {
                     // One error refreshes the whole topic, and clients pause each partition that has one.
                     if nth == 0 {
                         refresh.clone()?;
                     }
                     let cursor = self.cursor(&topic, partition)?;
-                    Ok(is_allowed.then(|| {
-                        wanted.push(Wanted::new(cursor));
-                        (topic, wanted.len() - 1)
-                    }))
+                    if let Some(node) = self.redirect(&rack, &topic, &cursor) {
+                        return Ok(Plan::Redirected(node));
+                    }
+                    if !is_allowed {
+                        return Ok(Plan::Throttled);
+                    }
+                    wanted.push(Wanted::new(cursor));
+                    Ok(Plan::Read(topic, wanted.len() - 1))
                 }));
             }
         }
-        let front = self.front.clone();
-        let source: Source = Arc::new(move |question| shard::ask(front.clone(), question).boxed());
+        let reader = Arc::new(Reader { front: self.front.clone(), rack, expects_newest: wait.is_zero() });
+        let source: Source = Arc::new(move |question| shard::ask(reader.clone(), question).boxed());
         let max_bytes = (request.max_bytes.max(1) as usize).min(ANSWER_BYTES_MAX);
         let limits = Limits {
             max_bytes,
             quota_bytes: quotas.page_bytes(&self.meter, max_bytes),
             wait,
             deadline: began + wait.min(quotas.wait_max()),
-            has_errors: places.iter().any(Result::is_err),
+            has_errors: plans.iter().any(|plan| matches!(plan, Err(_) | Ok(Plan::Redirected(_)))),
         };
         self.held.answer = Some(self.fetcher.fetch(&source, &self.shares.fetches, &mut wanted, limits).await);
         self.pause = quotas.settle(&self.meter, &mut wanted, &mut self.fetcher.bookmarks);
+        self.compress(&plans, &mut wanted).await;
+        let sent_bytes = wanted.iter().map(|one| one.records().len()).sum();
+        self.front.parts.node.cross_zone.count_client(&request.rack_id, 0, sent_bytes);
 
-        let mut places = places.into_iter();
+        let mut plans = plans.into_iter();
         let topics = request.topics.into_iter().map(|topic| {
-            let partitions = topic.partitions.iter().zip(&mut places).map(|(asked, place)| {
-                let data =
-                    place.and_then(|place| place.map(|(topic, at)| partition_data(&topic, &wanted[at])).transpose());
+            let partitions = topic.partitions.iter().zip(&mut plans).map(|(asked, plan)| {
+                let data = plan.and_then(|plan| match plan {
+                    Plan::Read(topic, at) => partition_data(&topic, &wanted[at]),
+                    Plan::Throttled => Ok(without_records()),
+                    Plan::Redirected(node) => Ok(without_records().with_preferred_read_replica(broker_id(node))),
+                });
                 let code = self.code(&data);
-                let data = data.ok().flatten().unwrap_or_else(|| with_end(None).with_records(Some(Bytes::new())));
+                let data = data.unwrap_or_else(|_| without_records());
                 data.with_partition_index(asked.partition).with_error_code(code)
             });
-            FetchableTopicResponse::default().with_partitions(partitions.collect()).with_topic(topic.topic)
+            FetchableTopicResponse::default()
+                .with_topic_id(topic.topic_id)
+                .with_partitions(partitions.collect())
+                .with_topic(topic.topic)
         });
         FetchResponse::default().with_responses(topics.collect()).with_throttle_time_ms(self.throttle_time_ms())
+    }
+
+    /// The preferred read replica. Clients accept only a replica that Metadata lists, which is one of the open shard.
+    fn redirect(&mut self, rack: &Rack, topic: &Topic, cursor: &Cursor) -> Option<NodeId> {
+        if !rack.is_elsewhere() {
+            return None;
+        }
+        let open = topic.stream.shards_of_partition(cursor.key.1).next()?;
+        let node = rack.replica(open, None)?.id;
+        self.fetcher.redirects.attempt(cursor.key, cursor.offset, Instant::now()).then_some(node)
+    }
+
+    async fn compress(&self, plans: &[Result<Plan>], wanted: &mut [Wanted]) {
+        let mut compressor = Compressor::default();
+        for plan in plans {
+            let Ok(Plan::Read(topic, at)) = plan else { continue };
+            let of_topic = topic.stream.settings.kafka.values.get("compression.type").map(String::as_str);
+            let codec = self.front.parts.fetch_compression.codec(self.fetcher.codecs, self.version, of_topic);
+            if let (Some(codec), Ok(records)) = (codec, &mut wanted[*at].outcome) {
+                compressor.compress(records, codec).await;
+            }
+        }
     }
 
     fn cursor(&self, topic: &Topic, asked: &FetchPartition) -> Result<Cursor> {
@@ -123,6 +175,10 @@ fn partition_data(topic: &Topic, wanted: &Wanted) -> Result<PartitionData> {
     let Cursor { key: (_, partition), from, .. } = wanted.cursor;
     let start = topic.log_start(partition, from.removed_until);
     Ok(with_end(from.known_end()).with_log_start_offset(start as i64).with_records(Some(records)))
+}
+
+fn without_records() -> PartitionData {
+    with_end(None).with_records(Some(Bytes::new()))
 }
 
 fn with_end(end: Option<u64>) -> PartitionData {

@@ -16,13 +16,14 @@ use bytes::{Buf, BufMut, Bytes};
 use thalweg_types::limits::BATCH_RECORDS_MAX;
 use thalweg_types::{Header, crc32c};
 
-use super::codecs;
+use super::codecs::{self, Codec};
 use super::unpacking::{Expansion, Tally};
 use crate::failure::{Code, Failure, Result};
 
 const HEADER_BYTES: usize = 61;
 const LENGTH_END: usize = 12;
 const CHECKED_FROM: usize = 21;
+const CODEC_AT: usize = 22;
 const LAST_DELTA_AT: usize = 23;
 /// The highest difference between two offsets of a batch. Clients add 1 to it in a 32-bit integer.
 const OFFSET_DELTA_MAX: u64 = i32::MAX as u64 - 1;
@@ -220,6 +221,22 @@ pub(crate) fn with_empty_batch(records: &[u8], offset: u64) -> Bytes {
     BatchWriter { bytes, open: Some(open), has_append_time: false }.finish()
 }
 
+/// The compressed form of a batch that a [`BatchWriter`] has written; `None` if it is hardly shorter.
+pub(crate) fn compressed(batch: &[u8], codec: Codec) -> Option<Vec<u8>> {
+    let (header, records) = batch.split_at(HEADER_BYTES);
+    let mut batch = [header, &codecs::pack(codec, records)?].concat();
+    let length = (batch.len() - LENGTH_END) as u32;
+    batch[LENGTH_END - size_of::<u32>()..LENGTH_END].copy_from_slice(&length.to_be_bytes());
+    batch[CODEC_AT] |= codec as u8;
+    write_checksum(&mut batch);
+    Some(batch)
+}
+
+fn write_checksum(batch: &mut [u8]) {
+    let checksum = crc32c(&batch[CHECKED_FROM..]);
+    batch[CHECKED_FROM - size_of::<u32>()..CHECKED_FROM].copy_from_slice(&checksum.to_be_bytes());
+}
+
 fn take_number(from: &mut &[u8]) -> Option<i64> {
     let mut bits = 0;
     for shift in (0..64).step_by(7) {
@@ -335,8 +352,7 @@ impl BatchWriter {
         // No producer, epoch or sequence.
         header.put_bytes(0xff, size_of::<i64>() + size_of::<i16>() + size_of::<i32>());
         header.put_u32(open.count);
-        let checksum = crc32c(&batch[CHECKED_FROM..]);
-        batch[CHECKED_FROM - size_of::<u32>()..CHECKED_FROM].copy_from_slice(&checksum.to_be_bytes());
+        write_checksum(batch);
     }
 
     pub(crate) fn finish(mut self) -> Bytes {

@@ -7,6 +7,7 @@ use thalweg_access::Auth;
 use thalweg_aws_api::{AccountLimits, Regions};
 use thalweg_console::ConsoleMode;
 use thalweg_input::duration;
+use thalweg_kafka::FetchCompression;
 use toml::Value;
 
 use crate::{NodeIdSetting, ShardMetrics, TlsSettings};
@@ -175,6 +176,14 @@ impl SettingValue for Auth {
 
 impl SettingValue for ConsoleMode {
     const PLACEHOLDER: &'static str = "off|read|full";
+
+    fn written(&self) -> Option<String> {
+        word(self)
+    }
+}
+
+impl SettingValue for FetchCompression {
+    const PLACEHOLDER: &'static str = "auto|none|gzip|lz4|zstd";
 
     fn written(&self) -> Option<String> {
         word(self)

@@ -8,7 +8,7 @@ use std::time::Duration;
 use thalweg_access::Access;
 use thalweg_consumer_groups::KafkaCoordinator;
 use thalweg_controller::{ClusterImage, Problems, Topic};
-use thalweg_kafka::{ClusterView, Kafka, KafkaMember, KafkaParts, NodeAddresses, TopicDefaults};
+use thalweg_kafka::{ClusterView, FetchCompression, Kafka, KafkaMember, KafkaParts, NodeAddresses, TopicDefaults};
 use thalweg_node_handles::NodeHandles;
 use thalweg_proto::peer::TenantProblem;
 use thalweg_proto::v1::{GroupMember, MemberState, RefusedCommits};
@@ -60,12 +60,14 @@ pub(super) fn kafka(
     access: Arc<Access>,
     node: NodeHandles,
     topics: TopicDefaults,
+    fetch_compression: FetchCompression,
 ) -> Arc<Kafka> {
     let (image, own) = (core.image(), (core.id(), calling.address.clone()));
     let groups = core.groups().clone();
     let is_reachable: IsReachable = Arc::new(move |node| groups.is_reached_by(node));
     let isolation = core.checks().isolation();
     Kafka::new(KafkaParts {
+        id: core.id(),
         node,
         access,
         memory: core.host().memory().clone(),
@@ -79,6 +81,7 @@ pub(super) fn kafka(
             })
         }),
         topics,
+        fetch_compression,
     })
 }
 

@@ -19,8 +19,10 @@ use super::WAIT_MAX;
 use super::bookmarks::{BOOKMARKS_MAX, Bookmark, Bookmarks, Cursor, Key};
 use super::call::{Call, Collected, Question, SLOW_AFTER, Served, Source};
 use super::memory::{ANSWER_BYTES_MIN, AnswerMemory, FetchMemory};
+use super::rack::Redirects;
 use crate::failure::Result;
 use crate::wire::batch::written_batches;
+use crate::wire::codecs::Codec;
 
 /// Shards that are read at the same time, not counting slow ones.
 const READS_MAX: usize = 8;
@@ -31,6 +33,9 @@ const GATHER: Duration = Duration::from_millis(50);
 #[derive(Default)]
 pub(crate) struct Fetcher {
     pub(super) bookmarks: Bookmarks,
+    pub(crate) redirects: Redirects,
+    /// The codecs that the client is known to have.
+    pub(crate) codecs: &'static [Codec],
     /// The call of each partition that has one, with the client's offset when it was started.
     calls: BTreeMap<Key, (u64, Arc<Call>)>,
     finished: Arc<Notify>,
@@ -57,7 +62,7 @@ pub(super) struct Limits {
     pub(super) quota_bytes: usize,
     pub(super) wait: Duration,
     pub(super) deadline: Instant,
-    /// Whether other partitions of the request were refused. The client must learn that without delay.
+    /// Whether other partitions of the request were refused or redirected. The client must learn that without delay.
     pub(super) has_errors: bool,
 }
 
@@ -144,7 +149,7 @@ impl Wanted {
 
 impl Fetcher {
     pub(crate) fn positions(&self) -> usize {
-        self.bookmarks.count().max(self.calls.len())
+        self.bookmarks.count().max(self.calls.len()).max(self.redirects.count())
     }
 
     /// Sets the outcomes of `wanted`, and returns the memory of their records.

@@ -1,6 +1,7 @@
 //! Asks one shard for the next records of some partitions, and interprets its answer.
 //!
-//! Holds: an offset is called out of range only by the leader of the shard that would have it.
+//! Holds: an offset is called out of range only by the leader of the shard that would have it. A follower serves a
+//! consumer only after it has applied what the leader had when that consumer arrived, so the high watermark never recedes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,19 +15,39 @@ use thalweg_types::{Partition, ShardId};
 
 use super::bookmarks::{Bookmark, Cursor};
 use super::call::{Question, Served};
+use super::rack::Rack;
 use crate::Kafka;
 use crate::failure::{Code, Failure, Result};
 use crate::read::{SHARD_TIMEOUT, Topic, records};
 use crate::wire::batch::{with_empty_batch, written_batches};
 
+/// How long a follower has for a read, including the wait for records.
+const FOLLOWER_TIMEOUT: Duration = super::WAIT_MAX.saturating_add(Duration::from_secs(1));
+
+/// Reads shards for one fetch.
+pub(super) struct Reader {
+    pub(super) front: Arc<Kafka>,
+    pub(super) rack: Rack,
+    /// A client that does not wait expects the records that exist now.
+    pub(super) expects_newest: bool,
+}
+
 /// Returns an outcome for each cursor of the question.
-pub(super) async fn ask(front: Arc<Kafka>, question: Arc<Question>) -> Result<Vec<Result<Served>>> {
+pub(super) async fn ask(reader: Arc<Reader>, question: Arc<Question>) -> Result<Vec<Result<Served>>> {
     let Question { cursors, max_bytes, wait } = &*question;
     let ((stream, _), shard) = (cursors[0].key, cursors[0].from.route.shard);
-    let stream = front.parts.node.catalog.borrow().stream_by_id(stream).cloned();
+    let stream = reader.front.parts.node.catalog.borrow().stream_by_id(stream).cloned();
     let topic = Topic::of(stream.ok_or(Code::UnknownTopic)?)?;
-    let reads = cursors.iter().map(|cursor| partition_read(cursor, cursor.max_bytes)).collect();
-    let reading = read(&front, &topic, shard, reads, *max_bytes as u32, *wait);
+    let must_confirm = reader.expects_newest
+        || topic.is_compacted() && *max_bytes > 0
+        || cursors.iter().any(|cursor| cursor.from.known_end().is_none());
+    let request = ReadPartitionsRequest {
+        partitions: cursors.iter().map(|cursor| partition_read(cursor, cursor.max_bytes)).collect(),
+        max_bytes: *max_bytes as u32,
+        wait_ms: wait.as_millis() as u32,
+        ..ReadPartitionsRequest::default()
+    };
+    let reading = reader.read(&topic, shard, request, must_confirm);
     // A partition in a closed shard has its end in the open one.
     let mut open = BTreeMap::<ShardId, Vec<usize>>::new();
     for (place, cursor) in cursors.iter().enumerate() {
@@ -35,8 +56,8 @@ pub(super) async fn ask(front: Arc<Kafka>, question: Arc<Question>) -> Result<Ve
         }
     }
     let ends = Vec::from_iter(open.iter().map(|(shard, places)| {
-        let reads = places.iter().map(|place| partition_read(&cursors[*place], 0)).collect();
-        read(&front, &topic, *shard, reads, 0, Duration::ZERO)
+        let partitions = places.iter().map(|place| partition_read(&cursors[*place], 0)).collect();
+        reader.read(&topic, *shard, ReadPartitionsRequest { partitions, ..Default::default() }, must_confirm)
     }));
     let (answer, ends) = try_join(reading, try_join_all(ends)).await?;
     let mut cursors = cursors.clone();
@@ -50,24 +71,46 @@ fn partition_read(cursor: &Cursor, max_bytes: u32) -> PartitionRead {
     PartitionRead { partition: cursor.key.1.into(), offset: cursor.from.offset, index: cursor.from.index, max_bytes }
 }
 
-async fn read(
-    front: &Kafka,
-    topic: &Topic,
-    shard: ShardId,
-    partitions: Vec<PartitionRead>,
-    max_bytes: u32,
-    wait: Duration,
-) -> Result<ReadPartitionsResponse> {
-    front.check_quorum(&topic.stream, shard)?;
-    let count = partitions.len();
-    let shard = Some(to_shard_ref(topic.stream.id, shard));
-    let request = ReadPartitionsRequest { shard, partitions, max_bytes, wait_ms: wait.as_millis() as u32 };
-    let answer = front.parts.node.client.partitions(&topic.stream.name, SHARD_TIMEOUT).read(request).await?;
-    if answer.partitions.len() == count { Ok(answer) } else { Err(Code::Unknown.into()) }
+impl Reader {
+    /// With `must_confirm`, a follower first has to apply everything that was acknowledged before this call.
+    async fn read(
+        &self,
+        topic: &Topic,
+        shard: ShardId,
+        mut request: ReadPartitionsRequest,
+        must_confirm: bool,
+    ) -> Result<ReadPartitionsResponse> {
+        self.front.check_quorum(&topic.stream, shard)?;
+        request.shard = Some(to_shard_ref(topic.stream.id, shard));
+        let count = request.partitions.len();
+        let answer = match self.read_follower(topic, shard, &request, must_confirm).await {
+            Some(answer) => answer,
+            None => self.front.parts.node.client.partitions(&topic.stream.name, SHARD_TIMEOUT).read(request).await?,
+        };
+        if answer.partitions.len() == count { Ok(answer) } else { Err(Code::Unknown.into()) }
+    }
+
+    /// `None` if the leader has to answer. Any failure of a follower leads there, so clients see only the leader's errors.
+    async fn read_follower(
+        &self,
+        topic: &Topic,
+        shard: ShardId,
+        request: &ReadPartitionsRequest,
+        must_confirm: bool,
+    ) -> Option<ReadPartitionsResponse> {
+        let shard = topic.stream.shards.get(shard)?;
+        let leader = (self.front.parts.cluster)().leader(shard.group);
+        let follower = self.rack.replica(shard, leader).filter(|node| Some(node.id) != leader)?;
+        let calls = self.front.parts.node.client.partitions(&topic.stream.name, FOLLOWER_TIMEOUT);
+        let confirmation = ReadPartitionsRequest { shard: request.shard, ..ReadPartitionsRequest::default() };
+        let index = if must_confirm { calls.read(confirmation).await.ok()?.confirmed_index? } else { 0 };
+        let request = ReadPartitionsRequest { follower_index: Some(index), ..request.clone() };
+        calls.read_at(&follower.public, request).await.ok()
+    }
 }
 
 fn served(topic: &Topic, cursors: &[Cursor], answer: ReadPartitionsResponse) -> Result<Vec<Result<Served>>> {
-    let ReadPartitionsResponse { batches, arrived_ms, partitions, is_sealed } = answer;
+    let ReadPartitionsResponse { batches, arrived_ms, partitions, is_sealed, .. } = answer;
     let steps = Vec::from_iter(cursors.iter().zip(partitions).map(|(cursor, it)| step(topic, cursor, is_sealed, it)));
     let offsets = cursors
         .iter()

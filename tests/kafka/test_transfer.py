@@ -1,0 +1,116 @@
+"""What consumers transfer: compressed records, from their own zone."""
+
+import json
+import re
+import signal
+import time
+from contextlib import closing
+from random import Random
+from urllib.request import urlopen
+
+import pytest
+from confluent_kafka.admin import NewTopic
+
+from brokers import Brokers, Topic, grouped, record_of, refusal, take, texts
+from cluster import eventually
+from programs import CLIENTS, client, java, output
+
+RECOVERY_SECONDS = 15
+
+
+class Zones(Brokers):
+    """Node N is in `zone-N`."""
+
+    def start(self, *arguments):
+        return super().start(*arguments, "--zone", f"zone-{arguments[2]}")
+
+    def metric(self, name):
+        pages = [urlopen(f"http://{admin}/metrics").read().decode() for admin in self.admins]
+        return [sum(map(float, re.findall(rf"^thalweg_{name}\S* (\S+)$", page, re.MULTILINE))) for page in pages]
+
+
+@pytest.fixture
+def zones(tmp_path):
+    with closing(Zones(tmp_path, 3)) as started:
+        started.await_all_replicas()
+        yield started
+
+
+def orders(count):
+    draw = Random(count).randrange
+    items = ([{"product": f"product-{draw(50)}", "quantity": draw(9)} for _ in range(10)] for _ in range(count))
+    return [(f"key-{nth}", json.dumps({"order": nth, "items": each})) for nth, each in enumerate(items)]
+
+
+def printed(command):
+    return [tuple(line.split("\t")[2:]) for line in output(command).splitlines()]
+
+
+@pytest.mark.parametrize("name", CLIENTS)
+def test_a_client_decodes_what_it_fetches(cluster, name):
+    topic = Topic(cluster, 1).create(shards=1)
+    written = texts(topic.write(orders(1_000), {"compression.type": "zstd"}))
+    assert printed(client(name, "read", cluster.servers, topic.name, topic.name, "1000")) == written
+
+
+def test_json_arrives_compressed(topic):
+    written = topic.write(orders(3_000))
+    reports = []
+    with topic.consumer(settings={"statistics.interval.ms": 50, "stats_cb": reports.append}) as consumer:
+        consumer.assign(topic.each_partition())
+        assert sorted(map(record_of, take(consumer, len(written)))) == sorted(written)
+        eventually(lambda: consumer.poll(0.1) is None and reports and json.loads(reports[-1])["rxmsgs"] == len(written))
+    assert json.loads(reports[-1])["rx_bytes"] < sum(len(record.value) for record in written) / 6
+
+
+@pytest.mark.parametrize("policy", ["delete", "compact"])
+def test_a_consumer_reads_the_replicas_of_its_rack_across_a_split(zones, policy):
+    topic = Topic(zones, 6, settings={"client.rack": "zone-2"})
+    admin = topic.admin()
+    admin.create_topics([NewTopic(topic.name, 6, config={"cleanup.policy": policy})])[topic.name].result()
+    records = orders(1_000)
+    written = topic.write(records[:500])
+    topic.scale(6)
+    written += topic.write(records[500:])
+    zones.await_all_replicas()
+    before = zones.metric("read_bytes_total")
+    assert grouped((it.partition, it) for it in topic.read()) == grouped((it.partition, it) for it in written)
+    read = printed([*java("Client", topic.settings), "read", zones.servers, topic.name, "java", "1000"])
+    assert sorted(read) == sorted(records)
+    assert [now > then for now, then in zip(zones.metric("read_bytes_total"), before, strict=True)] == [
+        False,
+        True,
+        False,
+    ]
+    with topic.consumer(settings={"auto.offset.reset": "error"}) as consumer, refusal("_AUTO_OFFSET_RESET"):
+        consumer.assign(topic.each_partition(5_000))
+        take(consumer, 1)
+
+
+@pytest.mark.parametrize("fault", [signal.SIGSTOP, signal.SIGKILL])
+def test_a_consumer_leaves_a_failed_follower_and_misses_nothing(zones, fault):
+    topic = Topic(zones, 1).create(shards=1)
+    producer = topic.producer()
+    victim = producer.list_topics(topic.name).topics[topic.name].partitions[0].leader % 3
+    sent, read, watermarks = [], [], []
+
+    def exchange():
+        for _ in range(20):
+            sent.append(("key", str(len(sent))))
+            producer.produce(topic.name, key="key", value=sent[-1][1])
+            read.extend(texts(map(record_of, take(consumer, 1))))
+            watermarks.append(consumer.get_watermark_offsets(topic.each_partition()[0], cached=True)[1])
+
+    with topic.consumer(settings={"client.rack": f"zone-{victim + 1}", "auto.offset.reset": "error"}) as consumer:
+        consumer.assign(topic.each_partition(0))
+        exchange()
+        assert zones.metric("read_bytes_total")[victim] > 0
+        zones.nodes[victim].send_signal(fault)
+        began = time.monotonic()
+        exchange()
+        assert time.monotonic() - began < RECOVERY_SECONDS
+        zones.restart(victim)
+        zones.await_all_replicas()
+        exchange()
+    assert read == sent
+    assert all(watermark in (-1, count) for count, watermark in enumerate(watermarks, 1))
