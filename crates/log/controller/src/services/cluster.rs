@@ -26,6 +26,8 @@ use super::{present, recover, refusals, routing, wait};
 use crate::node::Node;
 use crate::{ClusterImage, Leaderless, Presence};
 
+/// A new cluster starts at the first feature level, and raises it within this time.
+const FORMING_MS: u64 = 60_000;
 /// The most actions, and the longest one, that a caller can ask about.
 const ACTIONS_MAX: usize = 8;
 const ACTION_BYTES_MAX: usize = 64;
@@ -85,6 +87,17 @@ impl ClusterApi {
     }
 }
 
+fn upgrade_warning(level: FeatureLevel, cluster_age_ms: u64) -> Option<String> {
+    (level < FeatureLevel::CURRENT && cluster_age_ms > FORMING_MS).then(|| {
+        format!(
+            "an upgrade is not final: the cluster stays at feature level {} until all nodes have run a version with \
+             level {} for `rollback_window`; the metric `thalweg_build_info` shows each node's version",
+            level.0,
+            FeatureLevel::CURRENT.0
+        )
+    })
+}
+
 #[tonic::async_trait]
 impl ClusterService for ClusterApi {
     type WatchRoutingStream = ReceiverStream<Result<WatchRoutingResponse, Status>>;
@@ -107,7 +120,9 @@ impl ClusterService for ClusterApi {
             reported.extend(of_node.iter().map(|problem| problem.present(*node, &permit)));
         }
         let warnings = reported.iter().filter(|problem| problem.is_warning);
-        let warnings = warnings.map(|warning| format!("node {}: {}", warning.node_id, warning.text)).collect();
+        let warnings = warnings.map(|warning| format!("node {}: {}", warning.node_id, warning.text));
+        let age_ms = image.catalog.cluster().map_or(0, |it| self.mutator.node.now().0.saturating_sub(it.formed_at.0));
+        let warnings = warnings.chain(upgrade_warning(image.catalog.feature_level(), age_ms)).collect();
         let node = |known: &thalweg_catalog::Node| {
             let (replica_count, leader_count) = present::load(&image, known.id);
             let present_replica_count = Some(present_replicas.get(&known.id).copied().unwrap_or(0));
@@ -315,5 +330,17 @@ impl ClusterService for ClusterApi {
         let catalog = self.node().image.borrow().catalog.clone();
         let (account, revision) = (wire::to_account(&catalog), catalog.revision());
         Ok(Response::new(UpdateAccountResponse { account: Some(account), revision }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unfinished_upgrade_is_reported_but_a_new_cluster_is_not() {
+        assert!(upgrade_warning(FeatureLevel::OWNERSHIP, 2 * FORMING_MS).unwrap().contains("feature level 5"));
+        assert_eq!(upgrade_warning(FeatureLevel::CURRENT, 2 * FORMING_MS), None);
+        assert_eq!(upgrade_warning(FeatureLevel::FIRST, 500), None);
     }
 }
