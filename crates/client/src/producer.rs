@@ -24,6 +24,7 @@ mod node_stream;
 mod shard_queue;
 mod state;
 mod ticket;
+mod window;
 mod worker;
 
 #[cfg(test)]
@@ -162,7 +163,7 @@ enum Offer {
     One(Pending),
     Many(Vec<Pending>),
     /// Fails all earlier records.
-    Abandon,
+    Abandon(ProduceError),
 }
 
 /// A record that is not accepted yet.
@@ -316,11 +317,13 @@ impl Producer {
     }
 
     /// As [`Producer::close`], but the records that have no outcome after `timeout` fail: with
-    /// [`ProduceError::OutcomeUnknown`] if they may have been written, and otherwise with [`ProduceError::Closed`].
+    /// [`ProduceError::OutcomeUnknown`] if they may have been written, and otherwise with
+    /// [`ProduceError::DeadlineExceeded`].
     pub async fn close_within(self, timeout: Duration) -> CloseReport {
         if tokio::time::timeout(timeout, self.flush()).await.is_err() {
+            let last = self.stats().problem.unwrap_or_else(|| ProduceError::Closed.to_string());
             // If the task has ended, all records have their outcomes.
-            let _ = self.commands.send(Offer::Abandon);
+            let _ = self.commands.send(Offer::Abandon(ProduceError::DeadlineExceeded { waited: timeout, last }));
         }
         self.close().await
     }

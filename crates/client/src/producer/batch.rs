@@ -4,12 +4,14 @@
 //! attributes, or reports that it has some of its records.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use thalweg_proto::origin::RequestId;
 use thalweg_types::calls::{BatchCalls, BatchCallsBuilder};
 use thalweg_types::{BatchBuilder, RecordBatch, RecordRef, SequenceNumber, ShardId};
 use tokio::time::Instant;
 
+use super::compression::LazyCompressed;
 use super::headers::{self, Extras};
 use super::limits::ProducerLimits;
 use super::ticket::{Pending, Ticket};
@@ -44,6 +46,8 @@ pub(super) struct Batch {
     /// Its number in the producer's sequence for this shard.
     pub(super) sequence: u64,
     pub(super) bytes: RecordBatch,
+    /// What is sent instead of `bytes`.
+    pub(super) compressed: Option<Arc<LazyCompressed>>,
     pub(super) calls: BatchCalls,
     tickets: Vec<Ticket>,
     /// The places of the records that got a trace, with what they had before.
@@ -103,6 +107,7 @@ pub(super) fn pack(
     Some(Batch {
         sequence: 0,
         bytes,
+        compressed: None,
         calls: calls.finish(),
         tickets,
         traced,
@@ -113,7 +118,24 @@ pub(super) fn pack(
     })
 }
 
+/// Packs what remains of a batch, which may have been packed under wider limits.
+fn repack(mut records: VecDeque<Pending>, limits: &ProducerLimits) -> Option<Batch> {
+    let mut bytes = records.iter().map(Pending::counted_bytes).sum();
+    pack(
+        &mut records,
+        &mut bytes,
+        &ProducerLimits { batch_bytes: usize::MAX, batch_records: usize::MAX, ..*limits },
+        false,
+    )
+}
+
 impl Batch {
+    /// Its size in full batches.
+    pub(super) fn size(&self, limits: &ProducerLimits) -> f64 {
+        let by_bytes = self.bytes.bytes().len() as f64 / limits.batch_bytes as f64;
+        by_bytes.max(self.tickets.len() as f64 / limits.batch_records as f64)
+    }
+
     pub(super) fn is_waiting(&self) -> bool {
         self.flight == SendState::Waiting
     }
@@ -171,19 +193,16 @@ impl Batch {
                 None => kept.push_back(pending),
             }
         }
-        let mut bytes = kept.iter().map(Pending::counted_bytes).sum();
-        Some(Batch { sequence, perhaps_applied, ..pack(&mut kept, &mut bytes, limits, false)? })
+        Some(Batch { sequence, perhaps_applied, ..repack(kept, limits)? })
     }
 
     /// The same batch without traces. The records that need the batch's format fail; `None` if no other one is left.
     pub(super) fn without_attributes(self, limits: &ProducerLimits) -> Option<Batch> {
         let Batch { sequence, perhaps_applied, .. } = self;
         let format = self.bytes.format();
-        let (mut kept, refused): (VecDeque<_>, VecDeque<_>) =
+        let (kept, refused): (VecDeque<_>, VecDeque<_>) =
             self.unpack().partition(|pending| pending.whole().attributes.format() < format);
         refused.into_iter().for_each(|pending| pending.ticket.resolve(Err(headers::refusal(format))));
-        let mut bytes = kept.iter().map(Pending::counted_bytes).sum();
-        // They all fit, because they did with their attributes.
-        Some(Batch { sequence, perhaps_applied, ..pack(&mut kept, &mut bytes, limits, false)? })
+        Some(Batch { sequence, perhaps_applied, ..repack(kept, limits)? })
     }
 }

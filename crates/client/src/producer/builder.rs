@@ -14,6 +14,9 @@ use super::{Producer, worker};
 use crate::Client;
 
 /// Builds a [`Producer`]. Every setting has a default.
+///
+/// If a shard's latency limits the rate, the producer keeps up to 8 batches of four times the default size in flight.
+/// Setting `batch_bytes`, `batch_records` or `in_flight_per_shard` fixes all three instead.
 #[derive(Clone, Debug)]
 pub struct ProducerBuilder {
     client: Client,
@@ -37,6 +40,7 @@ impl ProducerBuilder {
             batch_bytes: 256 * 1024,
             batch_records: 1_000,
             in_flight: 4,
+            adaptive: true,
             idempotent: true,
             compressed: true,
             attempt_timeout: client.request_timeout(),
@@ -57,6 +61,7 @@ impl ProducerBuilder {
     #[must_use]
     pub fn batch_bytes(mut self, bytes: usize) -> Self {
         self.limits.batch_bytes = bytes.clamp(1, BATCH_BYTES_MAX);
+        self.limits.adaptive = false;
         self
     }
 
@@ -64,6 +69,7 @@ impl ProducerBuilder {
     #[must_use]
     pub fn batch_records(mut self, records: usize) -> Self {
         self.limits.batch_records = records.clamp(1, BATCH_RECORDS_MAX);
+        self.limits.adaptive = false;
         self
     }
 
@@ -71,6 +77,7 @@ impl ProducerBuilder {
     #[must_use]
     pub fn in_flight_per_shard(mut self, batches: usize) -> Self {
         self.limits.in_flight = batches.clamp(1, IN_FLIGHT_MAX);
+        self.limits.adaptive = false;
         self
     }
 
@@ -119,6 +126,7 @@ impl ProducerBuilder {
     pub fn build(mut self) -> Producer {
         if !self.limits.idempotent {
             self.limits.in_flight = 1;
+            self.limits.adaptive = false;
         }
         let room = Arc::new(Semaphore::new(self.max_buffered_bytes));
         let (commands, queue) = mpsc::unbounded_channel();

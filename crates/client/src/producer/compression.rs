@@ -1,9 +1,13 @@
-//! Decides which batches are compressed, and with which effort. Pure.
+//! Decides which batches are compressed, and with which effort.
 //!
 //! Data that is compressed already, encrypted or random does not shrink, and trying costs processor time. So after each
 //! batch that did not shrink, more batches are sent as they are before the next try. For the same reason a batch is now and
 //! then compressed with both efforts, and the next ones get the lesser if it did as well.
 
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
 use thalweg_types::RecordBatch;
 use thalweg_types::compression::Effort;
 
@@ -13,6 +17,33 @@ const SKIPPED_MAX: u32 = 31;
 const COMPARISON_REACH: usize = 64;
 /// The full effort must save one part in this many.
 const FULL_SAVING_MIN_PART: usize = 32;
+
+/// A batch that is compressed when it is first sent. That happens outside the producer's task, which would otherwise limit a
+/// stream to one core.
+#[derive(Debug)]
+pub(super) struct LazyCompressed {
+    plain: RecordBatch,
+    of_shard: Arc<Mutex<Compression>>,
+    sent: OnceLock<Bytes>,
+}
+
+impl LazyCompressed {
+    pub(super) fn new(plain: RecordBatch, of_shard: Arc<Mutex<Compression>>) -> LazyCompressed {
+        LazyCompressed { plain, of_shard, sent: OnceLock::new() }
+    }
+
+    /// The batch as it is sent. Every attempt gets the same bytes.
+    pub(super) fn bytes(&self) -> Bytes {
+        let compress = || {
+            // The batches of a shard are compressed in parallel, and the last one's findings count.
+            let mut compression = *self.of_shard.lock();
+            let batch = compression.apply(self.plain.clone());
+            *self.of_shard.lock() = compression;
+            batch.bytes().clone()
+        };
+        self.sent.get_or_init(compress).clone()
+    }
+}
 
 /// What is known of how well the records of a shard compress.
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,7 +59,7 @@ pub(super) struct Compression {
 
 impl Compression {
     /// The batch as it is sent.
-    pub(super) fn apply(&mut self, batch: RecordBatch) -> RecordBatch {
+    fn apply(&mut self, batch: RecordBatch) -> RecordBatch {
         if self.skipped > 0 {
             self.skipped -= 1;
             return batch;

@@ -80,6 +80,7 @@ mod tests {
         batch_bytes: 10_000,
         batch_records: 10,
         in_flight: 1,
+        adaptive: false,
         idempotent: true,
         compressed: false,
         attempt_timeout: Duration::from_secs(10),

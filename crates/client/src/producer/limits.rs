@@ -11,6 +11,8 @@ pub(super) struct ProducerLimits {
     pub(super) batch_records: usize,
     /// Most unanswered batches of one shard.
     pub(super) in_flight: usize,
+    /// Whether the three limits above grow with the shard's [`Window`](super::window::Window).
+    pub(super) adaptive: bool,
     /// Whether batches carry a producer tag.
     pub(super) idempotent: bool,
     /// Whether batches are compressed if the cluster accepts that.

@@ -68,6 +68,7 @@ impl Story {
             batch_bytes: 200,
             batch_records: 3,
             in_flight: if idempotent { 4 } else { 1 },
+            adaptive: false,
             idempotent,
             compressed: true,
             attempt_timeout: Duration::from_secs(10),
@@ -135,7 +136,7 @@ impl Story {
     fn advance(&mut self) {
         self.state.advance(self.now);
         for effect in self.state.take_effects() {
-            if let ProducerEffect::Send { address, request } = effect {
+            if let ProducerEffect::Send { address, request, .. } = effect {
                 self.model.send(&address, request);
             }
         }

@@ -2,14 +2,23 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
+use futures::{FutureExt, Stream, StreamExt};
 use thalweg_proto::v1::{AppendStreamRequest, AppendStreamResponse};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
+use super::compression::LazyCompressed;
 use crate::transport::pool::{Connection, Pool};
 use crate::transport::retry::is_broken_connection;
 use crate::transport::stub;
+
+/// Compressing a smaller batch takes about as long as handing it to another thread.
+const PARALLEL_BYTES_MIN: usize = 16 * 1024;
+
+/// A request whose batch may still be being compressed.
+type Outgoing = BoxFuture<'static, AppendStreamRequest>;
 
 /// What an append stream reports to the worker.
 pub(super) enum NodeStreamEvent {
@@ -31,7 +40,7 @@ pub(super) enum NodeStreamEvent {
 /// A running append stream. The producer's buffer limits its queue.
 pub(super) struct NodeStream {
     pub(super) id: u64,
-    pub(super) requests: mpsc::UnboundedSender<AppendStreamRequest>,
+    requests: mpsc::UnboundedSender<Outgoing>,
 }
 
 impl NodeStream {
@@ -49,20 +58,47 @@ impl NodeStream {
         });
         NodeStream { id, requests }
     }
+
+    /// Sends a request after all earlier ones.
+    pub(super) fn send(&self, request: AppendStreamRequest, compressed: Option<Arc<LazyCompressed>>) {
+        // If the stream has ended, its end is reported later, and this request counts as lost with it.
+        let _ = self.requests.send(outgoing(request, compressed));
+    }
+}
+
+/// Starts to compress a large batch in a task of its own.
+fn outgoing(mut request: AppendStreamRequest, compressed: Option<Arc<LazyCompressed>>) -> Outgoing {
+    let is_large = request.append.as_ref().is_some_and(|append| append.batch.len() >= PARALLEL_BYTES_MIN);
+    let task = compressed.clone().filter(|_| is_large).map(|batch| tokio::spawn(async move { batch.bytes() }));
+    async move {
+        if let Some(task) = task {
+            // The batch keeps the result.
+            let _ = task.await;
+        }
+        if let Some((append, compressed)) = request.append.as_mut().zip(compressed) {
+            append.batch = compressed.bytes();
+        }
+        request
+    }
+    .boxed()
+}
+
+fn in_order(queue: mpsc::UnboundedReceiver<Outgoing>) -> impl Stream<Item = AppendStreamRequest> + Send {
+    UnboundedReceiverStream::new(queue).then(|request| request)
 }
 
 /// Runs until the stream ends. Returns whether a request may have been sent, and why the stream ended.
 async fn run(
     address: &str,
     pool: &Pool,
-    queue: mpsc::UnboundedReceiver<AppendStreamRequest>,
+    queue: mpsc::UnboundedReceiver<Outgoing>,
     events: &mpsc::UnboundedSender<NodeStreamEvent>,
 ) -> (bool, String) {
     let connection = match pool.connection(address).await {
         Ok(connection) => connection,
         Err(unreachable) => return (false, unreachable.to_string()),
     };
-    let outbound = UnboundedReceiverStream::new(queue);
+    let outbound = in_order(queue);
     let ended = match stub::records(pool.call_channel(&connection, None)).append_stream(outbound).await {
         Ok(answers) => forward(answers.into_inner(), events).await,
         Err(status) => Err(status),

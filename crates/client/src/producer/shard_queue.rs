@@ -19,8 +19,10 @@ mod repeats;
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::AppendResponse;
 use thalweg_types::calls::BatchCalls;
@@ -29,11 +31,12 @@ use tokio::time::Instant;
 
 use super::ProduceError;
 use super::batch::{Batch, SendState, pack};
-use super::compression::Compression;
+use super::compression::{Compression, LazyCompressed};
 use super::failure_kind::AppendFailureKind;
 use super::headers;
 use super::limits::{ATTRIBUTE_PATIENCE, ProducerLimits, SEALED_RETRY, TRACE_PAUSE};
 use super::ticket::Pending;
+use super::window::Window;
 use crate::transport::backoff::Backoff;
 
 /// Whether the shard takes records, as far as this producer knows.
@@ -50,6 +53,7 @@ enum Phase {
 /// A batch to send.
 pub(super) struct BatchToSend {
     pub(super) batch: RecordBatch,
+    pub(super) compressed: Option<Arc<LazyCompressed>>,
     pub(super) calls: BatchCalls,
     pub(super) tag: Option<(ProducerId, u64)>,
     /// The requests that the records belong to, if the sender's task worked for a request.
@@ -70,7 +74,8 @@ pub(super) struct ShardQueue {
     queue: VecDeque<Pending>,
     queued_bytes: usize,
     phase: Phase,
-    compression: Compression,
+    compression: Arc<Mutex<Compression>>,
+    window: Window,
     pipelining: bool,
     failing: bool,
     backoff: Backoff,
@@ -95,7 +100,8 @@ impl ShardQueue {
             queue: VecDeque::new(),
             queued_bytes: 0,
             phase: Phase::Open,
-            compression: Compression::default(),
+            compression: Arc::default(),
+            window: Window::new(now),
             pipelining: false,
             failing: false,
             backoff: Backoff::seeded(seed),
@@ -121,7 +127,8 @@ impl ShardQueue {
 
     /// Chooses the batch to send now. Packs a new one if it is due.
     pub(super) fn next_batch(&mut self, now: Instant, limits: &ProducerLimits) -> Option<usize> {
-        let limit = if self.pipelining { limits.in_flight } else { 1 };
+        let widened = self.window.widen(limits);
+        let limit = if self.pipelining { widened.in_flight } else { 1 };
         if now < self.resume_at || self.in_flight() >= limit {
             return None;
         }
@@ -134,7 +141,7 @@ impl ShardQueue {
         let next = self.unacked.iter().position(|batch| batch.is_waiting() && (open || batch.perhaps_applied));
         match next {
             Some(at) => self.unacked.range(at..).all(Batch::is_waiting).then_some(at),
-            None if open && self.may_pack(limits) => self.pack(now, limits),
+            None if open && self.may_pack(limits) => self.pack(now, &widened),
             None => None,
         }
     }
@@ -151,7 +158,7 @@ impl ShardQueue {
         let adds_traces = self.attributes_refused.as_ref().is_none_or(|refused| now >= refused.end + TRACE_PAUSE);
         let mut batch = pack(&mut self.queue, &mut self.queued_bytes, limits, adds_traces)?;
         if limits.compressed {
-            batch.bytes = self.compression.apply(batch.bytes);
+            batch.compressed = Some(Arc::new(LazyCompressed::new(batch.bytes.clone(), self.compression.clone())));
         }
         batch.sequence = self.next_sequence;
         self.next_sequence += 1;
@@ -166,7 +173,13 @@ impl ShardQueue {
         batch.flight = SendState::Sent { request, at: now, alone };
         self.failing = false;
         let tag = limits.idempotent.then_some((self.identity, batch.sequence));
-        BatchToSend { batch: batch.bytes.clone(), calls: batch.calls.clone(), tag, request_ids: batch.request_ids() }
+        BatchToSend {
+            batch: batch.bytes.clone(),
+            compressed: batch.compressed.clone(),
+            calls: batch.calls.clone(),
+            tag,
+            request_ids: batch.request_ids(),
+        }
     }
 
     fn find(&self, request: u64) -> Option<usize> {
@@ -174,8 +187,18 @@ impl ShardQueue {
     }
 
     /// The shard has appended a batch.
-    pub(super) fn appended(&mut self, request: u64, first: SequenceNumber, answer: &AppendResponse) {
+    pub(super) fn appended(
+        &mut self,
+        request: u64,
+        first: SequenceNumber,
+        answer: &AppendResponse,
+        now: Instant,
+        limits: &ProducerLimits,
+    ) {
         let Some(batch) = self.find(request).and_then(|at| self.unacked.remove(at)) else { return };
+        if let SendState::Sent { at: sent, .. } = batch.flight {
+            self.window.delivered(batch.size(limits), sent, now);
+        }
         if answer.duplicate && answer.record_count as usize > batch.bytes.record_count() {
             batch.fail(&unknown("the shard has stored a delayed copy of the batch, which had more records"));
         } else {

@@ -22,6 +22,7 @@ use thalweg_types::{ProducerId, ShardId, StreamId, StreamName};
 use tokio::time::Instant;
 
 use super::ProduceError;
+use super::compression::LazyCompressed;
 use super::failure_kind::{self, AppendFailureKind};
 use super::limits::{ProducerLimits, SUSPECT_FOR};
 use super::shard_queue::{BatchToSend, ShardQueue};
@@ -38,6 +39,8 @@ pub(super) enum ProducerEffect {
         address: String,
         /// The batch.
         request: AppendStreamRequest,
+        /// What replaces the bytes of the batch.
+        compressed: Option<Arc<LazyCompressed>>,
     },
     /// Record the leader of a shard in the routing.
     NoteLeader {
@@ -268,7 +271,7 @@ impl ProducerState {
         };
         self.suspects.remove(&address);
         let Some(shard_queue) = self.shard_queues.get_mut(&shard) else { return };
-        shard_queue.appended(request, first, answer);
+        shard_queue.appended(request, first, answer, now, &self.limits);
         // The node may have led when the request was sent, and another one since.
         let news = |image: &Arc<Image>| {
             image.leader_term(shard) <= known_term && image.leader_address(shard) != Some(&address)
@@ -374,8 +377,9 @@ impl ProducerState {
             let attempt = shard_queue.send(at, request, now, &self.limits);
             let known_term = self.image.as_ref().map_or(0, |image| image.leader_term(shard));
             self.requests.insert(request, SentRequest { shard, address: address.clone(), known_term });
+            let compressed = attempt.compressed.clone();
             let request = self.request(request, shard, attempt);
-            self.effects.push(ProducerEffect::Send { address, request });
+            self.effects.push(ProducerEffect::Send { address, request, compressed });
         }
     }
 

@@ -11,12 +11,12 @@ use thalweg_types::{StreamId, StreamName};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until};
 
+use super::Offer;
 use super::admission::Gauge;
 use super::limits::ProducerLimits;
 use super::node_stream::{NodeStream, NodeStreamEvent};
 use super::state::{ProducerEffect, ProducerState};
 use super::ticket::Counters;
-use super::{Offer, ProduceError};
 use crate::Client;
 use crate::routing::{Routing, RoutingState};
 use crate::transport::pool::Pool;
@@ -151,7 +151,7 @@ impl ProducerTask {
 
     fn offer(&mut self, offer: Offer, now: Instant) {
         match offer {
-            Offer::Abandon => self.state.abandon(&ProduceError::Closed),
+            Offer::Abandon(error) => self.state.abandon(&error),
             Offer::One(pending) => self.state.offer(pending, now),
             Offer::Many(all) => all.into_iter().for_each(|pending| self.state.offer(pending, now)),
         }
@@ -193,9 +193,8 @@ impl ProducerTask {
     fn perform(&mut self) {
         for effect in self.state.take_effects() {
             match effect {
-                ProducerEffect::Send { address, request } => {
-                    // If the stream has ended, its end is reported later, and this request counts as lost with it.
-                    let _ = self.node_stream(address).requests.send(request);
+                ProducerEffect::Send { address, request, compressed } => {
+                    self.node_stream(address).send(request, compressed)
                 }
                 ProducerEffect::NoteLeader { shard, address } => self.routing.note_leader(shard, &address),
                 ProducerEffect::NoteStale => self.routing.note_stale(),

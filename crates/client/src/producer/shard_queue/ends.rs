@@ -127,6 +127,7 @@ mod tests {
         batch_bytes: 10_000,
         batch_records: 1,
         in_flight: 1,
+        adaptive: false,
         idempotent: true,
         compressed: false,
         attempt_timeout: Duration::from_secs(10),

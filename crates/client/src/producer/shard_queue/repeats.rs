@@ -8,6 +8,7 @@ use thalweg_types::ProducerId;
 use super::ShardQueue;
 use crate::internal::calls::RepeatedRecord;
 use crate::producer::batch::Batch;
+use crate::producer::compression::LazyCompressed;
 use crate::producer::limits::ProducerLimits;
 
 impl ShardQueue {
@@ -26,7 +27,7 @@ impl ShardQueue {
         match batch.without_repeated(repeated, limits) {
             Some(mut rest) => {
                 if limits.compressed {
-                    rest.bytes = self.compression.apply(rest.bytes);
+                    rest.compressed = Some(LazyCompressed::new(rest.bytes.clone(), self.compression.clone()).into());
                 }
                 self.unacked.insert(at, rest);
             }
@@ -64,6 +65,7 @@ mod tests {
         batch_bytes: 10_000,
         batch_records: 100,
         in_flight: 4,
+        adaptive: false,
         idempotent: true,
         compressed: false,
         attempt_timeout: Duration::from_secs(10),
@@ -118,7 +120,7 @@ mod tests {
             assert_eq!(retry.try_recv().unwrap().outcomes, [Ok(at(3))]);
             assert_eq!(send(&mut queue).tag, tag);
             let answer = AppendResponse { record_count, duplicate: true, ..AppendResponse::default() };
-            queue.appended(1, at(9).sequence_number, &answer);
+            queue.appended(1, at(9).sequence_number, &answer, Instant::now(), &LIMITS);
             assert_eq!(other.try_recv().unwrap().outcomes.remove(0).ok(), expected);
         }
     }
