@@ -139,7 +139,13 @@ impl Site {
     async fn append_numbered(&self, producer: u8, sequence: u64) -> Result<bool, Option<Reason>> {
         let mut batch = BatchBuilder::with_capacity(0);
         batch.push(&Record::new("key", "data")).unwrap();
-        let tag = ProducerTag { producer_id: vec![producer; 16].into(), sequence, has_gaps: true, is_retry: false };
+        let tag = ProducerTag {
+            producer_id: vec![producer; 16].into(),
+            sequence,
+            has_gaps: true,
+            is_retry: false,
+            follows: None,
+        };
         let answer =
             self.client.append_numbered(&self.stream, ShardId(0), &batch.finish().unwrap(), &tag, PATIENCE).await;
         answer.map(|answer| answer.duplicate).map_err(|failed| failed.error.reason())

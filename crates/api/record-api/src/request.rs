@@ -60,6 +60,7 @@ impl Put {
                 producer_id: request.producer_id,
                 sequence: request.number,
                 has_gaps: true,
+                follows: None,
                 is_retry: request.is_retry,
             }),
             bytes => return Err(invalid(format!("`producer_id` is {bytes} bytes long; it must be 16 bytes or empty"))),

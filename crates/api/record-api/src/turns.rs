@@ -3,6 +3,7 @@
 //! Holds: a request writes to a range of hash keys when all earlier requests with an overlapping range have ended. So the
 //! records of one key keep their order while different shards are written concurrently, also when a shard is replaced:
 //! the range that counts is then that of the new shard, which may have been merged from several.
+//! A request may be sent earlier if it names its predecessor in the same shard, because the shard then keeps the order.
 //! After the call has ended, nothing begins: the writes of a broken call are cancelled one after the other, and the end
 //! of one must not let the next one write.
 
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use thalweg_types::HashRange;
+use thalweg_types::{HashRange, ProducerId, ShardId, StreamId};
 use tokio::sync::watch;
 
 /// The turns of one call, which ends when this is dropped.
@@ -25,8 +26,24 @@ pub(crate) struct Turns {
 struct TakenTurn {
     request: u64,
     range: HashRange,
-    /// Closes at its end.
-    ended: watch::Receiver<()>,
+    /// The batch that is on its way, if any. Closes at the end of the turn.
+    sent: watch::Receiver<Option<BatchId>>,
+}
+
+/// The batch of one request for one shard.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BatchId {
+    pub(crate) stream: StreamId,
+    pub(crate) shard: ShardId,
+    pub(crate) producer: ProducerId,
+    pub(crate) sequence: u64,
+}
+
+impl BatchId {
+    fn can_precede(&self, later: &BatchId) -> bool {
+        (self.stream, self.shard, self.producer) == (later.stream, later.shard, later.producer)
+            && self.sequence < later.sequence
+    }
 }
 
 /// A request's turn for one range. It ends when this is dropped.
@@ -35,7 +52,7 @@ pub(crate) struct Turn {
     request: u64,
     taken: Arc<Mutex<Vec<TakenTurn>>>,
     call_has_ended: Arc<AtomicBool>,
-    _end: watch::Sender<()>,
+    sent: watch::Sender<Option<BatchId>>,
 }
 
 impl Turns {
@@ -46,11 +63,11 @@ impl Turns {
 
     /// Takes a turn of a request for a range. The turns of earlier requests must have been taken.
     pub(crate) fn take(&self, request: u64, range: HashRange) -> Turn {
-        let (end, ended) = watch::channel(());
+        let sent = watch::Sender::new(None);
         let mut taken = self.taken.lock();
-        taken.retain(|turn| turn.ended.has_changed().is_ok());
-        taken.push(TakenTurn { request, range, ended });
-        Turn { request, taken: self.taken.clone(), call_has_ended: self.has_ended.clone(), _end: end }
+        taken.retain(|turn| turn.sent.has_changed().is_ok());
+        taken.push(TakenTurn { request, range, sent: sent.subscribe() });
+        Turn { request, taken: self.taken.clone(), call_has_ended: self.has_ended.clone(), sent }
     }
 }
 
@@ -63,12 +80,41 @@ impl Drop for Turns {
 impl Turn {
     /// Waits until no earlier request can write to `range` any more. Never returns if the call ends meanwhile.
     pub(crate) async fn begin(&self, range: HashRange) {
-        let is_earlier = |turn: &&TakenTurn| turn.request < self.request && turn.range.overlaps(&range);
-        let earlier: Vec<_> = self.taken.lock().iter().filter(is_earlier).map(|turn| turn.ended.clone()).collect();
-        for mut earlier in earlier {
-            // Nothing is ever sent: this resolves when the sender is dropped.
-            let _ = earlier.changed().await;
+        for mut earlier in self.earlier(range) {
+            while earlier.changed().await.is_ok() {}
         }
+        self.stay_if_call_has_ended().await;
+    }
+
+    /// As [`Turn::begin`], but returns earlier if the previous request for `range` has sent a batch that `batch` can follow.
+    /// The result is then the sequence of that batch, which itself follows all earlier requests.
+    pub(crate) async fn begin_or_follow(&self, range: HashRange, batch: BatchId) -> Option<u64> {
+        let mut previous = None;
+        for mut earlier in self.earlier(range).into_iter().rev() {
+            let sent =
+                earlier.wait_for(|sent| sent.is_some_and(|sent| sent.can_precede(&batch))).await.map(|sent| *sent);
+            // A request that has ended may have failed.
+            previous = sent.ok().flatten().filter(|_| earlier.has_changed().is_ok());
+            if previous.is_some() {
+                break;
+            }
+        }
+        self.stay_if_call_has_ended().await;
+        previous.map(|previous| previous.sequence)
+    }
+
+    /// Shows later requests which batch they can follow.
+    pub(crate) fn set_sent(&self, batch: Option<BatchId>) {
+        self.sent.send_replace(batch);
+    }
+
+    /// The turns of earlier requests that overlap `range`, oldest first.
+    fn earlier(&self, range: HashRange) -> Vec<watch::Receiver<Option<BatchId>>> {
+        let is_earlier = |turn: &&TakenTurn| turn.request < self.request && turn.range.overlaps(&range);
+        self.taken.lock().iter().filter(is_earlier).map(|turn| turn.sent.clone()).collect()
+    }
+
+    async fn stay_if_call_has_ended(&self) {
         if self.call_has_ended.load(Ordering::SeqCst) {
             std::future::pending::<()>().await;
         }
@@ -101,6 +147,33 @@ mod tests {
         assert!(!may_write(&last, parts[3]));
         drop(after);
         assert!(may_write(&last, parts[3]));
+    }
+
+    fn batch(shard: u32, sequence: u64) -> BatchId {
+        BatchId { stream: StreamId(1), shard: ShardId(shard), producer: ProducerId(1), sequence }
+    }
+
+    #[test]
+    fn a_request_follows_the_previous_one_as_soon_as_that_is_sent_to_the_same_shard() {
+        let turns = Turns::default();
+        let [first, second, third] = [(); 3].map(|()| take(&turns, HashRange::FULL));
+        let follows = || third.begin_or_follow(HashRange::FULL, batch(0, 9)).now_or_never();
+        first.set_sent(Some(batch(0, 3)));
+        for unrelated in
+            [None, Some(batch(1, 5)), Some(batch(0, 9)), Some(BatchId { producer: ProducerId(2), ..batch(0, 5) })]
+        {
+            second.set_sent(unrelated);
+            assert_eq!(follows(), None, "{unrelated:?}");
+        }
+        second.set_sent(Some(batch(0, 5)));
+        assert_eq!(follows(), Some(Some(5)));
+        assert!(!may_write(&third, HashRange::FULL));
+        drop(second);
+        assert_eq!(follows(), Some(Some(3)));
+        drop(first);
+        assert_eq!(follows(), Some(None));
+        drop(turns);
+        assert_eq!(follows(), None);
     }
 
     /// The merged shard would refuse the earlier request after the later one.

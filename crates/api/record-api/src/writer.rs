@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use thalweg_catalog::{Shard, Stream};
+use thalweg_catalog::{FeatureLevel, Shard, Stream};
 use thalweg_client::internal::{ClusterSource, OnLag, ReadPlan, ShardReader, Until};
 use thalweg_client::{CallError, NumberedAppendError, Position};
 use thalweg_node_handles::{CATALOG_DELAY_MAX, NodeHandles};
-use thalweg_proto::convert::sequence_number;
+use thalweg_proto::convert::{producer_tag, sequence_number};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{AppendResponse, ProducerTag, PutResult};
 use thalweg_types::{
@@ -27,7 +27,7 @@ use tokio::time::Instant;
 
 use crate::heartbeats::Waits;
 use crate::request::{Placed, Put, complete, failed};
-use crate::turns::{Turn, Turns};
+use crate::turns::{BatchId, Turn, Turns};
 
 /// The pause before a leader is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -162,6 +162,23 @@ impl Part {
         Part { shard: shard.id, range: shard.range, records: Vec::new(), turns }
     }
 
+    /// Waits until the part may be sent. With `batch`, that can be behind a predecessor, whose sequence is returned.
+    async fn begin(&self, batch: Option<BatchId>) -> Option<u64> {
+        // All turns belong to one request, so they have the same predecessors.
+        let turn = &self.turns[0];
+        match batch {
+            Some(batch) => turn.begin_or_follow(self.range, batch).await,
+            None => {
+                turn.begin(self.range).await;
+                None
+            }
+        }
+    }
+
+    fn set_sent(&self, batch: Option<BatchId>) {
+        self.turns.iter().for_each(|turn| turn.set_sent(batch));
+    }
+
     fn all(&self, error: &WireError, perhaps_applied: bool) -> Vec<(usize, PutResult)> {
         self.records.iter().map(|record| (record.place, failed(error, perhaps_applied))).collect()
     }
@@ -185,26 +202,40 @@ impl Context {
         if undecided.iter().any(|range| range.overlaps(&part.range)) {
             return part.failed(&self.too_late("an earlier shard with the same hash keys"), self.tag.is_retry);
         }
-        for turn in &part.turns {
-            if tokio::time::timeout(self.left(), turn.begin(part.range)).await.is_err() {
-                return part.failed(&self.too_late("earlier requests"), self.tag.is_retry);
-            }
-        }
         let batch = pack(&part.records);
         let shard = part.shard;
         let cause = || {
             Some(format!("{shard} is not confirming writes: it has no quorum, or is overloaded; see `thalweg status`"))
         };
+        let id = self.pipelined_id(shard);
+        let mut tag = self.tag.clone();
+        let mut may_follow = true;
         loop {
-            let append =
-                self.node.client.append_numbered(&self.stream.name, part.shard, &batch, &self.tag, self.left());
+            match tokio::time::timeout(self.left(), part.begin(id.filter(|_| may_follow))).await {
+                Ok(follows) => tag.follows = follows,
+                Err(_) => return part.failed(&self.too_late("earlier requests"), tag.is_retry),
+            }
+            part.set_sent(id);
+            let append = self.node.client.append_numbered(&self.stream.name, shard, &batch, &tag, self.left());
             let NumberedAppendError { error, perhaps_applied } =
                 match self.waits.during(APPEND_USUAL, cause, append).await {
-                    Ok(answer) => return self.decided(part, &answer).await,
+                    Ok(answer) => {
+                        // Otherwise later requests could push an unanswered one out of the shard's duplicate detection.
+                        if tag.follows.is_some() {
+                            let _ = tokio::time::timeout(self.left(), part.begin(None)).await;
+                        }
+                        return self.decided(part, &answer).await;
+                    }
                     Err(error) => error,
                 };
+            part.set_sent(None);
             let error = to_wire(error);
             match error.reason {
+                // The shard lacks the predecessor, and has not decided about this batch.
+                Reason::OutOfOrder | Reason::ShardClosed if tag.follows.is_some() => {
+                    may_follow = false;
+                    tag.is_retry = perhaps_applied;
+                }
                 Reason::ShardClosed => return self.children(part).await,
                 Reason::StreamNotFound | Reason::ShardNotFound if self.began.elapsed() < CATALOG_DELAY_MAX => {
                     tokio::time::sleep(RETRY_PAUSE).await;
@@ -212,6 +243,13 @@ impl Context {
                 _ => return part.failed(&error, perhaps_applied),
             }
         }
+    }
+
+    /// The request's batch for a shard, or `None` while a leader could ignore the predecessor that a batch names.
+    fn pipelined_id(&self, shard: ShardId) -> Option<BatchId> {
+        let (producer, sequence) = producer_tag(&self.tag).ok()?;
+        let is_supported = self.node.catalog.borrow().feature_level() >= FeatureLevel::PIPELINED_APPENDS;
+        is_supported.then_some(BatchId { stream: self.stream.id, shard, producer, sequence })
     }
 
     async fn decided(&self, part: Part, answer: &AppendResponse) -> PartEnd {

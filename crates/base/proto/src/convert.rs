@@ -42,7 +42,7 @@ pub fn producer_tag(tag: &v1::ProducerTag) -> Result<(ProducerId, u64), WireErro
 /// The message for a producer's batch.
 pub fn to_producer_tag(producer: ProducerId, sequence: u64) -> v1::ProducerTag {
     let producer_id = producer.0.to_be_bytes().to_vec().into();
-    v1::ProducerTag { producer_id, sequence, has_gaps: false, is_retry: false }
+    v1::ProducerTag { producer_id, sequence, has_gaps: false, is_retry: false, follows: None }
 }
 
 /// Parses the stream name of a message.

@@ -81,12 +81,13 @@ impl Client {
         answer.await.map_err(|error| {
             let attempts = *attempts.lock();
             let is_doubtful = attempts.is_open || attempts.is_doubtful || error.perhaps_applied();
-            NumberedAppendError { perhaps_applied: is_doubtful && !is_certain(&error), error }
+            NumberedAppendError { perhaps_applied: is_doubtful && !is_certain(&error, tag), error }
         })
     }
 }
 
-/// Whether the shard has decided that no attempt has written the batch, and that none will.
-fn is_certain(error: &CallError) -> bool {
-    matches!(error.reason(), Some(Reason::ShardClosed | Reason::OutOfOrder))
+/// Whether the shard has decided that no attempt has written the batch, and that none will. A batch that lacks its
+/// predecessor is refused without that decision.
+fn is_certain(error: &CallError, tag: &ProducerTag) -> bool {
+    tag.follows.is_none() && matches!(error.reason(), Some(Reason::ShardClosed | Reason::OutOfOrder))
 }

@@ -5,7 +5,7 @@
 //! stream, the batches are wrapped in envelopes.
 //!
 //! ```text
-//!  0  version u8 = 1      4  record count u32     16  append:  [producer u128 │ sequence u64]
+//!  0  version u8 = 1      4  record count u32     16  append:  [producer u128 │ sequence u64 [│ previous u64]]
 //!  1  kind u8             8  time, ms u64             seal:    reshard u64
 //!  2  numbering u16                                   trim:    index u64 │ at, ms u64
 //!                                                     place:   placement u64
@@ -26,7 +26,7 @@
 //! `time` is the arrival of an append, or the moment of a seal. A trim and a cut carry the time and the
 //! record count of the last entry that they remove, because a replica that starts there needs them. For cursors, the
 //! record count is the number of changes. `numbering` is 0, except in an append with a [`Numbering::Rising`] sequence:
-//! 1, or 3 for a retry.
+//! 1, or 3 for a retry. [`Numbering::After`] is 4, and adds `previous`.
 //!
 //! Holds: a command becomes an entry only in [`ShardCommand::to_payload`], which refuses what a node of the cluster may
 //! not understand. A replica stops at an entry that it cannot read.
@@ -71,6 +71,7 @@ const KIND_ATTEMPTS: u8 = 19;
 const COMMON_BYTES: usize = 16;
 const NUMBERING_RISING: u16 = 1;
 const NUMBERING_RISING_RETRY: u16 = 3;
+const NUMBERING_AFTER: u16 = 4;
 
 /// How a producer numbers its batches to one shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -82,6 +83,11 @@ pub enum Numbering {
     Rising {
         /// Whether the batch may have been sent before.
         is_retry: bool,
+    },
+    /// As `Rising`, for a batch that was sent before its predecessor had an outcome.
+    After {
+        /// The batch is stored only if the producer has reached this sequence.
+        previous: u64,
     },
 }
 
@@ -270,6 +276,9 @@ impl ShardCommand {
     pub fn needs(&self, body: &[u8]) -> (FeatureLevel, &'static str) {
         match self {
             ShardCommand::Append { arrived: _, record_count: _, tag } => match tag {
+                Some(ProducerTag { producer: _, sequence: _, numbering: Numbering::After { previous: _ } }) => {
+                    (FeatureLevel::PIPELINED_APPENDS, "pipelined batches")
+                }
                 _ if is_encrypted(body) => (FeatureLevel::OWNERSHIP, "encrypted streams"),
                 _ if BatchFormat::of(body) == BatchFormat::LargeHeaders => {
                     (FeatureLevel::OWNERSHIP, BatchFormat::LargeHeaders.feature())
@@ -283,6 +292,9 @@ impl ShardCommand {
                     (FeatureLevel::FIRST, "appends")
                 }
             },
+            ShardCommand::AppendMerged { arrived: _, batches } if batches.is_pipelined() => {
+                (FeatureLevel::PIPELINED_APPENDS, "pipelined batches")
+            }
             ShardCommand::AppendMerged { arrived: _, batches: _ } => (FeatureLevel::OWNERSHIP, "merged batches"),
             ShardCommand::AppendCalls { arrived: _, record_count: _, producer: _, sequence: _, calls: _ }
             | ShardCommand::Attempts { calls: _, at: _ } => (FeatureLevel::SDK_RETRIES, "deduplicated SDK retries"),
@@ -352,7 +364,7 @@ impl ShardCommand {
             ShardCommand::Cursors { changes, at } => (KIND_CURSORS, changes.len() as u32, *at),
             ShardCommand::Queues { at, .. } => (KIND_QUEUES, 0, *at),
         };
-        let mut to = BytesMut::with_capacity(COMMON_BYTES + 24);
+        let mut to = BytesMut::with_capacity(COMMON_BYTES + 32);
         to.put_u8(VERSION);
         to.put_u8(kind);
         to.put_u16_le(match self {
@@ -366,6 +378,9 @@ impl ShardCommand {
             ShardCommand::Append { tag: Some(tag), .. } => {
                 to.put_u128_le(tag.producer.0);
                 to.put_u64_le(tag.sequence);
+                if let Numbering::After { previous } = tag.numbering {
+                    to.put_u64_le(previous);
+                }
             }
             ShardCommand::AppendMerged { batches, .. } => batches.encode(&mut to),
             ShardCommand::AppendCalls { producer, sequence, calls, .. } => {
@@ -407,15 +422,16 @@ impl ShardCommand {
             return Err(CommandError("too short"));
         }
         let (version, kind, code) = (head.get_u8(), head.get_u8(), head.get_u16_le());
-        let numbering = numbering_of(code).filter(|_| code == 0 || (kind, head.len()) == (KIND_APPEND, 12 + 24));
-        let Some(numbering) = numbering.filter(|_| version == VERSION) else {
+        let has_tag = kind == KIND_APPEND && head.len() >= 12 + 24;
+        if version != VERSION || (code != 0 && !has_tag) {
             return Err(CommandError("unknown version"));
-        };
+        }
         let (record_count, time) = (head.get_u32_le(), UnixMillis(head.get_u64_le()));
         match (kind, head.len()) {
             (KIND_APPEND, 0) => Ok(ShardCommand::Append { arrived: time, record_count, tag: None }),
-            (KIND_APPEND, 24) => {
+            (KIND_APPEND, 24 | 32) => {
                 let (producer, sequence) = (ProducerId(head.get_u128_le()), head.get_u64_le());
+                let numbering = numbering_of(code, head).ok_or(CommandError("unknown version"))?;
                 let tag = ProducerTag { producer, sequence, numbering };
                 Ok(ShardCommand::Append { arrived: time, record_count, tag: Some(tag) })
             }
@@ -491,6 +507,9 @@ const CURSORS: (FeatureLevel, &str) = (FeatureLevel::NAMED_PEERS, "consumer grou
 
 fn cursor_needs(change: &CursorChange) -> (FeatureLevel, &'static str) {
     match change {
+        CursorChange::Set { cursor, .. } if cursor.note.destination != 0 => {
+            (FeatureLevel::CURSOR_DESTINATIONS, "checkpoints with a destination")
+        }
         CursorChange::Set { group: _, cursor } => {
             let Cursor { generation: _, token: _, owner: _, released: _, done: _, finished: _, note } = cursor;
             if *note == Note::default() { CURSORS } else { (FeatureLevel::JOBS, "checkpoints with metadata") }
@@ -512,14 +531,16 @@ fn numbering_code(numbering: Numbering) -> u16 {
         Numbering::Consecutive => 0,
         Numbering::Rising { is_retry: false } => NUMBERING_RISING,
         Numbering::Rising { is_retry: true } => NUMBERING_RISING_RETRY,
+        Numbering::After { .. } => NUMBERING_AFTER,
     }
 }
 
-fn numbering_of(code: u16) -> Option<Numbering> {
-    match code {
-        0 => Some(Numbering::Consecutive),
-        NUMBERING_RISING => Some(Numbering::Rising { is_retry: false }),
-        NUMBERING_RISING_RETRY => Some(Numbering::Rising { is_retry: true }),
+fn numbering_of(code: u16, mut rest: &[u8]) -> Option<Numbering> {
+    match (code, rest.len()) {
+        (0, 0) => Some(Numbering::Consecutive),
+        (NUMBERING_RISING, 0) => Some(Numbering::Rising { is_retry: false }),
+        (NUMBERING_RISING_RETRY, 0) => Some(Numbering::Rising { is_retry: true }),
+        (NUMBERING_AFTER, 8) => Some(Numbering::After { previous: rest.get_u64_le() }),
         _ => None,
     }
 }

@@ -71,7 +71,7 @@ impl<'a> Appender<'a> {
         let producer =
             way.iter().fold(Sha256::new_with_prefix(&self.origin), |hash, id| hash.chain_update(id.0.to_le_bytes()));
         let producer_id = producer.finalize()[..16].to_vec().into();
-        let tag = ProducerTag { producer_id, sequence: index, has_gaps: true, is_retry: false };
+        let tag = ProducerTag { producer_id, sequence: index, has_gaps: true, is_retry: false, follows: None };
         match self.client.append_numbered(self.stream, *shard, &batch, &tag, self.client.request_timeout()).await {
             Ok(_) => Ok(true),
             Err(failed) if failed.error.reason() == Some(Reason::ShardClosed) => Ok(false),

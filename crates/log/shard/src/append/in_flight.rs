@@ -11,7 +11,7 @@ use thalweg_types::{ProducerId, UnixMillis};
 use tokio::sync::watch;
 
 use super::{AppendError, Appended};
-use crate::command::{MergedBatch, MergedBatches, ProducerTag};
+use crate::command::{MergedBatches, Numbering, ProducerTag};
 use crate::state::{ApplyOutcome, PRODUCERS_MAX, ReplicatedState};
 use crate::topic::stamp::Stamper;
 
@@ -80,10 +80,16 @@ impl InFlight {
             ApplyOutcome::Done => BatchDecision::Propose,
             outcome => BatchDecision::Answer(outcome),
         };
+        let written = applied.producers().last_sequence(tag.producer);
+        if let Numbering::After { previous } = tag.numbering
+            && written < Some(previous)
+            && self.has_reached(tag.producer, previous, applied)
+        {
+            return BatchDecision::Propose;
+        }
         if tag.is_rising() {
             return by_applied();
         }
-        let written = applied.producers().last_sequence(tag.producer);
         let refused = self.refused_first.get(&tag.producer).filter(|first| written.is_none() && tag.sequence > **first);
         if let Some(first) = refused {
             return BatchDecision::Answer(ApplyOutcome::Gap { expected: *first });
@@ -100,14 +106,20 @@ impl InFlight {
         }
     }
 
-    /// Whether each batch follows everything that its producer has written or has in flight.
+    /// Whether the batch with this sequence, or a later one, is written or in flight.
+    pub(crate) fn has_reached(&self, producer: ProducerId, sequence: u64, applied: &ReplicatedState) -> bool {
+        let mut unmerged = self.by_producer.get(&producer).into_iter().flatten();
+        unmerged.any(|(proposed, _)| *proposed >= sequence)
+            || self.has_merged_from(producer, sequence)
+            || applied.producers().last_sequence(producer) >= Some(sequence)
+    }
+
+    /// Whether each batch follows everything that its producer has written or has in flight, including its predecessor.
     pub(crate) fn accepts_merged(&self, batches: &MergedBatches, applied: &ReplicatedState) -> bool {
-        let is_overtaken = |batch: &MergedBatch| {
-            let mut unmerged = self.by_producer.get(&batch.producer).into_iter().flatten();
-            unmerged.any(|(sequence, _)| *sequence >= batch.sequence)
-                || self.has_merged_from(batch.producer, batch.sequence)
-        };
-        applied.producers().are_all_new(batches) && !batches.as_slice().iter().any(is_overtaken)
+        batches.as_slice().iter().all(|batch| {
+            let has_reached = |sequence| self.has_reached(batch.producer, sequence, applied);
+            !has_reached(batch.sequence) && batch.follows.is_none_or(has_reached)
+        })
     }
 
     fn has_merged_from(&self, producer: ProducerId, sequence: u64) -> bool {
@@ -186,7 +198,7 @@ impl InFlight {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::ShardCommand;
+    use crate::command::{MergedBatch, ShardCommand};
 
     fn tag(sequence: u64) -> ProducerTag {
         ProducerTag::consecutive(ProducerId(1), sequence)
@@ -211,6 +223,19 @@ mod tests {
     }
 
     #[test]
+    fn a_pipelined_batch_is_proposed_while_its_predecessor_is_in_flight() {
+        let state = applied(1..=2);
+        let mut in_flight = InFlight::default();
+        let pipelined = ProducerTag { numbering: Numbering::After { previous: 5 }, ..tag(9) };
+        assert!(matches!(
+            in_flight.decide(pipelined, &state),
+            BatchDecision::Answer(ApplyOutcome::Gap { expected: 5 })
+        ));
+        in_flight.insert(tag(5), watch::channel(None).1);
+        assert!(matches!(in_flight.decide(pipelined, &state), BatchDecision::Propose));
+    }
+
+    #[test]
     fn a_retry_shares_the_outcome_of_the_one_on_its_way() {
         let state = applied(1..=2);
         let mut in_flight = InFlight::default();
@@ -226,7 +251,7 @@ mod tests {
     #[test]
     fn a_batch_is_never_in_flight_both_alone_and_merged() {
         let state = ReplicatedState::default();
-        let batch = |sequence: u64| MergedBatch { producer: ProducerId(1), sequence, record_count: 1 };
+        let batch = |sequence: u64| MergedBatch { producer: ProducerId(1), sequence, record_count: 1, follows: None };
         let merged = |sequences: [u64; 2]| MergedBatches::new(sequences.map(batch).into()).unwrap();
         let mut in_flight = InFlight::default();
         in_flight.insert(batch(3).tag(), watch::channel(None).1);

@@ -20,8 +20,11 @@ fn any_tier_change() -> impl Strategy<Value = TierChange> {
 }
 
 fn any_command() -> impl Strategy<Value = ShardCommand> {
-    let numbering =
-        prop_oneof![Just(Numbering::Consecutive), any::<bool>().prop_map(|is_retry| Numbering::Rising { is_retry }),];
+    let numbering = prop_oneof![
+        Just(Numbering::Consecutive),
+        any::<bool>().prop_map(|is_retry| Numbering::Rising { is_retry }),
+        any::<u64>().prop_map(|previous| Numbering::After { previous })
+    ];
     let tag = proptest::option::of(
         (any::<u128>(), any::<u64>(), numbering).prop_map(|(id, sequence, numbering)| ProducerTag {
             producer: ProducerId(id),
@@ -74,7 +77,7 @@ fn a_command_becomes_an_entry_from_the_level_that_introduced_it() {
     let set = |note| CursorChange::Set { group: "g".to_owned(), cursor: Cursor { note, ..Cursor::default() } };
     let cursors = |changes| ShardCommand::Cursors { changes, at };
     // A note that was cleared keeps its number, and is still written.
-    let cleared = Note { number: 2, text: Bytes::new() };
+    let cleared = Note { number: 2, ..Note::default() };
     for (command, since) in [
         (append(None), 1),
         (append(tag(Numbering::Consecutive)), 1),
@@ -91,6 +94,7 @@ fn a_command_becomes_an_entry_from_the_level_that_introduced_it() {
         (ShardCommand::DeleteRecords { starts: StartOffsets::default(), at }, 5),
         (cursors(vec![CursorChange::Commits { reader: crate::cursor::ReaderKey::of_queue(1), commits: vec![] }]), 5),
         (append(tag(Numbering::Rising { is_retry: false })), 2),
+        (append(tag(Numbering::After { previous: 0 })), 6),
         (cursors(vec![]), 2),
         (cursors(vec![set(Note::default())]), 2),
         (cursors(vec![CursorChange::Remove { group: "g".to_owned(), generation: 1 }]), 2),

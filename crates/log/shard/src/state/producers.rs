@@ -70,6 +70,11 @@ impl ProducerWindows {
 
     /// What to do with a batch.
     pub fn check_sequence(&self, tag: ProducerTag) -> SequenceCheck {
+        if let Numbering::After { previous } = tag.numbering
+            && self.last_sequence(tag.producer) < Some(previous)
+        {
+            return SequenceCheck::Gap { expected: previous };
+        }
         let Some(window) = self.windows.get(&tag.producer) else {
             let is_retry = tag.numbering == Numbering::Rising { is_retry: true };
             let may_be_forgotten = is_retry && self.is_full();

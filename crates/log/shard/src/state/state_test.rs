@@ -89,6 +89,7 @@ fn log_of(steps: &[Step]) -> Vec<(u64, ShardCommand)> {
                         producer: ProducerId(*producer),
                         sequence: sequence as u64,
                         record_count: 1,
+                        follows: None,
                     });
                 }
                 let Some(batches) = MergedBatches::new(batches) else { continue };
@@ -410,6 +411,22 @@ fn a_producer_that_numbers_what_it_sends_to_all_shards_leaves_gaps_and_is_writte
         state.apply(5 + later, &rising(20 + later, false, 14));
     }
     assert_eq!(state.apply(90, &rising(3, true, 15)), ApplyOutcome::Forgotten);
+}
+
+/// Raft may refuse one proposal and accept the next, so the leader's check is not enough.
+#[test]
+fn a_pipelined_batch_is_not_stored_without_its_predecessor() {
+    let after = |previous, sequence| {
+        let tag = ProducerTag { producer: ProducerId(1), sequence, numbering: Numbering::After { previous } };
+        ShardCommand::Append { arrived: UnixMillis(10), record_count: 2, tag: Some(tag) }
+    };
+    let mut state = small();
+    assert_eq!(state.apply(1, &after(3, 5)), ApplyOutcome::Gap { expected: 3 });
+    assert_eq!(state.apply(2, &rising(3, true, 10)), ApplyOutcome::Done);
+    assert_eq!(state.apply(3, &after(5, 9)), ApplyOutcome::Gap { expected: 5 });
+    assert_eq!(state.apply(4, &after(3, 5)), ApplyOutcome::Done);
+    assert_eq!(state.apply(5, &after(5, 9)), ApplyOutcome::Done);
+    assert!(matches!(state.apply(6, &after(3, 5)), ApplyOutcome::Duplicate(EntryFacts { index: 4, .. })));
 }
 
 /// Producers are forgotten when many others write. Without a retry, there is nothing to have forgotten.
