@@ -29,6 +29,7 @@ use crate::admin::queues::call_queues;
 use crate::client::Client;
 use crate::transport::retry::{CallError, Idempotency};
 use crate::transport::stub;
+use crate::worker::Control;
 
 /// Most records of a receive, and most receipts of any other call.
 pub const RECORDS_MAX: usize = thalweg_proto::receipt::RECEIPTS_MAX;
@@ -44,6 +45,7 @@ pub struct Queue {
     whole_records: bool,
     visibility: Option<Duration>,
     time_limit: Option<Duration>,
+    control: Control,
 }
 
 /// What becomes of records that were not done.
@@ -76,6 +78,7 @@ impl Client {
             whole_records: false,
             visibility: None,
             time_limit: None,
+            control: Control::of_queue(),
         }
     }
 }
@@ -108,6 +111,11 @@ impl Queue {
     #[must_use]
     pub fn time_limit(self, limit: Duration) -> Queue {
         Queue { time_limit: Some(limit), ..self }
+    }
+
+    /// A handle with which other tasks can watch, stop or entirely pause [`Queue::run`], also that of a clone.
+    pub fn control(&self) -> Control {
+        self.control.clone()
     }
 
     /// At most `limit` records, as soon as there are any; none after `wait`, which is from 1 to 20 s.

@@ -68,7 +68,7 @@ pub struct WorkerBuilder {
 
 impl WorkerBuilder {
     pub(crate) fn new(client: Client, stream: StreamName, join: Join) -> WorkerBuilder {
-        WorkerBuilder { client, stream, join, batching: Batching { records_max: usize::MAX, wait_max: Duration::ZERO } }
+        WorkerBuilder { client, stream, join, batching: Batching::NONE }
     }
 
     /// The worker's name, such as that of its host or pod. If it keeps the name when it restarts, it gets its shards

@@ -129,6 +129,7 @@ def work_continues_across_expiries_and_an_outage(agent):
     for event, name in [("handled", "group"), ("handled", "queue"), ("read", "reader")]:
         agent.wait(event, name)
     eventually("a session has expired", lambda: len(agent.seen("written", "before")) >= RECORDS // 2)
+    agent.wait_for_log("worker", "about to expire")
 
     # While an issuer is down, the token in the file expires.
     agent.issue("exp=1000")

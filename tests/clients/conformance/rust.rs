@@ -134,8 +134,8 @@ fn emit_written(id: &str, n: u64, written: RecordPosition) {
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let endpoints = std::env::var("THALWEG_ENDPOINT").unwrap_or("127.0.0.1:4567".to_owned());
-    let client = Client::connect(Options { request_timeout: TIMEOUT, ..Options::new(endpoints.split(',')) })?;
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    let client = Client::connect(Options { request_timeout: TIMEOUT, ..Options::from_env()? })?;
     let (mut commands, mut workers) = (JoinSet::new(), HashMap::new());
     let mut input = BufReader::new(stdin()).lines();
     while let Some(line) = input.next_line().await? {
@@ -198,6 +198,11 @@ async fn perform(client: &Client, id: &str, command: Command, stop: watch::Recei
     Ok(())
 }
 
+fn register(id: &str, control: Control) {
+    CONTROLS.lock().insert(id.to_owned(), control.clone());
+    STATS.lock().insert(id.to_owned(), Box::new(move || control.stats()));
+}
+
 fn emit_stats(id: &str) {
     let stats = STATS.lock().get(id).map(|stats| stats()).unwrap_or_default();
     let fields = json!({
@@ -214,7 +219,8 @@ fn emit_stats(id: &str) {
 
 async fn follow(client: &Client, id: &str, stream: &StreamName, mut records: usize, start: UnixMillis) {
     let client = client.with_own_read_trouble();
-    let mut consumer = client.consumer(stream).from(StartPosition::At(start)).start().await.expect("reading begins");
+    let mut consumer =
+        client.consumer(stream).from(StartPosition::At(start)).exact_start().start().await.expect("reading begins");
     let stats = move || {
         let mut stats = Stats::default();
         stats.problem = client.read_trouble().map(|error| error.message);
@@ -233,13 +239,15 @@ async fn follow(client: &Client, id: &str, stream: &StreamName, mut records: usi
 
 async fn produce(client: &Client, id: &str, what: Produce) -> Result<(), Failure> {
     let deadline = what.timeout_ms.map_or(TIMEOUT, Duration::from_millis);
-    let producer = Arc::new(client.producer(&what.stream).delivery_deadline(deadline).build());
+    let compressed = std::env::var("THALWEG_COMPRESSION").as_deref() != Ok("none");
+    let producer = Arc::new(client.producer(&what.stream).delivery_deadline(deadline).compressed(compressed).build());
     let watched = producer.clone();
     STATS.lock().insert(id.to_owned(), Box::new(move || watched.stats()));
     let mut deliveries = JoinSet::new();
     for n in 0..what.records {
         let (key, text) = (format!("{id}-{}", n % what.keys), format!("{id} {n}"));
-        let delivery = producer.send(Record::new(key, format!("{text:0$}", what.bytes))).await?;
+        let delivery =
+            producer.send(Record::new(key, text.clone() + &" ".repeat(what.bytes.saturating_sub(text.len())))).await?;
         let id = id.to_owned();
         deliveries.spawn(async move {
             match delivery.await {
@@ -268,9 +276,7 @@ async fn work(client: &Client, id: &str, what: Work, running: watch::Receiver<()
     let group = client.consumer(&what.stream).group(&what.group).member(&what.member);
     let records_max = if matches!(what.form, Form::Loop) { 1 } else { what.batch_records.unwrap_or(usize::MAX) };
     let worker = group.max_records(records_max).max_wait(Duration::from_millis(what.batch_wait_ms)).start();
-    let control = worker.control();
-    CONTROLS.lock().insert(id.to_owned(), control.clone());
-    STATS.lock().insert(id.to_owned(), Box::new(move || control.stats()));
+    register(id, worker.control());
     match what.form {
         Form::Shards => handle_shards(worker, handling, running).await,
         Form::Keys => handle_keys(worker, handling, running).await,
@@ -307,6 +313,7 @@ async fn handle_queue(
     if time_limit_ms > 0 {
         queue = queue.time_limit(Duration::from_millis(time_limit_ms));
     }
+    register(&handling.id, queue.control());
     Ok(queue.run(at_once, stop, handle).await?)
 }
 

@@ -17,7 +17,7 @@ from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
-from stage import ADDRESSES, Agent, Cluster, eventually
+from stage import ADDRESSES, AGENTS, Agent, Cluster, eventually
 
 HOUR_MS = 3_600_000
 # A library leaves a silent node after 3 s. The rest is for elections on a busy machine.
@@ -54,6 +54,20 @@ def a_batch_waits_for_its_size_or_its_time(agent, _cluster, _together):
     (batch,) = agent.wait("time", "batch")
     assert (batch["records"], batch["at"] >= began + 2) == (1, True), batch
     agent.do("stop", "time")
+
+
+def a_batch_of_one_key_waits_for_its_own_size(agent, _cluster, _together):
+    # The Rust client has no batches by key.
+    if agent.name == "rust":
+        return
+    agent.create(1)
+    agent.send("work", "worker", events=True, form="key_batches", batch_records=10, batch_wait_ms=HOUR_MS)
+    agent.wait("worker", "shard")
+    agent.do("produce", "full", records=37, keys=4, pause_ms=10)
+    agent.wait("worker", "handled", 37)
+    deliver(agent, "filling", "worker", 32)
+    agent.do("stop", "worker")
+    assert sorted(story(agent, "worker", 0)[1:-1]) == [2] * 16 + [9, 9, 9, 10], story(agent, "worker", 0)
 
 
 def a_batch_is_flushed_at_a_split_and_a_revocation(agent, cluster, _together):
@@ -117,13 +131,27 @@ def a_paused_worker_keeps_its_shards_and_shows_its_lag(agent, _cluster, _togethe
     agent.do("stop", "worker")
 
 
+def the_pause_of_a_shard_outlasts_its_splits(agent, cluster, _together):
+    agent.create(1)
+    agent.send("work", "worker", events=True)
+    agent.wait("worker", "shard")
+    agent.stats("worker", "pause", only=[0])
+    for shard in (0, 1):
+        cluster.command(f"stream split {agent.stream} {shard}")
+    deliver(agent, "producer", "worker", 32)
+    agent.wait_for("worker", "lag_ms", lambda lag: lag >= 500)
+    assert not agent.seen("worker", "handled")
+    agent.stats("worker", "resume", only=[0])
+    agent.wait("worker", "handled", 32)
+    agent.do("stop", "worker")
+
+
 def a_queue_worker_reports_a_new_queue_and_can_be_paused(agent, _cluster, _together):
-    # The Rust client creates no queue by itself, and has no handle for a queue's worker.
-    if agent.name == "rust":
-        return
     agent.create(1)
     agent.send("work", "worker", form="shards", queue=QUEUE)
-    eventually("the log has a warning", lambda: "created the queue" in agent.log.read_text())
+    agent.wait_for("worker", "node", bool)
+    # The Rust client creates no queue by itself.
+    eventually("the log has a warning", lambda: agent.name == "rust" or "created the queue" in agent.log.read_text())
     agent.stats("worker", "pause")
     agent.do("produce", "producer", records=3)
     time.sleep(1)
@@ -150,27 +178,51 @@ def a_producer_names_the_quota_that_delays_it(agent, cluster, _together):
     agent.wait_for("producer", "problem", lambda problem: f"quota `{agent.name}`" in (problem or ""))
     agent.wait("producer", "done")
     last = agent.seen("producer", "failed")[-1]
-    assert agent.name == "rust" or "quota" in last["message"], last
+    assert "quota" in last["message"], last
+
+
+def put_a_large_file(cluster):
+    lines = cluster.folder / "lines"
+    lines.write_text("".join(f"{random.randbytes(1000).hex()}\n" for _ in range(5000)))
+    cluster.command("stream create file --shards 16")
+    cluster.command(f"put file --file {lines}")
+
+
+def records_are_compressed_in_both_directions(agent, cluster, together):
+    agent.create(1)
+    before = cluster.agent_bytes()
+    together(lambda: None)
+    agent.do("produce", "small", records=1)
+    agent.do("produce", "producer", records=200, bytes=50_000)
+    agent.do("follow", "reader", records=201)
+    written = [f"{agent.stream}/producer {number}" for number in range(200)]
+    assert [one["data"] for one in agent.seen("reader", "read")[1:]] == written
+    # The Rust client transfers compressed batches instead of gzip, but not to a worker.
+    if agent.name != "rust":
+        agent.send("work", "worker")
+        assert [one["data"] for one in agent.wait("worker", "handled", 201)[1:]] == written
+        agent.do("stop", "worker")
+    # That is a third of one uncompressed transfer, for three transfers in all languages.
+    together(lambda: print(f"  bytes on the network: {cluster.agent_bytes() - before}"))
+    assert cluster.agent_bytes() - before < 3_300_000
 
 
 def a_slow_line_fails_no_record_and_loses_no_connection(agent, cluster, together):
-    agent.create(16 if agent.name == "rust" else 1)
+    # The agent's records would be compressed to nothing.
+    agent = agent.with_variables(THALWEG_COMPRESSION="none")
+    agent.create(1)
     together(lambda: cluster.slow_down(250_000))
-    if agent.name == "rust":
-        # The Rust client would compress the agent's records to nothing.
-        lines = cluster.folder / "lines"
-        lines.write_text("".join(f"{random.randbytes(1000).hex()}\n" for _ in range(5000)))
-        cluster.command(f"put {agent.stream} --file {lines}")
-    else:
-        agent.do("produce", "producer", records=2500, bytes=2000, timeout_ms=12_000)
-        stats = agent.stats("producer")
-        assert (stats["records"], stats["failures"], stats["retries"]) == (2500, 0, 0), stats
-        # This record takes longer to arrive than a node may be silent.
+    agent.do("produce", "producer", records=2500, bytes=2000, timeout_ms=12_000)
+    stats = agent.stats("producer")
+    assert (stats["records"], stats["failures"], stats["retries"]) == (2500, 0, 0), stats
+    # This record takes longer to arrive than a node may be silent. For Rust, see docs/known-issues.md.
+    if agent.name != "rust":
         agent.stream += "-large"
         agent.create(1)
         agent.do("produce", "large", records=1, bytes=1_000_000)
         agent.do("follow", "reader", records=1)
-        assert [agent.stats(name)["retries"] for name in ("large", "reader")] == [0, 0]
+        assert [agent.stats(name)["retries"] for name in ("large", "reader")] == [0, 0], agent.stats("large")
+    together(partial(put_a_large_file, cluster))
     together(lambda: cluster.slow_down(None))
 
 
@@ -184,8 +236,7 @@ def a_producer_outlasts_a_long_outage_or_closes_in_time(agent, cluster, together
     time.sleep(began + 62 - time.monotonic())
     stats = agent.stats("patient")
     assert all([stats["buffered_bytes"], not stats["failures"]]), stats
-    # For the Rust client, see docs/known-issues.md.
-    assert agent.name == "rust" or all([stats["problem"], stats["retries"]]), stats
+    assert all([stats["problem"], stats["retries"]]), stats
     together(lambda: cluster.start(1))
     agent.wait("patient", "written", 10)
 
@@ -222,8 +273,7 @@ def survive(agent, cluster, together, seconds, *, agents_too):
 def clients_leave_a_silent_address_within_seconds(agent, cluster, together):
     """With a single node, the pauses include no election."""
     gaps = survive(agent, cluster, together, GAP_SECONDS_MAX + 2, agents_too=True)
-    # The Rust client needs the one address that the leader advertises.
-    assert agent.name == "rust" or max(gaps.values()) < GAP_SECONDS_MAX, gaps
+    assert max(gaps.values()) < GAP_SECONDS_MAX, gaps
 
 
 def clients_leave_a_silent_node(agent, cluster, together):
@@ -246,14 +296,33 @@ def a_queue_worker_that_knows_only_the_name_leaves_a_silent_node(agent, cluster,
     together(lambda: cluster.connect(1, False, agents_too=True))
     try:
         cluster.command(f"put {agent.stream} --key k second", host="node-2.test")
-        # The Rust client does not, see docs/known-issues.md.
-        if agent.name != "rust":
-            eventually(
-                "the second job runs", lambda: agent.seen("queue", "handled")[-1]["data"] == "second", seconds=20
-            )
+        eventually("the second job runs", lambda: agent.seen("queue", "handled")[-1]["data"] == "second", seconds=20)
     finally:
         together(lambda: cluster.connect(1, True, agents_too=True))
     agent.do("stop", "queue")
+
+
+def clients_use_the_node_in_their_zone_while_they_can_reach_it(agent, cluster, together):
+    agent = agent.with_variables(THALWEG_ZONE="zone-2", THALWEG_ENDPOINT=f"node-1.test:{cluster.port}")
+    agent.create(1)
+    agent.send("work", "worker")
+    agent.send("follow", "reader", records=40)
+    agent.send("produce", "producer", records=40, pause_ms=250)
+    # Rust's producers and readers call a shard's replicas directly.
+    for name in ("worker",) if agent.name == "rust" else ("producer", "reader", "worker"):
+        agent.wait_for(name, "node", lambda node: (node or "").startswith(("node-2.", f"127.0.{AGENTS}.2:")))
+        assert not agent.stats(name)["retries"], name
+    together(cluster.links[AGENTS, 2].is_up.clear)
+    try:
+        cluster.command(f"put {agent.stream} --key k elsewhere", caller=1)
+        eventually("the worker continues", lambda: any(one["key"] == "k" for one in agent.seen("worker", "handled")))
+        if agent.name != "rust":
+            agent.wait("producer", "written", 40)
+        together(lambda: None)
+    finally:
+        cluster.links[AGENTS, 2].is_up.set()
+    agent.wait("reader", "done")
+    agent.do("stop", "worker")
 
 
 def clients_name_a_shard_without_a_quorum(agent, cluster, together):
@@ -269,7 +338,7 @@ def clients_name_a_shard_without_a_quorum(agent, cluster, together):
     for name in ("worker", "late", "reader"):
         agent.wait_for(name, "problem", lambda problem: "shardId-" in (problem or ""))
     agent.wait_for("producer", "problem", bool)
-    assert agent.name == "rust" or "is waiting" in agent.log.read_text()
+    assert "is waiting" in agent.log.read_text()
     together(lambda: cluster.start(3))
     agent.wait("reader", "done")
     for name in ("worker", "late"):
@@ -282,19 +351,23 @@ def clients_name_a_shard_without_a_quorum(agent, cluster, together):
 SCENARIOS = {
     1: [
         a_batch_waits_for_its_size_or_its_time,
+        a_batch_of_one_key_waits_for_its_own_size,
         a_batch_is_flushed_at_a_split_and_a_revocation,
         a_batch_that_exceeds_the_credit_does_not_wait,
         collecting_by_hand_continues_after_a_split,
         a_paused_worker_keeps_its_shards_and_shows_its_lag,
+        the_pause_of_a_shard_outlasts_its_splits,
         a_queue_worker_reports_a_new_queue_and_can_be_paused,
         nothing_is_read_before_a_future_start,
         a_producer_names_the_quota_that_delays_it,
+        records_are_compressed_in_both_directions,
         a_slow_line_fails_no_record_and_loses_no_connection,
         clients_leave_a_silent_address_within_seconds,
         a_producer_outlasts_a_long_outage_or_closes_in_time,
     ],
     3: [
         a_queue_worker_that_knows_only_the_name_leaves_a_silent_node,
+        clients_use_the_node_in_their_zone_while_they_can_reach_it,
         clients_name_a_shard_without_a_quorum,
         clients_leave_a_silent_node,
         clients_of_one_name_leave_a_node_that_is_cut_off,

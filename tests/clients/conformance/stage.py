@@ -38,6 +38,7 @@ class Link:
         self.is_up = threading.Event()
         self.is_up.set()
         self.bytes_per_second = None
+        self.bytes = 0
         for port in ports:
             in_thread(
                 self.accept, socket.create_server((f"127.0.{caller}.{address}", port)), (f"127.0.{NODES}.{node}", port)
@@ -61,6 +62,7 @@ class Link:
                 self.is_up.wait()
                 if rate := self.bytes_per_second:
                     time.sleep(len(data) / rate)
+                self.bytes += len(data)
                 sink.sendall(data)
         with suppress(OSError):
             sink.shutdown(socket.SHUT_RDWR)
@@ -92,15 +94,17 @@ class Cluster:
     def start(self, *numbers):
         for node in numbers:
             (self.folder / f"ready-{node}").unlink(missing_ok=True)
+            host = f"node-{node}.test" if len(self.numbers) > 1 else "cluster.test"
             settings = {
                 "node-id": node,
                 "data-dir": self.folder / f"data-{node}",
                 "ready-file": self.folder / f"ready-{node}",
                 "auth": "off",
+                "zone": f"zone-{node}",
                 "public-address": f"127.0.{NODES}.{node}:{self.port}",
                 "peer-address": f"127.0.{NODES}.{node}:{self.peer_port}",
                 "admin-address": "127.0.0.1:0",
-                "advertise-public": f"node-{node}.test:{self.port}",
+                "advertise-public": f"{host}:{self.port}",
                 "advertise-peer": f"node-{node}.test:{self.peer_port}",
                 "seeds": ",".join(f"node-{other}.test:{self.peer_port}" for other in self.numbers),
             }
@@ -128,13 +132,16 @@ class Cluster:
         for node in ADDRESSES:
             self.links[AGENTS, node].bytes_per_second = bytes_per_second
 
-    def command(self, line, host="cluster.test"):
+    def agent_bytes(self):
+        return sum(self.links[AGENTS, node].bytes for node in ADDRESSES)
+
+    def command(self, line, host="cluster.test", caller=AGENTS):
         name = f"command-{threading.get_ident()}"
         command = [self.binary, *line.split(), "--endpoint", f"{host}:{self.port}"]
         # `put --file` has to work with its defaults.
         if "--file" not in line:
             command.append("--timeout=60s")
-        process = self.spawn(name, AGENTS, command, {}, stdout=subprocess.PIPE)
+        process = self.spawn(name, caller, command, {}, stdout=subprocess.PIPE)
         output, _ = process.communicate()
         assert process.returncode == 0, (self.folder / f"{name}.log").read_text()
         return output
@@ -143,16 +150,23 @@ class Cluster:
 class Agent:
     """One language. Its commands use the stream of the current scenario."""
 
-    def __init__(self, cluster, script, out):
+    def __init__(self, cluster, script, out, **variables):
+        self.another = partial(Agent, cluster, script, out)
         self.name = Path(script).parents[1].name if Path(script).name == "run" else "rust"
         self.log = cluster.folder / f"{self.name}.log"
         self.stream = ""
         self.events = {}
-        variables = {"THALWEG_ENDPOINT": f"cluster.test:{cluster.port}", "OUT": out}
+        variables = {"THALWEG_ENDPOINT": f"cluster.test:{cluster.port}", "OUT": out, **variables}
         self.process = cluster.spawn(
             self.name, AGENTS, [script], variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE
         )
         in_thread(self.read_events)
+
+    def with_variables(self, **variables):
+        """A further process of this language, for the same stream."""
+        other = self.another(**variables)
+        other.stream = self.stream
+        return other
 
     def read_events(self):
         for line in self.process.stdout:

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use thalweg_aws_api::{Gateway, GatewayParts};
+use thalweg_client::internal::CallsEnd;
 use thalweg_client::{Client, Options};
 use thalweg_server::Auth;
 use tokio::io::AsyncReadExt;
@@ -77,7 +78,7 @@ async fn a_call_that_waits_ends_when_its_node_stops() {
     let (queue, _) = served(&Queue::with_stream("q-stop", 1).await, front).await;
     let begun = Instant::now();
     let mut calls = waiting(&queue).await;
-    stop.send_replace(Some("is shutting down"));
+    stop.send_replace(Some(CallsEnd::Stopping));
     assert_eq!(outcome(&mut calls).await, Ok(json!({ "QueueRecords": [] })));
     assert!(begun.elapsed() < LONGEST);
     assert_eq!(queue.call(RECEIVE, json!({})).await.unwrap_err().kind, "ServiceUnavailableException");

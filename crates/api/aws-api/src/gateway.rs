@@ -10,6 +10,7 @@ use thalweg_access::{Access, AuditedCall, Auth, CallCounts, cut_for_log};
 use thalweg_aws_protocol::token::TokenKey;
 use thalweg_aws_protocol::{ApiError, ErrorKind};
 use thalweg_catalog::Catalog;
+use thalweg_client::internal::CallsEnd;
 use thalweg_client::tables::Tables;
 use thalweg_client::{Client, Producers};
 use thalweg_memory::{Purpose, Share};
@@ -162,7 +163,7 @@ impl Gateway {
     /// The same gateway with the signal that its node stops or is cut off, at which long polls, subscriptions and requests
     /// for video end.
     #[must_use]
-    pub fn with_stop(self, stop: watch::Receiver<Option<&'static str>>) -> Gateway {
+    pub fn with_stop(self, stop: watch::Receiver<Option<CallsEnd>>) -> Gateway {
         Gateway { long_polls: LongPolls { stop, ..self.long_polls }, ..self }
     }
 

@@ -1,14 +1,13 @@
 //! Heartbeats of PutStream and Follow calls. They let a client distinguish a dead node from a busy one, and report why its
 //! records are waiting.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_client::internal::{HEARTBEAT_INTERVAL, HEARTBEATS_HEADER, summarize};
+use thalweg_client::internal::{HEARTBEAT_INTERVAL, HEARTBEATS_HEADER, Outages, summarize};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Request, Status};
@@ -31,9 +30,15 @@ pub(crate) async fn send<T>(responses: &mpsc::Sender<Result<T, Status>>, heartbe
     }
 }
 
-/// Why the requests of one call are waiting, and when each cause was last seen. Cheap to clone.
-#[derive(Clone, Default)]
-pub(crate) struct Waits(Arc<Mutex<BTreeMap<String, Instant>>>);
+/// Why the requests of one call are waiting. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Waits(Arc<Mutex<Outages<String>>>);
+
+impl Default for Waits {
+    fn default() -> Waits {
+        Waits(Arc::new(Mutex::new(Outages::over_after(LINGER))))
+    }
+}
 
 impl Waits {
     /// Awaits `work`, and reports its cause once it has taken longer than `usual`.
@@ -52,14 +57,14 @@ impl Waits {
             }
             patience = HEARTBEAT_INTERVAL;
             known = known.or_else(&cause);
-            let mut causes = self.0.lock();
-            causes.retain(|_, seen| seen.elapsed() < LINGER);
-            causes.extend(known.clone().map(|cause| (cause, Instant::now())));
+            if let Some(cause) = &known {
+                self.0.lock().note(cause.clone(), cause.clone(), Instant::now());
+            }
         }
     }
 
     /// Empty if no request is waiting.
     pub(crate) fn problem(&self) -> String {
-        summarize(self.0.lock().iter().filter(|(_, seen)| seen.elapsed() < LINGER).map(|(cause, _)| cause.clone()))
+        summarize(self.0.lock().lasting(Instant::now()))
     }
 }

@@ -7,7 +7,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use thalweg_types::StreamId;
+use thalweg_types::{StreamId, UnixMillis};
 
 use crate::errors::{Reason, WireError};
 
@@ -56,6 +56,11 @@ pub trait Permit: Send + Sync + 'static {
         Ok(())
     }
 
+    /// When the caller's credentials expire, if they do.
+    fn expiry(&self) -> Option<UnixMillis> {
+        None
+    }
+
     /// Whether the answer to the call may show this.
     fn covers(&self, shown: Shown<'_>) -> bool;
 }
@@ -101,6 +106,11 @@ impl CallerPermit {
     /// Returns the reason if the caller may not use a consumer group of this name.
     pub fn check_group(&self, name: &str) -> Result<(), WireError> {
         self.ask(|permit| permit.check_group(name))
+    }
+
+    /// When the caller's credentials expire, if they do.
+    pub fn expiry(&self) -> Option<UnixMillis> {
+        if let Allowed::ByRules(permit) = &self.0 { permit.expiry() } else { None }
     }
 
     /// Whether the answer may show this. The port has authorized the call as a whole, and rules only narrow that.

@@ -19,6 +19,7 @@ use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 use tower::{Service, ServiceExt};
 
+use crate::rotation::{self, Resolver};
 use crate::{HandshakeError, HandshakeFault, Refresh, Reloaded, TlsFiles, TlsMaterial, UnusableFiles, provider};
 
 /// The shortest time between two warnings.
@@ -27,7 +28,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// A connection to a node.
 pub type NodeSocket = TokioIo<Either<TlsStream<TcpStream>, TcpStream>>;
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
-type BoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;
+pub(crate) type BoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Whether a connection may go on without TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +45,7 @@ pub struct Dialler {
     config: Arc<dyn Fn() -> Result<Arc<ClientConfig>, UnusableFiles> + Send + Sync>,
     expected: Option<ServerName<'static>>,
     fallback: PlainFallback,
-    tcp: HttpConnector,
+    tcp: HttpConnector<Resolver>,
     /// When a failed handshake was last logged as a warning.
     told: Arc<Mutex<Option<Instant>>>,
 }
@@ -56,9 +57,7 @@ impl Dialler {
         expected: Option<ServerName<'static>>,
         fallback: PlainFallback,
     ) -> Dialler {
-        let mut tcp = HttpConnector::new();
-        tcp.set_nodelay(true);
-        Dialler { config: Arc::new(config), expected, fallback, tcp, told: Arc::default() }
+        Dialler { config: Arc::new(config), expected, fallback, tcp: rotation::connector(), told: Arc::default() }
     }
 
     /// For clients: expects a certificate for the host that is dialled. The files are read at the first connection,

@@ -22,6 +22,7 @@ mod failure;
 pub mod issue;
 pub mod private_file;
 mod reloaded;
+pub mod rotation;
 pub mod server;
 
 pub use client_verifier::ClientVerifier;

@@ -53,6 +53,7 @@ pub struct Consumer {
     pub(super) skips: Skips,
     /// Whether packed records are returned as they lie in their shards.
     pub(super) whole_records: bool,
+    pub(super) exact_start: bool,
     pub(super) task: AbortHandle,
 }
 
@@ -89,7 +90,7 @@ impl Consumer {
         match &mut batch {
             Ok((batch, _)) => {
                 // For a time in the future, a shard starts at its current end.
-                let since = self.checkpoint.since();
+                let since = self.checkpoint.since().filter(|_| self.exact_start);
                 let early = batch.records.partition_point(|record| Some(record.arrived) < since);
                 batch.records.drain(..early);
                 self.checkpoint.note(batch.shard, batch.progress);

@@ -41,6 +41,7 @@ pub struct ConsumerBuilder {
     max_buffered_bytes: Option<usize>,
     page_bytes: u32,
     whole_records: bool,
+    exact_start: bool,
 }
 
 impl Client {
@@ -71,6 +72,7 @@ impl ConsumerBuilder {
             max_buffered_bytes: None,
             page_bytes: 256 * 1024,
             whole_records: false,
+            exact_start: false,
         }
     }
 
@@ -78,6 +80,14 @@ impl ConsumerBuilder {
     #[must_use]
     pub fn from(mut self, start: StartPosition) -> Self {
         self.start = start;
+        self
+    }
+
+    /// If the start is a time in the future, leaves out the records that arrive before it. By default they are returned,
+    /// because the time may be "now" by a clock that is ahead.
+    #[must_use]
+    pub fn exact_start(mut self) -> Self {
+        self.exact_start = true;
         self
     }
 
@@ -202,7 +212,15 @@ impl ConsumerBuilder {
             sender,
         };
         let task = tokio::spawn(Coordinator::new(context, lineage, ends.clone()).run()).abort_handle();
-        Ok(Consumer { queue, checkpoint, ends, skips, whole_records: self.whole_records, task })
+        Ok(Consumer {
+            queue,
+            checkpoint,
+            ends,
+            skips,
+            whole_records: self.whole_records,
+            exact_start: self.exact_start,
+            task,
+        })
     }
 
     /// As [`ConsumerBuilder::start`], with the sub-sequence numbers of records that the Kinesis Producer Library has

@@ -82,9 +82,14 @@ impl Queue {
         let (mut run, mut running, mut stop) = (Run::new(self), FuturesUnordered::new(), pin!(stop));
         let (mut receiving, mut is_stopping) = (None::<BoxFuture<'_, _>>, false);
         let at_once = at_once.max(1);
+        let shared = &self.control.0;
         while !is_stopping || !running.is_empty() {
+            let is_paused = shared.is_paused();
+            if is_paused {
+                run.give_back();
+            }
             running.extend(run.due().into_iter().map(|record| handle_all(record, &handle, run.time_limit)));
-            if !is_stopping && receiving.is_none() && running.len() < at_once && run.wants_more(at_once) {
+            if !is_stopping && !is_paused && receiving.is_none() && running.len() < at_once && run.wants_more(at_once) {
                 receiving = Some(self.receive_or_pause((at_once - running.len()).min(RECORDS_MAX)).boxed());
             }
             run.send_acks();
@@ -92,6 +97,8 @@ impl Queue {
             tokio::select! {
                 biased;
                 () = &mut stop, if !is_stopping => is_stopping = true,
+                () = shared.until_stopping(), if !is_stopping => is_stopping = true,
+                () = shared.until_resumed(), if is_paused => {}
                 Some((receipt, rejection)) = running.next() => {
                     run.finish(receipt, rejection);
                     while let Some(Some((receipt, rejection))) = running.next().now_or_never() {
@@ -104,6 +111,7 @@ impl Queue {
                 }
                 Some(received) = async { Some(receiving.as_mut()?.await) } => {
                     receiving = None;
+                    self.count(&received);
                     run.hold(received);
                 }
             }
@@ -115,7 +123,21 @@ impl Queue {
             }
         }
         let _ = tokio::time::timeout(FLUSH_TIMEOUT, run.flush()).await;
+        shared.stats.lock().nodes.clear();
         run.error.map_or(Ok(()), |error| Err(WorkError::Refused(error)))
+    }
+
+    fn count(&self, received: &Result<Received, CallError>) {
+        let mut stats = self.control.0.stats.lock();
+        stats.problem = received.as_ref().err().map(ToString::to_string);
+        stats.nodes.clear();
+        match received {
+            Ok(received) => {
+                stats.nodes.extend(self.client.pool().addresses().into_iter().next());
+                stats.records += received.records.iter().map(|one| one.records.len() as u64).sum::<u64>();
+            }
+            Err(_) => stats.retries += 1,
+        }
     }
 
     async fn receive_or_pause(&self, limit: usize) -> Result<Received, CallError> {
@@ -302,6 +324,9 @@ impl<'q> Run<'q> {
     }
 
     fn finish(&mut self, receipt: String, rejection: Option<Rejection>) {
+        if matches!(rejection, Some(Rejection::Failed { .. } | Rejection::GiveUp { .. })) {
+            self.queue.control.0.stats.lock().failures += 1;
+        }
         match rejection {
             None => self.done.push(receipt),
             Some(rejection) => self.call(Purpose::Reject(rejection), vec![receipt]),

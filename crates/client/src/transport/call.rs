@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use thalweg_proto::errors::{META_LEADER_ADDRESS, Reason, WireError};
 use thalweg_proto::v1::record_service_client::RecordServiceClient;
+use thalweg_tls::rotation::has_alternatives;
 use tokio::time::Instant;
 use tokio::time::error::Elapsed;
 use tonic::{Response, Status};
@@ -148,7 +149,9 @@ impl Attempts {
     async fn connect(&mut self, client: &Client) -> Result<Connection, CallError> {
         let address = self.hint.take().unwrap_or_else(|| {
             let addresses = client.pool().addresses();
-            addresses[self.next_address % addresses.len()].clone()
+            // A name for several nodes has two attempts, because the next address may be that of the node that has failed.
+            let repeats = usize::from(has_alternatives(&addresses[0]));
+            addresses[self.next_address.saturating_sub(repeats) % addresses.len()].clone()
         });
         let waited = self.started.elapsed();
         let connected = client.pool().connection_by(&address, self.started + self.timeout).await;
@@ -185,6 +188,9 @@ impl Attempts {
         {
             let text = format!("{} is cut off from the other nodes", connection.address);
             return Err(WireError::new(Reason::NotLeader, text).with(META_LEADER_ADDRESS, current));
+        }
+        if answer.as_ref().is_err_and(|error| error.reason == Reason::Unavailable) {
+            client.pool().leave(connection);
         }
         let answer = answer?;
         client.pool().prefer(&connection.address);

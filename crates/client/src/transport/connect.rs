@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use thalweg_tls::TlsFiles;
 use thalweg_tls::dial::Dialler;
+use thalweg_tls::{TlsFiles, rotation};
 use tonic::transport::{Channel, Endpoint, Error};
 
 /// Largest message in either direction.
@@ -33,7 +33,10 @@ pub struct TcpConnector;
 
 impl Connector for TcpConnector {
     fn connect(&self, endpoint: Endpoint) -> BoxFuture<'static, Result<Channel, Error>> {
-        Box::pin(async move { endpoint.connect().await })
+        let mut tcp = rotation::connector();
+        // The addresses of a name share this time.
+        tcp.set_connect_timeout(endpoint.get_connect_timeout());
+        Box::pin(async move { endpoint.connect_with_connector(tcp).await })
     }
 }
 

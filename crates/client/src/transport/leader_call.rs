@@ -1,5 +1,6 @@
 //! One call to the leader of a shard, repeated through failovers until it answers or the time is over.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -9,6 +10,7 @@ use thalweg_types::{ShardId, StreamId, StreamName};
 use tokio::time::Instant;
 
 use crate::client::Client;
+use crate::routing::Image;
 use crate::transport::backoff::Backoff;
 use crate::transport::call::ask_erased;
 use crate::transport::erased::{AnyAnswer, AnyRpc, Rpc, erase, restore};
@@ -66,7 +68,14 @@ fn ask_leader_erased<'a>(
             let attempt_end = (began + timeout).min(Instant::now() + ATTEMPT_MAX);
             let attempt = ask_erased(client, &address, "answer", attempt_end, Box::new(asking));
             let error: WireError = match routing.unless_replaced(shard, &address, attempt).await {
-                Ok(answer) => return Ok(answer),
+                Ok(answer) => {
+                    // A hint may name a silent former leader, for which every later call would wait first.
+                    let is_same_term = |now: Arc<Image>| now.leader_term(shard) == newest.leader_term(shard);
+                    if backoff.failures() > 0 && routing.image().is_some_and(is_same_term) {
+                        routing.note_leader(shard, &address);
+                    }
+                    return Ok(answer);
+                }
                 Err(error) => error,
             };
             match retry_decision(&error, Idempotency::Idempotent) {

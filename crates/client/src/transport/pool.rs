@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_tls::dial::is_permanent;
+use thalweg_tls::rotation::{Rotation, has_alternatives};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout_at};
 use tonic::transport::{Channel, Endpoint};
@@ -49,11 +51,11 @@ pub(crate) struct Connection {
     pub(crate) address: String,
     link: Link,
     /// Where the pool keeps it; `None` for the node in this process.
-    slot: Option<Arc<OnceCell<Channel>>>,
+    slot: Option<Arc<OnceCell<(Channel, Rotation)>>>,
 }
 
 /// Connections of one kind by address.
-type Slots = Mutex<HashMap<String, Arc<OnceCell<Channel>>>>;
+type Slots = Mutex<HashMap<String, Arc<OnceCell<(Channel, Rotation)>>>>;
 
 /// Connections by address, and the known addresses.
 pub(crate) struct Pool {
@@ -119,7 +121,12 @@ impl Pool {
         tuned: impl FnOnce(Endpoint) -> Endpoint,
     ) -> Result<Connection, Unreachable> {
         let slot = slots.lock().entry(address.to_owned()).or_default().clone();
-        let connected = slot.get_or_try_init(|| open(address, &self.options, tuned)).await.cloned();
+        let opening = || async {
+            let rotation = Rotation::current(address);
+            let opened = open(address, &self.options, tuned).await;
+            opened.map(|channel| (channel, rotation)).inspect_err(|_| rotation.advance(address))
+        };
+        let connected = slot.get_or_try_init(opening).await.map(|(channel, _)| channel.clone());
         *self.trouble.lock() = connected.as_ref().err().cloned();
         Ok(Connection { address: address.to_owned(), link: Link::Socket(connected?), slot: Some(slot) })
     }
@@ -139,11 +146,22 @@ impl Pool {
     /// Removes a broken connection, unless it was replaced already.
     pub(crate) fn forget(&self, connection: &Connection) {
         let Some(broken) = &connection.slot else { return };
+        if let Some((_, rotation)) = broken.get() {
+            rotation.advance(&connection.address);
+        }
         for slots in [&self.slots, &self.watches] {
             let mut slots = slots.lock();
             if slots.get(&connection.address).is_some_and(|slot| Arc::ptr_eq(slot, broken)) {
                 slots.remove(&connection.address);
             }
+        }
+    }
+
+    /// Leaves a node that cannot serve a call, if its address may stand for all nodes.
+    pub(crate) fn leave(&self, connection: &Connection) {
+        let is_only_name = self.known.lock().len() == 1 && connection.address.parse::<SocketAddr>().is_err();
+        if is_only_name || has_alternatives(&connection.address) {
+            self.forget(connection);
         }
     }
 

@@ -10,11 +10,12 @@ use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{
     Ack, Heartbeat, Join, Leased, Release, Revoking, WorkRecord, WorkRequest, WorkResponse, work_request,
 };
+use thalweg_proto::zone::REDIRECT_HEADER;
 use thalweg_types::{Attributes, ShardId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
 use super::inbox::{EndGuard, Inbox};
 use super::leases::Leases;
@@ -22,9 +23,12 @@ use super::{Acknowledgement, GroupBatch, LeaseId, WorkError};
 use crate::client::Client;
 use crate::shard::read::ConsumedRecord;
 use crate::transport::backoff::Backoff;
-use crate::transport::retry::{CATALOG_DELAY_MAX, may_be_outdated};
+use crate::transport::retry::{CATALOG_DELAY_MAX, is_broken_connection, leader_hint, may_be_outdated};
 use crate::transport::stub;
 use crate::user_record::UserRecord;
+
+/// How long a worker asks for no redirect after the node in its zone has failed.
+const REDIRECT_PAUSE: Duration = Duration::from_secs(10);
 
 /// How a call ended.
 enum CallEnd {
@@ -50,16 +54,27 @@ pub(super) async fn run(
     let mut backoff = Backoff::seeded(client.random().seed());
     let (mut refused_since, mut next_address): (Option<Instant>, usize) = (None, 0);
     let (started, mut has_answered) = (Instant::now(), false);
+    let mut redirect = None;
+    let mut redirects_from = started;
     for number in 0.. {
         if done.is_closed() {
             return;
         }
         let addresses = client.pool().addresses();
-        let address = addresses[next_address % addresses.len()].clone();
+        let is_redirected = redirect.is_some();
+        let may_redirect = client.options().zone.is_some() && !is_redirected && Instant::now() >= redirects_from;
+        let address = redirect.take().unwrap_or_else(|| addresses[next_address % addresses.len()].clone());
         *leases.lock() = Leases::of_call(number);
         inbox.change(|pending| pending.lose(|_| true));
-        let mut call =
-            Call { number, inbox: &inbox, leases: &leases, has_joined: false, trouble: None, node_address: None };
+        let mut call = Call {
+            number,
+            may_redirect,
+            inbox: &inbox,
+            leases: &leases,
+            has_joined: false,
+            trouble: None,
+            node_address: None,
+        };
         let error = match call.run(&client, &address, &join, &mut done).await {
             CallEnd::Left => return,
             CallEnd::Failed { error, has_joined, is_answered } => {
@@ -71,6 +86,10 @@ pub(super) async fn run(
                 error
             }
         };
+        redirect = leader_hint(&error).filter(|_| may_redirect);
+        if redirect.is_some() {
+            continue;
+        }
         tracing::debug!(address, %error, "the worker's call ended");
         {
             let mut stats = inbox.stats.lock();
@@ -83,7 +102,10 @@ pub(super) async fn run(
             inbox.end(Some(WorkError::Refused(WireError::new(Reason::Unavailable, text))));
             return;
         }
-        if is_final(&error) {
+        if is_redirected && call.node_address.is_none() {
+            // The advertised address may be unusable from here.
+            redirects_from = Instant::now() + REDIRECT_PAUSE;
+        } else if is_final(&error) {
             // Another node may not have heard of a new stream, group or key yet.
             let since = *refused_since.get_or_insert_with(Instant::now);
             let may_pass = may_be_outdated(error.reason) || error.reason == Reason::GroupNotFound;
@@ -114,12 +136,14 @@ fn is_final(error: &WireError) -> bool {
 
 struct Call<'w> {
     number: u64,
+    /// Whether the node may send the worker to one in the worker's zone.
+    may_redirect: bool,
     inbox: &'w Inbox,
     leases: &'w Mutex<Leases>,
     has_joined: bool,
     /// Why the node cannot read a shard. It is shown while it is kept here.
     trouble: Option<Arc<WireError>>,
-    /// The address that the node advertises, from its first heartbeat.
+    /// The address that the node advertises, from its heartbeats.
     node_address: Option<String>,
 }
 
@@ -131,29 +155,44 @@ impl Call<'_> {
         join: &Join,
         done: &mut mpsc::UnboundedReceiver<Acknowledgement>,
     ) -> CallEnd {
+        let connection = match client.pool().connection(address).await {
+            Ok(connection) => connection,
+            Err(error) => return CallEnd::Failed { error: error.into(), has_joined: false, is_answered: false },
+        };
         let (requests, receiver) = mpsc::unbounded_channel();
         let _ = requests.send(request(work_request::What::Join(join.clone())));
-        let (ended, is_answered) = match open(client, address, receiver).await {
+        let mut work = Request::new(UnboundedReceiverStream::new(receiver));
+        if self.may_redirect {
+            work.metadata_mut().insert(REDIRECT_HEADER, 1.into());
+        }
+        let (status, is_answered) = match stub::groups(client.pool().call_channel(&connection, None)).work(work).await {
             Ok(responses) => {
                 self.inbox.stats.lock().nodes = vec![address.to_owned()];
-                (self.follow(client, join, responses, requests, done).await, true)
+                let Err(status) = self.follow(client, responses.into_inner(), requests, done).await else {
+                    return CallEnd::Left;
+                };
+                (status, true)
             }
-            Err((error, is_answered)) => (Err(error), is_answered),
+            Err(status) => (status, false),
         };
-        match ended {
-            Ok(()) => CallEnd::Left,
-            Err(error) => CallEnd::Failed { error, has_joined: self.has_joined, is_answered },
-        }
+        let is_broken = is_broken_connection(&status);
+        let error = if is_broken {
+            client.pool().forget(&connection);
+            WireError::new(Reason::Unavailable, status.message())
+        } else {
+            client.pool().leave(&connection);
+            WireError::from_status(&status)
+        };
+        CallEnd::Failed { error, has_joined: self.has_joined, is_answered: is_answered || !is_broken }
     }
 
     async fn follow(
         &mut self,
         client: &Client,
-        join: &Join,
         mut responses: Streaming<WorkResponse>,
         requests: mpsc::UnboundedSender<WorkRequest>,
         done: &mut mpsc::UnboundedReceiver<Acknowledgement>,
-    ) -> Result<(), WireError> {
+    ) -> Result<(), Status> {
         // Dropped when the worker leaves, which closes this side of the call.
         let mut requests = Some(requests);
         let send = |requests: Option<&mpsc::UnboundedSender<WorkRequest>>, what| {
@@ -185,15 +224,15 @@ impl Call<'_> {
                         }
                     }
                     Ok(Some(WorkResponse { what: Some(What::Heartbeat(heartbeat)) })) => {
-                        self.note_heartbeat(client, join, heartbeat);
+                        self.note_heartbeat(client, heartbeat);
                         send(requests.as_ref(), work_request::What::Heartbeat(Heartbeat::default()));
                     }
                     Ok(Some(response)) => self.handle(response)?,
                     Ok(None) if requests.is_none() => return Ok(()),
-                    Ok(None) => return Err(WireError::new(Reason::Unavailable, "the node ended the call")),
+                    Ok(None) => return Err(WireError::new(Reason::Unavailable, "the node ended the call").into()),
                     // The node has learnt that the worker leaves, or the successor of the connection will.
                     Err(_) if requests.is_none() => return Ok(()),
-                    Err(status) => return Err(failure(&status)),
+                    Err(status) => return Err(status),
                 },
             }
         }
@@ -212,15 +251,9 @@ impl Call<'_> {
         self.leases.lock().revoke(lease)
     }
 
-    fn note_heartbeat(&mut self, client: &Client, join: &Join, heartbeat: Heartbeat) {
+    fn note_heartbeat(&mut self, client: &Client, heartbeat: Heartbeat) {
         let Heartbeat { problem, lag_ms, unacked_bytes, node_address } = heartbeat;
-        // One name may stand for all nodes. The routing teaches the client their own addresses.
-        if self.node_address.replace(node_address).is_none()
-            && client.pool().addresses().len() == 1
-            && let Ok(stream) = join.stream_name.parse()
-        {
-            client.routing(&stream);
-        }
+        self.node_address = Some(node_address);
         let problem = Some(problem).filter(|problem| !problem.is_empty());
         let mut stats = self.inbox.stats.lock();
         if problem.is_some() && problem != stats.problem {
@@ -235,10 +268,10 @@ impl Call<'_> {
 
     fn handle(&mut self, response: WorkResponse) -> Result<(), WireError> {
         match response.what {
-            Some(What::Leased(Leased { lease, shard, token, .. })) => {
+            Some(What::Leased(Leased { lease, shard, token, ancestors, .. })) => {
                 self.has_joined = true;
                 self.leases.lock().begin(lease, ShardId(shard), token);
-                self.inbox.change(|pending| pending.begin(self.id(lease), ShardId(shard), token));
+                self.inbox.change(|pending| pending.begin(self.id(lease), ShardId(shard), token, ancestors));
             }
             Some(What::Batch(batch)) => {
                 let unknown = || WireError::new(Reason::Internal, "received a batch for an unknown lease");
@@ -273,34 +306,6 @@ impl Call<'_> {
             Some(What::Revoking(_) | What::Heartbeat(_) | What::Committed(_)) | None => {}
         }
         Ok(())
-    }
-}
-
-/// An error comes with whether it is the answer of a node.
-async fn open(
-    client: &Client,
-    address: &str,
-    requests: mpsc::UnboundedReceiver<WorkRequest>,
-) -> Result<Streaming<WorkResponse>, (WireError, bool)> {
-    let connection = client.pool().connection(address).await.map_err(|error| (error.into(), false))?;
-    let mut groups = stub::groups(client.pool().call_channel(&connection, None));
-    match groups.work(UnboundedReceiverStream::new(requests)).await {
-        Ok(response) => Ok(response.into_inner()),
-        Err(status) => {
-            let is_broken = crate::transport::retry::is_broken_connection(&status);
-            if is_broken {
-                client.pool().forget(&connection);
-            }
-            Err((failure(&status), !is_broken))
-        }
-    }
-}
-
-/// A broken connection counts as a node that is not available.
-fn failure(status: &Status) -> WireError {
-    match crate::transport::retry::is_broken_connection(status) {
-        true => WireError::new(Reason::Unavailable, status.message()),
-        false => WireError::from_status(status),
     }
 }
 

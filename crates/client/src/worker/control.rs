@@ -6,6 +6,7 @@ use thalweg_types::ShardId;
 
 use super::GroupBatch;
 use super::inbox::Inbox;
+use super::pending::Batching;
 use crate::Stats;
 
 /// What [`Worker::next_item`](super::Worker::next_item) returns.
@@ -42,11 +43,16 @@ pub enum ShardChange {
     Lost,
 }
 
-/// A handle of a worker, from [`Worker::control`](super::Worker::control). Cheap to clone.
+/// A handle of a worker, from [`Worker::control`](super::Worker::control) or [`Queue::control`](crate::Queue::control).
+/// Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Control(pub(super) Arc<Inbox>);
+pub struct Control(pub(crate) Arc<Inbox>);
 
 impl Control {
+    pub(crate) fn of_queue() -> Control {
+        Control(Arc::new(Inbox::new(Batching::NONE)))
+    }
+
     /// Returns no further records of this shard or, with `None`, of any shard. The worker keeps its shards.
     pub fn pause(&self, shard: Option<ShardId>) {
         self.0.change(|pending| pending.pause(shard));

@@ -9,10 +9,10 @@ use super::{WorkError, WorkItem};
 use crate::Stats;
 
 #[derive(Debug)]
-pub(super) struct Inbox {
+pub(crate) struct Inbox {
     state: Mutex<State>,
     changed: Notify,
-    pub(super) stats: Mutex<Stats>,
+    pub(crate) stats: Mutex<Stats>,
 }
 
 #[derive(Debug)]
@@ -45,14 +45,22 @@ impl Inbox {
         self.changed.notify_waiters();
     }
 
-    pub(super) fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.state.lock().pending.is_all_paused()
     }
 
-    pub(super) async fn resumed(&self) {
+    pub(crate) async fn until_resumed(&self) {
+        self.until(|pending| !pending.is_all_paused()).await;
+    }
+
+    pub(crate) async fn until_stopping(&self) {
+        self.until(Pending::is_stopping).await;
+    }
+
+    async fn until(&self, holds: impl Fn(&Pending) -> bool) {
         loop {
             let changed = self.changed.notified();
-            if !self.is_paused() {
+            if holds(&self.state.lock().pending) {
                 return;
             }
             changed.await;

@@ -3,7 +3,7 @@
 //! Holds: a lease yields `Assigned`, then its batches in order, and then exactly one other event. Only records of leases
 //! that the worker still holds are kept, so they take no more memory than the cluster leaves unacknowledged.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use thalweg_types::ShardId;
@@ -18,6 +18,11 @@ pub(super) struct Batching {
     pub(super) wait_max: Duration,
 }
 
+impl Batching {
+    /// Batches stay as they arrive.
+    pub(super) const NONE: Batching = Batching { records_max: usize::MAX, wait_max: Duration::ZERO };
+}
+
 #[derive(Debug)]
 pub(super) struct Pending {
     batching: Batching,
@@ -25,8 +30,8 @@ pub(super) struct Pending {
     /// Numbers the batches, so that the shards are served in the order of arrival.
     arrivals: u64,
     are_all_paused: bool,
-    /// The shards to which the opposite of `are_all_paused` applies.
-    exceptions: BTreeSet<ShardId>,
+    /// The shards that were paused or resumed by their numbers.
+    paused: BTreeMap<ShardId, bool>,
     is_stopping: bool,
 }
 
@@ -34,6 +39,7 @@ pub(super) struct Pending {
 struct Lease {
     shard: ShardId,
     token: u64,
+    ancestors: Vec<u32>,
     is_announced: bool,
     batches: VecDeque<Waiting>,
     /// The event that follows the batches.
@@ -55,14 +61,17 @@ impl Pending {
             leases: BTreeMap::new(),
             arrivals: 0,
             are_all_paused: false,
-            exceptions: BTreeSet::new(),
+            paused: BTreeMap::new(),
             is_stopping: false,
         }
     }
 
-    pub(super) fn begin(&mut self, id: LeaseId, shard: ShardId, token: u64) {
+    pub(super) fn begin(&mut self, id: LeaseId, shard: ShardId, token: u64, ancestors: Vec<u32>) {
         if !self.is_stopping {
-            self.leases.insert(id, Lease { shard, token, is_announced: false, batches: VecDeque::new(), end: None });
+            self.leases.insert(
+                id,
+                Lease { shard, token, ancestors, is_announced: false, batches: VecDeque::new(), end: None },
+            );
         }
     }
 
@@ -94,7 +103,7 @@ impl Pending {
 
     /// Leaves the records to the shard's next worker, except for a batch that was filling. Returns the end of that batch.
     pub(super) fn revoke(&mut self, id: LeaseId) -> Option<RecordPlace> {
-        let keeps_one = !self.batching.wait_max.is_zero() && !self.is_paused(self.leases.get(&id)?.shard);
+        let keeps_one = !self.batching.wait_max.is_zero() && !self.is_paused(self.leases.get(&id)?);
         let lease = self.leases.get_mut(&id)?;
         if lease.end.is_none() || lease.batches.len() > usize::from(keeps_one) {
             lease.end = Some(ShardChange::Revoked);
@@ -135,26 +144,27 @@ impl Pending {
 
     fn set_paused(&mut self, shard: Option<ShardId>, is_paused: bool) {
         match shard {
-            Some(shard) if is_paused == self.are_all_paused => _ = self.exceptions.remove(&shard),
-            Some(shard) => _ = self.exceptions.insert(shard),
+            Some(shard) => _ = self.paused.insert(shard, is_paused),
             None => {
                 self.are_all_paused = is_paused;
-                self.exceptions.clear();
+                self.paused.clear();
             }
         }
     }
 
-    fn is_paused(&self, shard: ShardId) -> bool {
-        self.are_all_paused != self.exceptions.contains(&shard)
+    /// A shard without a setting of its own has that of its nearest ancestor.
+    fn is_paused(&self, lease: &Lease) -> bool {
+        let mut lineage = std::iter::once(lease.shard).chain(lease.ancestors.iter().copied().map(ShardId));
+        lineage.find_map(|shard| self.paused.get(&shard).copied()).unwrap_or(self.are_all_paused)
     }
 
     pub(super) fn is_all_paused(&self) -> bool {
-        self.are_all_paused && self.exceptions.is_empty()
+        self.are_all_paused && self.paused.values().all(|is_paused| *is_paused)
     }
 
     /// The first batch of each lease that is not paused. A pause does not delay a handover.
     fn firsts(&self) -> impl Iterator<Item = &Waiting> {
-        let runs = |lease: &&Lease| !self.is_paused(lease.shard) || lease.end == Some(ShardChange::Revoked);
+        let runs = |lease: &&Lease| !self.is_paused(lease) || lease.end == Some(ShardChange::Revoked);
         self.leases.values().filter(runs).filter_map(|lease| lease.batches.front())
     }
 
@@ -203,7 +213,7 @@ mod tests {
             sub_sequence_numbers,
             attributes,
         };
-        pending.begin(lease, ShardId(0), 1);
+        pending.begin(lease, ShardId(0), 1, Vec::new());
         pending.push(batch, now);
     }
 

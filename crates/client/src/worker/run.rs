@@ -142,7 +142,7 @@ impl<E> Run<E> {
                     None => is_stopping = true,
                 },
                 () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
-                () = self.worker.inbox.resumed(), if is_paused => {}
+                () = self.worker.inbox.until_resumed(), if is_paused => {}
                 () = &mut stop, if !is_stopping => is_stopping = true,
             }
             if is_stopping {

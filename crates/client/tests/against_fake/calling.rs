@@ -7,6 +7,8 @@ use thalweg_client::{
     Options, Position, ProduceError, ReadOptions, Reason, Record, Refusal, Secret, ShardId, ShardLimits, ShardStart,
     StreamId, StreamMode, StreamName, StreamPatch, wire,
 };
+use thalweg_proto::v1::ProducerTag;
+use thalweg_types::BatchBuilder;
 use tokio::time::Instant;
 
 use crate::fake::Fake;
@@ -249,4 +251,32 @@ async fn a_request_is_not_sent_to_a_node_that_would_ignore_one_of_its_fields() {
         assert_eq!(refused.reason(), Some(Reason::InUse), "{refused}");
         assert!(refused.to_string().contains("not all nodes are upgraded"), "{refused}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hint_at_a_silent_former_leader_delays_only_one_call() {
+    let fake = Fake::start(1);
+    fake.change(|world| world.move_leader(0, 1));
+    let client = fake.client();
+    let mut batch = BatchBuilder::with_capacity(64);
+    batch.push(&Record::new("k", "v")).unwrap();
+    let batch = batch.finish().unwrap();
+    let append = async |sequence| {
+        let began = Instant::now();
+        let tag = ProducerTag { producer_id: vec![1; 16].into(), sequence, ..ProducerTag::default() };
+        client.append_numbered(&stream(), ShardId(0), &batch, &tag, Duration::from_secs(30)).await.unwrap();
+        began.elapsed()
+    };
+    append(1).await;
+    // The client's image keeps naming node 1.
+    fake.change(|world| {
+        world.heard_last = Some(world.image());
+        world.cut_off = vec![1, 2, 3];
+        world.move_leader(0, 2);
+    });
+    append(2).await;
+    fake.change(|world| world.move_leader(0, 1));
+    fake.network.freeze(2);
+    assert!(append(3).await > Duration::from_secs(1));
+    assert!(append(4).await < Duration::from_millis(100));
 }

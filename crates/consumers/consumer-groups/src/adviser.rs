@@ -175,7 +175,7 @@ impl AdviserApi {
         group.read_cursors(&self.context, &image).await;
         let held: BTreeSet<ShardId> = request.held_shards.iter().copied().map(ShardId).collect();
         let report = Report {
-            member: request.member,
+            member: request.member.clone(),
             call: CallId { began_ms: request.call_began_ms, number: request.call_id },
             state,
             shards_max: if request.max_shards == 0 { usize::MAX } else { request.max_shards as usize },
@@ -183,6 +183,7 @@ impl AdviserApi {
             order: request.held_shards.into_iter().map(ShardId).collect(),
             one_process: request.one_process,
             oldest_unacked_ms: request.oldest_unacked_ms,
+            stalled_ms: request.stalled_ms,
             node_address: request.address,
             problem: request.problem,
         };
@@ -201,6 +202,7 @@ impl AdviserApi {
                 replaced: false,
                 only_free: !state.members.may_take_over(&(&shards - &held), now),
                 unavailable_shards,
+                awaits_earlier_call: state.members.has_closing_call(&request.member),
             },
             Advice::Replaced => AdviseResponse { replaced: true, ..AdviseResponse::default() },
         })

@@ -51,6 +51,7 @@ pub(crate) struct Report {
     /// Whether the member's name ends with its process, so that no later worker has it.
     pub(crate) one_process: bool,
     pub(crate) oldest_unacked_ms: u64,
+    pub(crate) stalled_ms: Option<u64>,
     pub(crate) node_address: String,
     /// What keeps a member that is a node from its work.
     pub(crate) problem: String,
@@ -139,6 +140,7 @@ impl Members {
             order: Vec::new(),
             one_process: false,
             oldest_unacked_ms: 0,
+            stalled_ms: None,
             node_address: String::new(),
             problem: String::new(),
         };
@@ -220,6 +222,11 @@ impl Members {
         !self.is_new(now) && !claims.iter().any(is_protected)
     }
 
+    /// Whether an earlier call of this member still holds shards.
+    pub(crate) fn has_closing_call(&self, member: &str) -> bool {
+        self.closing.keys().any(|(name, _)| name == member)
+    }
+
     fn note_closing(&mut self, report: &Report, heard: Instant) {
         if !report.held.is_empty() {
             let until = heard + if report.state == MemberState::Working { HOLD_REPLACED } else { HOLD };
@@ -293,6 +300,7 @@ impl Members {
             shards: member.report.held.iter().map(|shard| shard.0).collect(),
             joined_ms: member.report.call.began_ms,
             oldest_unacked_ms: member.report.oldest_unacked_ms,
+            stalled_ms: member.report.stalled_ms,
             node_address: member.report.node_address.clone(),
             problem: member.report.problem.clone(),
             ..GroupMember::default()

@@ -44,6 +44,8 @@ pub struct HeldShard {
     pub done: Option<SequenceNumber>,
     /// What this node or the one before it is about to do.
     pub note: Bytes,
+    /// Identifies the destination that received the record at `done`; 0 if unknown.
+    pub destination: u64,
     /// How much of `done` is replicated.
     saved: Option<SequenceNumber>,
     token: u64,
@@ -73,6 +75,8 @@ pub struct Progress {
     pub done: Option<SequenceNumber>,
     /// The new note.
     pub note: Bytes,
+    /// The new [`HeldShard::destination`]; `None` keeps it.
+    pub destination: Option<u64>,
     /// Whether the shard is closed, and `done` is its last record.
     pub is_finished: bool,
 }
@@ -140,8 +144,8 @@ impl NodeMember {
         self.state.lock().image.group.clone()
     }
 
-    /// The last records that are done in the nearest ancestors of these shards that have any.
-    pub async fn done_before(&self, mut shards: Vec<ShardId>) -> Result<Vec<SequenceNumber>, MemberError> {
+    /// The last records that are done in the nearest ancestors of these shards that have any, with their destinations.
+    pub async fn done_before(&self, mut shards: Vec<ShardId>) -> Result<Vec<(SequenceNumber, u64)>, MemberError> {
         let image = self.state.lock().image.clone();
         let mut asked = BTreeSet::new();
         let mut found = Vec::new();
@@ -151,8 +155,9 @@ impl NodeMember {
                     continue;
                 }
                 let described = self.context.cursors(&image.stream.name).describe(image.cursor_request(parent)).await;
-                match described.map_err(MemberError::Shard)?.cursor.and_then(|cursor| cursor.done.parse().ok()) {
-                    Some(done) => found.push(done),
+                let cursor = described.map_err(MemberError::Shard)?.cursor.unwrap_or_default();
+                match cursor.done.parse().ok() {
+                    Some(done) => found.push((done, cursor.note.unwrap_or_default().destination)),
                     None => shards.push(parent),
                 }
             }
@@ -311,7 +316,7 @@ impl NodeMember {
 
     async fn release(&self, shards: Vec<(ShardId, HeldShard)>) {
         let releases = shards.into_iter().map(|(shard, held)| async move {
-            let progress = Progress { done: held.done, note: held.note.clone(), is_finished: false };
+            let progress = Progress { done: held.done, note: held.note.clone(), ..Progress::default() };
             let released = self.advance(shard, &held, progress, true).await;
             if let Err(error) = released {
                 tracing::debug!(%shard, %error, "cannot release a shard");
@@ -331,7 +336,8 @@ impl NodeMember {
         progress: Progress,
         release: bool,
     ) -> Result<(), MemberError> {
-        let Progress { done, note, is_finished } = progress;
+        let Progress { done, note, destination, is_finished } = progress;
+        let destination = destination.unwrap_or(held.destination);
         let (request, stream, timeout) = {
             let mut state = self.state.lock();
             let state = &mut *state;
@@ -353,7 +359,7 @@ impl NodeMember {
                 release,
                 finish: is_finished,
                 // The note of a shard that is given back is for its next owner.
-                note: (!release).then(|| CursorNote { number, text: note.clone() }),
+                note: (!release).then(|| CursorNote { number, text: note.clone(), destination }),
                 counts: Some((&present.counts).into()),
             };
             // A failed save drops the shard, and with it a position that only this node knows.
@@ -373,6 +379,7 @@ impl NodeMember {
                 if let Some(held) = state.held.get_mut(&shard).filter(|held| is_same(held)) {
                     (held.done, held.note) = (done.max(held.done), note);
                     held.saved = done.max(held.saved);
+                    held.destination = destination;
                 }
             }
             Err(error) => {
@@ -415,6 +422,7 @@ impl NodeMember {
             finished_shards: state.finished.iter().map(|shard| shard.0).collect(),
             state: member_state.into(),
             oldest_unacked_ms: 0,
+            stalled_ms: None,
             address: self.context.parts.address.clone(),
             one_process: false,
             revision: state.image.revision,
@@ -453,13 +461,14 @@ impl HeldShard {
     }
 
     fn of(cursor: &Cursor) -> HeldShard {
-        let CursorNote { number: note_number, text: note } = cursor.note.clone().unwrap_or_default();
+        let CursorNote { number: note_number, text: note, destination } = cursor.note.clone().unwrap_or_default();
         let counts = reader_counts(cursor.counts.as_ref());
         let done = cursor.done.parse().ok();
         HeldShard {
             done,
             saved: done,
             note,
+            destination,
             token: cursor.token,
             note_number,
             is_unwanted: false,

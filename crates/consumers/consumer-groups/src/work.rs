@@ -13,7 +13,6 @@ mod checkpoint;
 mod credit;
 mod delivery;
 mod lease;
-mod outages;
 mod outbox;
 mod progress;
 mod session;

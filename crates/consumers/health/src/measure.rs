@@ -142,7 +142,10 @@ fn of_members(members: Vec<GroupMember>) -> ReaderFacts {
     ReaderFacts {
         workers: Some(working().count() as u32),
         problem: failing.map(|member| member.problem.clone()).unwrap_or_default(),
-        oldest_unacked_ms: working().map(|member| member.oldest_unacked_ms).max().unwrap_or(0),
+        oldest_unacked_ms: working()
+            .map(|member| member.stalled_ms.unwrap_or(member.oldest_unacked_ms))
+            .max()
+            .unwrap_or(0),
         ..ReaderFacts::default()
     }
 }

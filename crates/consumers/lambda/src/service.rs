@@ -10,6 +10,7 @@ use futures::stream::BoxStream;
 use reqwest::Url;
 use thalweg_catalog::{Catalog, CatalogOperation, Secret};
 use thalweg_client::functions::Taken;
+use thalweg_client::internal::CallsEnd;
 use thalweg_jobs::JobAdmin;
 use thalweg_node_handles::{ChangeCatalog, NodeHandles};
 use thalweg_proto::errors::{Reason, WireError};
@@ -37,7 +38,7 @@ pub struct FunctionApi {
     /// Only for what all that came with jobs has in common.
     jobs: JobAdmin,
     change: ChangeCatalog,
-    calls_end: watch::Receiver<Option<&'static str>>,
+    calls_end: watch::Receiver<Option<CallsEnd>>,
 }
 
 /// The public service for functions.
@@ -135,7 +136,7 @@ impl FunctionService for FunctionApi {
 
     async fn put_function(&self, request: Request<PutFunctionRequest>) -> Answer<PutFunctionResponse> {
         let permit = CallerPermit::of(&request);
-        let PutFunctionRequest { function, secret } = request.into_inner();
+        let PutFunctionRequest { function, secret, expected_version } = request.into_inner();
         let mut function = function.unwrap_or_default();
         let stored = self.catalog().function(&function.name).and_then(|stored| stored.url.clone()).unwrap_or_default();
         function.url = unmasked_address(function.url, &stored).map_err(|error| invalid(error.to_string()))?;
@@ -145,7 +146,8 @@ impl FunctionService for FunctionApi {
         }
         self.jobs.must_be_upgraded().await?;
         let name = function.name.clone();
-        (self.change)(CatalogOperation::PutFunction { function: Box::new(function) }).await?;
+        let put = CatalogOperation::PutFunction { function: Box::new(function) };
+        (self.change)(put.expecting(expected_version, self.catalog().feature_level())).await?;
         Ok(Response::new(PutFunctionResponse { function: self.message_of(&name, &permit).await? }))
     }
 
@@ -193,7 +195,7 @@ impl FunctionService for FunctionApi {
         let sent_away = async { calls_end.wait_for(Option::is_some).await.map_or(None, |why| *why) };
         let taken = tokio::select! {
             taken = self.dispatcher.take(&name, forwarded) => taken?,
-            Some(why) = sent_away => return Err(WireError::new(Reason::Unavailable, format!("this node {why}")).into()),
+            Some(why) = sent_away => return Err(WireError::from(why).into()),
         };
         let Some(Taken { invocation, over }) = taken else {
             return Ok(Response::new(futures::stream::empty().boxed()));

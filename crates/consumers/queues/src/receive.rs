@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::VISIBILITY_MS_MAX;
-use thalweg_client::internal::KeyProblem;
+use thalweg_client::internal::{CallsEnd, KeyProblem};
 use thalweg_client::{CallError, UserRecord};
 use thalweg_proto::attributes;
 use thalweg_proto::errors::{Reason, WireError};
@@ -96,8 +96,8 @@ impl QueueApi {
             }
             if is_late || Instant::now() >= deadline {
                 // After an empty response, the worker would stay here. A node that stops closes the connection instead.
-                if let Some(why) = calls_end.borrow().filter(|why| why.contains("cut off")) {
-                    return Err(WireError::new(Reason::Unavailable, format!("this node {why}: retry on another node")));
+                if *calls_end.borrow() == Some(CallsEnd::CutOff) {
+                    return Err(CallsEnd::CutOff.into());
                 }
                 return key_error.map_or_else(|| Ok(respond(Vec::new())), Err);
             }

@@ -108,7 +108,7 @@ async fn trouble_of_the_node_makes_producers_send_again() {
     let gateway = gateway().with_stop(stop.subscribe());
     let answer = gateway.serve(silent_upload()).await;
     assert_eq!(gateway.video_counts().uploads, 1);
-    stop.send_replace(Some("is shutting down"));
+    stop.send_replace(Some(thalweg_client::internal::CallsEnd::Stopping));
     assert_eq!(text(answer).await, ack::error(ErrorId::Archival, None));
     let counts = gateway.video_counts();
     assert_eq!((counts.uploads, counts.upload_errors().last()), (0, Some((5001, 1))));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use thalweg_client::internal::CallsEnd;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -15,7 +16,7 @@ const PAUSE_WITHOUT_LEADERS: Duration = Duration::from_secs(5);
 const PAUSE_WITH_SOME_LEADERS: Duration = Duration::from_secs(60);
 
 /// Why this node ends the long calls of its clients, while it does: it stops, or it is [cut off](Isolation).
-pub(super) fn watch(core: &Core) -> watch::Receiver<Option<&'static str>> {
+pub(super) fn watch(core: &Core) -> watch::Receiver<Option<CallsEnd>> {
     let (sender, receiver) = watch::channel(None);
     let isolation = core.checks().isolation();
     let mut stopping = core.stopping();
@@ -25,14 +26,14 @@ pub(super) fn watch(core: &Core) -> watch::Receiver<Option<&'static str>> {
             () = sender.closed() => {}
             () = end_calls_while_cut_off(isolation, &sender) => {}
         }
-        sender.send_replace(Some("is shutting down"));
+        sender.send_replace(Some(CallsEnd::Stopping));
     });
     receiver
 }
 
-async fn end_calls_while_cut_off(mut isolation: watch::Receiver<Isolation>, why: &watch::Sender<Option<&'static str>>) {
+async fn end_calls_while_cut_off(mut isolation: watch::Receiver<Isolation>, why: &watch::Sender<Option<CallsEnd>>) {
     while let Ok(degree) = isolation.wait_for(Isolation::sends_clients_away).await.map(|degree| *degree) {
-        why.send_replace(Some("is cut off from the other nodes"));
+        why.send_replace(Some(CallsEnd::CutOff));
         sleep(REFUSAL).await;
         why.send_replace(None);
         let pause = if degree == Isolation::Total { PAUSE_WITHOUT_LEADERS } else { PAUSE_WITH_SOME_LEADERS };

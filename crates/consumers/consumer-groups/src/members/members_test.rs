@@ -28,6 +28,7 @@ fn report(member: &str, began_ms: u64, held: &[u32]) -> Report {
         order: held.iter().copied().map(ShardId).collect(),
         one_process: false,
         oldest_unacked_ms: 0,
+        stalled_ms: None,
         node_address: String::new(),
         problem: String::new(),
     }

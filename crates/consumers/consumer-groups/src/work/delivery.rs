@@ -7,13 +7,13 @@ use std::pin::pin;
 use std::time::Duration;
 
 use thalweg_client::internal::{limit_paging, while_delivering};
-use thalweg_client::{GroupStart, HashRange, Position, ReadPage, TailError, TailOptions, UnopenedBatch, UserRecord};
+use thalweg_client::{HashRange, Position, ReadPage, TailError, TailOptions, UnopenedBatch, UserRecord};
 use thalweg_proto::attributes;
 use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{Batch, Flush, WorkRecord};
 use thalweg_quotas::Flow;
 use thalweg_sql_filter::Filter;
-use thalweg_types::{BatchError, BatchSummary, SequenceNumber, UnixMillis};
+use thalweg_types::{BatchError, BatchSummary, SequenceNumber};
 use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
@@ -163,9 +163,6 @@ impl Lease {
         millis_behind_latest: u64,
     ) -> Result<(), BatchError> {
         let newest = waiting.back().map_or(0, |batch| batch.arrived.0);
-        while let Some(early) = waiting.pop_front_if(|batch| self.is_early(batch.arrived)) {
-            self.deliver(early.open_with_headers()?, None, millis_behind_latest).await;
-        }
         while let Some(first) = waiting.front() {
             let Some(room) = self.outbox.room.unless_stalled(first.bytes(), self.next_room(&waiting)).await else {
                 // Single records fit into the share of their shard even if another shard keeps all common room.
@@ -207,12 +204,6 @@ impl Lease {
         // Sent under the lock, so that no batch comes after a message that revokes the lease.
         batch.into_iter().for_each(|batch| self.outbox.send(What::Batch(batch)));
         true
-    }
-
-    /// Whether a record precedes the group's start. For a time in the future, a shard is read from its current end.
-    fn is_early(&self, arrived: UnixMillis) -> bool {
-        let group = &self.image.group;
-        matches!(group.start, GroupStart::At(start) if arrived < start) && !group.shard_starts.contains_key(&self.shard)
     }
 
     fn flush(&self, is_shard_end: bool) {
@@ -264,7 +255,7 @@ impl Lease {
     fn prepare(&self, record: UserRecord, range: &HashRange, filter: Option<&Filter>, prepared: &mut Vec<Prepared>) {
         let (number, before) = (record.sequence_number, prepared.len());
         let mut add = |record: UserRecord| {
-            if !self.is_early(record.arrived) && filter.is_none_or(|filter| filter.passes(record.view())) {
+            if filter.is_none_or(|filter| filter.passes(record.view())) {
                 prepared.push(self.sized(record));
             }
         };

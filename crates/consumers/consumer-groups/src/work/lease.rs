@@ -3,6 +3,7 @@
 //!
 //! Holds: nothing is delivered before the shard's log names the member as the owner, and nothing after a stop.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -21,6 +22,9 @@ use super::progress::{Due, NotDelivered, Progress, Stop};
 use crate::claim::claim;
 use crate::context::{ConsumerGroupImage, Context};
 use crate::save::SaveError;
+
+/// The most ancestors that a `Leased` message names.
+const ANCESTORS_MAX: usize = 64;
 
 pub(super) struct Lease {
     pub(super) context: Arc<Context>,
@@ -71,11 +75,22 @@ impl Lease {
         }
         self.context.parts.counts.count(&self.image, |counts| counts.begun += 1);
         let (shard, token, position) = (self.shard.0, claimed.token, claimed.done.clone());
-        self.outbox.send(What::Leased(Leased { lease: self.id, shard, token, position }));
+        self.outbox.send(What::Leased(Leased { lease: self.id, shard, token, position, ancestors: self.ancestors() }));
         let end = self.checkpointer().run(done, self.follow(done), |due| self.save(&claimed, due)).await;
         self.log_end(token, &end);
         self.outbox.room.give_back(self.progress.lock().end());
         end
+    }
+
+    /// Newest first. A client that has paused a shard also pauses its descendants.
+    fn ancestors(&self) -> Vec<u32> {
+        let mut unvisited = BTreeSet::from([self.shard]);
+        let lineage = std::iter::from_fn(|| {
+            let shard = unvisited.pop_last()?;
+            unvisited.extend(self.image.stream.parents_of(shard).into_iter().map(|parent| parent.id));
+            Some(shard.0)
+        });
+        lineage.skip(1).take(ANCESTORS_MAX).collect()
     }
 
     fn checkpointer(&self) -> Checkpointer<'_> {

@@ -233,9 +233,14 @@ impl Progress {
         }
     }
 
+    /// How long the oldest delivered record has been waiting.
+    pub(super) fn oldest_unacked(&self, now: Instant) -> Duration {
+        self.unacked.front().map_or(Duration::ZERO, |delivered| now.duration_since(delivered.at))
+    }
+
     /// How long the oldest delivered record has been the next one to acknowledge. Records are delivered in advance, so their
     /// age would make a slow worker look stuck. It is as exact as the calls are frequent.
-    pub(super) fn oldest_unacked(&mut self, now: Instant) -> Duration {
+    pub(super) fn stalled(&mut self, now: Instant) -> Duration {
         if self.acknowledged > self.last_progress.map_or(0, |(count, _)| count) {
             self.last_progress = Some((self.acknowledged, now));
         }
@@ -290,11 +295,12 @@ mod tests {
         let start = Instant::now();
         let minute = Duration::from_secs(60);
         let mut progress = delivered(&[3, 4, 7], start);
-        assert_eq!(progress.oldest_unacked(start + minute), minute);
+        assert_eq!(progress.stalled(start + minute), minute);
         progress.acknowledge(place(3)).unwrap();
-        assert_eq!(progress.oldest_unacked(start + 2 * minute), Duration::ZERO);
+        assert_eq!(progress.stalled(start + 2 * minute), Duration::ZERO);
+        assert_eq!(progress.oldest_unacked(start + 2 * minute), 2 * minute);
         progress.acknowledge(place(3)).unwrap();
-        assert_eq!(progress.oldest_unacked(start + 3 * minute), minute, "a repeated acknowledgement is no progress");
+        assert_eq!(progress.stalled(start + 3 * minute), minute, "a repeated acknowledgement is no progress");
     }
 
     #[tokio::test(start_paused = true)]

@@ -9,6 +9,7 @@ use std::time::Duration;
 use thalweg_access::Flow;
 use thalweg_aws_protocol::{ApiError, ErrorKind, Operation, Struct, Value};
 use thalweg_client::Rejection;
+use thalweg_client::internal::CallsEnd;
 use thalweg_client::queue::ReceivedRecord;
 use thalweg_memory::{Budget, Share};
 use thalweg_types::UnixMillis;
@@ -46,7 +47,7 @@ pub(crate) struct LongPolls {
     /// A permit for each call that may begin.
     pub(crate) free: Share,
     /// Why the node ends long calls, while it does.
-    pub(crate) stop: watch::Receiver<Option<&'static str>>,
+    pub(crate) stop: watch::Receiver<Option<CallsEnd>>,
 }
 
 impl LongPolls {

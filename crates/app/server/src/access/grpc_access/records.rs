@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use thalweg_access::{ADMINISTER, Access, AuditedCall, Caller, NamedUse, OneOf, READ_RECORDS, Validity};
+use thalweg_access::{ADMINISTER, Access, AuditedCall, Caller, NamedUse, OneOf, READ_RECORDS, Validity, expiry_of};
 use thalweg_controller::ClusterImage;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{Permit, RecordUse, Shown};
-use thalweg_types::StreamId;
+use thalweg_types::{StreamId, UnixMillis};
 use tokio::sync::watch;
 
 /// Decides by the access key of one call.
@@ -80,6 +80,10 @@ impl Permit for RecordPermit {
             self.access.audit_about(&call, Some(&format!("group {name}")), Err(&refusal.to_string()));
             super::refused(refusal)
         })
+    }
+
+    fn expiry(&self) -> Option<UnixMillis> {
+        expiry_of(&self.image.borrow().catalog, self.caller.signer())
     }
 
     fn covers(&self, shown: Shown<'_>) -> bool {
