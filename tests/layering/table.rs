@@ -149,6 +149,7 @@ pub(crate) const TABLE: &[Row] = &[
         floor: 3,
         uses: &[
             "types",
+            "catalog",
             "input",
             "aws-protocol",
             "formats",
@@ -169,7 +170,19 @@ pub(crate) const TABLE: &[Row] = &[
     Row {
         name: "console",
         floor: 3,
-        uses: &["types", "input", "catalog", "proto", "sql-filter", "access", "client", "schedules", "memory", "video"],
+        uses: &[
+            "types",
+            "input",
+            "catalog",
+            "proto",
+            "sql-filter",
+            "access",
+            "client",
+            "node-handles",
+            "schedules",
+            "memory",
+            "video",
+        ],
     },
     Row {
         name: "sql",

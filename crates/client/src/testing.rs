@@ -45,6 +45,8 @@ pub(crate) fn image(revision: u64, shards: Vec<ShardDescription>) -> Image {
         consumer_count: 0,
         replicas: None,
         encryption: Default::default(),
+        trimmed_until: None,
+        retention_grace: None,
     };
     let nodes: BTreeMap<_, _> = (1..=3).map(|id| (NodeId(id), format!("n{id}:1"))).collect();
     Image::new(revision, stream, shards, nodes)

@@ -86,7 +86,7 @@ impl Quotas {
         to
     }
 
-    async fn change(&self, change: QuotaChange) -> Result<(), WireError> {
+    async fn change(&self, change: QuotaChange, expected_version: Option<u64>) -> Result<(), WireError> {
         if !self.node.has_level(FeatureLevel::OWNERSHIP).await {
             return Err(not_upgraded(Reason::InUse, "quotas"));
         }
@@ -95,7 +95,8 @@ impl Quotas {
                         promote this cluster first with `thalweg standby open`";
             return Err(WireError::new(Reason::InUse, text));
         }
-        (self.node.change)(CatalogOperation::ChangeQuota(change)).await.map(drop)
+        let level = self.access.catalog().feature_level();
+        (self.node.change)(CatalogOperation::ChangeQuota(change).expecting(expected_version, level)).await.map(drop)
     }
 
     fn usage(&self, catalog: &Catalog, quota: &Quota, permit: &CallerPermit, meter: &Meter) -> QuotaUsage {
@@ -120,6 +121,7 @@ impl Quotas {
             streams,
             shards,
             warning,
+            version: quota.version(),
             applies_to_caller: !meter.is_exempt() && quota.access_key().is_none_or(|id| meter.key() == Some(id)),
         }
     }
@@ -143,16 +145,17 @@ type Answer<T> = Result<Response<T>, Status>;
 #[tonic::async_trait]
 impl QuotaService for Quotas {
     async fn put_quota(&self, request: Request<PutQuotaRequest>) -> Answer<PutQuotaResponse> {
-        let quota = quotas::quota(request.into_inner().quota)?;
+        let PutQuotaRequest { quota, expected_version } = request.into_inner();
+        let quota = quotas::quota(quota)?;
         if quota.access_key().is_some() && self.access.auth() != Auth::Required {
             return Err(WireError::new(Reason::InvalidArgument, KEYS_NOT_REQUIRED).into());
         }
-        self.change(QuotaChange::Put(Box::new(quota))).await?;
+        self.change(QuotaChange::Put(Box::new(quota)), expected_version).await?;
         Ok(Response::new(PutQuotaResponse {}))
     }
 
     async fn delete_quota(&self, request: Request<DeleteQuotaRequest>) -> Answer<DeleteQuotaResponse> {
-        self.change(QuotaChange::Delete(request.into_inner().name)).await?;
+        self.change(QuotaChange::Delete(request.into_inner().name), None).await?;
         Ok(Response::new(DeleteQuotaResponse {}))
     }
 

@@ -19,6 +19,7 @@ use crate::encryption::keys::{EncryptionMode, NamedKey};
 use crate::revisions::summary::{ShardPlace, Summary};
 use crate::settings::fan_out::Retired;
 use crate::settings::key_files::KeyFiles;
+use crate::settings::logouts::Logouts;
 use crate::streams::index::Streams;
 use crate::{
     AccessKey, AccountSettings, BackupSchedule, Demands, FeatureLevel, FormerSecret, Function, Movement, Node,
@@ -48,6 +49,8 @@ pub struct Catalog {
     pub(crate) access_keys: OrdMap<String, Arc<AccessKey>>,
     #[serde(default, skip_serializing_if = "KeyFiles::is_empty")]
     pub(crate) key_files: Arc<KeyFiles>,
+    #[serde(default, skip_serializing_if = "Logouts::is_empty")]
+    pub(crate) logouts: Arc<Logouts>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) places: OrdMap<String, Arc<Place>>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
@@ -135,6 +138,7 @@ impl Default for Catalog {
             account: AccountSettings::default(),
             access_keys: OrdMap::new(),
             key_files: Arc::default(),
+            logouts: Arc::default(),
             places: OrdMap::new(),
             schemas: OrdMap::new(),
             functions: OrdMap::new(),

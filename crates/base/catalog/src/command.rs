@@ -405,6 +405,10 @@ pub enum Command {
         /// The command to apply.
         command: Box<Command>,
     },
+    /// Applies a command only if the resource that it changes has this version.
+    IfVersion(u64, Box<Command>),
+    /// Applies all of these changes of settings, or none.
+    Together(Vec<Command>),
 
     /// Starts a split or merge. The children are created in state Opening.
     PlanReshard {

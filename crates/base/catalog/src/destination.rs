@@ -2,6 +2,8 @@
 
 use thalweg_types::trim_invisible;
 
+use crate::FeatureLevel;
+
 /// The kind of an address, by its scheme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -32,9 +34,27 @@ impl DestinationKind {
     pub fn is_table(self) -> bool {
         matches!(self, DestinationKind::Postgres | DestinationKind::Iceberg)
     }
+}
 
-    /// Whether a delivery can load the compacted records of a topic. A load may have to start again, so rows need a key.
-    pub fn loads_compacted(self, has_key: bool, has_function: bool) -> bool {
-        self == DestinationKind::Postgres && has_key && !has_function
+/// What decides whether a delivery can load the compacted records of a topic.
+#[derive(Clone, Copy, Debug)]
+pub struct DeliveryShape {
+    /// Where it delivers to.
+    pub to: DestinationKind,
+    /// Whether its rows have a key.
+    pub has_key: bool,
+    /// Whether a function transforms its records.
+    pub has_function: bool,
+    /// The feature level of its cluster.
+    pub level: FeatureLevel,
+}
+
+impl DeliveryShape {
+    /// A load may have to start again, so rows need a key.
+    pub(crate) fn loads_compacted(self) -> bool {
+        self.level >= FeatureLevel::COMPACTED_LOADS
+            && self.to == DestinationKind::Postgres
+            && self.has_key
+            && !self.has_function
     }
 }

@@ -97,10 +97,13 @@ impl EventLog {
         {
             caller = Some(self.reshard_callers.swap_remove(place).1);
         }
-        let kind = command.event(before, after, applied).filter(|kind| !self.repeats(kind, at));
-        let Some(kind) = kind else { return false };
-        self.write(kind, Proposed { at, caller });
-        true
+        let written = self.written;
+        for kind in command.steps().iter().filter_map(|step| step.event(before, after, applied)) {
+            if !self.repeats(&kind, at) {
+                self.write(kind, Proposed { at, caller: caller.clone() });
+            }
+        }
+        self.written > written
     }
 
     /// Whether the same was recorded a short time ago. The nodes that lead the shards of a consumer group notice its

@@ -63,7 +63,7 @@ mod streams;
 pub use apply::{Applied, Losses, Outcome, Survivors};
 pub use catalog::{Catalog, Cluster, FormerCluster};
 pub use command::{Command, NewStream, ReplicasSeen, ReshardCause, ReshardKind, RetentionChange};
-pub use destination::DestinationKind;
+pub use destination::{DeliveryShape, DestinationKind};
 pub use encryption::keys::{EncryptionChange, EncryptionMode, KeyRotation, KmsKey};
 pub use encryption::node_keys::{KeyLines, NodeKeyFiles, NodeKeys};
 pub use encryption::status::{EncryptionStatus, EncryptionSummary, KeyStatus};

@@ -169,6 +169,10 @@ pub enum CatalogOperation {
     UpdateAccount { patch: AccountPatch },
     /// Any of these operations on one stream, unless the stream was deleted and created again in the meantime.
     OfIncarnation { stream: StreamName, id: StreamId, operation: Box<CatalogOperation> },
+    /// See [`CatalogOperation::expecting`].
+    IfVersion(u64, Box<CatalogOperation>),
+    /// See [`CatalogOperation::together`].
+    Together(Vec<CatalogOperation>),
 }
 
 impl CatalogOperation {
@@ -243,7 +247,10 @@ impl CatalogOperation {
             CatalogOperation::ChangeJob { change, .. } => {
                 !matches!(**change, JobChange::Define { .. } | JobChange::Report(_))
             }
-            CatalogOperation::OfIncarnation { operation, .. } => operation.is_idempotent(),
+            CatalogOperation::OfIncarnation { operation, .. } | CatalogOperation::IfVersion(_, operation) => {
+                operation.is_idempotent()
+            }
+            CatalogOperation::Together(steps) => steps.iter().all(CatalogOperation::is_idempotent),
             CatalogOperation::CreateStream(_)
             | CatalogOperation::DeleteStream { .. }
             | CatalogOperation::SplitShard { .. }
@@ -267,7 +274,10 @@ impl CatalogOperation {
         match self {
             CatalogOperation::SetRetention { .. } => true,
             CatalogOperation::UpdateStream { patch, .. } => patch.retention_hours().is_some(),
-            CatalogOperation::OfIncarnation { operation, .. } => operation.gives_up_by_time(),
+            CatalogOperation::OfIncarnation { operation, .. } | CatalogOperation::IfVersion(_, operation) => {
+                operation.gives_up_by_time()
+            }
+            CatalogOperation::Together(steps) => steps.iter().any(CatalogOperation::gives_up_by_time),
             _ => false,
         }
     }
@@ -398,6 +408,12 @@ impl CatalogOperation {
             CatalogOperation::DeleteAccessKey { id } => Command::DeleteAccessKey { id },
             CatalogOperation::ReplaceSecret { secret } => Command::ReplaceSecret { secret, now },
             CatalogOperation::UpdateAccount { patch } => Command::UpdateAccount { patch, now },
+            CatalogOperation::IfVersion(version, operation) => {
+                Command::IfVersion(version, Box::new(operation.command(catalog, now, seed)?))
+            }
+            CatalogOperation::Together(steps) => {
+                Command::Together(steps.iter().map(|step| step.command(catalog, now, seed)).collect::<Result<_, _>>()?)
+            }
             CatalogOperation::OfIncarnation { stream, id, operation } => {
                 let command = Box::new(operation.command(catalog, now, seed)?);
                 Command::OfIncarnation { stream, id, command }

@@ -177,6 +177,8 @@ pub enum Refusal {
     NotVideo { stream: StreamName },
     #[error("the stream is at version {version}, not {seen}: describe it again, and retry with the current version")]
     VideoVersion { seen: u64, version: u64 },
+    #[error("another request has changed it in the meantime: read it again, and repeat the change")]
+    ChangedMeanwhile,
     #[error(
         "a device name or media type must have at most {VIDEO_TEXT_CHARS_MAX} characters, and no control characters"
     )]
@@ -503,7 +505,7 @@ impl Refusal {
             JobUnknown { .. } => RefusalKind::NotFound(Missing::Job),
             PlaceUnknown { .. } => RefusalKind::NotFound(Missing::Place),
             JobExists { .. } => RefusalKind::Exists,
-            JobVersion { .. } | VideoVersion { .. } => RefusalKind::InUse,
+            JobVersion { .. } | VideoVersion { .. } | ChangedMeanwhile => RefusalKind::InUse,
             NotVideo { .. } | VideoText | VideoShards | VideoLimits | VideoRecordBytes => RefusalKind::Invalid,
             KafkaGroupShard | Partitions { .. } | TopicShards { .. } | OnePartition { .. } => RefusalKind::Invalid,
             FewerPartitions { .. } => RefusalKind::Invalid,

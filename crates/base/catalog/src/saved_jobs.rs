@@ -8,12 +8,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use thalweg_types::secrets::{is_masked, masked_address};
-use thalweg_types::trim_invisible;
+use thalweg_types::{PartitionTerm, StorageApi};
 
 use crate::revisions::encoding::{DecodeError, from_bytes, to_bytes};
 use crate::{
-    Catalog, CatalogOperation, ConsumerGroup, DestinationKind, FeatureLevel, Findings, Function, Job, JobKind, Place,
-    Stream, TableSchema,
+    Catalog, CatalogOperation, ConsumerGroup, DeliveryShape, DestinationKind, FeatureLevel, Findings, Function, Job,
+    JobKind, Place, Stream, TableSchema,
 };
 
 /// The members with addresses in the definitions of jobs, and in what they keep of a request to Firehose.
@@ -74,14 +74,10 @@ pub fn with_masked_addresses(json: &str) -> Option<String> {
 pub fn delivery_level(definition: &Json) -> FeatureLevel {
     let has = |field| definition.get(field).is_some();
     let text = |field: &str| definition[field].as_str().unwrap_or_default();
-    let is_azure = |field| trim_invisible(text(field)).to_ascii_lowercase().starts_with("az://");
+    let is_azure = |field| StorageApi::of_address(text(field)) == Some(StorageApi::Azure);
     let partitions = definition["rows"]["partitions"].as_array().into_iter().flatten();
-    let mut transforms =
-        partitions.filter_map(|partition| Some(partition.as_str()?.split_once('(')?.0.trim().to_lowercase()));
-    if has("mapping")
-        || has("writer")
-        || transforms.any(|name| !["identity", "day", "hour"].contains(&name.trim_end_matches('s')))
-    {
+    let mut transforms = partitions.filter_map(Json::as_str).map(|text| PartitionTerm::of(text).transform);
+    if has("mapping") || has("writer") || transforms.any(|name| !["identity", "day", "hour"].contains(&name.as_str())) {
         FeatureLevel::OWNERSHIP
     } else if has("unpack") || is_azure("to") || is_azure("errors") || DestinationKind::of(text("to")).is_table() {
         FeatureLevel::MANAGED_JOBS
@@ -106,12 +102,18 @@ impl Job {
 
     /// Whether the job can start at the oldest record of a compacted topic, in a cluster at this level.
     pub fn loads_compacted(&self, level: FeatureLevel) -> bool {
-        let settings = self.settings();
-        let has_key = settings["rows"]["key"].as_array().is_some_and(|key| !key.is_empty());
-        let kind = DestinationKind::of(settings["to"].as_str().unwrap_or_default());
-        level >= FeatureLevel::COMPACTED_LOADS
-            && self.kind == JobKind::Deliver
-            && kind.loads_compacted(has_key, settings["function"].is_string())
+        self.shape(level).is_some_and(DeliveryShape::loads_compacted)
+    }
+
+    /// `None` unless the job is a delivery.
+    pub fn shape(&self, level: FeatureLevel) -> Option<DeliveryShape> {
+        let settings = (self.kind == JobKind::Deliver).then(|| self.settings())?;
+        Some(DeliveryShape {
+            to: DestinationKind::of(settings["to"].as_str().unwrap_or_default()),
+            has_key: settings["rows"]["key"].as_array().is_some_and(|key| !key.is_empty()),
+            has_function: settings["function"].is_string(),
+            level,
+        })
     }
 
     /// Its own address, if that is masked.
@@ -239,8 +241,7 @@ impl JobResource {
     /// Whether a delivery with these settings uses the place of this name.
     pub fn is_place_used(name: &str, settings: &Json) -> bool {
         let text = |member: &str| settings[member].as_str().unwrap_or_default();
-        let is_bucket =
-            |member| ["s3://", "az://"].iter().any(|scheme| text(member).to_ascii_lowercase().contains(scheme));
+        let is_bucket = |member| StorageApi::of_address(text(member)).is_some();
         let kind = DestinationKind::of(text("to"));
         let of_table = settings["rows"]["storage_place"].as_str().filter(|place| !place.is_empty());
         if kind == DestinationKind::Iceberg && of_table.unwrap_or(Place::DEFAULT) == name {

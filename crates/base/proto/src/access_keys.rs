@@ -24,6 +24,7 @@ pub fn to_key(key: &AccessKey, catalog: &Catalog) -> v1::AccessKey {
         trust: key.trust.clone().map(to_trust),
         created_by_apply: key.created_by_apply,
         last_used_ms: key.last_used_at.map(|at| at.0),
+        version: key.version(),
         from_file: catalog.is_key_from_file(&key.id),
         secret_fingerprint: match key.trust {
             Some(_) => String::new(),
@@ -53,6 +54,7 @@ pub fn to_update(id: &str, patch: KeyPatch) -> v1::UpdateAccessKeyRequest {
         description,
         secret: secret.map(|secret| secret.reveal().to_owned()),
         generate_secret: false,
+        expected_version: None,
         restricted: allowed.as_ref().map(Option::is_some),
         allowed_actions: Vec::from_iter(allowed.flatten().unwrap_or_default()),
         streams: new_value(streams).map(|patterns| to_list(patterns.unwrap_or_default())),

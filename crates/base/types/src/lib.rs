@@ -11,12 +11,14 @@ mod attribute_fields;
 mod backoff;
 mod batch;
 mod bucket;
+mod bucket_name;
 pub mod calls;
 mod clock;
 mod encryption_key;
 mod hash_key;
 mod ids;
 pub mod limits;
+mod partition_term;
 mod partitions;
 mod pattern;
 mod reader_counts;
@@ -38,10 +40,12 @@ pub use batch::{
     TombstoneMark, TopicBatch, TopicRecord, crc32c, is_base, is_encrypted, is_extended, looks_packed,
 };
 pub use bucket::Bucket;
+pub use bucket_name::{BucketName, StorageApi};
 pub use clock::{Agreement, Clock, ManualClock, SystemClock, UnixMillis};
 pub use encryption_key::{KeyFingerprint, KeyFingerprintError, KeyName, KeyNameError, KeyReference, KeyVersion};
 pub use hash_key::{HashKey, HashKeyError, HashRange};
 pub use ids::{GroupId, Incarnation, NodeId, ProducerId, ProducerIdError, StreamId};
+pub use partition_term::PartitionTerm;
 pub use partitions::{Partition, PartitionLayout, PartitionRange, Partitions};
 pub use pattern::matches_pattern;
 pub use reader_counts::{ERROR_BYTES_MAX, ReaderCounts, ReaderError, Tally};

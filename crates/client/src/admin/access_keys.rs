@@ -77,6 +77,8 @@ pub struct AccessKeyDescription {
     pub from_file: bool,
     /// Identifies its secret: see [`AccessKeyDescription::has_secret`].
     pub secret_fingerprint: String,
+    /// Changes with its rights and its trust rule. Earlier releases report none.
+    pub version: Option<u64>,
 }
 
 impl AccessKeyDescription {
@@ -100,6 +102,7 @@ fn describe(key: v1::AccessKey) -> AccessKeyDescription {
         last_used_at: key.last_used_ms.map(UnixMillis),
         from_file: key.from_file,
         secret_fingerprint: key.secret_fingerprint,
+        version: (key.version > 0).then_some(key.version),
     }
 }
 
@@ -230,7 +233,7 @@ impl Cluster {
 
     /// Changes an access key or a role. Open calls that it no longer allows are ended.
     pub async fn update_access_key(&self, id: &str, patch: KeyPatch) -> Result<AccessKeyDescription, CallError> {
-        Ok(self.request_key_update(id, patch, false).await?.0)
+        Ok(self.update_access_key_if(id, patch, false, None).await?.0)
     }
 
     /// As [`Cluster::update_access_key`], and replaces the secret with a random one, which it returns. For a role,
@@ -240,19 +243,22 @@ impl Cluster {
         id: &str,
         patch: KeyPatch,
     ) -> Result<(AccessKeyDescription, Secret), CallError> {
-        self.request_key_update(id, patch, true).await
+        self.update_access_key_if(id, patch, true, None).await
     }
 
-    async fn request_key_update(
+    /// Updates a key, and rotates it with `generate_secret`, but fails unless `expected_version` is its present `version`.
+    pub async fn update_access_key_if(
         &self,
         id: &str,
         patch: KeyPatch,
         generate_secret: bool,
+        expected_version: Option<u64>,
     ) -> Result<(AccessKeyDescription, Secret), CallError> {
         if [&patch.streams, &patch.groups].contains(&&Edit::Set(BTreeSet::new())) {
             return Err(empty_patterns());
         }
-        let request = v1::UpdateAccessKeyRequest { generate_secret, ..access_keys::to_update(id, patch) };
+        let request =
+            v1::UpdateAccessKeyRequest { generate_secret, expected_version, ..access_keys::to_update(id, patch) };
         let needs = Some((FeatureLevel::OWNERSHIP, "changes of access keys"));
         let call = |line| {
             let request = request.clone();

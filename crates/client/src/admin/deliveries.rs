@@ -198,10 +198,20 @@ impl Deliveries {
 
     /// Creates a place outside the cluster, or replaces the one of the same name.
     pub async fn put_place(&self, place: Place, secret: &str) -> Result<Place, CallError> {
+        self.put_place_if(place, secret, None).await
+    }
+
+    /// As [`Self::put_place`], but fails unless `expected_version` is the present `changed_ms`, or 0 for a new name.
+    pub async fn put_place_if(
+        &self,
+        place: Place,
+        secret: &str,
+        expected_version: Option<u64>,
+    ) -> Result<Place, CallError> {
         let has_options = !place.role.is_empty() || !place.profile.is_empty() || place.no_checksums;
         let needs = has_options
             .then_some((FeatureLevel::MANAGED_JOBS, "connections with a role, a profile or disabled checksums"));
-        let request = v1::PutPlaceRequest { place: Some(place), secret: secret.to_owned() };
+        let request = v1::PutPlaceRequest { place: Some(place), secret: secret.to_owned(), expected_version };
         Ok(call!(self, Idempotent, put_place, request, needs)?.place.unwrap_or_default())
     }
 
@@ -219,7 +229,17 @@ impl Deliveries {
     /// Creates the schema `DATABASE/TABLE`, or replaces it, also in the deliveries that name it. `text` has columns with
     /// the types of Hive, a `CREATE TABLE` statement, or the JSON of a table of AWS Glue.
     pub async fn put_schema(&self, name: &str, text: &str) -> Result<Schema, CallError> {
-        let request = v1::PutSchemaRequest { name: name.to_owned(), text: text.to_owned() };
+        self.put_schema_if(name, text, None).await
+    }
+
+    /// As [`Self::put_schema`], but fails unless `expected_version` is the present `changed_ms`, or 0 for a new name.
+    pub async fn put_schema_if(
+        &self,
+        name: &str,
+        text: &str,
+        expected_version: Option<u64>,
+    ) -> Result<Schema, CallError> {
+        let request = v1::PutSchemaRequest { name: name.to_owned(), text: text.to_owned(), expected_version };
         Ok(call!(self, Idempotent, put_schema, request)?.schema.unwrap_or_default())
     }
 

@@ -1,6 +1,6 @@
 //! Descriptions of streams, shards and nodes, made from checked messages.
 
-use thalweg_catalog::{AccountSettings, EncryptionSummary, StreamSettings};
+use thalweg_catalog::{AccountSettings, EncryptionSummary, RetentionGrace, StreamSettings};
 use thalweg_proto::convert::{optional_hash_key, sequence_number, shard_id, stream_name};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{self, Durability, NodeState, StreamStatus};
@@ -36,6 +36,10 @@ pub struct StreamDescription {
     pub replicas: Option<ReplicaCounts>,
     /// Whether its records are encrypted at rest, and with which keys.
     pub encryption: EncryptionSummary,
+    /// Older records are deleted, whatever the retention. `None` from nodes of earlier versions, and in a routing image.
+    pub trimmed_until: Option<UnixMillis>,
+    /// Set after the retention of a tiered stream was lowered. Known only if `trimmed_until` is.
+    pub retention_grace: Option<RetentionGrace>,
 }
 
 /// The replicas of a stream's shards.
@@ -72,6 +76,11 @@ impl TryFrom<v1::StreamSummary> for StreamDescription {
             created: UnixMillis(wire.created_ms),
             consumer_count: wire.consumer_count,
             encryption: encryption::summary(&wire),
+            trimmed_until: wire.trimmed_until_ms.map(UnixMillis),
+            retention_grace: wire.retention_grace.map(|grace| RetentionGrace {
+                previous_hours: grace.previous_hours,
+                until: grace.until_ms.map(UnixMillis),
+            }),
             replicas: wire.replicas.map(Into::into),
             settings: wire::settings(wire.settings.unwrap_or_default())?,
         })

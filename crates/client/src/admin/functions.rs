@@ -57,7 +57,17 @@ impl Functions {
 
     /// Creates a function, or replaces its settings. If `secret` is empty, it keeps the one that it has.
     pub async fn put(&self, function: Function, secret: &str) -> Result<Function, CallError> {
-        let request = &v1::PutFunctionRequest { function: Some(function), secret: secret.to_owned() };
+        self.put_if(function, secret, None).await
+    }
+
+    /// As [`Self::put`], but fails unless `expected_version` is the present `changed_ms`, or 0 for a new name.
+    pub async fn put_if(
+        &self,
+        function: Function,
+        secret: &str,
+        expected_version: Option<u64>,
+    ) -> Result<Function, CallError> {
+        let request = &v1::PutFunctionRequest { function: Some(function), secret: secret.to_owned(), expected_version };
         let put = |line| async move { stub::functions(line).put_function(request.clone()).await };
         Ok(self.client.call(Idempotency::Idempotent, put).await?.function.unwrap_or_default())
     }

@@ -37,11 +37,14 @@ pub struct QuotaUsage {
     pub warning: Option<String>,
     /// Whether this client's traffic counts towards the quota.
     pub applies_to_caller: bool,
+    /// Changes with the quota's settings. Earlier releases report none.
+    pub version: Option<u64>,
 }
 
 impl QuotaUsage {
     fn of(message: v1::QuotaUsage) -> Result<QuotaUsage, CallError> {
-        let v1::QuotaUsage { quota, write, read, stored_bytes, streams, shards, warning, applies_to_caller } = message;
+        let v1::QuotaUsage { quota, write, read, stored_bytes, streams, shards, warning, applies_to_caller, version } =
+            message;
         Ok(QuotaUsage {
             quota: quota_of(quota)?,
             write: write.unwrap_or_default(),
@@ -51,6 +54,7 @@ impl QuotaUsage {
             shards,
             warning: Some(warning).filter(|warning| !warning.is_empty()),
             applies_to_caller,
+            version: (version > 0).then_some(version),
         })
     }
 
@@ -115,7 +119,12 @@ impl Client {
 impl Quotas {
     /// Creates a quota, or replaces the one with the same name. Only administrators may do so.
     pub async fn put(&self, quota: &Quota) -> Result<(), CallError> {
-        let request = &v1::PutQuotaRequest { quota: Some(quotas::to_quota(quota)) };
+        self.put_if(quota, None).await
+    }
+
+    /// As [`Self::put`], but fails unless `expected_version` is the present `version`, or 0 for a new name.
+    pub async fn put_if(&self, quota: &Quota, expected_version: Option<u64>) -> Result<(), CallError> {
+        let request = &v1::PutQuotaRequest { quota: Some(quotas::to_quota(quota)), expected_version };
         let call = |line: CallChannel| async move {
             version::or_not_upgraded(stub::quotas(line).put_quota(request.clone()).await, "quotas")
         };

@@ -81,10 +81,16 @@ impl Tiering {
         call!(self, describe_tiering, v1::DescribeTieringRequest { settings_only: true })
     }
 
-    /// For backups: lets any node read an object of the storage.
+    /// For backups: whether a node finds an object in the storage.
     #[doc(hidden)]
-    pub async fn probe(&self, request: v1::ProbeTieringRequest) -> Result<(), CallError> {
-        call!(self, probe_tiering, request.clone()).map(drop)
+    pub async fn probe(&self, request: v1::ProbeTieringRequest) -> Result<bool, CallError> {
+        call!(self, probe_tiering, request.clone()).map(|response| !response.is_missing)
+    }
+
+    /// Makes a node check an object in the background, and raise a problem if it is missing or damaged.
+    pub async fn inspect(&self, object: &str) -> Result<(), CallError> {
+        let request = v1::InspectTieredObjectRequest { object: object.to_owned() };
+        call!(self, inspect_tiered_object, request.clone()).map(drop)
     }
 
     /// For nodes: lets the node at `address` read an object of the storage, once.

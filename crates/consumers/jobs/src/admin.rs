@@ -201,10 +201,9 @@ impl JobAdmin {
         FoundJob { stream, group, job }: &FoundJob,
         start: GroupStart,
     ) -> Result<(), WireError> {
-        if !job.loads_compacted(self.catalog.borrow().feature_level()) {
-            let checked = stream.settings.kafka.check_native_start(&stream.name, start);
-            checked.map_err(|refusal| WireError::new(Reason::InvalidArgument, refusal.to_string()))?;
-        }
+        let delivery = job.shape(self.catalog.borrow().feature_level());
+        let checked = stream.settings.kafka.check_start(&stream.name, start, delivery);
+        checked.map_err(|refusal| WireError::new(Reason::InvalidArgument, refusal.to_string()))?;
         self.groups.check_start_time(&stream.name, &group.name, start).await
     }
 

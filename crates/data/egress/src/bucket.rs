@@ -4,7 +4,6 @@ mod azure;
 mod delete;
 mod keys;
 mod listing;
-mod name;
 mod s3;
 mod store;
 mod transport;
@@ -21,9 +20,9 @@ use crate::outgoing::{Outgoing, service_url};
 pub use azure::AzureAccount;
 pub use keys::{CredentialsFile, KeySource, Profile};
 pub use listing::{Continuation, ListedObject, Page, Pages};
-pub use name::{BucketName, StorageApi};
 pub(crate) use s3::credentials;
 pub use store::Bucket;
+pub use thalweg_types::{BucketName, StorageApi};
 
 /// How long the transfer of one large object may take. Three objects of up to 72 MiB share the connection, so 6 Mbit/s
 /// suffice.

@@ -97,6 +97,8 @@ pub struct Note {
     pub number: u64,
     /// At most [`NOTE_BYTES_MAX`]; empty if there is nothing to tell.
     pub text: Bytes,
+    /// The owner's id for the destination that received the last record that is done; 0 if unknown.
+    pub destination: u64,
 }
 
 impl Cursor {

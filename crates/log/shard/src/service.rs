@@ -58,6 +58,11 @@ pub trait Directory: Send + Sync + 'static {
 
     /// Where clients reach a node.
     fn public_address(&self, node: NodeId) -> Option<String>;
+
+    /// The node that coordinates Kafka's groups, if this node knows one.
+    fn coordinator(&self) -> Option<NodeId> {
+        None
+    }
 }
 
 /// The public service for records.

@@ -2,7 +2,7 @@
 //!
 //! A start time is left to the cluster, because the compaction window is a setting of the nodes.
 
-use thalweg_client::deliveries::DestinationKind;
+use thalweg_catalog::{DeliveryShape, DestinationKind, FeatureLevel};
 use thalweg_client::{GroupStart, KafkaSettings, StreamName};
 use thalweg_input::time::{self, Moment};
 
@@ -41,14 +41,18 @@ fn conflict(step: &Step, topic: &StreamName, kafka: &KafkaSettings) -> Option<St
         _ => false,
     };
     let from = time::parse(&values["from"].text()).unwrap_or(Moment::Oldest);
-    let loads = DestinationKind::of(&values["to"].text())
-        .loads_compacted(!values["key"].is_null(), !values["function"].is_null());
+    let delivery = (step.kind == Kind::Delivery).then(|| DeliveryShape {
+        to: DestinationKind::of(&values["to"].text()),
+        has_key: !values["key"].is_null(),
+        has_function: !values["function"].is_null(),
+        level: FeatureLevel::CURRENT,
+    });
     let checked = if names_topic("dead_letters") {
         kafka.check_keeps_all(topic, "dead letters")
     } else if names_topic("into") {
         kafka.check_keeps_all(topic, "the rows of a scheduled query")
-    } else if reads_topic && step.action == Action::Create && from == Moment::Oldest && !loads {
-        kafka.check_native_start(topic, GroupStart::TrimHorizon)
+    } else if reads_topic && step.action == Action::Create && from == Moment::Oldest {
+        kafka.check_start(topic, GroupStart::TrimHorizon, delivery)
     } else {
         Ok(())
     };

@@ -11,8 +11,8 @@ use crate::events::derive::{emptied, flipped, given_up, node_changed, open_shard
 use crate::reshards::repartition;
 use crate::revisions::encoding::SHARD_BYTES_MAX;
 use crate::{
-    Applied, Catalog, Command, EventKind, FeatureLevel, JobChange, Outcome, ReplicasSeen, ReshardCause, ReshardKind,
-    StandbyChange, StreamDefinition, TieringChange, scale,
+    Applied, Catalog, Command, EventKind, FeatureLevel, JobChange, KeyChange, Outcome, ReplicasSeen, ReshardCause,
+    ReshardKind, StandbyChange, StreamDefinition, TieringChange, scale,
 };
 
 /// Most bytes that one command adds to an encoded catalog, apart from shards and from its own content.
@@ -40,6 +40,8 @@ enum CatalogGrowth<'c> {
     Rollback,
     /// By what a trial on a copy of the catalog adds.
     Measured,
+    /// By what each of its steps adds.
+    Steps,
 }
 
 impl Command {
@@ -143,10 +145,17 @@ impl Command {
             Command::ChangeKeys { change, .. } if change.needs_room() => {
                 (FeatureLevel::OWNERSHIP, CatalogGrowth::Content)
             }
+            Command::ChangeKeys { change, .. } if matches!(**change, KeyChange::LogOut { .. }) => {
+                (FeatureLevel::LOGOUTS, CatalogGrowth::Nothing)
+            }
             Command::ChangeKeys { .. } => (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing),
             Command::DeleteAccessKey { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::UpdateAccount { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::OfIncarnation { command, .. } => command.needs(),
+            Command::IfVersion(..) | Command::Together(_) => {
+                let levels = self.steps().iter().map(Command::feature_level);
+                (levels.fold(FeatureLevel::TRANSACTIONS, Ord::max), CatalogGrowth::Steps)
+            }
             // The steps of a rollback and of a scaling were counted when it started.
             Command::PlanReshard { kind: ReshardKind::Replace { .. }, .. } => {
                 (FeatureLevel::OWNERSHIP, CatalogGrowth::Nothing)
@@ -181,6 +190,7 @@ impl Command {
         let shards = match self.needs().1 {
             CatalogGrowth::Nothing => return 0,
             CatalogGrowth::Content => 0,
+            CatalogGrowth::Steps => return self.steps().iter().map(|step| step.bytes_added_max(catalog)).sum(),
             CatalogGrowth::Measured => {
                 let mut trial = catalog.clone();
                 return trial.apply(self).map_or(0, |_| trial.bytes().saturating_sub(catalog.bytes()));
@@ -205,6 +215,7 @@ impl Command {
     pub(crate) fn shard_demand(&self, catalog: &Catalog) -> Option<ShardDemand> {
         match (self, self.needs().1) {
             (Command::OfIncarnation { command, .. }, _) => command.shard_demand(catalog),
+            (_, CatalogGrowth::Steps) => self.steps().iter().find_map(|step| step.shard_demand(catalog)),
             (
                 _,
                 CatalogGrowth::Nothing | CatalogGrowth::Content | CatalogGrowth::Rollback | CatalogGrowth::Measured,
@@ -260,6 +271,8 @@ impl Command {
         }
         match self {
             Command::OfIncarnation { command, .. } => command.event(before, after, applied),
+            // Each step has its own event.
+            Command::IfVersion(..) | Command::Together(_) => None,
             Command::RegisterNode { node, .. } => {
                 before.node(node.id).is_none().then_some(EventKind::NodeJoined { node: node.id })
             }
@@ -478,6 +491,8 @@ impl Catalog {
             Command::ChangeKeys { change, now } => self.change_keys(change, *now),
             Command::DeleteAccessKey { id } => self.delete_access_key(id),
             Command::UpdateAccount { patch, now } => self.update_account(patch, *now),
+            Command::IfVersion(version, command) => self.apply_if_version(*version, command),
+            Command::Together(steps) => self.apply_together(steps),
             Command::OfIncarnation { stream, id, command } => {
                 self.check_incarnation(stream, *id)?;
                 self.carry_out(command)

@@ -44,8 +44,9 @@ impl Catalog {
     ) -> Outcome {
         let generation = self.revision + 1;
         let moved = self.known_group(stream, name)?.moved_to(start, generation, now);
-        if !moved.is_kafka && !moved.job.as_ref().is_some_and(|job| job.loads_compacted(self.feature_level)) {
-            self.known_stream(stream)?.settings.kafka.check_native_start(stream, start.0)?;
+        if !moved.is_kafka {
+            let delivery = moved.job.as_ref().and_then(|job| job.shape(self.feature_level));
+            self.known_stream(stream)?.settings.kafka.check_start(stream, start.0, delivery)?;
         }
         self.stream_mut(stream)?.groups.insert(name.to_owned(), moved);
         Ok(Applied::Changed)

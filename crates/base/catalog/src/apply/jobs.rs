@@ -94,9 +94,7 @@ impl Catalog {
             findings: Findings::default(),
         };
         self.check_output(stream, group, &job)?;
-        if !job.loads_compacted(self.feature_level) {
-            found.settings.kafka.check_native_start(stream, *start)?;
-        }
+        found.settings.kafka.check_start(stream, *start, job.shape(self.feature_level))?;
         let created = ConsumerGroup::created(group, (*start, handled), generation, now);
         let created = ConsumerGroup { job: Some(Arc::new(job)), ..created };
         self.stream_mut(stream)?.groups.insert(group.to_owned(), created);

@@ -31,6 +31,7 @@ mod standby_streams;
 mod streams;
 mod tiering;
 mod topics;
+mod transactions;
 
 use std::sync::Arc;
 

@@ -11,7 +11,7 @@ use thalweg_types::{GroupId, NodeId, ShardId, StreamId, StreamName, UnixMillis};
 use super::restores::{STREAM_IDS_END, check_definition};
 use super::streams::check_settings;
 use super::wrong_status;
-use crate::{Applied, Catalog, Outcome, Refusal, Shard, StandbyStream, Stream, StreamDefinition};
+use crate::{Applied, Catalog, FeatureLevel, Outcome, Refusal, Shard, StandbyStream, Stream, StreamDefinition};
 
 /// How many ids below that of the newest stream are kept for streams that appear later.
 const UNUSED_IDS_MAX: u64 = 100;
@@ -39,6 +39,12 @@ impl Catalog {
         // A job may be in two streams until the whole backup is loaded. Opening decides between them.
         let groups = self.restored_groups(definition, |_| false);
         let stream = definition.loading(id, sha256, places, groups);
+        let loaded_until = known
+            .as_ref()
+            .and(self.standby())
+            .and_then(|standby| Some(standby.stale.complete_until(standby.loaded.as_ref()?.created_at)));
+        let skipped = self.hidden_until(&stream).filter(|hidden| Some(*hidden) > loaded_until);
+        let hidden_until = skipped.max(self.standby_stream(definition.id).and_then(|known| known.hidden_until));
         self.insert_loading(stream, definition, placement.len());
         let followed = StandbyStream {
             name: definition.name.clone(),
@@ -47,9 +53,17 @@ impl Catalog {
             positions: positions.to_owned(),
             ends: BTreeMap::new(),
             first_own_shard: ShardId(0),
+            hidden_until,
         };
         self.standby_streams.insert(definition.id, Arc::new(followed));
         Ok(if known.is_some() { Applied::Changed } else { Applied::StreamCreated { id } })
+    }
+
+    /// The time before which the newest backup lacks records that the source can still bring back.
+    fn hidden_until(&self, stream: &Stream) -> Option<UnixMillis> {
+        let backup = self.standby()?.begun;
+        let is_hiding = stream.tiering.grace.is_some_and(|grace| grace.runs_at(backup));
+        (is_hiding && self.feature_level >= FeatureLevel::HIDDEN_AT_LOAD).then(|| stream.expired_until(backup))
     }
 
     fn check_followed(
@@ -114,6 +128,12 @@ impl Catalog {
             (shard.id, Arc::new(Shard { group: GroupId(group), replicas, initial_members, ..shard.clone() }))
         });
         let moved: Vec<(ShardId, Arc<Shard>)> = moved.collect();
+        if let Some(hidden) = self.hidden_until(stream)
+            && let Some(followed) = self.standby_streams.get_mut(&source)
+        {
+            let followed = Arc::make_mut(followed);
+            followed.hidden_until = followed.hidden_until.max(Some(hidden));
+        }
         self.next_group = GroupId(first_group.0 + moved.len() as u64);
         self.stream_mut(&name)?.shards.edit(|by_id| by_id.extend(moved));
         self.edit_standby(.., |standby| {
@@ -161,6 +181,7 @@ impl Catalog {
                 positions: String::new(),
                 ends: BTreeMap::new(),
                 first_own_shard: ShardId(0),
+                hidden_until: None,
             },
         };
         followed.ends.insert(shard, end);

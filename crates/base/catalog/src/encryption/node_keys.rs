@@ -188,6 +188,7 @@ impl NodeKeys<'_> {
         let catalog = self.catalog;
         let (mark, previous, next) = match command {
             Command::OfIncarnation { command, .. } => return self.check_command(command),
+            Command::Together(steps) => return steps.iter().try_for_each(|step| self.check_command(step)),
             Command::CreateStream { wanted, .. } if catalog.stream(&wanted.name).is_none() => {
                 let mark = wanted.settings.encryption_key.as_deref();
                 (mark, None, catalog.new_encryption(&wanted.name, mark))

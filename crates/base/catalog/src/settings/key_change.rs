@@ -75,6 +75,13 @@ pub enum KeyChange {
         /// `None` if the node no longer has the setting.
         file: Option<KeyFile>,
     },
+    /// Ends a session of the console.
+    LogOut {
+        /// Its access key or role.
+        id: String,
+        /// When its cookie expires.
+        expires_at: UnixMillis,
+    },
 }
 
 impl KeyChange {
@@ -85,7 +92,7 @@ impl KeyChange {
             KeyChange::Update { patch, .. } => {
                 KeyPatch { secret: None, expires_at: Edit::Keep, ..patch.clone() } != KeyPatch::default()
             }
-            KeyChange::NoteUses { .. } | KeyChange::NoteFile { .. } => false,
+            KeyChange::NoteUses { .. } | KeyChange::NoteFile { .. } | KeyChange::LogOut { .. } => false,
         }
     }
 
@@ -93,7 +100,7 @@ impl KeyChange {
         match self {
             KeyChange::Create { key } => Some(EventKind::AccessKeyCreated { id: key.id.clone() }),
             KeyChange::Update { id, .. } => Some(EventKind::AccessKeyChanged { id: id.clone() }),
-            KeyChange::NoteUses { .. } => None,
+            KeyChange::NoteUses { .. } | KeyChange::LogOut { .. } => None,
             KeyChange::NoteFile { .. } => super::key_files::event(before, after),
         }
     }
@@ -116,6 +123,7 @@ impl Catalog {
             KeyChange::Update { id, patch, is_secret_generated } => self.update_key(id, patch, *is_secret_generated),
             KeyChange::NoteUses { uses } => Ok(self.note_key_uses(uses, now)),
             KeyChange::NoteFile { node, file } => self.note_key_file(*node, file.as_ref(), now),
+            KeyChange::LogOut { id, expires_at } => Ok(self.log_out(id, *expires_at, now)),
         }
     }
 

@@ -13,6 +13,7 @@ pub(crate) mod kafka;
 pub(crate) mod key_change;
 pub(crate) mod key_files;
 pub(crate) mod limits_profile;
+pub(crate) mod logouts;
 pub(crate) mod metric;
 pub(crate) mod places;
 pub(crate) mod quotas;

@@ -105,6 +105,9 @@ pub struct StandbyStream {
     pub ends: BTreeMap<ShardId, u64>,
     /// Once the stream is opened: the first shard that the source never had.
     pub first_own_shard: ShardId,
+    /// Records that arrived before this time were not loaded, because a lower retention was hiding them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hidden_until: Option<UnixMillis>,
 }
 
 /// A change of the standby. `source` is the id that a stream has in the source.
@@ -225,6 +228,14 @@ impl Catalog {
     pub fn followed_stream(&self, source: StreamId) -> Option<&Arc<Stream>> {
         let stream = self.stream_by_id(self.standby_stream(source)?.id)?;
         (stream.loading.is_some() && stream.status == StreamStatus::Creating).then_some(stream)
+    }
+
+    /// The streams whose source has raised its retention again, and has thereby brought back records that the standby lacks.
+    pub fn streams_lacking_recalled(&self) -> impl Iterator<Item = &Arc<Stream>> {
+        self.standby_streams().filter_map(|(source, followed)| {
+            let stream = self.followed_stream(source)?;
+            (stream.trim_horizon(self.standby()?.begun) < followed.hidden_until?).then_some(stream)
+        })
     }
 
     /// Its shards on nodes that are dead or draining, if another node can take them.

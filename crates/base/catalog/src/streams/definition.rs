@@ -109,7 +109,7 @@ impl StreamDefinition {
             durability: stream.durability,
             record_bytes_max: stream.record_bytes_max,
             created_at: stream.created_at,
-            trimmed_until: stream.trimmed_until.max(stream.dropped_until.unwrap_or_default()),
+            trimmed_until: stream.deleted_until(),
             settings: stream.settings.clone(),
             consumers: stream.consumers.values().cloned().collect(),
             // Jobs have secrets, and are restored only on request: see `Stream::saved_jobs`.

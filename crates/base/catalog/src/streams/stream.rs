@@ -224,6 +224,16 @@ impl Stream {
         expired_until(self.retention_hours, self.trimmed_until, now)
     }
 
+    /// Records that arrived before this time are deleted, even if the retention would keep them.
+    pub fn deleted_until(&self) -> UnixMillis {
+        self.trimmed_until.max(self.dropped_until.unwrap_or_default())
+    }
+
+    /// Records that arrived before this time have expired at `now`, or were deleted.
+    pub fn removed_until(&self, now: UnixMillis) -> UnixMillis {
+        expired_until(self.retention_hours, self.deleted_until(), now)
+    }
+
     /// Changes the retention. Records that have expired by `now` stay deleted, even if the new one is longer.
     pub(crate) fn retain_for(&mut self, hours: u32, now: UnixMillis) {
         self.trimmed_until = self.expired_until(now);

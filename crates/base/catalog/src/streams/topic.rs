@@ -195,8 +195,9 @@ impl Stream {
 
     /// Whether a shard is being restored without the ends of its partitions, although records may have expired in it.
     fn may_lack_ends(&self, shard: &Shard, now: UnixMillis) -> bool {
-        let removed_until = self.expired_until(now).max(self.dropped_until.unwrap_or_default());
-        self.status == StreamStatus::Creating && shard.offsets.saved_ends.is_empty() && shard.created_at < removed_until
+        self.status == StreamStatus::Creating
+            && shard.offsets.saved_ends.is_empty()
+            && shard.created_at < self.removed_until(now)
     }
 }
 

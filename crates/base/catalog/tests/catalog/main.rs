@@ -32,5 +32,6 @@ mod standby;
 mod support;
 mod tiering;
 mod topics;
+mod transactions;
 mod video;
 mod wishes;

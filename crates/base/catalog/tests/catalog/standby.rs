@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_catalog::{
-    Applied, BackupMark, Catalog, CatalogOperation, FeatureLevel, NewStream, NodeChange, Outcome, Refusal,
-    ScheduleChange, ScheduleSettings, SiteProblem, StandbyChange, StandbyPhase, StorageAddress, StreamDefinition,
-    StreamStatus,
+    Applied, BackupMark, Catalog, CatalogOperation, Command, FeatureLevel, NewStream, NodeChange, Outcome, Refusal,
+    RetentionGrace, ScheduleChange, ScheduleSettings, SiteProblem, StandbyChange, StandbyPhase, StorageAddress,
+    StreamDefinition, StreamStatus,
 };
 use thalweg_types::{GroupId, ShardId, StreamId, StreamName, UnixMillis};
 
@@ -191,4 +191,24 @@ fn a_schedule_knows_its_last_backup_at_its_address_and_is_not_due_in_a_standby()
     assert_eq!((schedule(set(elsewhere, 60), 5), schedule(note, 6)), (Ok(Some(at_hour(5))), Ok(Some(at_hour(5)))));
     change(&mut catalog, StandbyChange::Follow { from: address(), cluster: None }).unwrap();
     assert_eq!((catalog.backed_up_until(), catalog.storage_addresses().len()), (None, 2));
+}
+
+#[test]
+fn a_standby_knows_that_it_lacks_records_that_were_hidden_at_its_first_load() {
+    for had_them in [false, true] {
+        let mut catalog = standby();
+        catalog.apply(&Command::RaiseFeatureLevel { to: FeatureLevel::HIDDEN_AT_LOAD }).unwrap();
+        let long = StreamDefinition { retention_hours: 100, ..of(&cluster_with_stream(1)) };
+        if had_them {
+            define(&mut catalog, long.clone(), 49).unwrap();
+            loaded(&mut catalog, 49, 0);
+        }
+        let retention_grace = Some(RetentionGrace { previous_hours: 100, until: Some(at_hour(60)) });
+        let hiding = StreamDefinition { retention_hours: 24, retention_grace, ..long.clone() };
+        let lacks = [(hiding, 50), (long.clone(), 51), (long, 126)].map(|(definition, hour)| {
+            define(&mut catalog, definition, hour).unwrap();
+            catalog.streams_lacking_recalled().count() > 0
+        });
+        assert_eq!(lacks, [false, !had_them, false]);
+    }
 }

@@ -56,11 +56,11 @@ pub struct Lease {
 }
 
 impl Tables {
-    pub(super) fn leases(&self, after: &str, recent: &RecentActivity) -> LeasePage {
+    pub(super) fn leases(&self, after: &str, only: Option<&str>, recent: &RecentActivity) -> LeasePage {
         let mut page = LeasePage::default();
         let mut examined_bytes = 0;
         for (name, table) in &self.tables {
-            if name.as_str() <= after || table.definition().key != LEASE_KEY {
+            if name.as_str() <= after || only.is_some_and(|only| only != name) || table.definition().key != LEASE_KEY {
                 continue;
             }
             if examined_bytes > 0 && examined_bytes + table.bytes() > PAGE_BYTES_MAX {

@@ -23,7 +23,7 @@ impl Tables {
     /// As [`Tables::read`], for a leader, which knows of newer activity than the tables store.
     pub fn read_with(&self, read: &Read, recent: &RecentActivity) -> Answer {
         match &read.0 {
-            Question::Leases { after } => Ok(to_json(&self.leases(after, recent))),
+            Question::Leases { after, only } => Ok(to_json(&self.leases(after, only.as_deref(), recent))),
             Question::List { after, limit } => Ok(self.list(after.as_deref().unwrap_or_default(), *limit)),
             Question::Describe { table } => {
                 Ok(json!({ "Table": describe::table(table, self.table(table)?) }).to_string())

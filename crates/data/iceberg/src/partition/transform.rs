@@ -37,10 +37,9 @@ impl Transform {
         }
     }
 
-    /// Also accepts Spark's plurals, such as `days`.
     pub(crate) fn new(name: &str, argument: Option<&str>) -> Option<Transform> {
         let positive = |text: &str| text.parse().ok().filter(|number: &i32| *number > 0);
-        Some(match (name.to_lowercase().trim_end_matches('s'), argument) {
+        Some(match (name.to_lowercase().as_str(), argument) {
             ("identity", None) => Transform::Identity,
             ("year", None) => Transform::Year,
             ("month", None) => Transform::Month,

@@ -1,5 +1,7 @@
 //! Parses the `partitions` setting. Pure.
 
+use thalweg_types::PartitionTerm;
+
 use super::Transform;
 use crate::{Result, failed};
 
@@ -29,12 +31,11 @@ impl Wanted {
     }
 
     fn parse(text: &str) -> Option<Wanted> {
-        let (name, arguments) = match text.trim().split_once('(') {
-            Some((name, rest)) => (name.trim(), rest.strip_suffix(')')?),
-            None => ("identity", text),
-        };
+        let term = PartitionTerm::of(text);
+        let arguments = term.arguments?;
         let with = |number: Option<&str>, column: &str| {
-            let transform = Transform::new(name, number.map(str::trim)).filter(|it| *it != Transform::Void)?;
+            let transform =
+                Transform::new(&term.transform, number.map(str::trim)).filter(|it| *it != Transform::Void)?;
             let column = column.trim().to_owned();
             (!column.is_empty() && !column.contains(['(', ')'])).then_some(Wanted { column, transform })
         };

@@ -59,10 +59,13 @@ impl ClusterApi {
         }
         let id = request.id.clone();
         let generated = request.generate_secret.then(|| self.node().random.access_key_secret());
+        let expected_version = request.expected_version;
         let mut patch = access_keys::patch(request);
         patch.secret = patch.secret.or(generated.clone().map(Secret::new));
         let change = Box::new(KeyChange::Update { id: id.clone(), patch, is_secret_generated: generated.is_some() });
-        self.mutator.mutate(CatalogOperation::ChangeKeys { change }, self.mutator.deadline()).await?;
+        let level = self.node().image.borrow().catalog.feature_level();
+        let operation = CatalogOperation::ChangeKeys { change }.expecting(expected_version, level);
+        self.mutator.mutate(operation, self.mutator.deadline()).await?;
         let key = self.describe_key(&id)?;
         let secret = generated.filter(|_| key.trust.is_none()).unwrap_or_default();
         Ok(v1::UpdateAccessKeyResponse { key: Some(key), secret })

@@ -22,6 +22,8 @@ pub(crate) fn summary(stream: &Stream) -> v1::StreamSummary {
         consumer_count: stream.consumers.len() as u32,
         replicas: None,
         encryption: encryption::to_summary(stream),
+        trimmed_until_ms: None,
+        retention_grace: None,
     }
 }
 
@@ -29,7 +31,16 @@ pub(crate) fn summary(stream: &Stream) -> v1::StreamSummary {
 pub(crate) fn summary_now(presence: Presence<'_>, stream: &Stream) -> v1::StreamSummary {
     let ReplicaCounts { placed, present, under_replicated } = presence.counts(stream);
     let replicas = v1::ReplicaCounts { placed, present, under_replicated_shards: under_replicated };
-    v1::StreamSummary { replicas: Some(replicas), ..summary(stream) }
+    let retention_grace = stream.tiering.grace.map(|grace| v1::RetentionGrace {
+        previous_hours: grace.previous_hours,
+        until_ms: grace.until.map(|until| until.0),
+    });
+    v1::StreamSummary {
+        replicas: Some(replicas),
+        trimmed_until_ms: Some(stream.deleted_until().0),
+        retention_grace,
+        ..summary(stream)
+    }
 }
 
 fn status(status: StreamStatus) -> v1::StreamStatus {

@@ -1,7 +1,7 @@
 //! Changes of cursors as bytes, in the head of a log entry and in the saved state of a shard.
 //!
 //! ```text
-//! set:     flags u8 │ group │ generation u64 │ token u64 │ owner │ done? │ note?
+//! set:     flags u8 │ group │ generation u64 │ token u64 │ owner │ done? │ note? │ destination u64?
 //! remove:  128   u8 │ group │ generation u64
 //! count:   129   u8 │ group │ generation u64 │ 5 × [records u64 │ last, ms u64] │ error?      (feature level 4)
 //! drop:    130   u8 │ group │ generation u64                                                  (feature level 4)
@@ -10,7 +10,7 @@
 //! error? = 0 u8, or 1 u8 │ at, ms u64 │ length u16 │ bytes
 //! group, owner = length u8, bytes;  done = index u64 │ record u32 │ arrived, s u64
 //! note = number u64 │ length u16 │ bytes
-//! flags: 1 released, 2 finished, 4 done follows, 8 note follows (feature level 3)
+//! flags: 1 released, 2 finished, 4 done follows, 8 note follows (feature level 3), 16 destination follows (feature level 6)
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -26,6 +26,7 @@ const RELEASED: u8 = 1;
 const FINISHED: u8 = 2;
 const HAS_DONE: u8 = 4;
 const HAS_NOTE: u8 = 8;
+const HAS_DESTINATION: u8 = 16;
 const REMOVED: u8 = 128;
 const COUNTED: u8 = 129;
 const COUNTS_DROPPED: u8 = 130;
@@ -37,7 +38,7 @@ const DONE_BYTES: usize = 20;
 pub(crate) const CHANGE_BYTES_MIN: usize = 10;
 /// The most bytes of a change without its note or its error.
 const CHANGE_BYTES_MAX: usize = 1 + (1 + GROUP_BYTES_MAX) + (1 + NAME_BYTES_MAX) + 16 + DONE_BYTES + NOTE_HEAD_BYTES;
-const NOTE_HEAD_BYTES: usize = 10;
+const NOTE_HEAD_BYTES: usize = 18;
 /// The most bytes of the changes in one entry, whose head has at most 64 KiB.
 const ENTRY_BYTES_MAX: usize = 48 * 1024;
 
@@ -129,7 +130,8 @@ fn put_cursor(to: &mut BytesMut, group: &str, cursor: &Cursor) {
         flag(cursor.released, RELEASED)
             | flag(cursor.finished, FINISHED)
             | flag(cursor.done.is_some(), HAS_DONE)
-            | flag(cursor.note != Note::default(), HAS_NOTE),
+            | flag(cursor.note != Note::default(), HAS_NOTE)
+            | flag(cursor.note.destination != 0, HAS_DESTINATION),
     );
     put_name(to, group);
     to.put_u64_le(cursor.generation);
@@ -146,6 +148,9 @@ fn put_cursor(to: &mut BytesMut, group: &str, cursor: &Cursor) {
         to.put_u64_le(cursor.note.number);
         to.put_u16_le(text.len() as u16);
         to.put_slice(text);
+    }
+    if cursor.note.destination != 0 {
+        to.put_u64_le(cursor.note.destination);
     }
 }
 
@@ -178,12 +183,15 @@ pub(crate) fn get(from: &mut &[u8]) -> Option<CursorChange> {
         COUNTS_DROPPED => return Some(CursorChange::DropCounts { reader: ReaderKey { group, generation } }),
         _ => {}
     }
-    if flags & !(RELEASED | FINISHED | HAS_DONE | HAS_NOTE) != 0 {
+    if flags & !(RELEASED | FINISHED | HAS_DONE | HAS_NOTE | HAS_DESTINATION) != 0 {
         return None;
     }
     let (token, owner) = (from.try_get_u64_le().ok()?, get_name(from)?);
     let done = if flags & HAS_DONE != 0 { Some(get_done(from)?) } else { None };
-    let note = if flags & HAS_NOTE != 0 { get_note(from)? } else { Note::default() };
+    let mut note = if flags & HAS_NOTE != 0 { get_note(from)? } else { Note::default() };
+    if flags & HAS_DESTINATION != 0 {
+        note.destination = from.try_get_u64_le().ok()?;
+    }
     let (released, finished) = (flags & RELEASED != 0, flags & FINISHED != 0);
     Some(CursorChange::Set { group, cursor: Cursor { generation, token, owner, released, done, finished, note } })
 }
@@ -191,7 +199,7 @@ pub(crate) fn get(from: &mut &[u8]) -> Option<CursorChange> {
 fn get_position(from: &mut &[u8]) -> Option<(Partition, Commit)> {
     let partition = from.try_get_u16_le().ok()?;
     // A commit has the layout of a note.
-    let Note { number: offset, text } = get_note(from)?;
+    let Note { number: offset, text, .. } = get_note(from)?;
     Some((partition, Commit { offset, metadata: String::from_utf8(text.into()).ok()? }))
 }
 
@@ -204,7 +212,7 @@ fn get_counts(from: &mut &[u8]) -> Option<ReaderCounts> {
         0 => None,
         1 => {
             // An error has the layout of a note.
-            let Note { number: at, text } = get_note(from)?;
+            let Note { number: at, text, .. } = get_note(from)?;
             Some(ReaderError::new(str::from_utf8(&text).ok()?, UnixMillis(at)))
         }
         _ => return None,
@@ -221,7 +229,7 @@ fn get_note(from: &mut &[u8]) -> Option<Note> {
     let (number, length) = (from.try_get_u64_le().ok()?, usize::from(from.try_get_u16_le().ok()?));
     let (text, rest) = from.split_at_checked(length)?;
     *from = rest;
-    Some(Note { number, text: Bytes::copy_from_slice(text) })
+    Some(Note { number, text: Bytes::copy_from_slice(text), destination: 0 })
 }
 
 fn get_name(from: &mut &[u8]) -> Option<String> {

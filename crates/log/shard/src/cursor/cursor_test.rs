@@ -17,7 +17,7 @@ pub(crate) fn any_change() -> impl Strategy<Value = CursorChange> {
             let (token, owner) = (generation * 10 + token, format!("member{token}"));
             // A leader numbers the notes of a generation.
             let text = if note == 0 { Bytes::new() } else { Bytes::from(vec![note as u8; generation as usize + 1]) };
-            let note = Note { number: note, text };
+            let note = Note { number: note, text, destination: note / 2 };
             Cursor { generation, token, owner, released, done, finished, note }
         },
     );

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use thalweg_catalog::ReplicaSpec;
+use thalweg_catalog::{FeatureLevel, ReplicaSpec};
 use thalweg_proto::convert;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::readers::reader_counts;
@@ -68,7 +68,12 @@ impl CursorApi {
         let replica = self.0.replica(request.shard.as_ref())?;
         let done = number(&request.done, &replica.spec())?.map(DonePosition::from);
         let (release, finish) = (request.release, request.finish);
-        let note = request.note.map(|note| Note { number: note.number, text: note.text });
+        let keeps_destination = replica.node().feature_level() >= FeatureLevel::CURSOR_DESTINATIONS;
+        let note = request.note.map(|note| Note {
+            number: note.number,
+            text: note.text,
+            destination: if keeps_destination { note.destination } else { 0 },
+        });
         if let Some(bytes) = note.as_ref().map(|note| note.text.len()).filter(|bytes| *bytes > NOTE_BYTES_MAX) {
             let text = format!("`note` has {bytes} bytes, which exceeds the maximum of {NOTE_BYTES_MAX}");
             return Err(WireError::new(Reason::InvalidArgument, text));
@@ -163,8 +168,11 @@ pub(super) fn to_message(cursor: &Cursor, spec: &ReplicaSpec) -> v1::Cursor {
         released: cursor.released,
         done: cursor.done.map(number).unwrap_or_default(),
         finished: cursor.finished,
-        note: (cursor.note.number > 0)
-            .then(|| v1::CursorNote { number: cursor.note.number, text: cursor.note.text.clone() }),
+        note: (cursor.note.number > 0).then(|| v1::CursorNote {
+            number: cursor.note.number,
+            text: cursor.note.text.clone(),
+            destination: cursor.note.destination,
+        }),
         counts: None,
     }
 }

@@ -18,7 +18,7 @@ use crate::replica::Replica;
 #[derive(Clone)]
 pub struct LeaderCheck {
     host: ShardHost,
-    directory: Arc<dyn Directory>,
+    pub(super) directory: Arc<dyn Directory>,
 }
 
 impl LeaderCheck {

@@ -179,7 +179,7 @@ fn cursor(position: GroupPosition, note: String) -> Result<CursorChange, WireErr
         let text = format!("`note` has {} bytes, which exceeds the maximum of {NOTE_BYTES_MAX}", note.len());
         return Err(WireError::new(Reason::InvalidArgument, text));
     }
-    let note = Note { number: u64::from(!note.is_empty()), text: note.into() };
+    let note = Note { number: u64::from(!note.is_empty()), text: note.into(), destination: 0 };
     let ReaderKey { group, generation } = consumer_group_key(position.group)?;
     let done = match position.done.as_str() {
         "" => None,

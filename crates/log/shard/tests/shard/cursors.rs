@@ -27,7 +27,7 @@ async fn a_request_that_arrives_late_brings_no_older_note_back() {
     cluster.leader(1).await;
     let (mut cursors, request) = claimed(&cluster, 1).await;
     for (number, text, kept) in [(1, "first", "first"), (2, "second", "second"), (1, "first", "second")] {
-        let note = Some(CursorNote { number, text: text.into() });
+        let note = Some(CursorNote { number, text: text.into(), destination: 0 });
         let saved = cursors.advance_cursor(AdvanceCursorRequest { note, ..request.clone() }).await.unwrap();
         assert_eq!(saved.into_inner().cursor.unwrap().note.unwrap().text, kept);
     }

@@ -52,7 +52,7 @@ async fn cursors_and_their_notes_each_wait_for_their_level_and_a_refused_note_bl
 
     cluster.node(1).host.set_feature_level(FeatureLevel::NAMED_PEERS);
     let token = cursors.claim_cursor(claim.clone()).await.unwrap().into_inner().cursor.unwrap().token;
-    let next = Some(CursorNote { number: 1, text: "next".into() });
+    let next = Some(CursorNote { number: 1, text: "next".into(), destination: 0 });
     let note = AdvanceCursorRequest { shard: SHARD, group, token, note: next.clone(), ..Default::default() };
     assert_not_upgraded(&cursors.advance_cursor(note.clone()).await.unwrap_err(), "checkpoints with metadata");
     let token = cursors.claim_cursor(claim).await.unwrap().into_inner().cursor.unwrap().token;

@@ -37,6 +37,10 @@ pub(crate) const START: UnixMillis = UnixMillis(1_700_000_000_000);
 struct Addresses(Vec<String>);
 
 impl Directory for Addresses {
+    fn coordinator(&self) -> Option<NodeId> {
+        Some(NodeId(1))
+    }
+
     fn locate(&self, stream: StreamId, shard: ShardId) -> Located {
         match (stream.0, shard.0) {
             (1, ..100) => Located::Elsewhere { leader: None },

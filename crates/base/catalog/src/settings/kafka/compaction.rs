@@ -8,7 +8,7 @@ use thalweg_types::StreamName;
 
 use super::refuse;
 use super::table::KafkaSetting;
-use crate::{GroupStart, KafkaSettings, Refusal, StreamSettings};
+use crate::{DeliveryShape, GroupStart, KafkaSettings, Refusal, StreamSettings};
 
 const PERMILLE: u32 = 1_000;
 
@@ -86,7 +86,20 @@ impl KafkaSettings {
     /// Checks that a native consumer group, a queue or a job does not ask for the whole history of a compacted topic.
     /// Whether a start time is recent enough depends on a node setting, so the nodes check that.
     pub fn check_native_start(&self, topic: &StreamName, start: GroupStart) -> Result<(), Refusal> {
-        if !self.is_compacted() || start != GroupStart::TrimHorizon {
+        self.check_start(topic, start, None)
+    }
+
+    /// As [`KafkaSettings::check_native_start`], for a reader that may be a delivery and load the compacted records.
+    pub fn check_start(
+        &self,
+        topic: &StreamName,
+        start: GroupStart,
+        delivery: Option<DeliveryShape>,
+    ) -> Result<(), Refusal> {
+        if !self.is_compacted()
+            || start != GroupStart::TrimHorizon
+            || delivery.is_some_and(DeliveryShape::loads_compacted)
+        {
             return Ok(());
         }
         refuse(format!(

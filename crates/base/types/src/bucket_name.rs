@@ -17,6 +17,11 @@ impl StorageApi {
         [StorageApi::S3, StorageApi::Azure].into_iter().find(|api| api.scheme().eq_ignore_ascii_case(scheme))
     }
 
+    /// The API for an address as its user wrote it; `None` if it does not name a bucket.
+    pub fn of_address(address: &str) -> Option<StorageApi> {
+        StorageApi::of_scheme(crate::trim_invisible(address).split_once("://")?.0)
+    }
+
     fn scheme(self) -> &'static str {
         match self {
             StorageApi::S3 => "s3",
