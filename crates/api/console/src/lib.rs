@@ -43,6 +43,7 @@ use thalweg_access::Access;
 use thalweg_catalog::Catalog;
 use thalweg_client::Client;
 use thalweg_memory::Share;
+use thalweg_node_handles::ChangeCatalog;
 use thalweg_types::Clock;
 use tokio::sync::watch;
 
@@ -71,6 +72,8 @@ pub struct ConsoleParts {
     pub address: String,
     /// For access keys and the names of nodes.
     pub catalog: watch::Receiver<Arc<Catalog>>,
+    /// Records logouts in the catalog.
+    pub change: ChangeCatalog,
     /// Says whether keys are required, delays failed logins, and has the audit log.
     pub access: Arc<Access>,
     /// The time.

@@ -16,7 +16,7 @@ use http::header::{ALLOW, SET_COOKIE};
 use http::request::Parts;
 use http::{Method, StatusCode};
 use thalweg_access::{AuditedCall, Auth, Peer};
-use thalweg_catalog::FeatureLevel;
+use thalweg_catalog::{CatalogOperation, FeatureLevel};
 use thalweg_memory::Share;
 use thalweg_proto::credentials::CallToken;
 use tokio::time::timeout;
@@ -117,7 +117,7 @@ impl Console {
                 Err(PageError::forbidden("the console accepts forms only from its own pages"))
             }
             (&Method::POST, "login") => self.log_in(request, &form(body, LOGIN_BYTES_MAX).await?).await,
-            (&Method::POST, "logout") => Ok(self.with_session(request, None, &Link::to("login"))),
+            (&Method::POST, "logout") => Ok(self.log_out(request).await),
             (&Method::POST, "change") => {
                 let ended = || PageError::forbidden("your session has ended, and nothing was changed: log in again");
                 let visit = self.visit(request, Query::default())?.ok_or_else(ended)?;
@@ -242,6 +242,21 @@ impl Console {
                 Ok(self.login_page(request, form, Some(why)))
             }
         }
+    }
+
+    /// The browser loses its cookie even if the cluster cannot record the logout.
+    async fn log_out(&self, request: &Parts) -> Answer {
+        let catalog = self.parts().catalog.borrow().clone();
+        let now = self.parts().clock.now();
+        let mut answer = Answer::redirect(&Link::to("login"));
+        if catalog.feature_level() >= FeatureLevel::LOGOUTS
+            && let Some(change) = session::logout(&catalog, &request.headers, now).map(Box::new)
+            && let Err(error) = (self.parts().change)(CatalogOperation::ChangeKeys { change }).await
+        {
+            let text = format!("This browser is logged out, but a copy of its cookie would still work: {error}");
+            answer = self.login_page(request, &Query::default(), Some(&text));
+        }
+        answer.with(SET_COOKIE, &session::set_cookie(&catalog, None, guards::has_tls(request), now))
     }
 
     pub(crate) fn with_session(&self, request: &Parts, key: Option<&str>, next: &Link) -> Answer {

@@ -1,13 +1,13 @@
 //! Logging in, and the cookie that remembers it. Pure.
 //!
 //! A cookie is a call token that is signed with the cluster's secret and that of the access key together. Holds: every
-//! node accepts it and none stores it. It ends after [`SESSION_MS`], when its key is deleted or expires, and when the cluster's
-//! secret is replaced.
+//! node accepts it and none stores it. It ends after [`SESSION_MS`], with a logout, when its key is deleted or expires, and
+//! when the cluster's secret is replaced.
 
 use http::HeaderMap;
 use http::header::COOKIE;
-use thalweg_access::secrets_of;
-use thalweg_catalog::Catalog;
+use thalweg_access::{key_of_signer, secrets_of};
+use thalweg_catalog::{Catalog, KeyChange};
 use thalweg_proto::credentials::{CONSOLE_LOGIN, CallToken, NODE_KEY, TOKEN_SKEW_MS, token};
 use thalweg_types::UnixMillis;
 
@@ -88,10 +88,24 @@ pub(crate) fn cookie_values(headers: &HeaderMap, name: &str) -> impl Iterator<It
 
 /// The access key of the request's session, if it has a valid one.
 pub(crate) fn key_of_session(catalog: &Catalog, headers: &HeaderMap, now: UnixMillis) -> Option<String> {
+    valid_session(catalog, headers, now).map(|(signer, _)| signer)
+}
+
+/// The change that ends the request's session, if it has a valid one.
+pub(crate) fn logout(catalog: &Catalog, headers: &HeaderMap, now: UnixMillis) -> Option<KeyChange> {
+    let (signer, expires_at) = valid_session(catalog, headers, now)?;
+    Some(KeyChange::LogOut { id: key_of_signer(&signer).to_owned(), expires_at })
+}
+
+/// The signer and the expiry.
+fn valid_session(catalog: &Catalog, headers: &HeaderMap, now: UnixMillis) -> Option<(String, UnixMillis)> {
     cookie_values(headers, &cookie_name(catalog)).find_map(|cookie| {
         let token = CallToken::parse(&cookie)?;
         let is_valid = token.is_signed_for(&session_secret(catalog, token.key, now)?, SESSION);
-        (is_valid && is_within(&token, SESSION_MS, now)).then(|| token.key.to_owned())
+        let expires_at = UnixMillis(token.at.0.saturating_add(SESSION_MS));
+        let is_open =
+            is_within(&token, SESSION_MS, now) && !catalog.has_logged_out(key_of_signer(token.key), expires_at);
+        (is_valid && is_open).then(|| (token.key.to_owned(), expires_at))
     })
 }
 
@@ -141,5 +155,14 @@ mod tests {
         for wrong in [code(NODE_KEY), code_of(OPERATOR_KEY, "guess", NOW), code_of("none", "", NOW), String::new()] {
             assert_eq!(log_in(&wrong, 0, true), Err(WRONG_KEY));
         }
+    }
+
+    #[test]
+    fn a_logout_invalidates_copies_of_its_cookie_but_no_other_session() {
+        let mut catalog = cluster("hush");
+        let sessions = [NOW, NOW.minus_ms(1)].map(|at| cookies(&set_cookie(&catalog, Some(OPERATOR_KEY), true, at)));
+        let change = Box::new(logout(&catalog, &sessions[0], NOW).unwrap());
+        catalog.apply(&Command::ChangeKeys { change, now: NOW }).unwrap();
+        assert_eq!(sessions.map(|headers| key_of_session(&catalog, &headers, NOW).is_some()), [false, true]);
     }
 }

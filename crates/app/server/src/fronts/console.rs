@@ -20,6 +20,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         client: parts.calling.client.clone(),
         address: parts.calling.address.clone(),
         catalog: parts.core.controller().catalog(),
+        change: parts.node.change.clone(),
         access: access.clone(),
         clock: parts.core.clock(),
         video_memory: parts.core.host().memory().share(Purpose::VideoPlayback).clone(),
