@@ -110,7 +110,7 @@ impl Access {
         Err(NotAuthorized { key: caller.key.clone(), action: "UseGroup".to_owned(), stream: None, denial })
     }
 
-    fn policies_of<'r>(&self, on: &'r Resources) -> Vec<AttachedPolicy<'r>> {
+    pub(crate) fn policies_of<'r>(&self, on: &'r Resources) -> Vec<AttachedPolicy<'r>> {
         let (stream_arn, consumer_arn) = (on.stream_arn.as_deref(), on.consumer_arn.as_deref());
         let texts = [
             (on.consumer.as_ref().and_then(|consumer| consumer.policy.as_deref()), [consumer_arn, None]),
@@ -186,6 +186,12 @@ mod tests {
     use super::*;
     use crate::{AccessConfig, Auth};
 
+    fn access_to(catalog: Value) -> Arc<Access> {
+        let catalog = watch::channel(Arc::new(serde_json::from_value(catalog).unwrap())).1;
+        let config = AccessConfig { auth: Auth::Required, account: "0".repeat(12), region: "us-east-1".to_owned() };
+        Access::new(config, catalog, Arc::new(SystemClock))
+    }
+
     /// Authorizes an action in a cluster whose key `limited` has these streams and actions.
     fn authorize(
         (streams, allowed): (&[&str], Value),
@@ -196,9 +202,7 @@ mod tests {
         let mut catalog = serde_json::to_value(Catalog::new()).unwrap();
         catalog["access_keys"]["limited"] =
             json!({ "id": "limited", "secret": "s", "created_at": 1, "streams": streams, "allowed": allowed });
-        let catalog = watch::channel(Arc::new(serde_json::from_value(catalog).unwrap())).1;
-        let config = AccessConfig { auth: Auth::Required, account: "0".repeat(12), region: "us-east-1".to_owned() };
-        let access = Access::new(config, catalog, Arc::new(SystemClock));
+        let access = access_to(catalog);
         let stream = stream.map(|name| name.parse::<StreamName>().unwrap());
         let caller = Caller::new(key, None);
         access.authorize(&caller, &[&[action]], &access.resources(stream.as_ref(), None))
@@ -248,5 +252,17 @@ mod tests {
         }
         assert_eq!(may("limited", json!([ADMINISTER])), Ok(()));
         assert_eq!(may(thalweg_proto::credentials::OPERATOR_KEY, json!(null)), Ok(()));
+    }
+
+    #[test]
+    fn a_lease_table_of_one_team_reads_only_the_streams_that_the_team_may_read() {
+        let mut catalog = serde_json::to_value(Catalog::new()).unwrap();
+        for (id, streams) in [("a", json!(["a-*"])), ("b", json!(["b-*", "a-shared"])), ("all", json!(["*"]))] {
+            catalog["access_keys"][id] = json!({ "id": id, "secret": "s", "created_at": 1, "streams": streams });
+        }
+        let access = access_to(catalog);
+        let may_read = |table, stream: &str| access.table_users_may_read(table, &stream.parse().unwrap());
+        assert!(!may_read("b-app", "a-orders"));
+        assert!(may_read("a-app", "a-orders") && may_read("b-app", "a-shared") && may_read("of-no-team", "a-orders"));
     }
 }

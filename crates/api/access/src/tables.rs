@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use thalweg_catalog::SCHEDULES_TABLE;
+use thalweg_catalog::{AccessKey, SCHEDULES_TABLE};
 use thalweg_types::StreamName;
 
 use crate::policy::PolicyContext;
 use crate::rule::{self, AccessDecision, AttachedPolicy};
-use crate::{ADMINISTER, Access, BadPolicy, Caller, Denial, Policy};
+use crate::{ADMINISTER, Access, Auth, BadPolicy, Caller, Denial, Policy};
 
 /// Its name before the actions of policies.
 const SERVICE: &str = "dynamodb";
@@ -45,6 +45,38 @@ pub struct TableResource {
 }
 
 impl Access {
+    /// Whether the application with this lease table may read a stream. A table does not record its users, so they are
+    /// taken to be the keys that may write to it and are limited to names. A table without such a key belongs to no team.
+    pub fn table_users_may_read(&self, table: &str, stream: &StreamName) -> bool {
+        let catalog = self.catalog.borrow().clone();
+        let is_user = |key: &&Arc<AccessKey>| {
+            let writes = |action| rule::names_action(key, action) != Some(false);
+            rule::has_name(key, table) && !rule::has_name(key, "") && (writes("PutItem") || writes("UpdateItem"))
+        };
+        let mut users = catalog.access_keys().filter(is_user).peekable();
+        if self.auth() != Auth::Required || users.peek().is_none() {
+            return true;
+        }
+        let resources = self.resources(Some(stream), Some(table));
+        let policies = self.policies_of(&resources);
+        users.any(|key| {
+            let allows = |action| {
+                let request = PolicyContext {
+                    account: &self.config.account,
+                    access_key: &key.id,
+                    is_role: key.trust.is_some(),
+                    action,
+                    resources: [None, None],
+                    peer: None,
+                    now: self.clock.now(),
+                };
+                rule::decide(Some(key), &request, Some(stream), &policies) == AccessDecision::Allowed
+            };
+            // A policy may deny by the client's address, which is unknown here.
+            rule::has_stream(key, stream) || allows("GetRecords") || allows("SubscribeToShard")
+        })
+    }
+
     /// Checks that the caller may perform an action on a table, or on the tables as a whole.
     pub fn authorize_table(&self, caller: &Caller, action: &str, table: Option<&TableResource>) -> Result<(), Denial> {
         let key = self.catalog.borrow().access_key(&caller.key).cloned();

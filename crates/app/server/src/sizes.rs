@@ -18,9 +18,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use thalweg_access::Access;
 use thalweg_catalog::{Catalog, Stream, UnhandledRecords};
 use thalweg_client::Client;
-use thalweg_consumer_groups::{KclLeases, kcl_group};
+use thalweg_consumer_groups::{KclLeases, MayRead, kcl_group};
 use thalweg_controller::ClusterImage;
 use thalweg_node_handles::ChangeCatalog;
 use thalweg_proto::v1::{ByteSpan, MeasureShardsRequest, ShardSize, StreamSize};
@@ -86,12 +87,15 @@ impl Measured {
 }
 
 impl Sizes {
-    pub(crate) fn new(core: &Core, client: Client, compaction_window: Duration) -> Sizes {
+    pub(crate) fn new(core: &Core, client: Client, compaction_window: Duration, access: Option<Arc<Access>>) -> Sizes {
+        let may_read: MayRead = Box::new(move |table, stream| {
+            access.as_ref().is_none_or(|access| access.table_users_may_read(table, stream))
+        });
         Sizes {
             host: core.host().clone(),
             image: core.image(),
             catalog: core.controller().catalog(),
-            kcl_leases: Arc::new(KclLeases::new(client.clone(), core.controller().catalog(), core.clock())),
+            kcl_leases: Arc::new(KclLeases::new(client.clone(), core.controller().catalog(), core.clock(), may_read)),
             client,
             change: Arc::new(core.controller().changer()),
             clock: core.clock(),

@@ -30,7 +30,7 @@ use board::Board;
 pub use board::{KclProgress, KclSubject};
 pub use checkpoints::{KclCheckpoints, kcl_group};
 pub use service::{KclApi, KclReader, kcl_service};
-pub use survey::{KclLeases, KclSurvey};
+pub use survey::{KclLeases, KclSurvey, MayRead};
 
 /// How long reports are collected before they are passed on.
 const SHARE_DELAY: Duration = Duration::from_millis(500);

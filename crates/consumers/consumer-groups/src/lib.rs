@@ -42,7 +42,7 @@ pub use context::{CheckLeader, MeasureWaiting, Parts};
 pub use counts::{ConsumerGroupCounts, LeaseCounts};
 pub use kafka::KafkaCoordinator;
 pub use kcl::{
-    KclApi, KclCheckpoints, KclLeases, KclProgress, KclReader, KclReports, KclSubject, KclSurvey, kcl_group,
+    KclApi, KclCheckpoints, KclLeases, KclProgress, KclReader, KclReports, KclSubject, KclSurvey, MayRead, kcl_group,
     kcl_service,
 };
 pub use monitor::{ConsumerGroupMonitor, ConsumerGroupName, ConsumerLag, MemberSummary};

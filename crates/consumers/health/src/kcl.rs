@@ -134,8 +134,8 @@ pub(crate) fn unmatched(survey: &KclSurvey, now: UnixMillis) -> Vec<Observation>
         let reason = match streams {
             0 if !is_running => return None,
             0 => {
-                "its leases fit no stream of this cluster: if the stream was created again, stop the workers and run \
-                  `thalweg group seek --kcl`"
+                "its leases fit no stream of this cluster that its access keys may read: if the stream was created \
+                  again, stop the workers and run `thalweg group seek --kcl`"
             }
             _ => {
                 "its leases fit several streams, so its lag is not measured: set the tag `thalweg:stream` of its lease \

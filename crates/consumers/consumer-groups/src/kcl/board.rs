@@ -2,7 +2,7 @@
 //!
 //! Holds: there are at most [`ROWS_MAX`] rows, and a row ends [`ROW_AGE_MAX`] after its last report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use thalweg_proto::v1::KclReport;
@@ -100,13 +100,31 @@ impl Board {
     /// All rows, in order of their subjects.
     pub(super) fn progress(&mut self, now: Instant) -> Vec<(KclSubject, KclProgress)> {
         self.sweep(now);
+        self.progress_where(now, |_| true)
+    }
+
+    /// The rows with the wanted subjects.
+    fn progress_where(&self, now: Instant, is_wanted: impl Fn(&KclSubject) -> bool) -> Vec<(KclSubject, KclProgress)> {
         let progress = |row: &Row| KclProgress {
             millis_behind: row.lag.filter(|(_, at)| now < *at + LAG_AGE_MAX).map(|(millis, _)| millis),
             records: row.records,
             failures: row.failures,
             silent: now - row.reported,
         };
-        self.rows.iter().map(|(subject, row)| (subject.clone(), progress(row))).collect()
+        let wanted = self.rows.iter().filter(|(subject, row)| is_wanted(subject) && now < row.reported + ROW_AGE_MAX);
+        wanted.map(|(subject, row)| (subject.clone(), progress(row))).collect()
+    }
+
+    /// The rows of the applications that name this stream, or that are known to read it.
+    pub(super) fn of_readers(
+        &self,
+        now: Instant,
+        stream: &str,
+        is_known: impl Fn(&str) -> bool,
+    ) -> Vec<(KclSubject, KclProgress)> {
+        let naming = self.rows.keys().filter(|subject| subject.stream == stream);
+        let naming = BTreeSet::from_iter(naming.map(|subject| &subject.application));
+        self.progress_where(now, |subject| naming.contains(&subject.application) || is_known(&subject.application))
     }
 
     pub(super) fn dropped(&self) -> u64 {

@@ -97,7 +97,9 @@ impl KclApi {
         let idle_secs = self.context.parts.node.clock.now().0.saturating_sub(application.renewed_ms()) / 1_000;
         for _ in idle_secs..STOPPED_AFTER_SECS {
             tokio::time::sleep(Duration::from_secs(1)).await;
-            if self.movable(stream, name, permit).await?.leases != application.leases {
+            let read = self.leases.read(Some(name)).await;
+            let newest = read.map_err(|error| WireError::new(Reason::Unavailable, error.to_string()))?;
+            if !newest.iter().any(|newest| newest.leases == application.leases) {
                 let text = format!("the KCL application `{name}` is running: stop all its workers, then try again");
                 return Err(WireError::new(Reason::InUse, text));
             }

@@ -14,6 +14,7 @@ use thalweg_proto::v1::{
     SeekKclApplicationResponse, ShareKclReportsRequest, ShareKclReportsResponse,
 };
 use thalweg_types::UnixMillis;
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::{KclCheckpoints, KclLeases, KclProgress, KclReports, KclSubject, KclSurvey};
@@ -62,7 +63,9 @@ impl KclApi {
     pub fn readers(&self, stream: &Stream, survey: &KclSurvey, permit: &CallerPermit) -> Vec<KclReader> {
         let found = survey.found_in(stream.id);
         let mut reports: BTreeMap<String, Vec<Row>> = found.keys().map(|name| (name.to_string(), Vec::new())).collect();
-        for row in self.reports.progress() {
+        let is_known = |name: &str| found.contains_key(name) || stream.consumers.contains_key(name);
+        let rows = self.reports.board.lock().of_readers(Instant::now(), stream.name.local(), is_known);
+        for row in rows {
             reports.entry(row.0.application.clone()).or_default().push(row);
         }
         let now = self.context.parts.node.clock.now();
@@ -77,7 +80,8 @@ impl KclApi {
                     (found.is_confirmed || is_visible()).then(|| with_leases(&found.checkpoints, &rows, stream, now))
                 }
                 None if names_streams => {
-                    rows.iter().any(|(subject, _)| !subject.stream.is_empty()).then(|| reported(&name, &rows))
+                    let names_this = rows.iter().any(|(subject, _)| !subject.stream.is_empty());
+                    (names_this && (self.leases.may_read)(&name, &stream.name)).then(|| reported(&name, &rows))
                 }
                 None => (stream.consumers.contains_key(&name) && is_visible()).then(|| reported(&name, &rows)),
             }

@@ -80,19 +80,28 @@ impl KclSurvey {
     }
 }
 
+/// Whether the users of the lease table with this name may read a stream.
+pub type MayRead = Box<dyn Fn(&str, &StreamName) -> bool + Send + Sync>;
+
 /// A node's view of the lease tables.
 pub struct KclLeases {
     client: Client,
     pub(super) tables: Tables,
     catalog: watch::Receiver<Arc<Catalog>>,
     clock: Arc<dyn Clock>,
+    pub(super) may_read: MayRead,
     last: Mutex<Arc<KclSurvey>>,
 }
 
 impl KclLeases {
     /// Reads the tables with a node's client.
-    pub fn new(client: Client, catalog: watch::Receiver<Arc<Catalog>>, clock: Arc<dyn Clock>) -> KclLeases {
-        KclLeases { tables: client.tables(), client, catalog, clock, last: Mutex::default() }
+    pub fn new(
+        client: Client,
+        catalog: watch::Receiver<Arc<Catalog>>,
+        clock: Arc<dyn Clock>,
+        may_read: MayRead,
+    ) -> KclLeases {
+        KclLeases { tables: client.tables(), client, catalog, clock, may_read, last: Mutex::default() }
     }
 
     /// The applications as they were at most `age_max` before this call.
@@ -116,7 +125,7 @@ impl KclLeases {
             as_of: Some(Instant::now()),
             ..last.clone()
         };
-        let all = match timeout(READ_TIMEOUT, self.read()).await {
+        let all = match timeout(READ_TIMEOUT, self.read(None)).await {
             Ok(Ok(all)) => all,
             Ok(Err(TableError::Failed(error))) if error.reason() == Some(Reason::InvalidArgument) => {
                 return KclSurvey { is_unsupported: true, ..survey };
@@ -136,12 +145,16 @@ impl KclLeases {
         survey
     }
 
-    async fn read(&self) -> Result<Vec<KclCheckpoints>, TableError> {
+    /// Reads one table, or all.
+    pub(super) async fn read(&self, only: Option<&str>) -> Result<Vec<KclCheckpoints>, TableError> {
         let mut all = Vec::new();
         let mut next = Some(String::new());
         while let Some(after) = next {
-            let request = json!({ "ExclusiveStartTableName": after }).to_string();
-            let page = self.tables.call(Operation::ListLeases, request.into()).await?;
+            let mut request = json!({ "ExclusiveStartTableName": after });
+            if let Some(table) = only {
+                request["TableName"] = table.into();
+            }
+            let page = self.tables.call(Operation::ListLeases, request.to_string().into()).await?;
             let page: LeasePage =
                 serde_json::from_slice(&page).map_err(|error| CallError::BadAnswer(error.to_string()))?;
             for (table, leases) in page.tables {
@@ -156,6 +169,7 @@ impl KclLeases {
     async fn search(&self, checkpoints: KclCheckpoints, catalog: &Catalog, deadline: Instant) -> Found {
         tokio::task::consume_budget().await;
         let mut candidates = checkpoints.candidates(catalog);
+        candidates.retain(|stream| (self.may_read)(&checkpoints.table.name, &stream.name));
         let samples = checkpoints.samples();
         let is_confirmed = !samples.is_empty() || checkpoints.named_stream().is_some();
         let searched = (Instant::now() < deadline).then(|| (Instant::now(), catalog.revision()));
@@ -192,8 +206,7 @@ impl KclLeases {
             Err(error) if error.reason == Reason::InvalidArgument => false,
             Err(_) => return None,
         };
-        let expired_until = self.clock.now().minus_ms(stream.retention_ms()).max(stream.trimmed_until);
-        let removed_until = expired_until.max(stream.dropped_until.unwrap_or_default());
+        let removed_until = stream.removed_until(self.clock.now());
         // A shard that a restore has closed may lack its last records.
         let is_complete = shard.is_open() && stream.tiering.lost.is_empty() && !stream.settings.kafka.is_compacted();
         (is_found || is_complete && number.record_secs() > removed_until.secs()).then_some(is_found)
