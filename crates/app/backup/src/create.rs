@@ -37,7 +37,7 @@ use crate::outage::Outage;
 use crate::scheduled::Schedule;
 use crate::scheduled::previous::{Previous, PreviousStream};
 use crate::scheduled::probes::Watched;
-use crate::tiered::is_former_location;
+use crate::tiered::TieringProbe;
 use crate::used::Used;
 use crate::{
     BackupError, Memory, Progress, Stale, TableInBackup, jobs, keys, layout, owners, set_aside, set_back, tables,
@@ -131,7 +131,8 @@ struct How<'a> {
 
 impl<'a> How<'a> {
     async fn manual(client: &Client, store: &Store, memory: &'a Memory, now: UnixMillis) -> How<'a> {
-        let refers_to_tiered = !is_former_location(client, store, now.0).await;
+        // Releases without tiering refuse the call.
+        let refers_to_tiered = TieringProbe::default().is_location(client, store, now.0).await.unwrap_or(false);
         How { without_majority: false, refers_to_tiered, schedule: None, known: &[], memory, now }
     }
 }

@@ -36,6 +36,7 @@ pub mod location;
 pub mod manifest;
 mod memory;
 mod missing;
+mod newest_first;
 mod outage;
 pub mod owners;
 pub mod progress;

@@ -102,9 +102,12 @@ pub(crate) async fn is_foreign_part(part: &TieredPart, shard: &ShardSource<'_>, 
 pub(crate) async fn lacks_batch(
     shard: &ShardSource<'_>,
     index: u64,
-    matches: impl FnOnce(UnixMillis) -> bool,
+    matches: impl Fn(UnixMillis) -> bool,
 ) -> Result<bool, BackupError> {
     if shard.stream.definition().lost_objects.iter().any(|lost| lost.overlaps(shard.shard, &(index..index + 1))) {
+        return Ok(false);
+    }
+    if shard.known_arrival(index).is_some_and(&matches) {
         return Ok(false);
     }
     match shard.first_in(index..index + 1).await {

@@ -19,6 +19,7 @@ use thalweg_client::{
 };
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1;
+use thalweg_types::UnixMillis;
 
 use crate::BackupError;
 use crate::compacted::SavedBase;
@@ -53,6 +54,8 @@ pub(crate) struct ShardSource<'a> {
 struct Reads {
     /// The index after its tiered records, or zero.
     cold_end: u64,
+    /// When the last of those records arrived, if the node has reported it.
+    cold_arrived: Option<UnixMillis>,
     /// The position of the last read, if that has failed.
     failed_at: Option<Position>,
     /// The newest base that any replica has reported.
@@ -223,6 +226,17 @@ impl ShardSource<'_> {
         index < self.reads().cold_end
     }
 
+    /// The arrival of the batch at this index, if it is the last tiered one. The shard knows that without the storage.
+    pub(crate) fn known_arrival(&self, index: u64) -> Option<UnixMillis> {
+        let reads = self.reads();
+        reads.cold_arrived.filter(|_| index + 1 == reads.cold_end)
+    }
+
+    /// Makes the cluster check a tiered object. If the call fails, the cluster's hourly check still finds the loss.
+    pub(crate) async fn report_lost(&self, object: &str) {
+        let _ = self.stream.impatient().tiering().inspect(object).await;
+    }
+
     fn reads(&self) -> MutexGuard<'_, Reads> {
         self.reads.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -236,6 +250,8 @@ impl ShardSource<'_> {
         }
         let page = self.read(Position::Latest, 0).await?;
         self.reads().cold_end = page.tiered.as_ref().map_or(0, |tiered| tiered.next_index);
+        self.reads().cold_arrived =
+            page.tiered.as_ref().map(|tiered| tiered.last_arrived_ms).filter(|ms| *ms > 0).map(UnixMillis);
         let BatchPage { next_index, tiered, first_extended, has_large_headers, .. } = page;
         // A base may have been closed after the page was read.
         let base = self.base();

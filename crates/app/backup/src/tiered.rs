@@ -31,8 +31,7 @@ pub use format::{BLOCK_BYTES, BatchFacts, Block, TABLE_BYTES_MAX, Table, TieredW
 pub use name::{ObjectAddress, TieredObject};
 pub use named::{Named, named_by_backups};
 pub(crate) use part::{Coverage, TieredPart, TieredRead};
-pub(crate) use probe::is_former_location;
-pub use probe::{PROBE_MISSING, PROBES};
+pub use probe::{PROBES, TieringProbe};
 pub use restore::{FoundStream, TieredRestore, find_streams, restore_stream};
 
 /// A shard of one incarnation of a stream.

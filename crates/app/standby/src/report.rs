@@ -51,7 +51,11 @@ fn problems(catalog: &Catalog, terms: &JobTerms, now: UnixMillis) -> Vec<String>
         let trouble =
             standby.trouble.as_ref().map(|trouble| told("the standby makes no progress", trouble, "standby status"));
         let stale = behind(&standby.stale, "the standby lacks", "standby status");
-        return trouble.into_iter().chain(stale).chain(standby.reloading_from.map(|_| reloads.to_owned())).collect();
+        let recalled = "the standby lacks old records that a lower retention was hiding when it loaded their stream, and \
+            that the source has brought back since: run `thalweg standby stop` and then `thalweg standby follow` again";
+        let lacks =
+            [standby.reloading_from.map(|_| reloads), catalog.streams_lacking_recalled().next().map(|_| recalled)];
+        return trouble.into_iter().chain(stale).chain(lacks.into_iter().flatten().map(str::to_owned)).collect();
     }
     let (Some(schedule), Some(until)) = (catalog.backup_schedule(), catalog.backed_up_until()) else {
         return Vec::new();

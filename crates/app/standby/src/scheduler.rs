@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_backup::scheduled::{Ledger, Schedule};
-use thalweg_backup::{Free, Location, create_scheduled};
+use thalweg_backup::tiered::TieringProbe;
+use thalweg_backup::{BackupError, Free, create_scheduled};
 use thalweg_catalog::{
-    BackupMark, Catalog, Dispute, OwnedLocation, ScheduleChange, ScheduleSettings, StaleStreams, StorageAddress,
-    TroubleCause,
+    BackupMark, Catalog, Dispute, OwnedLocation, ScheduleChange, ScheduleSettings, StaleStreams, TroubleCause,
 };
 use thalweg_ownership::{OwnershipError, is_recorded, suspension};
 use thalweg_types::UnixMillis;
@@ -74,10 +74,11 @@ impl Scheduler<'_> {
         let last = self.site.catalog().backup_schedule().and_then(|schedule| schedule.last.clone());
         sleep(first_pause(last.map(|last| last.created_at), every, self.site.node.clock.now())).await;
         let mut ledger = Ledger::new(self.schedule.cluster.clone());
+        let mut tiering = TieringProbe::default();
         let (mut failures, mut tidy_failure) = (0, None);
         loop {
             let began = Instant::now();
-            let made = self.make().await;
+            let made = self.make(&mut tiering).await;
             let is_written = made.is_ok();
             let pause = match made.and_then(|made| made) {
                 Ok(mark) => {
@@ -104,7 +105,7 @@ impl Scheduler<'_> {
     }
 
     /// Makes a backup. The inner failure is that of one which was written, and is partial.
-    async fn make(&self) -> Result<Result<BackupMark, Failure>, Failure> {
+    async fn make(&self, tiering: &mut TieringProbe) -> Result<Result<BackupMark, Failure>, Failure> {
         self.wait_for_token().await?;
         let (site, now) = (self.site, self.site.node.clock.now());
         let store = site.store(&self.settings.to)?;
@@ -112,7 +113,8 @@ impl Scheduler<'_> {
         let all =
             Vec::from_iter(catalog.streams().map(|stream| stream.name.clone()).filter(|name| !name.is_internal()));
         let mut schedule = self.schedule.clone();
-        schedule.refers_to_tiered = !tiers_elsewhere(&catalog, &self.settings.to);
+        schedule.refers_to_tiered = catalog.tiering().is_some()
+            && tiering.is_location(&site.client(), &store, now.0).await.map_err(BackupError::from)?;
         let created = create_scheduled(&site.client(), &store, &schedule, &all, &site.memory(), now).await?;
         if !created.backup.lists_everything() {
             let cause = created.outage.unwrap_or_default();
@@ -178,21 +180,6 @@ impl Scheduler<'_> {
         let swept = thalweg_backup::delete(&store, &[], Free::Later, self.site.node.clock.now()).await?;
         swept.unreadable.map_or(Ok(()), |why| Err(Failure::new(TroubleCause::Damaged, why)))
     }
-}
-
-/// Whether the cluster keeps its tiered objects at another location than `backups`.
-fn tiers_elsewhere(catalog: &Catalog, backups: &StorageAddress) -> bool {
-    let Some(tiering) = catalog.tiering() else { return false };
-    let location = |address: &StorageAddress| address.url.parse::<Location>().ok();
-    let server = |address: &StorageAddress| {
-        let place = catalog.place(address.place()?)?;
-        // On Azure, the id of the key is the storage account, and each account has its own containers.
-        let is_azure = address.url.get(..3).is_some_and(|scheme| scheme.eq_ignore_ascii_case("az:"));
-        Some((place.endpoint.clone(), place.key_id.clone().filter(|_| is_azure)))
-    };
-    // Two endpoints may lead to the same server, so they are compared only if a move can have left objects behind.
-    location(&tiering.storage) != location(backups)
-        || tiering.generation > 0 && server(&tiering.storage) != server(backups)
 }
 
 /// How long a new leader waits. The last backup may be from a clock that was ahead.

@@ -105,6 +105,12 @@ impl Cold {
         self.damage.lock().as_ref().map(|met| met.object.clone())
     }
 
+    /// Has an object checked like one at which a reader has stopped, unless another check is pending.
+    pub(crate) fn suspect(&self, object: ObjectAddress) {
+        // No read reaches this index, so a read from the cache cannot clear the suspicion.
+        self.damage.lock().get_or_insert(Met { index: u64::MAX, object, at: Instant::now() });
+    }
+
     pub(crate) fn forget_damage_if(&self, is_settled: impl FnOnce(&ObjectAddress) -> bool) {
         if self.damage.lock().take_if(|met| is_settled(&met.object)).is_some() {
             self.report.set_problem(Topic::Reads, None);

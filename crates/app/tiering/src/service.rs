@@ -5,17 +5,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use thalweg_backup::tiered::ShardKey;
-use thalweg_backup::tiered::{PROBE_MISSING, PROBES};
+use thalweg_backup::tiered::{ObjectAddress, PROBES, ShardKey};
 use thalweg_catalog::{CatalogOperation, FeatureLevel, OwnedLocation, Refusal, StorageAddress, TieringChange};
 use thalweg_ownership::OwnershipError;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::v1::tiering_service_server::TieringService;
 use thalweg_proto::v1::{
     AbandonTieredObjectRequest, AbandonTieredObjectResponse, ClaimTieringRequest, ClaimTieringResponse,
-    DescribeTieringRequest, DescribeTieringResponse, ListTieredShardsRequest, ListTieredShardsResponse,
-    ProbeTieringRequest, ProbeTieringResponse, RemoveTieringRequest, RemoveTieringResponse, SetTieringRequest,
-    SetTieringResponse, TieredShard, TieringStorage,
+    DescribeTieringRequest, DescribeTieringResponse, InspectTieredObjectRequest, InspectTieredObjectResponse,
+    ListTieredShardsRequest, ListTieredShardsResponse, ProbeTieringRequest, ProbeTieringResponse, RemoveTieringRequest,
+    RemoveTieringResponse, SetTieringRequest, SetTieringResponse, TieredShard, TieringStorage,
 };
 use thalweg_types::{NodeId, ShardId, StreamId, trim_invisible};
 use tokio::time::{Instant, timeout};
@@ -160,14 +159,14 @@ impl Tiering {
         let name = probe.to_string();
         in_time(async { Ok(storage.objects.put_file(PROBES, &name, Bytes::from_static(b"probe\n")).await?) }).await?;
         let (calls, deadline) = (self.node.client.tiering(), Instant::now() + PROBE_TIMEOUT + NODE_TIMEOUT);
-        let request = ProbeTieringRequest { storage: Some(wanted.clone()), probe };
+        let request = ProbeTieringRequest { storage: Some(wanted.clone()), probe, allow_missing: false };
         let asked = self.peers().into_iter().map(async |(node, address)| {
             let answer = calls.probe_at(&address, request.clone(), deadline).await;
             answer.map_err(|error| format!("node {node}: {}", error.message))
         });
-        let (here, there) = tokio::join!(find_probe(storage, probe), join_all(asked));
+        let (here, there) = tokio::join!(find_probe(storage, &request), join_all(asked));
         let deleted = in_time(async { Ok(storage.objects.delete_file(PROBES, &name).await?) }).await;
-        [here, deleted].into_iter().chain(there).collect()
+        [here.map(drop), deleted].into_iter().chain(there).collect()
     }
 
     /// Checks that another storage has a copy of the objects, and takes the cluster's token there.
@@ -196,6 +195,7 @@ impl Tiering {
             behind_seconds: survey.shards.values().map(|shard| shard.behind_seconds).max().unwrap_or(0),
             problems: survey.problems.into_iter().collect(),
             gaps: if settings_only { Vec::new() } else { lost::gaps(&catalog, self.storages.current().ok().as_ref()) },
+            generation: Some(tiering.generation),
             moving_from: tiering.moving_from.as_ref().map(|previous| previous.url.clone()).unwrap_or_default(),
         }
     }
@@ -212,13 +212,17 @@ impl Tiering {
     }
 }
 
-async fn find_probe(storage: &Storage, probe: u64) -> Result<(), String> {
-    let name = probe.to_string();
+async fn find_probe(storage: &Storage, request: &ProbeTieringRequest) -> Result<ProbeTieringResponse, String> {
+    let name = request.probe.to_string();
     let found = in_time(async {
         let is_listed = storage.objects.files(PROBES).await?.contains(&name);
         Ok(is_listed && storage.objects.get_file(PROBES, &name).await?.is_some())
     });
-    if found.await? { Ok(()) } else { Err(PROBE_MISSING.to_owned()) }
+    let is_missing = !found.await?;
+    if is_missing && !request.allow_missing {
+        return Err("it cannot find an object that was just written; all nodes need the same storage".to_owned());
+    }
+    Ok(ProbeTieringResponse { is_missing })
 }
 
 #[tonic::async_trait]
@@ -249,13 +253,23 @@ impl TieringService for Tiering {
     }
 
     async fn probe_tiering(&self, request: Request<ProbeTieringRequest>) -> Answer<ProbeTieringResponse> {
-        let ProbeTieringRequest { storage, probe } = request.into_inner();
-        let address = address(&storage.unwrap_or_default());
+        let request = request.into_inner();
+        let address = address(&request.storage.clone().unwrap_or_default());
         let has_place =
             |catalog: &thalweg_catalog::Catalog| address.place().is_none_or(|name| catalog.place(name).is_some());
         thalweg_node_handles::catalog_with(&self.node.catalog, has_place).await;
-        find_probe(&self.storages.at(&address).map_err(invalid)?, probe).await.map_err(invalid)?;
-        Ok(Response::new(ProbeTieringResponse {}))
+        let storage = self.storages.at(&address).map_err(invalid)?;
+        Ok(Response::new(find_probe(&storage, &request).await.map_err(invalid)?))
+    }
+
+    async fn inspect_tiered_object(
+        &self,
+        request: Request<InspectTieredObjectRequest>,
+    ) -> Answer<InspectTieredObjectResponse> {
+        let folder = self.storages.catalog().tiering().map(|tiering| tiering.folder.clone());
+        let object = ObjectAddress::parse(&request.get_ref().object).filter(|object| object.folder == folder);
+        self.cold.suspect(object.ok_or_else(|| invalid("that is not the address of a tiered object of this cluster"))?);
+        Ok(Response::new(InspectTieredObjectResponse {}))
     }
 
     async fn list_tiered_shards(&self, _: Request<ListTieredShardsRequest>) -> Answer<ListTieredShardsResponse> {

@@ -5,10 +5,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures::StreamExt;
 use thalweg_types::UnixMillis;
 
 use crate::location::Store;
 use crate::manifest::{self, Backup};
+use crate::newest_first::newest_first;
 use crate::{BackupError, ManifestError, layout};
 
 /// How far the clock of the source may be ahead. A standby loads no older backup after a newer one, so a backup from a
@@ -47,42 +49,35 @@ impl Finder {
         self.passed_over.retain(|id, _| ids.contains(id));
         let latest = layout::time(UnixMillis(now.0.saturating_add(AHEAD_MS_MAX)));
         let mut newest = Newest::default();
-        for id in ids.iter().rev() {
-            let time = layout::time_of_backup(id);
-            // Ids tell the time in whole seconds.
-            if newest.backup.as_ref().is_some_and(|found| time < layout::time_of_backup(&found.id)) {
-                break;
+        let is_candidate =
+            |id: &String| layout::time_of_backup(id) <= Some(latest.as_str()) && !self.passed_over.contains_key(id);
+        let ids = Vec::from_iter(ids.into_iter().filter(is_candidate));
+        let known = &self.found.clone();
+        let read = |id: String| async move {
+            match known.clone().filter(|known| known.id == id) {
+                Some(known) => Ok(known),
+                None => manifest::read_backup(store, &id).await.map(Arc::new),
             }
-            if time > Some(latest.as_str()) {
-                continue;
-            }
-            match self.loadable(store, id, cluster).await {
-                Ok(Some(backup)) if newest.backup.as_ref().is_none_or(|found| found.created_ms < backup.created_ms) => {
-                    newest.backup = Some(backup);
+        };
+        let mut backups = newest_first(&ids, read).boxed();
+        while newest.backup.is_none()
+            && let Some(read) = backups.next().await
+        {
+            match read {
+                Ok(backup) if is_loadable(&backup) && backup.cluster == cluster => newest.backup = Some(backup),
+                Ok(backup) => {
+                    self.passed_over.insert(backup.id.clone(), is_loadable(&backup).then(|| backup.cluster.clone()));
                 }
-                Ok(_) => newest.other_cluster = newest.other_cluster.or_else(|| self.passed_over.get(id)?.clone()),
                 Err(BackupError::Manifest(ManifestError::Unknown { .. })) => {}
                 Err(BackupError::Manifest(error)) => newest.unreadable = newest.unreadable.or(Some(error)),
                 Err(error) => return Err(error),
             }
         }
+        let found_at = newest.backup.as_ref().and_then(|found| layout::time_of_backup(&found.id));
+        let mut newer = self.passed_over.iter().rev().take_while(|(id, _)| layout::time_of_backup(id) >= found_at);
+        newest.other_cluster = newer.find_map(|(_, cluster)| cluster.clone());
         self.found.clone_from(&newest.backup);
         Ok(newest)
-    }
-
-    async fn loadable(&mut self, store: &Store, id: &str, cluster: &str) -> Result<Option<Arc<Backup>>, BackupError> {
-        if self.passed_over.contains_key(id) {
-            return Ok(None);
-        }
-        if let Some(found) = self.found.as_ref().filter(|found| found.id == id) {
-            return Ok(Some(found.clone()));
-        }
-        let backup = manifest::read_backup(store, id).await?;
-        if is_loadable(&backup) && backup.cluster == cluster {
-            return Ok(Some(Arc::new(backup)));
-        }
-        self.passed_over.insert(id.to_owned(), is_loadable(&backup).then_some(backup.cluster));
-        Ok(None)
     }
 }
 

@@ -22,6 +22,7 @@ use super::Schedule;
 use crate::location::{Store, StoreError};
 use crate::manifest::patch::Base;
 use crate::manifest::{self, Backup, StreamContent};
+use crate::newest_first::newest_first;
 use crate::{BackupError, Stale, layout};
 
 /// The storage is listed again after this many backups, and after [`RECHECK_MAX`] at the latest.
@@ -112,41 +113,30 @@ impl Previous {
 async fn newest(store: &Store, cluster: &str) -> Result<Option<Backup>, BackupError> {
     let mut manual: Option<Backup> = None;
     let ids = Vec::from_iter(manifest::ids(store).await?);
-    let seconds = Vec::from_iter(ids.chunk_by(|a, b| layout::time_of_backup(a) == layout::time_of_backup(b)));
-    for ids in seconds.into_iter().rev() {
-        for backup in newest_first(store, ids).await? {
-            if backup.cluster != cluster || backup.without_majority || !backup.lists_everything() {
-                continue;
-            }
-            if backup.schedule_secs.is_none() {
-                manual.get_or_insert(backup);
-                continue;
-            }
-            let Some(manual) = manual else { return Ok(Some(backup)) };
-            let since_scheduled = Stale { complete_until_ms: backup.created_ms, why: String::new() };
-            return Ok(Some(Backup {
-                tables: backup.tables,
-                tables_stale: backup.tables_stale.or(Some(since_scheduled)),
-                ..manual
-            }));
+    let mut backups = newest_first(&ids, |id| async move { manifest::read_backup(store, &id).await }).boxed();
+    while let Some(read) = backups.next().await {
+        let backup = match read {
+            // The deletion of old backups reports those that cannot be read.
+            Err(BackupError::Manifest(_)) => continue,
+            Err(BackupError::Store(error)) if error.is_archived() => continue,
+            read => read?,
+        };
+        if backup.cluster != cluster || backup.without_majority || !backup.lists_everything() {
+            continue;
         }
+        if backup.schedule_secs.is_none() {
+            manual.get_or_insert(backup);
+            continue;
+        }
+        let Some(manual) = manual else { return Ok(Some(backup)) };
+        let since_scheduled = Stale { complete_until_ms: backup.created_ms, why: String::new() };
+        return Ok(Some(Backup {
+            tables: backup.tables,
+            tables_stale: backup.tables_stale.or(Some(since_scheduled)),
+            ..manual
+        }));
     }
     Ok(manual.map(|manual| Backup { tables: Vec::new(), ..manual }))
-}
-
-/// Reads backups of the same second, whose ids do not show their order.
-async fn newest_first(store: &Store, ids: &[String]) -> Result<Vec<Backup>, BackupError> {
-    let mut backups = Vec::new();
-    for id in ids {
-        match manifest::read_backup(store, id).await {
-            // The deletion of old backups reports those that cannot be read.
-            Err(BackupError::Manifest(_)) => {}
-            Err(BackupError::Store(error)) if error.is_archived() => {}
-            read => backups.push(read?),
-        }
-    }
-    backups.sort_by_key(|backup| std::cmp::Reverse(backup.created_ms));
-    Ok(backups)
 }
 
 #[cfg(test)]

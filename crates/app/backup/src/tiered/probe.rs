@@ -4,33 +4,44 @@
 
 use bytes::Bytes;
 use futures::StreamExt;
-use thalweg_client::Client;
-use thalweg_proto::v1::ProbeTieringRequest;
+use thalweg_client::{CallError, Client};
+use thalweg_proto::v1::{DescribeTieringResponse, ProbeTieringRequest};
 
 use super::TierStore;
 use crate::location::Store;
 
 /// The folder of these objects.
 pub const PROBES: &str = "probes";
-/// The error of a node that reaches its storage, but does not find the object. Commands of other releases look for it.
-pub const PROBE_MISSING: &str = "it cannot find an object that was just written; all nodes need the same storage";
 
-/// Whether `store` has tiered objects of the cluster although the cluster uses another location, as after a move.
-pub(crate) async fn is_former_location(client: &Client, store: &Store, probe: u64) -> bool {
-    if store.found(&"tiered".into()).next().await.is_none_or(|found| found.is_err()) {
-        return false;
+/// Decides whether the backups at one location may refer to tiered objects there. It remembers a conclusive result for as
+/// long as the tiering settings stay the same.
+#[derive(Debug, Default)]
+pub struct TieringProbe {
+    known: Option<(DescribeTieringResponse, bool)>,
+}
+
+impl TieringProbe {
+    /// Whether the cluster tiers to `store`. If the probe fails, only a cluster that has never moved its objects is
+    /// assumed to do so: the credentials of a backup may not allow changes in the tiering folder.
+    pub async fn is_location(&mut self, client: &Client, store: &Store, probe: u64) -> Result<bool, CallError> {
+        let tiering = client.tiering().settings().await?;
+        if let Some((_, is_same)) = self.known.as_ref().filter(|(settings, _)| *settings == tiering) {
+            return Ok(*is_same);
+        }
+        let Some(folder) = tiering.folder.strip_prefix("tiered/") else { return Ok(false) };
+        if store.found(&tiering.folder.as_str().into()).next().await.is_none() {
+            return Ok(false);
+        }
+        let objects = TierStore::new(store.clone(), folder);
+        let name = probe.to_string();
+        let mut is_found = None;
+        if objects.put_file(PROBES, &name, Bytes::from_static(b"probe\n")).await.is_ok() {
+            let request = ProbeTieringRequest { storage: tiering.storage.clone(), probe, allow_missing: true };
+            is_found = client.tiering().probe(request).await.ok();
+            let _ = objects.delete_file(PROBES, &name).await;
+        }
+        let has_never_moved = tiering.generation == Some(0);
+        self.known = is_found.map(|is_same| (tiering, is_same));
+        Ok(is_found.unwrap_or(has_never_moved))
     }
-    // Releases without tiering refuse the call.
-    let Ok(tiering) = client.tiering().settings().await else { return false };
-    let Some(folder) = tiering.folder.strip_prefix("tiered/") else { return false };
-    let objects = TierStore::new(store.clone(), folder);
-    let has_objects = Box::pin(objects.all_objects()).next().await.is_some_and(|found| found.is_ok());
-    let name = probe.to_string();
-    // The credentials of a backup may not allow changes in the tiering folder.
-    if !has_objects || objects.put_file(PROBES, &name, Bytes::from_static(b"probe\n")).await.is_err() {
-        return false;
-    }
-    let found = client.tiering().probe(ProbeTieringRequest { storage: tiering.storage, probe }).await;
-    let _ = objects.delete_file(PROBES, &name).await;
-    found.is_err_and(|error| error.to_string().contains(PROBE_MISSING))
 }

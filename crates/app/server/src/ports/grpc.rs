@@ -85,6 +85,10 @@ pub(crate) struct ImageDirectory {
 }
 
 impl Directory for ImageDirectory {
+    fn coordinator(&self) -> Option<NodeId> {
+        self.image.borrow().controller_leader
+    }
+
     fn locate(&self, stream: StreamId, shard: ShardId) -> Located {
         let image = self.image.borrow().clone();
         // Before its first image a node knows no streams, which does not mean that a stream does not exist.

@@ -59,13 +59,14 @@ impl ShardCopy<'_> {
         let part = coverage.part(self.how.now);
         let Some(hole) = coverage.first_hole() else { return Ok(Some(Named { part, complete_until_ms: None })) };
         let complete_until_ms = Some(hole.after.unwrap_or(self.source.stream.definition().created_at).0);
-        // The read takes its whole time limit if the object is lost, so a schedule makes it only once. A failed read also
-        // makes the node report the object.
+        let object = coverage.name_of(self.store, &hole.file);
+        // A schedule reports and reads a lost object only once.
         let is_confirmed = hole.is_known
             || self
                 .earlier
                 .is_some_and(|earlier| earlier.tiered.is_some() && earlier.complete_until_ms == complete_until_ms);
         if !is_confirmed {
+            self.source.report_lost(&object).await;
             match self.source.read(Position::Index(hole.indexes.start), 1).await {
                 // The node has the records in its cache, or the cluster has moved its objects to another location.
                 Ok(_) => return Ok(None),
@@ -77,7 +78,6 @@ impl ShardCopy<'_> {
             return Ok(None);
         }
         let remedy = "copy it back, or abandon its records with `thalweg tiering abandon`";
-        let object = coverage.name_of(self.store, &hole.file);
         self.loss.get_or_init(|| format!("the tiered object {object} {}; {remedy}", hole.problem));
         Ok(Some(Named { part, complete_until_ms }))
     }

@@ -228,6 +228,7 @@ const METHODS: &[Method] = &[
     change("thalweg.v1.TieringService/RemoveTiering", ADMINISTERS),
     change("thalweg.v1.TieringService/ClaimTiering", ADMINISTERS),
     change("thalweg.v1.TieringService/AbandonTieredObject", ADMINISTERS),
+    question("thalweg.v1.TieringService/InspectTieredObject", ADMINISTERS),
     question("thalweg.v1.TieringService/ProbeTiering", ADMINISTERS),
     question("thalweg.v1.TieringService/ListTieredShards", ADMINISTERS),
     // Every client asks for the nodes and the account.
