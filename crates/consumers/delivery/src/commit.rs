@@ -81,7 +81,7 @@ impl Committer<'_> {
         let Some((home, others)) = plan.parts.split_first() else { return Ok(()) };
         let part = Note::Part { object: plan.id, home: home.shard().0 };
         let noted = |note: Bytes| {
-            move |_: &Part, held: &HeldShard| Progress { done: held.done, note: note.clone(), is_finished: false }
+            move |_: &Part, held: &HeldShard| Progress { done: held.done, note: note.clone(), ..Progress::default() }
         };
         if !plan.definition.function.is_empty() {
             let kept = KeptVerdicts::of(target, &plan.delivery, plan.id);
@@ -206,8 +206,11 @@ impl Committer<'_> {
         loan.during(function.judge(&records, &mut verdicts)).await??;
         if verdicts.len() > known {
             // If another node has completed the plan and deleted its verdicts, this one has lost the home shard.
-            let unchanged =
-                |_: &Part, held: &HeldShard| Progress { done: held.done, note: held.note.clone(), is_finished: false };
+            let unchanged = |_: &Part, held: &HeldShard| Progress {
+                done: held.done,
+                note: held.note.clone(),
+                ..Progress::default()
+            };
             self.save_each(held, &plan.parts[..1], unchanged).await?;
             target.lending(&loan, kept.put(verdicts.clone(), Existing::Replace)).await??;
         }
@@ -250,7 +253,8 @@ impl Committer<'_> {
         let existing = if records < plan.records && !self.gives_up { Existing::Keep } else { Existing::Replace };
         let skipped = contents.skipped();
         let rules = contents.used_rules();
-        let written = match target.table() {
+        let unknown = contents.unknown_fields();
+        let mut written = match target.table() {
             Some(table) => {
                 let lasts = plan.parts.iter().map(|part| (part.shard(), part.last(self.stream))).collect();
                 let extent = Extent::of(self.member, self.stream, plan.definition.history, held, lasts).await?;
@@ -258,6 +262,10 @@ impl Committer<'_> {
             }
             None => target.put(naming, contents, existing).await?,
         };
+        // A record may have fields of both kinds, so the larger count is a lower bound.
+        let affected = written.unmapped.records.max(unknown.records);
+        written.unmapped.merge(&unknown);
+        written.unmapped.records = affected;
         self.reporter.add_mapped(skipped, rules);
         if plan.definition.counts_unmapped() && written.rows > 0 {
             self.reporter.add_unmapped(&written.unmapped);
@@ -274,11 +282,13 @@ impl Committer<'_> {
     /// The object is written: moves the home shard last, because its note is the only one that says so.
     pub(crate) async fn move_past(&self, held: &Held, plan: &ObjectPlan, written: Written) -> Result<(), CommitError> {
         let Some((home, others)) = plan.parts.split_first() else { return Ok(()) };
+        let destination = Some(written.destination);
         let past = |part: &Part, held: &HeldShard| {
             let last = part.last(self.stream).max(held.done);
             Progress {
                 done: last,
                 note: Default::default(),
+                destination,
                 is_finished: part.is_end() && last == part.last(self.stream),
             }
         };

@@ -14,6 +14,8 @@ pub(crate) struct Written {
     /// Those of them that were neither refused nor dropped by the function or the filter.
     pub(crate) rows: u64,
     pub(crate) unmapped: Unmapped,
+    /// The [table](crate::epoch::TableHistory::destination) that received them.
+    pub(crate) destination: u64,
 }
 
 impl Written {

@@ -66,6 +66,9 @@ pub struct Definition {
     /// What such a table has got. No user sets it.
     #[serde(skip_serializing_if = "is_default")]
     pub history: TableHistory,
+    /// Whether `delete_where` refuses values of another type. No user sets it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub typed_deletes: bool,
     /// What requests to an HTTP endpoint have beside their records.
     #[serde(skip_serializing_if = "is_default")]
     pub request: RequestOptions,
@@ -128,6 +131,7 @@ impl Default for Definition {
             mapping: MappingSettings::default(),
             writer: String::new(),
             history: TableHistory::default(),
+            typed_deletes: false,
             request: RequestOptions::default(),
             accepts: Accepts::default(),
             short_names: false,

@@ -73,11 +73,25 @@ impl TableHistory {
         self.settled(group.generation).pass.max(group.created_at.0)
     }
 
-    /// The span of the records after a cursor.
-    pub(crate) fn span(self, group: &ConsumerGroup, done: Option<SequenceNumber>, last: SequenceNumber) -> Span {
+    /// Identifies the table in cursors; 0 for the delivery's first one.
+    pub(crate) fn destination(self) -> u64 {
+        self.since.map_or(0, |since| since.0)
+    }
+
+    /// The span of the records after a cursor. Unless the cursor names this table, the arrival time decides whether the
+    /// table has received the record at `done`.
+    pub(crate) fn span(
+        self,
+        group: &ConsumerGroup,
+        done: Option<SequenceNumber>,
+        destination: u64,
+        last: SequenceNumber,
+    ) -> Span {
         let is_in_table = |done: &SequenceNumber| {
             group.shard_starts.get(&done.shard()).is_none_or(|start| start.after < *done)
-                && self.since.is_none_or(|since| done.record_secs() > since.0 / 1_000 + CHANGE_SECS)
+                && self
+                    .since
+                    .is_none_or(|since| destination == since.0 || done.record_secs() > since.0 / 1_000 + CHANGE_SECS)
         };
         Span { after: done.filter(is_in_table).map(LogPosition::of_record), last: LogPosition::of_record(last) }
     }
@@ -95,5 +109,14 @@ mod tests {
         assert_eq!(announced.seeking(9, UnixMillis(100), false).settled(11).epoch, 501);
         let mended = announced.seeking(9, UnixMillis(700), true).settled(11);
         assert_eq!((mended.epoch, mended.pass), (500, 700));
+    }
+
+    #[test]
+    fn a_new_table_must_have_an_old_record_only_if_the_cursor_names_that_table() {
+        let history = TableHistory::default().with_new_table(UnixMillis(900_000));
+        let done = SequenceNumber::new(UnixMillis(0), thalweg_types::ShardId(0), 7, 0, UnixMillis(1_000));
+        let is_expected =
+            |destination| history.span(&ConsumerGroup::unregistered(""), Some(done), destination, done).after.is_some();
+        assert_eq!([0, 800_000, history.destination()].map(is_expected), [false, false, true]);
     }
 }

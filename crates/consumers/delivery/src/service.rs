@@ -79,7 +79,9 @@ pub fn delivery_service(
 impl DeliveryApi {
     /// The settings as they are kept. Everything is checked that can be checked without a call to the destination.
     async fn definition(&self, settings: Option<DeliverySettings>) -> Result<Definition, WireError> {
-        let definition = self.with_columns(from_message(settings.unwrap_or_default())?).await?;
+        let mut definition = self.with_columns(from_message(settings.unwrap_or_default())?).await?;
+        definition.typed_deletes =
+            !definition.rows.delete_where.is_empty() && self.node.has_level(FeatureLevel::TYPED_DELETES).await;
         definition.check().map_err(|error| invalid(error.to_string()))?;
         let level = definition.feature_level();
         if level > FeatureLevel::JOBS && !self.node.has_level(level).await {
@@ -106,7 +108,12 @@ impl DeliveryApi {
     async fn create(&self, request: CreateDeliveryRequest) -> Result<Delivery, WireError> {
         let (stream, start) = (stream_name(&request.stream_name)?, wire::group_start(request.start));
         self.jobs.must_be_upgraded().await?;
-        let definition = self.definition(request.settings).await?;
+        let mut definition = self.definition(request.settings).await?;
+        if let Some(job) =
+            self.catalog.borrow().find_job(JobKind::Deliver, &request.name).and_then(|(_, group)| group.job.as_ref())
+        {
+            definition.keep_delete_rule_of(&stored(job));
+        }
         definition.check_effects().map_err(|error| invalid(error.to_string()))?;
         unmasked_address(definition.to.clone(), "").map_err(|error| invalid(error.to_string()))?;
         if !definition.rows.key.is_empty() {
@@ -128,7 +135,8 @@ impl DeliveryApi {
             // Clients of earlier releases and of Amazon's APIs do not know the mapping.
             settings.mapping.get_or_insert_with(|| before.mapping.clone());
             settings.to = unmasked_address(settings.to, &before.to).map_err(|error| invalid(error.to_string()))?;
-            let definition = self.definition(Some(settings)).await?;
+            let mut definition = self.definition(Some(settings)).await?;
+            definition.keep_delete_rule_of(&before);
             check_order(&definition, &found.stream)?;
             let history = definition.history_after(&before, self.clock.now());
             let definition = Definition { history, writer: before.writer.clone(), ..definition };

@@ -44,8 +44,8 @@ pub(crate) struct Attempt {
     random: u64,
 }
 
-/// The last record of each shard that this node has written into a table. Soon after a change of the destination, the
-/// cursors do not tell what the table must have.
+/// The last record of each shard that this node has written into a table. Below feature level 6, the cursors do not tell
+/// what the table must have soon after a change of the destination.
 pub(crate) type Committed = Mutex<BTreeMap<ShardId, LogPosition>>;
 
 /// What all commits and attempts of one plan have written to the error output.
@@ -68,6 +68,7 @@ pub(crate) struct Table<'a> {
 
 /// Where the records of a plan are in the stream. The members are those of [`Batch`].
 pub(crate) struct Extent {
+    destination: u64,
     epoch: u64,
     only_missing: bool,
     pass: u64,
@@ -119,19 +120,20 @@ impl Extent {
         let mut unbegun = Vec::new();
         for (shard, last) in lasts {
             let Some(held) = held.get(&shard).filter(|_| stream.visible_shard(shard).is_some()) else { continue };
-            spans.extend(last.map(|last| (shard, history.span(&group, held.done, last))));
-            cursors.extend(held.done);
+            spans.extend(last.map(|last| (shard, history.span(&group, held.done, held.destination, last))));
+            cursors.extend(held.done.map(|done| (done, held.destination)));
             unbegun.extend(held.done.is_none().then_some(shard));
         }
         cursors.extend(member.done_before(unbegun).await?);
-        for done in cursors {
-            let span = history.span(&group, Some(done), done);
+        for (done, destination) in cursors {
+            let span = history.span(&group, Some(done), destination, done);
             if span.after.is_some() {
                 spans.entry(done.shard()).or_insert(span);
             }
         }
         let settled = history.settled(group.generation);
         Ok(Extent {
+            destination: history.destination(),
             epoch: settled.epoch,
             only_missing: settled.only_missing,
             pass: history.pass(&group),
@@ -164,12 +166,13 @@ impl Table<'_> {
             span.after = span.after.max(self.committed.lock().get(shard).copied().filter(|last| *last < span.last));
         }
         let lasts: Vec<_> = extent.spans.iter().map(|(shard, span)| (*shard, span.last)).collect();
+        let destination = extent.destination;
         let sent = loan.during(self.send(extent, &errors)).await.unwrap_or_else(|recalled| Err(recalled.into()));
         let so_far = errors.refused.into_inner();
         let (refused, reason) = (so_far.counts.values().sum(), so_far.reason.clone());
         let Report { unmapped, .. } = sent.inspect_err(|_| self.refused.keep(naming, so_far))?;
         self.committed.lock().extend(lasts);
-        Ok(Written { records, refused, reason, rows: kept.saturating_sub(refused), unmapped })
+        Ok(Written { records, refused, reason, rows: kept.saturating_sub(refused), unmapped, destination })
     }
 
     /// Fails unless the table has the records before these spans. Returns the warnings about the table.
@@ -184,7 +187,7 @@ impl Table<'_> {
 
     async fn send(
         &self,
-        Extent { epoch, only_missing, pass, spans, shards, retention_ms }: Extent,
+        Extent { epoch, only_missing, pass, spans, shards, retention_ms, .. }: Extent,
         errors: &PlanErrors<'_>,
     ) -> Result<Report, TargetError> {
         let Attempt { writer, now, random, .. } = self.attempt.clone();

@@ -152,7 +152,8 @@ impl Target {
         let (failed, unmapped) = self.send(naming.clone(), contents, existing, give_up).await?;
         let reason = failed.first().map(|first| first.message.clone());
         let refused = failed.len() as u64;
-        let written = Written { records, refused, reason, rows: kept.saturating_sub(refused), unmapped };
+        let written =
+            Written { records, refused, reason, rows: kept.saturating_sub(refused), unmapped, destination: 0 };
         if let Some(reason) = &written.reason {
             let errors = self.errors.as_deref().ok_or_else(|| TargetError::NoErrors(reason.clone()))?;
             let names = naming.clone();

@@ -13,6 +13,8 @@ mod protobuf;
 mod registry;
 pub(crate) mod typed_json;
 
+use std::collections::BTreeSet;
+
 use prost_reflect::MessageDescriptor;
 use thalweg_formats::Column;
 
@@ -81,6 +83,13 @@ impl Decoder {
         // A bare Avro datum may begin like a prefix, so use the reading that consumes the whole record.
         let unprefixed = unprefixed.or_else(|| record.strip_prefix(&SINGLE_OBJECT_MARKER)?.get(FINGERPRINT_BYTES..));
         unprefixed.and_then(|rest| self.decode_bare(rest).ok()).map_or_else(|| self.decode_bare(record), Ok)
+    }
+
+    /// The fields that [`Decoder::decode`] drops, because the Protobuf schema lacks them.
+    pub(crate) fn unknown_fields(&self, record: &[u8]) -> BTreeSet<String> {
+        let Format::Protobuf(message) = &self.format else { return BTreeSet::new() };
+        let prefixed = split_prefix(record).and_then(|(_, rest)| protobuf::split_indexes(rest));
+        protobuf::unknown_fields(message, prefixed.map_or(record, |(_, bare)| bare))
     }
 
     pub(crate) fn decode_bare(&self, bytes: &[u8]) -> Result<String, String> {

@@ -149,6 +149,11 @@ impl Stage {
         Ok(Some(Mapped { data: json.into_bytes().into_boxed_slice().into(), facts }))
     }
 
+    /// The fields of a record that the Protobuf schema of the options lacks, as `MESSAGE#NUMBER`.
+    pub fn unknown_fields(&self, data: &[u8]) -> Vec<String> {
+        self.reader.stored.iter().flat_map(|decoder| decoder.unknown_fields(data)).collect()
+    }
+
     fn effect_of_value(
         &self,
         value: &Document<'_>,

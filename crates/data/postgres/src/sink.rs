@@ -60,7 +60,8 @@ pub fn open(
     }
     let delete_where =
         Filter::optional(&rows.delete_where).map_err(|error| SinkError::Failed(format!("--delete-where: {error}")))?;
-    let delete_where = delete_where.map(|filter| filter.with_time_unit(settings.time_unit));
+    let delete_where =
+        delete_where.map(|filter| filter.with_time_unit(settings.time_unit).untyped(settings.has_untyped_deletes));
     settings.ignored_fields.extend(delete_where.iter().flat_map(Filter::fields).cloned());
     let pool = Pool::new(&address, login, outgoing).map_err(SinkError::Failed)?;
     Ok(Arc::new(Postgres {

@@ -124,6 +124,8 @@ pub struct Settings {
     pub is_mapped: bool,
     /// Whether the mapping stage may delete rows, for change events or tombstones.
     pub has_deletes: bool,
+    /// Whether a value that `delete_where` cannot compare only fails to match, as in deliveries of earlier releases.
+    pub has_untyped_deletes: bool,
     /// How long a row waits for the row that its foreign key refers to; `None` for the default.
     pub foreign_key_wait_ms: Option<u64>,
 }

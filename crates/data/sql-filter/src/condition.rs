@@ -101,10 +101,17 @@ impl Condition {
 
     /// Whether it compares a value with a constant of another type, or a time with a number of an unknown unit. `""`, `0`
     /// and `false` do not count, because producers write them for "not set".
-    pub(crate) fn has_incomparable(&self, row: &Row<'_, '_>) -> bool {
+    pub(crate) fn has_incomparable(&self, row: &Row<'_, '_>, only_times: bool) -> bool {
         match self {
-            Condition::And(parts) | Condition::Or(parts) => parts.iter().any(|part| part.has_incomparable(row)),
-            Condition::Not(inner) => inner.has_incomparable(row),
+            Condition::And(parts) | Condition::Or(parts) => {
+                parts.iter().any(|part| part.has_incomparable(row, only_times))
+            }
+            Condition::Not(inner) => inner.has_incomparable(row, only_times),
+            Condition::Compare(operand, _, constant) if only_times => {
+                let is_comparable = |unit| operand.value(row).and_then(|value| value.order(constant, unit)).is_some();
+                // A number that is a time in any unit is also one in the finest.
+                row.time_unit.is_none() && !is_comparable(None) && is_comparable(Some(TimeUnit::Nanoseconds))
+            }
             Condition::Compare(operand, ..) => {
                 let text = operand.value(row).and_then(Value::text);
                 self.holds(row).is_none()

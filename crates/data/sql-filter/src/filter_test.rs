@@ -193,7 +193,12 @@ fn a_value_of_another_type_is_ambiguous_unless_it_means_not_set() {
             attributes: attributes.view(),
             data: data.as_bytes(),
         };
-        filter.parse::<Filter>().unwrap().passes_unless_ambiguous(record)
+        let parsed = filter.parse::<Filter>().unwrap();
+        let typed = parsed.passes_unless_ambiguous(record);
+        if !filter.contains("DATE") {
+            assert_eq!(parsed.untyped(true).passes_unless_ambiguous(record), typed.or(Some(false)), "as released");
+        }
+        typed
     };
     assert_eq!([decided("gone = true", "1"), decided("gone = 1", "true")], [None; 2]);
     assert_eq!(decided("gone = true OR gone = 1", "1"), Some(true));

@@ -39,6 +39,7 @@ pub struct Filter {
     picker: Picker,
     fields: Vec<String>,
     time_unit: Option<TimeUnit>,
+    is_untyped: bool,
 }
 
 impl FromStr for Filter {
@@ -48,6 +49,7 @@ impl FromStr for Filter {
         let text = thalweg_types::trim_invisible(text);
         let (condition, names) = parse::parse(text)?;
         Ok(Filter {
+            is_untyped: false,
             text: text.to_owned(),
             condition,
             fields: names.clone(),
@@ -72,6 +74,12 @@ impl Filter {
     #[must_use]
     pub fn with_time_unit(self, time_unit: Option<TimeUnit>) -> Filter {
         Filter { time_unit, ..self }
+    }
+
+    /// Whether [`Filter::passes_unless_ambiguous`] takes a value of another type for one that does not match.
+    #[must_use]
+    pub fn untyped(self, is_untyped: bool) -> Filter {
+        Filter { is_untyped, ..self }
     }
 
     /// Reads a string constant that contains a date and a time of day as a timestamp. A query does so for a timestamp column.
@@ -129,7 +137,7 @@ impl Filter {
         }
         let row = Row { record, member: &|place| values.get(place), time_unit: self.time_unit };
         match self.condition.holds(&row) {
-            None if self.condition.has_incomparable(&row) => self.decide_row(&row, |_| false),
+            None if self.condition.has_incomparable(&row, self.is_untyped) => self.decide_row(&row, |_| false),
             holds => Some(holds == Some(true)),
         }
     }

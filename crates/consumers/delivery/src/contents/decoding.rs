@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use thalweg_client::{SequenceNumber, UserRecord};
-use thalweg_formats::Column;
+use thalweg_formats::{Column, Unmapped};
 use thalweg_mapping::{Mapped, RowFacts, Schemas, UsedRules};
 use thalweg_sink::compute;
 use thalweg_types::RecordView;
@@ -41,6 +41,7 @@ pub(super) struct Decoding {
     last: Option<SequenceNumber>,
     growth_bytes: usize,
     used: UsedRules,
+    unknown: Unmapped,
     /// How many of the `schemas` are errors.
     unusable: usize,
     /// Set if the plan is being repeated.
@@ -99,6 +100,7 @@ impl Contents {
             last: None,
             growth_bytes: 0,
             used: UsedRules::default(),
+            unknown: Unmapped::default(),
             unusable: 0,
             planned: None,
         });
@@ -138,6 +140,11 @@ impl Contents {
     pub(crate) fn used_rules(&self) -> BTreeMap<String, bool> {
         let flags = self.decoding.iter().flat_map(|decoding| decoding.used.flags());
         self.definition.mapping.map.iter().cloned().zip(flags.copied()).collect()
+    }
+
+    /// The fields that were dropped because `--input-schema` lacks them.
+    pub(crate) fn unknown_fields(&self) -> Unmapped {
+        self.decoding.as_ref().map(|decoding| decoding.unknown.clone()).unwrap_or_default()
     }
 
     /// Whether [`Contents::decoded`] has work to do.
@@ -182,6 +189,9 @@ impl Contents {
             match decoding.apply(&record, &self.columns) {
                 Ok(None) => self.dropped += 1,
                 Ok(Some(Mapped { data, facts })) => {
+                    let mut unknown = decoding.mapping.stage.unknown_fields(&record.data);
+                    unknown.retain(|field| !self.definition.mapping.ignore_fields.contains(field));
+                    decoding.unknown.add_record(unknown.iter().map(String::as_str));
                     self.bytes += data.len().saturating_sub(record.data.len()) as u64;
                     self.memory_bytes += RECORD_BYTES + record.data.len() as u64;
                     let original = std::mem::replace(&mut record.data, data);

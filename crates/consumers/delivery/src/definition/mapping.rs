@@ -27,7 +27,11 @@ impl Definition {
     }
 
     pub(crate) fn counts_unmapped(&self) -> bool {
-        self.has_fixed_columns() && self.mapping.unmapped != "ignore"
+        self.can_drop_fields() && self.mapping.unmapped != "ignore"
+    }
+
+    fn can_drop_fields(&self) -> bool {
+        self.has_fixed_columns() || !self.mapping.input_schema.is_empty()
     }
 
     pub(crate) fn refuses_unmapped(&self) -> bool {
@@ -103,7 +107,7 @@ impl Definition {
             (!is_default(&self.stage_options()), "input_format", rows),
             (!mapping.time_unit.is_empty() && self.partition_by.is_empty(), "time_unit", rows),
             (!mapping.unmapped.is_empty(), "unmapped", fixed),
-            (!mapping.ignore_fields.is_empty(), "ignore_fields", fixed),
+            (!mapping.ignore_fields.is_empty(), "ignore_fields", (self.can_drop_fields(), fixed.1)),
             (
                 mapping.foreign_key_wait_ms.is_some(),
                 "foreign_key_wait",

@@ -60,6 +60,13 @@ impl Definition {
         }
     }
 
+    /// An unchanged `delete_where` keeps its meaning, because a delivery may rely on other types not matching.
+    pub(crate) fn keep_delete_rule_of(&mut self, before: &Definition) {
+        if self.rows.delete_where == before.rows.delete_where {
+            self.typed_deletes = before.typed_deletes;
+        }
+    }
+
     /// Its history, as a change of the settings `before`.
     pub(crate) fn history_after(&self, before: &Definition, now: UnixMillis) -> TableHistory {
         if self.table_name().is_some() && !self.has_table_of(before) {
@@ -102,6 +109,7 @@ impl Parsed {
             refuse_unmapped: self.definition.refuses_unmapped(),
             ignored_fields: self.definition.ignored_fields(),
             is_mapped: !self.definition.stage_options().is_empty(),
+            has_untyped_deletes: !self.definition.typed_deletes,
             has_deletes: !rows.key.is_empty() && (!mapping.change_events.is_empty() || !mapping.tombstones.is_empty()),
             foreign_key_wait_ms: mapping.foreign_key_wait_ms,
             compression: match self.definition.compression {

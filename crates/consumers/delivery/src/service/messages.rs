@@ -32,6 +32,7 @@ pub(super) fn from_message(settings: DeliverySettings) -> Result<Definition, Wir
         default.every_ms
     };
     Ok(Definition {
+        typed_deletes: false,
         to: settings.to,
         place: settings.place,
         format: if settings.format.is_empty() { default.format } else { settings.format.parse().map_err(choice)? },

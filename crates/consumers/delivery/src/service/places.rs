@@ -49,7 +49,9 @@ impl DeliveryApi {
         if !self.node.has_level(kept.feature_level()).await {
             return Err(not_upgraded(Reason::InUse, "connections with a role, a profile or disabled checksums"));
         }
-        (self.change)(CatalogOperation::PutPlace { place: Box::new(kept) }).await?;
+        let level = self.catalog.borrow().feature_level();
+        let put = CatalogOperation::PutPlace { place: Box::new(kept) };
+        (self.change)(put.expecting(request.expected_version, level)).await?;
         let catalog = self.catalog.borrow().clone();
         Ok(catalog.place(&place.name).map(|place| place_message(place)).unwrap_or_default())
     }

@@ -91,7 +91,9 @@ impl DeliveryApi {
             TableSchema { name: name(&request.name), columns: columns(&request.text)?, changed_at: UnixMillis(0) };
         schema.check().map_err(|refusal| invalid(refusal.to_string()))?;
         outdated(&self.catalog.borrow().clone(), &schema)?;
-        (self.change)(CatalogOperation::PutSchema { schema: Box::new(schema.clone()) }).await?;
+        let level = self.catalog.borrow().feature_level();
+        let put = CatalogOperation::PutSchema { schema: Box::new(schema.clone()) };
+        (self.change)(put.expecting(request.expected_version, level)).await?;
         let catalog = self.catalog.borrow().clone();
         // Another call may have replaced it since.
         let newest = catalog.schema(&schema.name).map_or(&schema, AsRef::as_ref);

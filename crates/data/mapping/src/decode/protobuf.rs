@@ -1,6 +1,6 @@
 //! Decodes Protobuf messages with `prost-reflect`, after checking that the result will fit in memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use prost_reflect::prost::encoding::{WireType, decode_key, decode_varint};
@@ -20,6 +20,10 @@ const VALUE_BYTES: usize = size_of::<prost_reflect::Value>();
 const MESSAGE_BYTES: usize = 12 * VALUE_BYTES;
 const TREE_BYTES_MAX: usize = 2 * ROW_BYTES_MAX;
 const MALFORMED: &str = "a field is incomplete or malformed";
+const UNKNOWN_MAX: usize = 32;
+
+/// Fields that the schema lacks, as `MESSAGE#NUMBER`.
+type Unknown = BTreeSet<String>;
 
 pub(super) fn decoder(message: MessageDescriptor, purpose: Purpose) -> Decoder {
     let mut builder = Builder { types: Types::new(purpose), records: BTreeMap::new(), pending: Vec::new() };
@@ -33,13 +37,18 @@ pub(super) fn decoder(message: MessageDescriptor, purpose: Purpose) -> Decoder {
 
 /// The message in Protobuf's own JSON mapping.
 pub(super) fn decode(message: &MessageDescriptor, bytes: &[u8]) -> Result<Vec<u8>, String> {
-    if tree_bytes(Some(message), &mut &*bytes, 0)? > TREE_BYTES_MAX {
+    if tree_bytes(Some(message), &mut &*bytes, 0, &mut Unknown::new())? > TREE_BYTES_MAX {
         return Err(too_large(TREE_BYTES_MAX));
     }
     let decoded = DynamicMessage::decode(message.clone(), bytes).map_err(|error| error.to_string())?;
     let mut json = serde_json::Serializer::new(Limited { bytes: Vec::new(), max: output::bytes_max(bytes.len()) });
     decoded.serialize_with_options(&mut json, &AS_JSON).map_err(|error| error.to_string())?;
     Ok(json.into_inner().bytes)
+}
+
+pub(super) fn unknown_fields(message: &MessageDescriptor, mut bytes: &[u8]) -> Unknown {
+    let mut unknown = Unknown::new();
+    tree_bytes(Some(message), &mut bytes, 0, &mut unknown).map(|_| unknown).unwrap_or_default()
 }
 
 /// Splits off the path of the message within its file, which a registry's clients write after the schema id.
@@ -55,7 +64,12 @@ pub(super) fn split_indexes(bytes: &[u8]) -> Option<(Vec<usize>, &[u8])> {
 
 /// Estimates the memory of a decoded message or group, which can be hundreds of times its encoded size. The library limits
 /// neither that, nor how deeply `Any` messages contain each other.
-fn tree_bytes(message: Option<&MessageDescriptor>, input: &mut &[u8], depth: usize) -> Result<usize, String> {
+fn tree_bytes(
+    message: Option<&MessageDescriptor>,
+    input: &mut &[u8],
+    depth: usize,
+    unknown: &mut Unknown,
+) -> Result<usize, String> {
     if depth > DEPTH_MAX {
         return Err(too_deep());
     }
@@ -67,17 +81,25 @@ fn tree_bytes(message: Option<&MessageDescriptor>, input: &mut &[u8], depth: usi
         let kind = message.and_then(|message| {
             message.get_field(number).map(|field| field.kind()).or_else(|| Some(message.get_extension(number)?.kind()))
         });
+        if let (Some(message), None) = (message, &kind)
+            && wire_type != WireType::EndGroup
+            && unknown.len() < UNKNOWN_MAX
+        {
+            unknown.insert(format!("{}#{number}", message.name()));
+        }
         total += VALUE_BYTES;
         match wire_type {
             WireType::Varint => _ = decode_varint(input).map_err(|_| MALFORMED)?,
             WireType::ThirtyTwoBit => _ = input.split_off(..4).ok_or(MALFORMED)?,
             WireType::SixtyFourBit => _ = input.split_off(..8).ok_or(MALFORMED)?,
-            WireType::StartGroup => total += tree_bytes(kind.as_ref().and_then(Kind::as_message), input, depth + 1)?,
+            WireType::StartGroup => {
+                total += tree_bytes(kind.as_ref().and_then(Kind::as_message), input, depth + 1, unknown)?
+            }
             WireType::EndGroup => break,
             WireType::LengthDelimited => {
                 let length = decode_varint(input).map_err(|_| MALFORMED)?;
                 let content = input.split_off(..length as usize).ok_or(MALFORMED)?;
-                total += content_bytes(kind, content, depth)?;
+                total += content_bytes(kind, content, depth, unknown)?;
                 match number {
                     1 => type_url = content,
                     2 => packed = content,
@@ -87,14 +109,14 @@ fn tree_bytes(message: Option<&MessageDescriptor>, input: &mut &[u8], depth: usi
         }
     }
     if let Some(any) = message.filter(|message| message.full_name() == "google.protobuf.Any") {
-        total += any_bytes(any, type_url, packed, depth)?;
+        total += any_bytes(any, type_url, packed, depth, unknown)?;
     }
     Ok(total)
 }
 
-fn content_bytes(kind: Option<Kind>, mut content: &[u8], depth: usize) -> Result<usize, String> {
+fn content_bytes(kind: Option<Kind>, mut content: &[u8], depth: usize, unknown: &mut Unknown) -> Result<usize, String> {
     Ok(match kind {
-        Some(Kind::Message(inner)) => tree_bytes(Some(&inner), &mut content, depth + 1)?,
+        Some(Kind::Message(inner)) => tree_bytes(Some(&inner), &mut content, depth + 1, unknown)?,
         None | Some(Kind::String | Kind::Bytes) => content.len(),
         Some(Kind::Float | Kind::Fixed32 | Kind::Sfixed32) => content.len() / 4 * VALUE_BYTES,
         Some(Kind::Double | Kind::Fixed64 | Kind::Sfixed64) => content.len() / 8 * VALUE_BYTES,
@@ -102,11 +124,17 @@ fn content_bytes(kind: Option<Kind>, mut content: &[u8], depth: usize) -> Result
     })
 }
 
-fn any_bytes(any: &MessageDescriptor, type_url: &[u8], mut packed: &[u8], depth: usize) -> Result<usize, String> {
+fn any_bytes(
+    any: &MessageDescriptor,
+    type_url: &[u8],
+    mut packed: &[u8],
+    depth: usize,
+    unknown: &mut Unknown,
+) -> Result<usize, String> {
     let name = str::from_utf8(type_url).ok().and_then(|url| url.rsplit('/').next());
     let message = name.and_then(|name| any.parent_pool().get_message_by_name(name));
     let message = message.ok_or("an `Any` contains a message that the schema does not define")?;
-    tree_bytes(Some(&message), &mut packed, depth + 1)
+    tree_bytes(Some(&message), &mut packed, depth + 1, unknown)
 }
 
 struct Limited {

@@ -23,7 +23,7 @@ pub(super) struct Document<'r> {
 
 #[derive(Debug)]
 pub(super) struct Reader {
-    stored: Option<Arc<Decoder>>,
+    pub(super) stored: Option<Arc<Decoder>>,
     has_registry: bool,
     accepts_json: bool,
     /// Whether a value with `schema` and `payload` comes from Kafka Connect, rather than being a row with those fields.

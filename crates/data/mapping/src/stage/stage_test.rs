@@ -239,3 +239,14 @@ fn a_rejected_row_counts_against_rules_only_if_the_filter_reads_a_mapped_column(
         assert_eq!(used.flags().contains(&false), is_reported, "{filter}");
     }
 }
+
+#[test]
+fn protobuf_fields_that_the_schema_lacks_are_named_at_any_depth() {
+    let schema = "syntax = 'proto3'; message Order { int32 id = 1; Item item = 2; } message Item {}".to_owned();
+    let stage = Stage::new(&Options { schema, ..Options::default() }, &[]).unwrap();
+    let newer = [8, 5, 18, 2, 24, 1, 56, 1];
+    for prefix in [&[][..], &[0, 0, 0, 0, 9, 0]] {
+        assert_eq!(stage.unknown_fields(&[prefix, &newer].concat()), ["Item#3", "Order#7"]);
+    }
+    assert!(stage.unknown_fields(&newer[..2]).is_empty());
+}
