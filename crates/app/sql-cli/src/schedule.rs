@@ -164,6 +164,7 @@ fn object(stored: &Stored) -> Value {
         "expired_windows": progress.expired_windows,
         "rows": progress.rows,
         "unfit_rows": progress.unfit_rows,
+        "notices": progress.notices,
         "late_rows": progress.missed.late_rows,
         "early_rows": progress.missed.early_rows,
         "untimed_rows": progress.missed.untimed_rows,
@@ -192,6 +193,7 @@ async fn describe(cluster: &Connection, stored: &Stored, format: Format) -> anyh
         ("rows without a time", progress.missed.untimed_rows),
     ];
     facts.extend(counts.into_iter().filter(|(_, count)| *count > 0).map(|(name, count)| (name, count.to_string())));
+    facts.extend(progress.notices.iter().map(|notice| ("notice", visible(notice).to_string())));
     let health = cluster.health_of(ReaderKind::Schedule, &schedule.name).await;
     facts.extend(health::facts(health.as_ref(), stored.is_paused));
     let mut object = object(stored);

@@ -9,6 +9,7 @@
 mod depth;
 pub(crate) mod functions;
 pub(crate) mod planning;
+pub(crate) mod stopping;
 pub(crate) mod tables;
 
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;

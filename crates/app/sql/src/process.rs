@@ -32,7 +32,7 @@ use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::process::{Child, Command};
 
-use crate::limits::planning;
+use crate::limits::{planning, stopping};
 use crate::postgres::CancelKey;
 use crate::{Options, SqlError, TableDefinition};
 pub use child::{is_child, serve_parent, supervise};
@@ -45,6 +45,8 @@ const CHILD_VARIABLE: &str = "THALWEG_SQL_CHILD";
 const CANCEL: u64 = u64::MAX;
 /// The last byte of a child that ends because planning takes too long.
 const OVERDUE: u8 = 1;
+/// Likewise if a statement does not stop.
+const UNSTOPPABLE: u8 = 2;
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a child cannot take from its arguments, which are those of its parent.
@@ -189,6 +191,9 @@ impl Process {
         }
         let mut said = Vec::new();
         let _ = tokio::time::timeout(CONFIRM_TIMEOUT, self.confirmations.lock().await.read_to_end(&mut said)).await;
+        if said.contains(&UNSTOPPABLE) {
+            return stopping::refusal();
+        }
         if said.contains(&OVERDUE) {
             return planning::refusal();
         }

@@ -10,6 +10,10 @@ use crate::{Missed, Timing};
 /// How long a window stays with a worker that is silent. Clocks only decide who works, and never what is written.
 pub const LEASE_MS: u64 = 15_000;
 const PROBLEM_CHARS_MAX: usize = 500;
+/// Notices share an item of 64 KiB with the cuts, so a schedule over very many shards keeps none.
+const NOTICE_SHARDS_MAX: usize = 800;
+const NOTICES_MAX: usize = 4;
+const NOTICE_BYTES_MAX: usize = 400;
 
 /// A log index in each shard of a stream.
 pub type Cut = BTreeMap<u32, u64>;
@@ -52,6 +56,9 @@ pub struct Progress {
     /// history in which the log indexes are valid. Empty if a worker of an earlier version has saved the progress.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub newest_shards: BTreeMap<u64, (u32, UnixMillis)>,
+    /// The first notices of the last window that has written rows or had any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
 }
 
 /// The worker that has a window.
@@ -73,7 +80,7 @@ pub struct Begun {
 }
 
 /// What one window adds to the counts of its schedule.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Counts {
     /// Rows that it has written.
     pub rows: u64,
@@ -81,6 +88,8 @@ pub struct Counts {
     pub unfit_rows: u64,
     /// Rows that have missed their windows.
     pub missed: Missed,
+    /// What may make its result differ from what the user expects.
+    pub notices: Vec<String>,
 }
 
 impl Progress {
@@ -102,6 +111,7 @@ impl Progress {
             starts: None,
             begun: None,
             newest_shards: BTreeMap::new(),
+            notices: Vec::new(),
         }
     }
 
@@ -153,7 +163,12 @@ impl Progress {
 
     /// Before the next window.
     pub fn done(self, timing: &Timing, counts: Counts, now: UnixMillis) -> Progress {
+        let mut notices = if counts.rows == 0 && counts.notices.is_empty() { self.notices } else { counts.notices };
+        let shards: usize = self.begun.iter().flat_map(|begun| begun.ends.values()).map(Cut::len).sum();
+        notices.truncate(if shards > NOTICE_SHARDS_MAX { 0 } else { NOTICES_MAX });
+        notices.iter_mut().for_each(|notice| notice.truncate(notice.floor_char_boundary(NOTICE_BYTES_MAX)));
         Progress {
+            notices,
             windows: self.windows + 1,
             expired_windows: self.expired_windows,
             rows: self.rows + counts.rows,
@@ -228,5 +243,15 @@ mod tests {
         assert_eq!(begun().without_expired(&MINUTES, UnixMillis(60_000), UnixMillis(160_000)), begun());
         let passed = begun().without_expired(&MINUTES, UnixMillis(120_001), UnixMillis(220_001));
         assert_eq!((passed.end, passed.expired_windows, passed.begun), (UnixMillis(240_000), 2, None));
+    }
+
+    #[test]
+    fn notices_are_bounded_and_outlast_an_empty_window() {
+        let done = |progress: Progress, rows, notices| {
+            progress.done(&MINUTES, Counts { rows, notices, ..Counts::default() }, UnixMillis(0))
+        };
+        let noticed = done(done(begun(), 1, vec!["é".repeat(900); 9]), 0, Vec::new());
+        assert_eq!(noticed.notices.concat().len(), NOTICES_MAX * NOTICE_BYTES_MAX);
+        assert!(done(noticed, 1, Vec::new()).notices.is_empty());
     }
 }

@@ -117,8 +117,11 @@ impl Archive {
         readers.named(&self.delivery).health().await.ok()?.readers.pop()
     }
 
-    /// Only an administrator learns of trims. For other keys, the oldest record of the log has to show them.
+    /// Nodes of earlier releases tell trims only to administrators.
     async fn trimmed_until(&self, log: &Log) -> UnixMillis {
+        if let Some(time) = log.stream.trimmed_until {
+            return time;
+        }
         let source = self.client.backups().source(&log.stream.name).await;
         source.map(|source| source.definition.trimmed_until).unwrap_or_default()
     }

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::errors::{CANCELLED, error, refusal};
 use crate::SqlError;
+use crate::limits::stopping::Running;
 use crate::process::Process;
 
 /// How often a connection is checked.
@@ -83,6 +84,7 @@ impl Interruption {
         };
         let began = Instant::now();
         let left = timeout.unwrap_or_default().saturating_sub(self.spent);
+        let _running = Running::until(timeout.and_then(|_| began.checked_add(left)));
         let outcome = tokio::select! {
             biased;
             _ = &mut cancelled => return Err(PgWireError::QueryCanceled),

@@ -15,8 +15,8 @@ use tokio::net::UnixStream;
 use tokio::sync::oneshot;
 
 use super::memory::{Budget, used_bytes};
-use super::{CANCEL, CHILD_VARIABLE, OVERDUE, Role, Setup, receive};
-use crate::limits::planning;
+use super::{CANCEL, CHILD_VARIABLE, OVERDUE, Role, Setup, UNSTOPPABLE, receive};
+use crate::limits::{planning, stopping};
 use crate::session::PARTITIONS_MAX;
 use crate::{Engine, Options, SqlError, postgres, schedule};
 
@@ -79,6 +79,7 @@ pub async fn serve_parent(options: Options, client: Client) -> io::Result<()> {
         outcome = on_own_threads(work) => outcome?,
         () = following => Ok(()),
         () = planning::overdue() => socket(io::stdout())?.write_u8(OVERDUE).await,
+        () = stopping::overdue() => socket(io::stdout())?.write_u8(UNSTOPPABLE).await,
     }
 }
 
@@ -91,6 +92,7 @@ fn socket(inherited: impl AsFd) -> io::Result<UnixStream> {
 async fn follow_orders(mut orders: UnixStream, taken: MemoryReservation, statement: Arc<ConnectionHandle>) {
     while let Ok(order) = orders.read_u64().await {
         if order == CANCEL {
+            stopping::note_cancelled();
             statement.cancel().await;
             let _ = orders.write_u8(0).await;
         } else {

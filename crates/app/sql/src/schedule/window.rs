@@ -213,7 +213,8 @@ pub(super) async fn compute(
         };
         missed = missed + counted;
     }
-    let counts = Counts { rows: rows.len() as u64, unfit_rows: figures.unfit_rows, missed };
+    let notices = figures.caveats.into_notices().collect();
+    let counts = Counts { rows: rows.len() as u64, unfit_rows: figures.unfit_rows, missed, notices };
     Ok((rows, counts))
 }
 
