@@ -122,3 +122,20 @@ async fn a_standby_and_a_restore_have_the_quotas_and_the_streams_that_exceed_the
     let restored = typed(&empty, "quota describe new").remove(0);
     assert_eq!(json!([restored["limits"]["shards"], restored["usage"]["shards"]]), json!([1, 2]));
 }
+
+#[test]
+fn concurrent_changes_of_different_limits_all_take_effect() {
+    let dev = &Dev::start(1, &[]);
+    typed(dev, "quota create a --prefix a-");
+    for limit in 1..=5 {
+        std::thread::scope(|scope| {
+            for flag in ["--max-streams", "--max-shards"] {
+                scope.spawn(move || {
+                    assert!(dev.run(&["quota", "change", "a", flag, &limit.to_string()]).status.success())
+                });
+            }
+        });
+        let limits = typed(dev, "quota describe a")[0]["limits"].take();
+        assert_eq!(json!([limits["streams"], limits["shards"]]), json!([limit, limit]));
+    }
+}

@@ -10,10 +10,11 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use thalweg_cli::unread;
 use thalweg_client::access_keys::JobOfKey;
-use thalweg_client::{AccessKeyDescription, KeyPatch, NewAccessKey};
+use thalweg_client::{AccessKeyDescription, KeyPatch, NewAccessKey, Secret};
 use thalweg_types::{Clock, SystemClock};
 
 use self::rights::{RightsArgs, RightsChange};
+use super::storing::retrying;
 use crate::cli::{ConnectArgs, OutputArgs, UnaskedArgs};
 use crate::commands::secret;
 use crate::exit::{Exit, Failure};
@@ -175,8 +176,12 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
 }
 
 async fn update(args: UpdateArgs) -> anyhow::Result<()> {
-    let id = &args.id;
     let secret = args.secret_stdin.then(secret::read).transpose()?;
+    retrying(async || try_update(&args, secret.clone()).await).await
+}
+
+async fn try_update(args: &UpdateArgs, secret: Option<Secret>) -> anyhow::Result<()> {
+    let id = &args.id;
     let connection = args.connect.open()?;
     let cluster = connection.cluster();
     let keys = connection.wait("listing the access keys", cluster.access_keys()).await?;
@@ -189,8 +194,12 @@ async fn update(args: UpdateArgs) -> anyhow::Result<()> {
     let now = SystemClock.now();
     let patch = KeyPatch { secret, ..args.change.patch(&key, now)? };
     let doing = format!("changing access key {id}");
+    if patch == KeyPatch::default() && !args.new_secret {
+        return Err(nothing_to_change().into());
+    }
+    let updating = cluster.update_access_key_if(id, patch, args.new_secret, key.version);
+    let (key, secret) = connection.change(doing, KEYS_COMMAND, updating).await?;
     if args.new_secret {
-        let (key, secret) = connection.change(doing, KEYS_COMMAND, cluster.rotate_access_key(id, patch)).await?;
         let mut object = show::object(&key, now);
         object["secret"] = secret.reveal().into();
         let facts = [("AWS_ACCESS_KEY_ID", id.clone()), ("AWS_SECRET_ACCESS_KEY", secret.reveal().to_owned())];
@@ -199,10 +208,6 @@ async fn update(args: UpdateArgs) -> anyhow::Result<()> {
         tell("save the secret now: it will not be shown again");
         return Ok(());
     }
-    if patch == KeyPatch::default() {
-        return Err(nothing_to_change().into());
-    }
-    let key = connection.change(doing, KEYS_COMMAND, cluster.update_access_key(id, patch)).await?;
     tell_changed("access key", &key);
     Ok(print_facts(args.output.format(), &show::facts(&key, now), &show::object(&key, now))?)
 }

@@ -365,7 +365,8 @@ async fn verify(args: VerifyArgs) -> anyhow::Result<()> {
     let remedy = match &verified.not_marked {
         _ if verified.damage.iter().any(|damage| damage.object.starts_with("tiered/")) => {
             "to repair this backup, copy the tiered objects back; otherwise restore it with --skip-damaged, or use \
-             another backup. If the cluster can still read their records, a new backup contains them"
+             another backup. If the cluster can still read their records, a new backup contains them. To make the \
+             cluster report the damage, run `thalweg tiering inspect OBJECT`"
                 .to_owned()
         }
         Some(why) => format!("the next backup will not repair them, because they cannot be marked as damaged: {why}"),

@@ -8,12 +8,13 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use thalweg_cli::unread;
+use thalweg_client::Secret;
 use thalweg_client::backup::JobResource;
 use thalweg_client::deliveries::{DeliverySettings, Place};
 use thalweg_types::UnixMillis;
 
 use super::secret;
-use super::storing::{Storing, not_found};
+use super::storing::{Storing, not_found, retrying};
 use crate::cli::{ConnectArgs, Format, OutputArgs, UnaskedArgs};
 use crate::exit::Failure;
 use crate::human;
@@ -180,14 +181,22 @@ impl PutArgs {
 }
 
 async fn store(args: PutArgs, storing: Storing) -> anyhow::Result<()> {
+    let mut secret = None;
+    retrying(async || try_store(&args, storing, &mut secret).await).await
+}
+
+/// `read` keeps the secret between attempts, because standard input can be read only once.
+async fn try_store(args: &PutArgs, storing: Storing, read: &mut Option<Secret>) -> anyhow::Result<()> {
     let cluster = args.connect.open()?;
     let deliveries = cluster.client().deliveries();
-    let place = args
-        .applied_to(storing.base(&cluster, "connection", &args.name, deliveries.places(), |place| &place.name).await?);
+    let present = storing.base(&cluster, "connection", &args.name, deliveries.places(), |place| &place.name).await?;
+    let expected = storing.expected(present.changed_ms);
+    let place = args.applied_to(present);
     let has_key_of_nodes = !place.role.is_empty() || !place.profile.is_empty();
     let secret =
         match storing {
             _ if has_key_of_nodes => None,
+            _ if read.is_some() => read.clone(),
             // The cluster neither shows the present secret, nor keeps it for other settings.
             Storing::Change => Some(secret::read().context(
                 "a change needs the secret again (to remove the secret instead, use `thalweg connection put`)",
@@ -195,6 +204,7 @@ async fn store(args: PutArgs, storing: Storing) -> anyhow::Result<()> {
             _ if args.key_id.is_some() => Some(secret::read()?),
             _ => secret::read_if_given().await?,
         };
+    read.clone_from(&secret);
     if secret.is_some() && place.key_id.is_empty() && place.endpoint.is_empty() {
         return Err(
             Failure::usage("the secret on standard input needs --key-id for storage, or --url for a service").into()
@@ -203,7 +213,7 @@ async fn store(args: PutArgs, storing: Storing) -> anyhow::Result<()> {
     // The time limit begins anew, because the user may have typed the secret.
     let cluster = args.connect.open()?;
     let deliveries = cluster.client().deliveries();
-    let putting = deliveries.put_place(place, secret.as_ref().map_or("", |secret| secret.reveal()));
+    let putting = deliveries.put_place_if(place, secret.as_ref().map_or("", |secret| secret.reveal()), expected);
     let place = cluster.change(format!("storing the connection `{}`", args.name), LOOK, putting).await?;
     if has_key_of_nodes {
         unread::warn("a connection with a role or a profile has no secret");

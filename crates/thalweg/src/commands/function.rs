@@ -17,7 +17,7 @@ use thalweg_lambda::error_text;
 use thalweg_types::UnixMillis;
 
 pub(crate) use self::runtimes::run as run_runtimes;
-use super::storing::{Storing, not_found};
+use super::storing::{Storing, not_found, retrying};
 use crate::cli::{ConnectArgs, Format, OutputArgs, UnaskedArgs};
 use crate::connection::Connection;
 use crate::exit::Failure;
@@ -184,21 +184,25 @@ async fn store(args: PutArgs, storing: Storing) -> anyhow::Result<()> {
     }
     let (cluster, doing) = (connect.open()?, format!("storing the function `{name}`"));
     let functions = cluster.client().functions();
-    let present = storing.base(&cluster, "function", &name, functions.list(), |function| &function.name).await?;
-    let given = Function {
-        name,
-        url: url.unwrap_or(present.url),
-        concurrency: concurrency.or(present.concurrency),
-        timeout_ms: call_timeout.map(|timeout| timeout.as_millis() as u64).or(present.timeout_ms),
-        ..Default::default()
-    };
-    if concurrency.is_some() && given.url.is_empty() {
-        return Err(Failure::usage(
-            "--concurrency needs --url; for a function without a URL, start more runtimes instead",
-        )
-        .into());
-    }
-    let function = cluster.change(doing, LOOK, functions.put(given, secret.as_deref().unwrap_or_default())).await?;
+    let function = retrying(async || {
+        let present = storing.base(&cluster, "function", &name, functions.list(), |function| &function.name).await?;
+        let given = Function {
+            name: name.clone(),
+            url: url.clone().unwrap_or(present.url),
+            concurrency: concurrency.or(present.concurrency),
+            timeout_ms: call_timeout.map(|timeout| timeout.as_millis() as u64).or(present.timeout_ms),
+            ..Default::default()
+        };
+        if concurrency.is_some() && given.url.is_empty() {
+            return Err(Failure::usage(
+                "--concurrency needs --url; for a function without a URL, start more runtimes instead",
+            )
+            .into());
+        }
+        let expected = storing.expected(present.changed_ms);
+        cluster.change(&doing, LOOK, functions.put_if(given, secret.as_deref().unwrap_or_default(), expected)).await
+    })
+    .await?;
     unread::warn("a function's secret can only be generated with --new-secret");
     let (mut facts, mut object) = (facts(&function), object(&function));
     if let Some(secret) = secret {

@@ -9,7 +9,7 @@ use thalweg_client::quotas::{Quota, QuotaLimits, QuotaSubject, QuotaUsage};
 use thalweg_input::size;
 use thalweg_types::trim_invisible;
 
-use super::storing::{Storing, not_found};
+use super::storing::{Storing, not_found, retrying};
 use crate::cli::{ConnectArgs, Format, OutputArgs, UnaskedArgs};
 use crate::exit::{Exit, Failure};
 use crate::human;
@@ -167,11 +167,16 @@ pub(super) async fn run(command: QuotaCommand) -> anyhow::Result<()> {
 async fn store(args: SetArgs, storing: Storing) -> anyhow::Result<()> {
     let cluster = args.connect.open()?;
     let quotas = cluster.client().quotas();
-    let all = cluster.wait(LISTING, quotas.list_all()).await?;
-    let known = find(&all, &args.name).ok().map(|usage| &usage.quota);
-    storing.check("quota", &args.name, known.is_some())?;
-    let quota = args.applied_to(known)?;
-    cluster.change(format!("storing the quota `{}`", quota.name), LOOK, quotas.put(&quota)).await?;
+    let quota = retrying(async || {
+        let all = cluster.wait(LISTING, quotas.list_all()).await?;
+        let known = find(&all, &args.name).ok();
+        storing.check("quota", &args.name, known.is_some())?;
+        let quota = args.applied_to(known.map(|usage| &usage.quota))?;
+        let expected = known.map_or(Some(0), |usage| usage.version);
+        cluster.change(format!("storing the quota `{}`", quota.name), LOOK, quotas.put_if(&quota, expected)).await?;
+        Ok(quota)
+    })
+    .await?;
     // Another node may answer, and learn of the change a moment later.
     let stored = async {
         for _ in 0..LIST_ATTEMPTS_MAX {

@@ -8,6 +8,7 @@ use thalweg_types::{Clock, SystemClock, trim_invisible};
 
 use super::access_key::rights::{RightsArgs, RightsChange};
 use super::access_key::{nothing_to_change, show, tell_changed, tell_deleted};
+use super::storing::retrying;
 use crate::cli::{ConnectArgs, OutputArgs, UnaskedArgs};
 use crate::exit::{Exit, Failure};
 use crate::names;
@@ -34,7 +35,7 @@ pub(crate) enum RoleCommand {
 }
 
 /// Which of an issuer's tokens a role trusts.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 struct TrustArgs {
     /// Trust tokens whose `sub` matches this pattern, such as system:serviceaccount:shop:*; can be repeated
     #[arg(long, alias = "subjects", value_name = "PATTERN", value_parser = trimmed)]
@@ -152,7 +153,7 @@ pub(super) async fn run(command: RoleCommand) -> anyhow::Result<()> {
     match command {
         RoleCommand::Create(args) => create(args).await,
         RoleCommand::Ls(args) => ls(args).await,
-        RoleCommand::Update(args) => update(args).await,
+        RoleCommand::Update(args) => retrying(async || update(&args).await).await,
         RoleCommand::Delete(args) => delete(args).await,
     }
 }
@@ -174,7 +175,7 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
     print(&role, &args.output)
 }
 
-async fn update(args: UpdateArgs) -> anyhow::Result<()> {
+async fn update(args: &UpdateArgs) -> anyhow::Result<()> {
     let connection = args.connect.open()?;
     let cluster = connection.cluster();
     let role = find(connection.wait(LISTING, cluster.access_keys()).await?, &args.name)?;
@@ -184,19 +185,19 @@ async fn update(args: UpdateArgs) -> anyhow::Result<()> {
         || !args.trust.subject.is_empty()
         || !args.trust.claim.is_empty();
     let current = role.trust.clone().unwrap_or_default();
-    let trust = args.trust.applied_to(TrustRule {
-        issuer: args.issuer.unwrap_or(current.issuer),
-        audience: args.audience.unwrap_or(current.audience),
+    let trust = args.trust.clone().applied_to(TrustRule {
+        issuer: args.issuer.clone().unwrap_or(current.issuer),
+        audience: args.audience.clone().unwrap_or(current.audience),
         subjects: current.subjects,
         claims: if args.no_claims { BTreeMap::new() } else { current.claims },
     });
     let patch = KeyPatch { trust: names_trust.then_some(trust), ..args.change.patch(&role, SystemClock.now())? };
     let doing = format!("changing role {}", role.id);
-    let changed = match args.end_sessions {
-        true => connection.change(doing, ROLES_COMMAND, cluster.rotate_access_key(&role.id, patch)).await?.0,
-        false if patch == KeyPatch::default() => return Err(nothing_to_change().into()),
-        false => connection.change(doing, ROLES_COMMAND, cluster.update_access_key(&role.id, patch)).await?,
-    };
+    if patch == KeyPatch::default() && !args.end_sessions {
+        return Err(nothing_to_change().into());
+    }
+    let updating = cluster.update_access_key_if(&role.id, patch, args.end_sessions, role.version);
+    let (changed, _) = connection.change(doing, ROLES_COMMAND, updating).await?;
     tell_changed("role", &changed);
     if changed.trust != role.trust && !args.end_sessions {
         tell("existing sessions stay valid until they expire; --end-sessions ends them now");

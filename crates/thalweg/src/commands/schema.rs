@@ -8,7 +8,7 @@ use thalweg_client::deliveries::Schema;
 use thalweg_types::{UnixMillis, trim_invisible, visible};
 
 use super::deliver::trial::TrialArgs;
-use super::storing::{Storing, not_found};
+use super::storing::{Storing, not_found, retrying};
 use crate::cli::{ConnectArgs, Format, OutputArgs, UnaskedArgs};
 use crate::exit::Failure;
 use crate::human;
@@ -127,11 +127,16 @@ async fn store(args: PutArgs, storing: Storing) -> anyhow::Result<()> {
     let text = text_file::read(&args.file)?;
     let cluster = args.connect.open()?;
     let (deliveries, doing) = (cluster.client().deliveries(), format!("storing the schema `{}`", args.name));
-    storing.base(&cluster, "schema", &args.name, deliveries.schemas(), |schema| &schema.name).await?;
-    if !matches!(storing, Storing::Create) {
-        args.trial.try_schema(&cluster, &args.name, &text).await?;
-    }
-    let schema = cluster.change(doing, LOOK, deliveries.put_schema(&args.name, &text)).await?;
+    let schema = retrying(async || {
+        let present = storing.base(&cluster, "schema", &args.name, deliveries.schemas(), |schema| &schema.name).await?;
+        if !matches!(storing, Storing::Create) {
+            args.trial.try_schema(&cluster, &args.name, &text).await?;
+        }
+        cluster
+            .change(&doing, LOOK, deliveries.put_schema_if(&args.name, &text, storing.expected(present.changed_ms)))
+            .await
+    })
+    .await?;
     show(&schema, args.output.format())?;
     if !schema.deliveries.is_empty() {
         tell(&format!(

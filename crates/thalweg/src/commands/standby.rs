@@ -75,6 +75,9 @@ pub(crate) struct FollowArgs {
 /// Arguments of `thalweg standby status`.
 #[derive(Args, Debug)]
 pub(crate) struct StatusArgs {
+    /// Exit with code 1 if the standby is failing or incomplete, or lacks an encryption key
+    #[arg(long)]
+    check: bool,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -117,8 +120,13 @@ async fn existing(connection: &Connection) -> anyhow::Result<StandbyDescription>
 
 async fn status(args: StatusArgs) -> anyhow::Result<()> {
     let connection = args.connect.open()?;
-    print(&existing(&connection).await?, args.output.format())?;
-    keys::warn_of_missing(connection.watcher()).await;
+    let standby = existing(&connection).await?;
+    print(&standby, args.output.format())?;
+    let has_keys = keys::warn_of_missing(connection.watcher()).await;
+    let is_current = standby.failure.is_none() && standby.stale.is_none_or(|stale| stale.count == 0);
+    if args.check && !(has_keys && standby.complete && is_current) {
+        return Err(Failure::new(Exit::Generic, "the standby is not ready to be promoted").into());
+    }
     Ok(())
 }
 

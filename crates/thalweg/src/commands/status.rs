@@ -70,13 +70,15 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
             until(deadline, async { client.readers().health().await }),
             until(deadline, async { client.quotas().list().await }),
             until(deadline, Overview::read(&client)),
+            optional(hidden_records(&client)),
             async {
                 let sites = timeout_at(deadline, Sites::read(&client)).await.unwrap_or_default();
                 (Sources::survey(&client, sites.is_restricted, deadline).await, sites)
             },
         )
     };
-    let (keys, report, quotas, encryption, (mut video, sites)) = connection.wait("checking the cluster", checks).await;
+    let (keys, report, quotas, encryption, hidden, (mut video, sites)) =
+        connection.wait("checking the cluster", checks).await;
     let mut problems = view.problems();
     let keys = keys.inspect_err(|error| problems.push(format!("cannot check the access keys: {error}")));
     let KeyHealth { mut warnings, problems: of_keys } = keys.ok().flatten().unwrap_or_default();
@@ -97,7 +99,9 @@ pub(crate) async fn run(args: StatusArgs) -> anyhow::Result<()> {
     let warned = readers.iter().filter(|reader| reader.state().is_warning());
     warnings.extend(warned.map(|reader| format!("KCL application `{}`: {}", reader.name, reader.reason())));
     problems.append(&mut video.problems);
-    let status = Status { view, video, problems, warnings, readers, quotas, sites, encryption };
+    let mut notices = hidden.unwrap_or_default();
+    notices.extend(encryption.iter().flat_map(|overview| overview.notices.clone()));
+    let status = Status { view, video, problems, warnings, notices, readers, quotas, sites, encryption };
     status.print(args.all, args.output.format())?;
     match status.problems.len() + status.troubled().len() {
         0 => Ok(()),
@@ -137,6 +141,18 @@ impl Sites {
     }
 }
 
+/// The streams in which a lower retention hides records, if the caller may list streams.
+async fn hidden_records(client: &Client) -> Result<Option<Vec<String>>, CallError> {
+    if client.cluster().would_deny(&["ListStreams"], None).await? {
+        return Ok(None);
+    }
+    let streams = client.streams().list().await?;
+    let notices = streams.iter().filter_map(|stream| {
+        Some(format!("the lower retention of `{}` hides {}", stream.name, super::stream::retention::hidden(stream)?))
+    });
+    Ok(Some(notices.collect()))
+}
+
 /// Bounds a check that makes several calls, each of which has the whole timeout.
 async fn until<T>(deadline: Instant, check: impl Future<Output = Result<T, CallError>>) -> Result<T, String> {
     let checked = timeout_at(deadline, check).await.map_err(|_| "no response within --timeout".to_owned())?;
@@ -162,6 +178,7 @@ struct Status {
     problems: Vec<String>,
     /// What does not fail yet, and so does not affect the exit code.
     warnings: Vec<String>,
+    notices: Vec<String>,
     /// The worst first.
     readers: Vec<ReaderHealth>,
     /// Those with problems first.
@@ -186,7 +203,7 @@ impl Status {
         let connected = self.nodes().filter(|node| node.connected).count();
         let active = self.readers.iter().filter(|reader| reader.state() == ReaderState::Active).count();
         let reader = |reader: &ReaderHealth| json!({"kind": reader.kind().name(), "is_kafka": reader.is_kafka, "name": reader.name, "stream": reader.stream_name, "health": health::object(reader)});
-        let notices = self.encryption.as_ref().map(|overview| overview.notices.as_slice()).unwrap_or_default();
+        let notices = &self.notices;
         let mut object = json!({
             "ok": is_ok,
             "cluster": self.view.cluster.cluster_id,
@@ -249,7 +266,7 @@ impl Status {
         facts.extend(unmapped.take(READERS_SHOWN).map(|text| ("unmapped fields", text)));
         facts.extend(notices.iter().take(NOTICES_SHOWN).map(|notice| ("notice", visible(notice).to_string())));
         let more = notices.len().saturating_sub(NOTICES_SHOWN);
-        facts.extend((more > 0).then(|| ("notice", format!("and {more} more: see `thalweg admin encryption status`"))));
+        facts.extend((more > 0).then(|| ("notice", format!("and {more} more: see `thalweg status -o json`"))));
         facts.extend(self.warnings.iter().map(|warning| ("warning", visible(warning).to_string())));
         facts.extend(self.problems.iter().map(|problem| ("problem", visible(problem).to_string())));
         print_facts(format, &facts, &object)?;

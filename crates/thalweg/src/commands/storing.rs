@@ -1,12 +1,19 @@
 //! `create`, `change` and `put` for definitions that are stored as a whole: connections, schemas, functions and contexts.
 //!
-//! A cluster has only `put` for them, so the command looks first. Of two commands at the same moment, the later one wins.
+//! A cluster has only `put` for them, so the command looks first, and then writes on the condition that nothing has
+//! changed since.
 
-use thalweg_client::CallError;
+use std::time::Duration;
+
+use thalweg_client::{CallError, Refusal};
 use thalweg_types::visible;
 
 use crate::connection::Connection;
 use crate::exit::{Exit, Failure};
+
+const ATTEMPTS_MAX: u32 = 20;
+/// The node that answers may learn of the other change a moment later.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// What a command expects of the name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +27,11 @@ pub(super) enum Storing {
 }
 
 impl Storing {
+    /// The version that the write requires, given that of the [base](Storing::base).
+    pub(super) fn expected(self, version: u64) -> Option<u64> {
+        (self != Storing::Put).then_some(version)
+    }
+
     /// Checks the expectation. `noun` is that of the command.
     pub(super) fn check(self, noun: &str, name: &str, exists: bool) -> Result<(), Failure> {
         match (self, exists) {
@@ -49,6 +61,19 @@ impl Storing {
         self.check(noun, name, present.is_some())?;
         Ok(present.unwrap_or_default())
     }
+}
+
+/// Repeats a read and its conditional write while other changes come between them.
+pub(super) async fn retrying<T>(mut attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    for _ in 1..ATTEMPTS_MAX {
+        match attempt().await {
+            Err(error) if error.downcast_ref().and_then(CallError::refusal) == Some(Refusal::ChangedMeanwhile) => {
+                tokio::time::sleep(RETRY_PAUSE).await
+            }
+            outcome => return outcome,
+        }
+    }
+    attempt().await
 }
 
 pub(super) fn not_found(noun: &str, name: &str) -> Failure {

@@ -287,15 +287,15 @@ async fn described(cluster: &Connection, stream: &StreamName) -> anyhow::Result<
 async fn show_with_size(cluster: &Connection, stream: &StreamDescription, format: Format) -> anyhow::Result<()> {
     let size = cluster.wait(format!("fetching the size of `{}`", stream.name), whole_size(cluster, &stream.name)).await;
     let is_tiered = stream.settings.keep_local_secs.is_some() || size.as_ref().is_some_and(|it| it.tiered_bytes > 0);
-    let hidden = match format {
-        Format::Table if is_tiered => {
-            cluster
-                .wait(format!("describing `{}`", stream.name), retention::hidden(&cluster.client(), &stream.name))
-                .await
-        }
-        _ => None,
-    };
-    show::stream(stream, size.as_ref(), hidden, format)
+    let mut stream = stream.clone();
+    // Nodes of earlier releases tell the grace period only to administrators.
+    if is_tiered && stream.trimmed_until.is_none() {
+        let source = cluster
+            .wait(format!("describing `{}`", stream.name), cluster.client().backups().source(&stream.name))
+            .await;
+        stream.retention_grace = source.ok().and_then(|source| source.definition.retention_grace);
+    }
+    show::stream(&stream, size.as_ref(), format)
 }
 
 /// The size of a stream. It waits a moment for shards that elect their leader, as after a start, whose bytes would be missing.

@@ -36,6 +36,8 @@ pub(crate) enum TieringCommand {
     /// Make this cluster the owner of the tiered objects, after a copy of the cluster has used them or its disks were
     /// rolled back
     Claim(ClaimArgs),
+    /// Make the cluster check an object that `thalweg backup verify` has found damaged
+    Inspect(InspectArgs),
     /// Abandon the records of a missing or damaged object, so that readers can continue after it
     Abandon(abandon::AbandonArgs),
     /// Restore a stream from the tiered objects of a lost cluster; without --stream, list the available streams
@@ -96,6 +98,15 @@ pub(crate) struct DescribeArgs {
     output: OutputArgs,
 }
 
+/// Arguments of `thalweg tiering inspect`.
+#[derive(Args, Debug)]
+pub(crate) struct InspectArgs {
+    /// The object's address
+    object: String,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
 /// Arguments of `thalweg tiering claim`.
 #[derive(Args, Debug)]
 pub(crate) struct ClaimArgs {
@@ -128,6 +139,12 @@ pub(super) async fn run(command: TieringCommand) -> anyhow::Result<()> {
                 return Err(Failure::new(Exit::Conflict, text).into());
             }
             set(&cluster, TieringStorage { url: location, ..TieringStorage::default() }, settings).await
+        }
+        TieringCommand::Inspect(InspectArgs { object, connect }) => {
+            let cluster = connect.open()?;
+            cluster.wait("requesting the check", cluster.client().tiering().inspect(&object)).await?;
+            tell(&format!("the cluster is checking the object; `{LOOK}` will show any damage"));
+            Ok(())
         }
         TieringCommand::Change(ChangeArgs { location, settings }) => {
             let cluster = settings.connect.open()?;
@@ -190,7 +207,8 @@ async fn await_move(cluster: &Connection, patience: Duration) {
 
 async fn describe(cluster: &Connection, format: Format) -> anyhow::Result<()> {
     let described = cluster.wait("querying the nodes", cluster.client().tiering().describe()).await?;
-    let TieringDescription { storage, folder, tiered_bytes, behind_seconds, problems, gaps, moving_from } = described;
+    let TieringDescription { storage, folder, tiered_bytes, behind_seconds, problems, gaps, moving_from, .. } =
+        described;
     let TieringStorage { url, connection, delete_after_seconds } = storage.ok_or_else(no_storage)?;
     let connection = if connection.is_empty() { "default".to_owned() } else { connection };
     let object = json!({

@@ -345,6 +345,7 @@ impl<'s> Commits<'s> {
             shard: Some(to_shard_ref(self.topic.stream.id, shard)),
             group: self.group_ref(shard),
             commits,
+            coordinator: Some(self.session.front.parts.id.0),
         };
         self.session.shard_calls(&self.topic.stream).commit(request).await.map_err(|error| match error.reason() {
             Some(Reason::LimitExceeded) => Code::MetadataTooLarge.because(error.to_string()),

@@ -81,16 +81,19 @@ pub(crate) async fn check_before_restore(
     Err(Failure::new(Exit::Conflict, text).into())
 }
 
-/// Names the keys that the streams of a standby need and that its nodes lack.
-pub(crate) async fn warn_of_missing(client: &Client) {
+/// Names the keys that the streams of a standby need and that its nodes lack. Returns whether all are known to be there.
+pub(crate) async fn warn_of_missing(client: &Client) -> bool {
     // The command has done its work, and `thalweg status` reports missing keys too.
-    let Ok(cluster) = client.describe_encryption().await else { return };
+    let Ok(cluster) = client.describe_encryption().await else { return false };
+    let mut has_all = true;
     for found in cluster.keys.iter().filter(|found| !found.streams.is_empty() && !found.missing_on.is_empty()) {
         let key = NeededKey { version: found.key.clone(), kms: None };
         let why = explained(&key, &key.presence(&cluster));
         tell(&format!("warning: encryption key {} is needed for {}, but {why}", key.version, listed(&found.streams)));
         remedy(&key, &[], &[]).iter().for_each(|step| tell(step));
+        has_all = false;
     }
+    has_all
 }
 
 fn listed(streams: &[StreamName]) -> String {

@@ -129,6 +129,8 @@ mod tests {
             consumer_count: 0,
             replicas: Some(ReplicaCounts { placed: 3, present, under_replicated_shards }),
             encryption: Default::default(),
+            trimmed_until: None,
+            retention_grace: None,
         }
     }
 

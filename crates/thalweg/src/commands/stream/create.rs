@@ -60,7 +60,7 @@ pub(super) async fn run(args: CreateArgs) -> anyhow::Result<()> {
     };
     let created = cluster.watch(said, created).await;
     let created = created.map_err(|error| exit::while_changing(error.into(), said(), &describe_command(&name)))?;
-    show::stream(&created, Some(&StreamSize::default()), None, args.common.output.format())?;
+    show::stream(&created, Some(&StreamSize::default()), args.common.output.format())?;
     topic::warn_unless_topic(&created);
     if created.settings.encryption_key.is_some() {
         encryption::warn_unless_as_requested(&created);

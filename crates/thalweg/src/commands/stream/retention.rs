@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thalweg_cli::confirm;
 use thalweg_client::sizes::RetentionPreview;
-use thalweg_client::{Client, StreamName, UnixMillis};
+use thalweg_client::{Client, StreamDescription, StreamName, UnixMillis};
 use thalweg_types::{Clock, SystemClock};
 
 use crate::cli::ConnectArgs;
@@ -42,13 +42,12 @@ impl Lowering {
     }
 }
 
-/// Says which records a lower retention hides, and how to bring them back. `None` if no lower retention can be undone, or
-/// if the access key may not read the definition of the stream.
-pub(super) async fn hidden(client: &Client, stream: &StreamName) -> Option<String> {
-    let definition = client.backups().source(stream).await.ok()?.definition;
-    let grace = definition.retention_grace.filter(|grace| grace.runs_at(SystemClock.now()))?;
+/// Says which records a lower retention hides, and how to bring them back. `None` if no lower retention can be undone.
+pub(crate) fn hidden(described: &StreamDescription) -> Option<String> {
+    let stream = &described.name;
+    let grace = described.retention_grace.filter(|grace| grace.runs_at(SystemClock.now()))?;
     let [from, to] =
-        [grace.previous_hours, definition.retention_hours].map(|hours| human::hours(hours).replace(' ', ""));
+        [grace.previous_hours, described.retention_hours].map(|hours| human::hours(hours).replace(' ', ""));
     let deadline = grace.until.map(|until| format!(" before {}", human::instant(until))).unwrap_or_default();
     Some(format!(
         "any records older than {to}; to bring them back, run `thalweg stream change {stream} --retention {from}`{deadline}"

@@ -58,13 +58,8 @@ pub(crate) fn and_tiered(size: Option<&StreamSize>) -> String {
     tiered_bytes(size).map(|bytes| format!(", and {bytes} tiered")).unwrap_or_default()
 }
 
-/// Prints one stream. `hidden` says which records a lower retention hides.
-pub(super) fn stream(
-    stream: &StreamDescription,
-    size: Option<&StreamSize>,
-    hidden: Option<String>,
-    format: Format,
-) -> anyhow::Result<()> {
+/// Prints one stream.
+pub(super) fn stream(stream: &StreamDescription, size: Option<&StreamSize>, format: Format) -> anyhow::Result<()> {
     let mut facts = vec![
         ("stream", stream.name.to_string()),
         ("status", status(stream.status).to_owned()),
@@ -86,7 +81,10 @@ pub(super) fn stream(
         ("gaps", format!("{objects} (lost records: at most {records}); see `thalweg tiering describe`"))
     });
     let tiering = tiering_facts(stream.settings.keep_local_secs, size).into_iter().chain(gaps);
-    facts.splice(after_size..after_size, tiering.chain(hidden.map(|hidden| ("hidden", hidden))));
+    facts.splice(
+        after_size..after_size,
+        tiering.chain(super::retention::hidden(stream).map(|hidden| ("hidden", hidden))),
+    );
     facts.extend(stream.settings.partitions.map(|partitions| ("partitions", partitions.0.to_string())));
     facts.extend(stream.encryption.description().map(|text| ("encryption", text)));
     facts.extend(rare_facts(&stream.settings));
@@ -214,6 +212,7 @@ fn stream_object(stream: &StreamDescription, size: Option<&StreamSize>) -> Value
             "asked_retention_hours": video.retention_hours,
         })),
         "encryption": encryption::object(&stream.encryption),
+        "hidden": super::retention::hidden(stream),
     })
 }
 
@@ -373,6 +372,8 @@ mod tests {
             consumer_count: 0,
             replicas: Some(ReplicaCounts { placed, present, under_replicated_shards }),
             encryption: Default::default(),
+            trimmed_until: None,
+            retention_grace: None,
         }
     }
 
