@@ -2,9 +2,10 @@
 
 const PREFIX: &str = "thalweg_";
 /// Variables of the prefix that are not a node's settings.
-const NOT_SETTINGS: [&str; 12] = [
+const NOT_SETTINGS: [&str; 13] = [
     "context",
     "endpoint",
+    "compression",
     "credentials",
     "role",
     "token_file",
