@@ -18,6 +18,8 @@ use crate::commands::bench::session::Session;
 
 /// Number of keys that are generated in advance.
 const KEYS: usize = 1 << 16;
+/// The producer's default batch size and batches in flight. Setting them would stop its window from growing with latency.
+const PRODUCER_DEFAULTS: (u32, u32) = (256 * 1024, 4);
 
 /// Sends until the measured time is over and all records have an outcome.
 pub(super) async fn run(
@@ -27,8 +29,11 @@ pub(super) async fn run(
     meter: Arc<Meter>,
     mut random: StdRng,
 ) -> anyhow::Result<()> {
-    let builder = session.client.producer(session.name()).batch_bytes(args.batch_size as usize);
-    let producer = builder.in_flight_per_shard(args.concurrency as usize).compressed(!args.uncompressed).build();
+    let mut builder = session.client.producer(session.name()).compressed(!args.uncompressed);
+    if (args.batch_size, args.concurrency) != PRODUCER_DEFAULTS {
+        builder = builder.batch_bytes(args.batch_size as usize).in_flight_per_shard(args.concurrency as usize);
+    }
+    let producer = builder.build();
     let bytes = u64::from(args.common.record_size);
     let (sent, queue) = mpsc::unbounded_channel();
     let waiting = tokio::spawn(await_outcomes(queue, meter.clone(), bytes));
