@@ -311,6 +311,7 @@ pub(crate) const FENCES: &[Fence] = &[
             "proto",
             "raft",
             "client",
+            "node-handles",
             "shard",
             "controller",
             "consumer-groups",
