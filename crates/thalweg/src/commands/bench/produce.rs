@@ -47,7 +47,8 @@ pub(crate) struct ProduceArgs {
     #[arg(long, value_name = "N", default_value_t = CONCURRENCY_DEFAULT)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub(super) concurrency: u32,
-    /// Send records through the batching, idempotent producer of the client
+    /// Send records through the batching, idempotent producer of the client. With its own defaults, batches of 256KiB
+    /// and a concurrency of 4, it raises both when latency limits the rate
     #[arg(long)]
     producer: bool,
     /// Do not compress batches
