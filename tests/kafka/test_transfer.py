@@ -4,6 +4,7 @@ import json
 import re
 import signal
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from random import Random
 from urllib.request import urlopen
@@ -24,8 +25,8 @@ class Zones(Brokers):
     def start(self, *arguments):
         return super().start(*arguments, "--zone", f"zone-{arguments[2]}")
 
-    def metric(self, name):
-        pages = [urlopen(f"http://{admin}/metrics").read().decode() for admin in self.admins]
+    def metric(self, name, nodes=(0, 1, 2)):
+        pages = [urlopen(f"http://{self.admins[nth]}/metrics").read().decode() for nth in nodes]
         return [sum(map(float, re.findall(rf"^thalweg_{name}\S* (\S+)$", page, re.MULTILINE))) for page in pages]
 
 
@@ -101,7 +102,9 @@ def test_a_consumer_leaves_a_failed_follower_and_misses_nothing(zones, fault):
             read.extend(texts(map(record_of, take(consumer, 1))))
             watermarks.append(consumer.get_watermark_offsets(topic.each_partition()[0], cached=True)[1])
 
-    with topic.consumer(settings={"client.rack": f"zone-{victim + 1}", "auto.offset.reset": "error"}) as consumer:
+    # librdkafka sends all its requests to the silent follower, so only its own timeout ends the wait.
+    settings = {"client.rack": f"zone-{victim + 1}", "auto.offset.reset": "error", "socket.timeout.ms": 5_000}
+    with topic.consumer(settings=settings) as consumer:
         consumer.assign(topic.each_partition(0))
         exchange()
         assert zones.metric("read_bytes_total")[victim] > 0
@@ -112,5 +115,27 @@ def test_a_consumer_leaves_a_failed_follower_and_misses_nothing(zones, fault):
         zones.restart(victim)
         zones.await_all_replicas()
         exchange()
+    assert producer.flush(RECOVERY_SECONDS) == 0
     assert read == sent
     assert all(watermark in (-1, count) for count, watermark in enumerate(watermarks, 1))
+
+
+def test_java_leaves_a_silent_follower_before_its_own_timeout(zones):
+    topic = Topic(zones, 1).create(shards=1)
+    producer = topic.producer()
+    metadata = producer.list_topics(topic.name)
+    leader = metadata.topics[topic.name].partitions[0].leader
+    victim = min({1, 2, 3} - {leader, metadata.controller_id})
+    command = [*java("Client", {"client.rack": f"zone-{victim}"}), "read", zones.servers, topic.name, "java", "2"]
+    with ThreadPoolExecutor() as pool:
+        producer.produce(topic.name, key="key", value="before")
+        read = pool.submit(printed, command)
+        eventually(lambda: zones.metric("read_bytes_total")[victim - 1] > 0)
+        zones.nodes[victim - 1].send_signal(signal.SIGSTOP)
+        producer.produce(topic.name, key="key", value="after")
+        assert producer.flush(RECOVERY_SECONDS) == 0
+        before = time.monotonic()
+        eventually(lambda: zones.metric("read_bytes_total", [leader - 1])[0] > 0)
+        assert time.monotonic() - before < RECOVERY_SECONDS
+        zones.nodes[victim - 1].kill()
+        assert read.result() == [("key", "before"), ("key", "after")]
