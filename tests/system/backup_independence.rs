@@ -113,6 +113,17 @@ async fn payments_continue(client: &Client, store: &Store, cause: &str) -> Backu
     backup
 }
 
+/// Tiers ten records of `clicks` that no backup has, and restarts the node behind this gate of the tiering bucket.
+async fn strand_clicks(cluster: &mut TestCluster, client: &Client, cold: &Bucket, backups: &Bucket, gate: Gate) {
+    backups.set(Gate::Closed);
+    write(client, &clicks(), 10).await;
+    all_tiered(client).await;
+    cold.set(gate);
+    cluster.node(NodeId(1)).kill().unwrap();
+    backups.set(Gate::Open);
+    cluster.node(NodeId(1)).restart().await.unwrap();
+}
+
 async fn check_intact(store: &Store, backup: &Backup) {
     assert_eq!(verify(store, backup, &Progress::default()).await.unwrap().damage, []);
 }
@@ -141,19 +152,31 @@ async fn after_a_restart_without_the_tiering_bucket_the_last_good_copy_is_carrie
     let (cold, backups) = tokio::join!(Bucket::in_memory(), Bucket::in_memory());
     let (mut cluster, client) = with_cold_clicks(&cold).await;
     let store = schedule(&client, &backups).await;
-    for gate in [Gate::Hangs, Gate::Closed] {
+    for (gate, saved) in [(Gate::Hangs, 30), (Gate::Closed, 40)] {
         let complete = next_backup(&store, "a backup is complete", |backup| !backup.is_partial()).await;
-        cold.set(gate);
-        cluster.node(NodeId(1)).kill().unwrap();
-        cluster.node(NodeId(1)).restart().await.unwrap();
+        strand_clicks(&mut cluster, &client, &cold, &backups, gate).await;
 
         let backup = payments_continue(&client, &store, "tiering describe").await;
-        assert_eq!(records(&backup, &clicks()), 30);
+        assert_eq!(records(&backup, &clicks()), saved);
         assert!(stale(&backup).unwrap().complete_until_ms >= complete.created_ms);
         check_intact(&store, &backup).await;
         cold.set(Gate::Open);
     }
     next_backup(&store, "the backups are complete again", |backup| !backup.is_partial()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_whose_tiered_records_are_backed_up_needs_no_tiering_bucket_after_a_restart() {
+    let (cold, backups) = tokio::join!(Bucket::in_memory(), Bucket::in_memory());
+    let (mut cluster, client) = with_cold_clicks(&cold).await;
+    let store = schedule(&client, &backups).await;
+    next_backup(&store, "a backup is complete", |backup| !backup.is_partial()).await;
+    cold.set(Gate::Closed);
+    cluster.node(NodeId(1)).kill().unwrap();
+    cluster.node(NodeId(1)).restart().await.unwrap();
+    write(&client, &clicks(), 5).await;
+    let backup = next_backup(&store, "the next backup is complete", |backup| !backup.is_partial()).await;
+    assert_eq!(records(&backup, &clicks()), 35);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -168,9 +191,7 @@ async fn a_trigger_keeps_its_earlier_position_while_its_dead_letter_stream_is_st
     let store = schedule(&client, &backups).await;
     next_backup(&store, "a backup is complete", |backup| !backup.is_partial()).await;
 
-    cold.set(Gate::Closed);
-    cluster.node(NodeId(1)).kill().unwrap();
-    cluster.node(NodeId(1)).restart().await.unwrap();
+    strand_clicks(&mut cluster, &client, &cold, &backups, Gate::Closed).await;
     next_backup(&store, "`clicks` is stale", |backup| stale(backup).is_some()).await;
     write(&client, &payments(), 5).await;
     all_done(&client).await;
