@@ -170,25 +170,6 @@ impl<'a> Feed<'a> {
         page.map(|page| Page::of(page, &self.range)).map_err(|error| error.to_string())
     }
 
-    /// One of the newest records that pass the filters, with its size, if it follows the record `after`.
-    pub(crate) async fn newest(&self, after: Option<SequenceNumber>) -> Option<(RecordId, usize)> {
-        let _turn = self.setup.node.read_ahead.rereads.acquire().await;
-        let end = self.page_at(Position::Latest).await.ok()?.next_index;
-        // The last entries of a log need not contain records.
-        for distance in (0..=end.checked_ilog2()? + 1).map(|power| 1 << power) {
-            let page = self.page_at(Position::Index(end.saturating_sub(distance))).await.ok()?;
-            for (number, records) in page.records.iter().rev() {
-                if Some(*number) <= after {
-                    return None;
-                }
-                if let Some(part) = records.iter().rposition(|record| self.setup.filters.passes(record.view())) {
-                    return Some(((*number, part), record_bytes(&records[part])));
-                }
-            }
-        }
-        None
-    }
-
     /// Reads the records that are `None` again. Their ids rise. Those that have expired stay `None`.
     pub(crate) async fn read_again(&self, records: &mut [(RecordId, Option<UserRecord>)]) -> Result<(), String> {
         let mut page: Option<Page> = None;

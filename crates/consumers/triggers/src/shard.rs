@@ -23,8 +23,6 @@ use crate::work::{Setup, Subject};
 
 /// The shortest time between two saves. If the node dies, the records of this time are called again.
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
-/// After so many failed probes in a row, the records that were read ahead may all be bad.
-const NEAR_PROBES_MAX: u32 = 32;
 
 /// One claim of a shard.
 pub(crate) struct ShardWork {
@@ -94,14 +92,7 @@ impl ShardWork {
         while !is_stopping || !open.is_empty() {
             while !is_stopping && let Some(Task { lane, work, .. }) = unfinished.lanes.start(unfinished.now()) {
                 let called = Instant::now();
-                let far_probe = (unfinished.failed_probes >= NEAR_PROBES_MAX).then_some(unfinished.read);
-                open.push(async move {
-                    let ended = self.perform(feed, work).await;
-                    if let Some(after) = far_probe {
-                        self.probe_newest(feed, after, &ended.answer, called).await;
-                    }
-                    (lane, called, ended)
-                });
+                open.push(async move { (lane, called, self.perform(feed, work).await) });
             }
             // A feed that is not wanted is dropped, and its tail with it.
             pages = (!is_stopping && unfinished.wants_page())
@@ -140,11 +131,6 @@ impl ShardWork {
         let answer = outage.judge(answer, called, now);
         let counts = is_ambiguous(&answer) && !self.setup.definition.is_mapping();
         self.setup.note(self.shard, Subject::Lane(lane), problem_of(&answer));
-        match answer {
-            Answer::Done if took.is_some() => unfinished.failed_probes = 0,
-            Answer::Doubtful { probes: true, .. } => unfinished.failed_probes += 1,
-            _ => {}
-        }
         unfinished.taken_at = (answer == Answer::Done).then_some(now);
         let finished = unfinished.lanes.finish(&lane, answer, unfinished.now());
         if counts && finished.gives_up {
@@ -174,17 +160,6 @@ impl ShardWork {
 
     async fn stopped(&self) {
         let _ = self.stop.clone().wait_for(|stop| *stop).await;
-    }
-
-    /// Follows a call that has failed during a suspected outage with a record from beyond the buffer. A success ends the
-    /// outage, but does not complete that record.
-    async fn probe_newest(&self, feed: Feed<'_>, after: Option<SequenceNumber>, answer: &Answer, called: Instant) {
-        let judged = self.setup.outage.lock().judge(answer.clone(), called, Instant::now());
-        if matches!(judged, Answer::Doubtful { probes: true, .. })
-            && let Some((id, bytes)) = feed.newest(after).await
-        {
-            let _ = self.handle(feed, &[Held::unread(id, bytes)]).await;
-        }
     }
 
     async fn perform(&self, feed: Feed<'_>, work: Work<Held>) -> Ended {

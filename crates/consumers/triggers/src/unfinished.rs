@@ -43,11 +43,6 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    /// A record that is not in memory.
-    pub(crate) fn unread(id: RecordId, bytes: usize) -> Held {
-        Held { id, bytes, page: Arc::default() }
-    }
-
     /// Its id, and the record if it is still in memory.
     pub(crate) fn get(&self) -> (RecordId, Option<UserRecord>) {
         (self.id, self.page.lock().as_ref().and_then(|(page, _)| page.get(self.id).cloned()))
@@ -58,7 +53,7 @@ pub(crate) struct Unfinished<'a> {
     setup: &'a Setup,
     pub(crate) lanes: Lanes<u32, (), Option<SequenceNumber>, Held>,
     /// The last record that went to the lanes, and where the next one is.
-    pub(crate) read: Option<SequenceNumber>,
+    read: Option<SequenceNumber>,
     pub(crate) next: Position,
     /// A page, and its first record that the lanes have not got.
     rest: Option<(Arc<Kept>, usize)>,
@@ -68,8 +63,6 @@ pub(crate) struct Unfinished<'a> {
     began: Instant,
     /// When the receiver has last taken a call.
     pub(crate) taken_at: Option<Instant>,
-    /// The calls that have failed during suspected outages since then.
-    pub(crate) failed_probes: u32,
 }
 
 impl<'a> Unfinished<'a> {
@@ -78,18 +71,7 @@ impl<'a> Unfinished<'a> {
         let mut rules = setup.definition.rules();
         rules.batch_bytes = rules.batch_bytes.min(setup.node.call_memory.loan_bytes_max() / CALL_BYTES_PER_BYTE);
         let (lanes, pages, began) = (Lanes::new(rules), VecDeque::new(), Instant::now());
-        Unfinished {
-            setup,
-            lanes,
-            read: done,
-            next,
-            rest: None,
-            pages,
-            is_all_read: false,
-            began,
-            taken_at: None,
-            failed_probes: 0,
-        }
+        Unfinished { setup, lanes, read: done, next, rest: None, pages, is_all_read: false, began, taken_at: None }
     }
 
     /// The time of the lanes.
