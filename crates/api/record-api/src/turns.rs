@@ -79,27 +79,23 @@ impl Drop for Turns {
 
 impl Turn {
     /// Waits until no earlier request can write to `range` any more. Never returns if the call ends meanwhile.
-    pub(crate) async fn begin(&self, range: HashRange) {
-        for mut earlier in self.earlier(range) {
-            while earlier.changed().await.is_ok() {}
-        }
-        self.stay_if_call_has_ended().await;
-    }
-
-    /// As [`Turn::begin`], but returns earlier if the previous request for `range` has sent a batch that `batch` can follow.
+    ///
+    /// With `batch`, it returns as soon as the previous request for `range` has sent a batch that this one can follow.
     /// The result is then the sequence of that batch, which itself follows all earlier requests.
-    pub(crate) async fn begin_or_follow(&self, range: HashRange, batch: BatchId) -> Option<u64> {
+    pub(crate) async fn begin(&self, range: HashRange, batch: Option<BatchId>) -> Option<u64> {
+        let can_follow = |sent: &Option<BatchId>| sent.zip(batch).is_some_and(|(sent, batch)| sent.can_precede(&batch));
         let mut previous = None;
         for mut earlier in self.earlier(range).into_iter().rev() {
-            let sent =
-                earlier.wait_for(|sent| sent.is_some_and(|sent| sent.can_precede(&batch))).await.map(|sent| *sent);
+            let sent = earlier.wait_for(can_follow).await.map(|sent| *sent);
             // A request that has ended may have failed.
             previous = sent.ok().flatten().filter(|_| earlier.has_changed().is_ok());
             if previous.is_some() {
                 break;
             }
         }
-        self.stay_if_call_has_ended().await;
+        if self.call_has_ended.load(Ordering::SeqCst) {
+            std::future::pending::<()>().await;
+        }
         previous.map(|previous| previous.sequence)
     }
 
@@ -112,12 +108,6 @@ impl Turn {
     fn earlier(&self, range: HashRange) -> Vec<watch::Receiver<Option<BatchId>>> {
         let is_earlier = |turn: &&TakenTurn| turn.request < self.request && turn.range.overlaps(&range);
         self.taken.lock().iter().filter(is_earlier).map(|turn| turn.sent.clone()).collect()
-    }
-
-    async fn stay_if_call_has_ended(&self) {
-        if self.call_has_ended.load(Ordering::SeqCst) {
-            std::future::pending::<()>().await;
-        }
     }
 }
 
@@ -132,7 +122,7 @@ mod tests {
     }
 
     fn may_write(turn: &Turn, range: HashRange) -> bool {
-        turn.begin(range).now_or_never().is_some()
+        turn.begin(range, None).now_or_never().is_some()
     }
 
     #[test]
@@ -157,7 +147,7 @@ mod tests {
     fn a_request_follows_the_previous_one_as_soon_as_that_is_sent_to_the_same_shard() {
         let turns = Turns::default();
         let [first, second, third] = [(); 3].map(|()| take(&turns, HashRange::FULL));
-        let follows = || third.begin_or_follow(HashRange::FULL, batch(0, 9)).now_or_never();
+        let follows = || third.begin(HashRange::FULL, Some(batch(0, 9))).now_or_never();
         first.set_sent(Some(batch(0, 3)));
         for unrelated in
             [None, Some(batch(1, 5)), Some(batch(0, 9)), Some(BatchId { producer: ProducerId(2), ..batch(0, 5) })]

@@ -162,19 +162,6 @@ impl Part {
         Part { shard: shard.id, range: shard.range, records: Vec::new(), turns }
     }
 
-    /// Waits until the part may be sent. With `batch`, that can be behind a predecessor, whose sequence is returned.
-    async fn begin(&self, batch: Option<BatchId>) -> Option<u64> {
-        // All turns belong to one request, so they have the same predecessors.
-        let turn = &self.turns[0];
-        match batch {
-            Some(batch) => turn.begin_or_follow(self.range, batch).await,
-            None => {
-                turn.begin(self.range).await;
-                None
-            }
-        }
-    }
-
     fn set_sent(&self, batch: Option<BatchId>) {
         self.turns.iter().for_each(|turn| turn.set_sent(batch));
     }
@@ -210,8 +197,10 @@ impl Context {
         let id = self.pipelined_id(shard);
         let mut tag = self.tag.clone();
         let mut may_follow = true;
+        // All turns of a part belong to one request, so they have the same predecessors.
+        let turn = &part.turns[0];
         loop {
-            match tokio::time::timeout(self.left(), part.begin(id.filter(|_| may_follow))).await {
+            match tokio::time::timeout(self.left(), turn.begin(part.range, id.filter(|_| may_follow))).await {
                 Ok(follows) => tag.follows = follows,
                 Err(_) => return part.failed(&self.too_late("earlier requests"), tag.is_retry),
             }
@@ -222,7 +211,7 @@ impl Context {
                     Ok(answer) => {
                         // Otherwise later requests could push an unanswered one out of the shard's duplicate detection.
                         if tag.follows.is_some() {
-                            let _ = tokio::time::timeout(self.left(), part.begin(None)).await;
+                            let _ = tokio::time::timeout(self.left(), turn.begin(part.range, None)).await;
                         }
                         return self.decided(part, &answer).await;
                     }
