@@ -157,13 +157,16 @@ impl ShardQueue {
     fn pack(&mut self, now: Instant, limits: &ProducerLimits) -> Option<usize> {
         let adds_traces = self.attributes_refused.as_ref().is_none_or(|refused| now >= refused.end + TRACE_PAUSE);
         let mut batch = pack(&mut self.queue, &mut self.queued_bytes, limits, adds_traces)?;
-        if limits.compressed {
-            batch.compressed = Some(Arc::new(LazyCompressed::new(batch.bytes.clone(), self.compression.clone())));
-        }
         batch.sequence = self.next_sequence;
         self.next_sequence += 1;
-        self.unacked.push_back(batch);
+        self.unacked.push_back(self.with_compression(batch, limits));
         Some(self.unacked.len() - 1)
+    }
+
+    fn with_compression(&self, mut batch: Batch, limits: &ProducerLimits) -> Batch {
+        let lazy = || Arc::new(LazyCompressed::new(batch.bytes.clone(), self.compression.clone()));
+        batch.compressed = limits.compressed.then(lazy);
+        batch
     }
 
     /// Marks the batch as sent.

@@ -8,7 +8,6 @@ use thalweg_types::ProducerId;
 use super::ShardQueue;
 use crate::internal::calls::RepeatedRecord;
 use crate::producer::batch::Batch;
-use crate::producer::compression::LazyCompressed;
 use crate::producer::limits::ProducerLimits;
 
 impl ShardQueue {
@@ -25,12 +24,7 @@ impl ShardQueue {
         let Batch { sequence, perhaps_applied, .. } = batch;
         self.pipelining = false;
         match batch.without_repeated(repeated, limits) {
-            Some(mut rest) => {
-                if limits.compressed {
-                    rest.compressed = Some(LazyCompressed::new(rest.bytes.clone(), self.compression.clone()).into());
-                }
-                self.unacked.insert(at, rest);
-            }
+            Some(rest) => self.unacked.insert(at, self.with_compression(rest, limits)),
             // A new id for each retry would evict real producers from the shard's table.
             None if !perhaps_applied && sequence + 1 == self.next_sequence => self.next_sequence = sequence,
             None if self.unacked.is_empty() => {
