@@ -55,7 +55,7 @@ class Client:
     python: Clients
     servers: str
     seconds: float
-    # An earlier build is measured without the libraries' options for zones and compression.
+    # An earlier build is measured without the options for zones, compression and adaptive windows.
     is_earlier: bool = False
 
     def command(self, function: str, topic: str, site: int, job: dict[str, object]) -> list[str]:
@@ -207,7 +207,8 @@ def far(target: Target) -> Figures:
     """A distant client writes one shard, and reads it back."""
     with target.topic(1, native=True) as topic:
         if isinstance(target.system, Thalweg):
-            written = target.bench(FAR, f"produce --producer --stream {topic} --batch-size 256KiB")
+            window = "--batch-size 256KiB" if target.client.is_earlier else "--adaptive"
+            written = target.bench(FAR, f"produce --producer --stream {topic} {window}")
             read = target.bench(FAR, f"consume --stream {topic}")["read"]
             if read["bytes"] != written["total_bytes"]:
                 raise RuntimeError(f"{written['total_bytes']} bytes were written, but {read['bytes']} were read")

@@ -47,10 +47,12 @@ pub(crate) struct ProduceArgs {
     #[arg(long, value_name = "N", default_value_t = CONCURRENCY_DEFAULT)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub(super) concurrency: u32,
-    /// Send records through the batching, idempotent producer of the client. With its own defaults, batches of 256KiB
-    /// and a concurrency of 4, it raises both when latency limits the rate
+    /// Send records through the batching, idempotent producer of the client
     #[arg(long)]
     producer: bool,
+    /// Let the producer adapt the batch size and the batches in flight to the latency, as it does in applications
+    #[arg(long, requires = "producer", conflicts_with_all = ["batch_size", "concurrency"])]
+    adaptive: bool,
     /// Do not compress batches
     #[arg(long, requires = "producer")]
     uncompressed: bool,

@@ -18,8 +18,6 @@ use crate::commands::bench::session::Session;
 
 /// Number of keys that are generated in advance.
 const KEYS: usize = 1 << 16;
-/// The producer's default batch size and batches in flight. Setting them would stop its window from growing with latency.
-const PRODUCER_DEFAULTS: (u32, u32) = (256 * 1024, 4);
 
 /// Sends until the measured time is over and all records have an outcome.
 pub(super) async fn run(
@@ -30,7 +28,7 @@ pub(super) async fn run(
     mut random: StdRng,
 ) -> anyhow::Result<()> {
     let mut builder = session.client.producer(session.name()).compressed(!args.uncompressed);
-    if (args.batch_size, args.concurrency) != PRODUCER_DEFAULTS {
+    if !args.adaptive {
         builder = builder.batch_bytes(args.batch_size as usize).in_flight_per_shard(args.concurrency as usize);
     }
     let producer = builder.build();
