@@ -301,6 +301,8 @@ pub(crate) const FENCES: &[Fence] = &[
         only: &[
             // An error of the connection says whether a request was sent.
             "proto", "tls", "egress", "aws-api", "lambda", "triggers", "console", "server", "thalweg",
+            // It watches the socket below gRPC.
+            "client",
         ],
         tests_too: false,
     },

@@ -154,6 +154,15 @@ impl thalweg_client::Connector for Dialler {
             async move { endpoint.connect_with_connector(tower::service_fn(move |to| dialler.clone().dial(to))).await },
         )
     }
+
+    fn connect_watched(
+        &self,
+        endpoint: Endpoint,
+        liveness: thalweg_client::Liveness,
+    ) -> BoxFuture<'static, Result<Channel, tonic::transport::Error>> {
+        let dialler = self.clone();
+        liveness.connect(endpoint, tower::service_fn(move |to| dialler.clone().dial(to)))
+    }
 }
 
 /// The server side of a connection.

@@ -48,7 +48,7 @@ pub use crate::shard::tail::paging::{limit_paging, while_delivering};
 pub use crate::transport::outdated::on_outdated_view;
 pub use crate::transport::read_trouble::{read_problem, read_troubles, summarize};
 
-/// The metadata with which a PutStream or Follow call requests heartbeats.
+/// The metadata with which an AppendStream, PutStream or Follow call requests heartbeats.
 pub const HEARTBEATS_HEADER: &str = "thalweg-heartbeats";
 /// How often a node sends a heartbeat. Client libraries leave a node after 3 s of silence.
 pub const HEARTBEAT_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);

@@ -129,6 +129,7 @@ pub use transport::call::CallError;
 pub use transport::connect::{Connector, TcpConnector};
 pub use transport::credentials::Credentials;
 pub use transport::inner_domain::in_domain;
+pub use transport::liveness::Liveness;
 pub use user_record::{PartitionOffset, UserRecord, UserRecords};
 pub use worker::{
     Control, GroupBatch, GroupRecord, LeaseId, RecordPlace, Retries, RunError, ShardChange, ShardEvent, Unhandled,

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use thalweg_proto::origin::RequestId;
 use thalweg_types::calls::{BatchCalls, BatchCallsBuilder};
@@ -13,10 +14,11 @@ use tokio::time::Instant;
 
 use super::compression::LazyCompressed;
 use super::headers::{self, Extras};
-use super::limits::ProducerLimits;
+use super::limits::{ATTEMPT_GRACE, ProducerLimits};
 use super::ticket::{Pending, Ticket};
 use super::{ProduceError, RecordPosition};
 use crate::internal::calls::RepeatedRecord;
+use crate::transport::connect::SLOW_BYTES_PER_SECOND;
 
 /// Largest frame of a record, without data, key and attributes.
 const FRAME_BYTES: usize = 27;
@@ -130,6 +132,12 @@ fn repack(mut records: VecDeque<Pending>, limits: &ProducerLimits) -> Option<Bat
 }
 
 impl Batch {
+    /// How long the client waits for a response. The node's own timeout begins only when the batch has arrived.
+    pub(super) fn attempt_timeout(&self, limits: &ProducerLimits) -> Duration {
+        let transfer = Duration::from_secs(self.bytes.bytes().len() as u64 / SLOW_BYTES_PER_SECOND);
+        transfer + limits.attempt_timeout + ATTEMPT_GRACE
+    }
+
     /// Its size in full batches.
     pub(super) fn size(&self, limits: &ProducerLimits) -> f64 {
         let by_bytes = self.bytes.bytes().len() as f64 / limits.batch_bytes as f64;

@@ -7,9 +7,10 @@ use futures::{FutureExt, Stream, StreamExt};
 use thalweg_proto::v1::{AppendStreamRequest, AppendStreamResponse};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
 use super::compression::LazyCompressed;
+use crate::internal::HEARTBEATS_HEADER;
 use crate::transport::pool::{Connection, Pool};
 use crate::transport::retry::is_broken_connection;
 use crate::transport::stub;
@@ -98,7 +99,11 @@ async fn run(
         Ok(connection) => connection,
         Err(unreachable) => return (false, unreachable.to_string()),
     };
-    let outbound = in_order(queue);
+    let mut outbound = Request::new(in_order(queue));
+    // A node has a producer for each of thousands of streams, and a fast network.
+    if !pool.belongs_to_front() {
+        outbound.metadata_mut().insert(HEARTBEATS_HEADER, 1.into());
+    }
     let ended = match stub::records(pool.call_channel(&connection, None)).append_stream(outbound).await {
         Ok(answers) => forward(answers.into_inner(), events).await,
         Err(status) => Err(status),
@@ -111,7 +116,8 @@ async fn forward(
     events: &mpsc::UnboundedSender<NodeStreamEvent>,
 ) -> Result<(), Status> {
     while let Some(answer) = answers.message().await? {
-        if events.send(NodeStreamEvent::Answer(answer)).is_err() {
+        let is_heartbeat = answer == AppendStreamResponse::default();
+        if !is_heartbeat && events.send(NodeStreamEvent::Answer(answer)).is_err() {
             break;
         }
     }

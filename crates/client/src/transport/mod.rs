@@ -6,7 +6,7 @@
 //! in this process. A [`stub`] sends the messages of one service, with the [`credentials`] of the client.
 //! A client with a token file signs with a [`session`].
 //! [`version`] keeps new fields from nodes that would ignore them. [`erased`] lets all methods share one copy of this code.
-//! [`outdated`] leaves a node that is cut off from its cluster.
+//! [`outdated`] leaves a node that is cut off from its cluster, and [`liveness`] one that is silent.
 
 pub(crate) mod backoff;
 pub mod call;
@@ -17,6 +17,7 @@ pub(crate) mod erased;
 pub(crate) mod inner_domain;
 pub(crate) mod leader_call;
 pub(crate) mod link;
+pub(crate) mod liveness;
 pub(crate) mod outdated;
 pub(crate) mod pool;
 pub(crate) mod read_trouble;

@@ -17,13 +17,14 @@ use thalweg_tls::dial::is_permanent;
 use thalweg_tls::rotation::{Rotation, has_alternatives};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout_at};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 
 use crate::Options;
 use crate::fronts::home::Home;
-use crate::transport::connect;
+use crate::transport::connect::{self, Keepalive};
 use crate::transport::inner_domain::in_domain;
-use crate::transport::link::Link;
+use crate::transport::link::{Link, WatchedChannel};
+use crate::transport::liveness::Liveness;
 use crate::transport::outdated::OutdatedViews;
 use crate::transport::retry::{CallChannel, call_channel};
 
@@ -51,11 +52,11 @@ pub(crate) struct Connection {
     pub(crate) address: String,
     link: Link,
     /// Where the pool keeps it; `None` for the node in this process.
-    slot: Option<Arc<OnceCell<(Channel, Rotation)>>>,
+    slot: Option<Arc<OnceCell<(WatchedChannel, Rotation)>>>,
 }
 
 /// Connections of one kind by address.
-type Slots = Mutex<HashMap<String, Arc<OnceCell<(Channel, Rotation)>>>>;
+type Slots = Mutex<HashMap<String, Arc<OnceCell<(WatchedChannel, Rotation)>>>>;
 
 /// Connections by address, and the known addresses.
 pub(crate) struct Pool {
@@ -106,24 +107,19 @@ impl Pool {
         if let Some(home) = self.home().filter(|home| home.address == address && home.port.replaces_connection()) {
             return Ok(Connection { address: address.to_owned(), link: home.link(), slot: None });
         }
-        self.connect(&self.slots, address, |endpoint| endpoint).await
+        self.connect(&self.slots, address, Keepalive::USUAL).await
     }
 
     /// As [`Pool::connection`], for a connection that is given up as soon as the node is silent.
     pub(crate) async fn watch_connection(&self, address: &str) -> Result<Connection, Unreachable> {
-        self.connect(&self.watches, address, connect::with_short_keepalive).await
+        self.connect(&self.watches, address, Keepalive::SHORT).await
     }
 
-    async fn connect(
-        &self,
-        slots: &Slots,
-        address: &str,
-        tuned: impl FnOnce(Endpoint) -> Endpoint,
-    ) -> Result<Connection, Unreachable> {
+    async fn connect(&self, slots: &Slots, address: &str, keepalive: Keepalive) -> Result<Connection, Unreachable> {
         let slot = slots.lock().entry(address.to_owned()).or_default().clone();
         let opening = || async {
             let rotation = Rotation::current(address);
-            let opened = open(address, &self.options, tuned).await;
+            let opened = open(address, &self.options, keepalive, |endpoint| endpoint).await;
             opened.map(|channel| (channel, rotation)).inspect_err(|_| rotation.advance(address))
         };
         let connected = slot.get_or_try_init(opening).await.map(|(channel, _)| channel.clone());
@@ -204,14 +200,16 @@ impl Pool {
 pub(crate) async fn open(
     address: &str,
     options: &Options,
+    keepalive: Keepalive,
     tuned: impl FnOnce(Endpoint) -> Endpoint,
-) -> Result<Channel, Unreachable> {
+) -> Result<WatchedChannel, Unreachable> {
     let unreachable = |why: String| Unreachable { address: address.to_owned(), why, permanent: false };
     let failed = |error| Unreachable { permanent: is_permanent(&error), ..unreachable(described(&error)) };
-    let endpoint = connect::endpoint(&dialled(address, options), options.connect_timeout).map_err(failed)?;
-    let connecting = options.connector.connect(tuned(endpoint));
+    let endpoint = connect::endpoint(&dialled(address, options), options.connect_timeout, keepalive).map_err(failed)?;
+    let liveness = Liveness::new(keepalive);
+    let connecting = options.connector.connect_watched(tuned(endpoint), liveness.clone());
     match tokio::time::timeout(options.connect_timeout, connecting).await {
-        Ok(connected) => connected.map_err(failed),
+        Ok(connected) => Ok(WatchedChannel { channel: connected.map_err(failed)?, liveness }),
         Err(_) => Err(unreachable(format!("no response within {:?}", options.connect_timeout))),
     }
 }

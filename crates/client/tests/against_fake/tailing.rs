@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use thalweg_client::{
     Client, Position, ReadOptions, ReadPage, Reason, Record, RoutingError, ShardId, StreamId, StreamName, Subscriber,
     Tail, TailError, TailOptions,
@@ -329,4 +331,17 @@ async fn tails_that_are_not_read_hold_a_bounded_number_of_bytes_and_hold_up_nobo
         records += page(&mut stalled[0]).await.records.len();
     }
     assert_eq!(records, 49, "waiting loses nothing");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_that_needs_twenty_seconds_is_transferred_once_in_each_direction() {
+    let fake = Fake::start(1);
+    fake.network.slow_down();
+    let client = fake.client();
+    let data: Vec<u8> = StdRng::seed_from_u64(1).random_iter().take(1_000_000).collect();
+    let began = Instant::now();
+    let producer = client.producer(&stream()).build();
+    producer.send(Record::new("k", data.clone())).await.unwrap().await.unwrap();
+    assert!(page(&mut begin(&client, 0, TailOptions::default())).await.records[0].data == data);
+    assert!((40..46).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use thalweg_client::Liveness;
 use thalweg_tls::dial::{Dialler, PlainFallback};
 use tonic::transport::{Channel, Endpoint, Error};
 
@@ -62,5 +63,9 @@ impl thalweg_client::Connector for NodeConnector {
     fn connect(&self, endpoint: Endpoint) -> BoxFuture<'static, Result<Channel, Error>> {
         let dialler = self.0.clone();
         Box::pin(async move { endpoint.connect_with_connector(dialler).await })
+    }
+
+    fn connect_watched(&self, endpoint: Endpoint, liveness: Liveness) -> BoxFuture<'static, Result<Channel, Error>> {
+        liveness.connect(endpoint, self.0.clone())
     }
 }

@@ -6,15 +6,14 @@ use tokio::time::Instant;
 
 use super::super::ProduceError;
 use super::super::batch::{Batch, SendState};
-use super::super::limits::{ATTEMPT_GRACE, DISK_FULL_MARGIN, ProducerLimits, SEALED_RETRY};
+use super::super::limits::{DISK_FULL_MARGIN, ProducerLimits, SEALED_RETRY};
 use super::{Phase, ShardQueue, unknown};
 
 impl ShardQueue {
     /// Gives up overdue records, and treats attempts without an answer as lost.
     pub(in crate::producer) fn expire(&mut self, now: Instant, limits: &ProducerLimits) {
-        let timeout = limits.attempt_timeout + ATTEMPT_GRACE;
         let hung = |batch: &Batch| match batch.flight {
-            SendState::Sent { request, at, .. } if now >= at + timeout => Some(request),
+            SendState::Sent { request, at, .. } if now >= at + batch.attempt_timeout(limits) => Some(request),
             _ => None,
         };
         let hung: Vec<u64> = self.unacked.iter().filter_map(hung).collect();
@@ -70,9 +69,8 @@ impl ShardQueue {
 
     /// When to look again if no event comes before.
     pub(in crate::producer) fn wake_at(&self, limits: &ProducerLimits) -> Option<Instant> {
-        let timeout = limits.attempt_timeout + ATTEMPT_GRACE;
         let flight = |batch: &Batch| match batch.flight {
-            SendState::Sent { at, .. } => batch.deadline.min(at + timeout),
+            SendState::Sent { at, .. } => batch.deadline.min(at + batch.attempt_timeout(limits)),
             SendState::Waiting => batch.deadline,
         };
         let queued = self.queue.front().map(|pending| pending.ticket.deadline);

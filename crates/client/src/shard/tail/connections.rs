@@ -12,10 +12,11 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
-use tonic::transport::Channel;
 
 use super::window::WindowBudget;
 use crate::Options;
+use crate::transport::connect::Keepalive;
+use crate::transport::link::WatchedChannel;
 use crate::transport::pool::{self, Unreachable};
 
 /// Most tails on one connection.
@@ -32,7 +33,7 @@ struct SharedConnection {
     address: String,
     /// Most bytes on their way to one tail, or received and not read.
     window_bytes: u32,
-    channel: OnceCell<Channel>,
+    channel: OnceCell<WatchedChannel>,
 }
 
 /// A tail's share of a connection. The connection closes with its last share.
@@ -66,10 +67,15 @@ impl TailConnections {
 }
 
 impl ConnectionShare {
+    /// The bytes that have arrived for all tails of the connection.
+    pub(super) fn received_bytes(&self) -> u64 {
+        self.0.channel.get().map_or(0, |channel| channel.liveness.received_bytes())
+    }
+
     /// The open connection. Concurrent callers share one attempt to open it.
-    pub(crate) async fn channel(&self, options: &Options) -> Result<Channel, Unreachable> {
+    pub(crate) async fn channel(&self, options: &Options) -> Result<WatchedChannel, Unreachable> {
         let open = || {
-            pool::open(&self.0.address, options, |endpoint| {
+            pool::open(&self.0.address, options, Keepalive::USUAL, |endpoint| {
                 endpoint
                     .initial_stream_window_size(self.0.window_bytes)
                     .initial_connection_window_size(self.0.window_bytes * TAILS_MAX as u32)

@@ -6,7 +6,7 @@ use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{self, TailRequest, TailResponse};
 use thalweg_types::{ShardId, StreamId};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{Status, Streaming};
 
 use super::connections::ConnectionShare;
@@ -16,6 +16,7 @@ use super::{TailError, TailOptions};
 use crate::client::Client;
 use crate::routing::Routing;
 use crate::shard::read::{Position, may_lack_records};
+use crate::transport::connect::{MESSAGE_BYTES_MAX, SLOW_BYTES_PER_SECOND};
 use crate::transport::link::Link;
 use crate::transport::retry::{call_channel, is_broken_connection};
 use crate::transport::stub;
@@ -65,8 +66,8 @@ pub(super) struct OpenTail {
     pub(super) window: Window,
     /// Whether the node was chosen as the follower in the client's zone.
     pub(super) is_nearby: bool,
-    /// Since when the next page has been awaited, also across dropped calls.
-    awaited_since: Option<Instant>,
+    /// The wait for the next page, which continues across dropped calls.
+    wait: Option<PageWait>,
     /// Shows a newer leader of the shard.
     routing: Routing,
     shard: ShardId,
@@ -75,6 +76,29 @@ pub(super) struct OpenTail {
     /// Whether the last page may lack records. A healthy node may send one such page when a tail starts; the second
     /// in a row counts as a failure.
     in_doubt: bool,
+}
+
+/// When a wait for a page began, and how much the connection had received by then.
+#[derive(Clone, Copy)]
+struct PageWait {
+    since: Instant,
+    received_bytes: u64,
+}
+
+impl PageWait {
+    /// Returns when the page is late, not counting the time that a slow network needs for the bytes that have arrived. After
+    /// more than the largest message, the network is evidently not the cause.
+    async fn overdue(self, share: &ConnectionShare) {
+        loop {
+            let bytes = share.received_bytes() - self.received_bytes;
+            let transfer_seconds = if bytes > MESSAGE_BYTES_MAX as u64 { 0 } else { bytes / SLOW_BYTES_PER_SECOND };
+            let deadline = self.since + SILENCE_MAX + Duration::from_secs(transfer_seconds);
+            if Instant::now() >= deadline {
+                return;
+            }
+            sleep_until(deadline.min(Instant::now() + SILENCE_MAX)).await;
+        }
+    }
 }
 
 impl TailAttempt {
@@ -108,7 +132,6 @@ impl TailAttempt {
                 self.routing.note_round_trip(began.elapsed());
                 let known_term = image.leader_term(self.shard);
                 let TailAttempt { client, routing, shard, .. } = self;
-                let (awaited_since, in_doubt) = (None, false);
                 Ok(OpenTail {
                     client,
                     address,
@@ -117,11 +140,11 @@ impl TailAttempt {
                     share,
                     window,
                     is_nearby,
-                    awaited_since,
+                    wait: None,
                     routing,
                     shard,
                     known_term,
-                    in_doubt,
+                    in_doubt: false,
                 })
             }
             Err(error) => {
@@ -170,26 +193,29 @@ impl OpenTail {
     }
 
     pub(super) async fn page(&mut self) -> Result<v1::ReadResponse, TailFailure> {
-        let since = *self.awaited_since.get_or_insert_with(Instant::now);
-        let successor = self.routing.successor(self.shard, &self.address, self.known_term, since);
+        let wait = *self
+            .wait
+            .get_or_insert_with(|| PageWait { since: Instant::now(), received_bytes: self.share.received_bytes() });
+        let successor = self.routing.successor(self.shard, &self.address, self.known_term, wait.since);
         let message = tokio::select! {
             biased;
-            message = timeout_at(since + SILENCE_MAX, self.pages.message()) => message,
+            message = self.pages.message() => Some(message),
+            () = wait.overdue(&self.share) => None,
             leader = successor, if !self.is_nearby => return Err(TailFailure::Succeeded(leader)),
         };
-        self.awaited_since = None;
+        self.wait = None;
         match message {
-            Ok(Ok(Some(TailResponse { page: Some(page) }))) => {
+            Some(Ok(Some(TailResponse { page: Some(page) }))) => {
                 let was_in_doubt = std::mem::replace(&mut self.in_doubt, may_lack_records(&page));
                 if was_in_doubt && self.in_doubt {
                     return Err(self.failed(unavailable(format!("{} may be missing the newest records", self.address))));
                 }
                 Ok(page)
             }
-            Ok(Ok(Some(_))) => Err(self.damaged("a tail message contains no page".to_owned())),
-            Ok(Ok(None)) => Err(self.failed(unavailable(format!("{} closed the tail stream", self.address)))),
-            Ok(Err(status)) => Err(self.failed(wire_error(&self.client, &self.share, &status))),
-            Err(_) => Err(self.failed(unavailable(format!("{} sent nothing for {SILENCE_MAX:?}", self.address)))),
+            Some(Ok(Some(_))) => Err(self.damaged("a tail message contains no page".to_owned())),
+            Some(Ok(None)) => Err(self.failed(unavailable(format!("{} closed the tail stream", self.address)))),
+            Some(Err(status)) => Err(self.failed(wire_error(&self.client, &self.share, &status))),
+            None => Err(self.failed(unavailable(format!("{} sent nothing for {SILENCE_MAX:?}", self.address)))),
         }
     }
 

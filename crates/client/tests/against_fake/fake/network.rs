@@ -4,18 +4,19 @@ use std::collections::HashMap;
 use std::io;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
-use thalweg_client::Connector;
-use tokio::io::DuplexStream;
+use thalweg_client::{Connector, Liveness};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::server::Router;
-use tonic::transport::{Channel, Endpoint, Error};
+use tonic::transport::{Channel, Endpoint, Error, Uri};
 
 const PIPE_BYTES: usize = 1 << 20;
 
@@ -24,6 +25,7 @@ struct Node {
     up: bool,
     /// Whether opening a connection takes for ever.
     hangs: bool,
+    is_slow: bool,
     frozen: watch::Sender<bool>,
     bridges: Vec<AbortHandle>,
 }
@@ -37,10 +39,17 @@ impl Network {
         let (incoming, accepted) = mpsc::unbounded_channel();
         let accepted = UnboundedReceiverStream::new(accepted).map(Ok::<_, io::Error>);
         tokio::spawn(router.serve_with_incoming(accepted));
-        self.0
-            .lock()
-            .unwrap()
-            .insert(id, Node { incoming, up: true, hangs: false, frozen: watch::Sender::new(false), bridges: vec![] });
+        self.0.lock().unwrap().insert(
+            id,
+            Node {
+                incoming,
+                up: true,
+                hangs: false,
+                is_slow: false,
+                frozen: watch::Sender::new(false),
+                bridges: vec![],
+            },
+        );
     }
 
     fn hangs(&self, host: &str) -> bool {
@@ -51,9 +60,12 @@ impl Network {
         let mut nodes = self.0.lock().unwrap();
         let node = host[1..].parse().ok().and_then(|id: u64| nodes.get_mut(&id));
         let node = node.filter(|node| node.up).ok_or(io::ErrorKind::ConnectionRefused)?;
-        let (client, near) = tokio::io::duplex(PIPE_BYTES);
+        let (client, near) = tokio::io::duplex(if node.is_slow { PIPE_BYTES / 16 } else { PIPE_BYTES });
         let (far, server) = tokio::io::duplex(PIPE_BYTES);
-        let bridge = tokio::spawn(carry(near, far, node.frozen.subscribe()));
+        let bridge = match node.is_slow {
+            true => tokio::spawn(carry_slowly(near, far)),
+            false => tokio::spawn(carry(near, far, node.frozen.subscribe())),
+        };
         node.bridges.push(bridge.abort_handle());
         node.incoming.send(server).map_err(|_| io::ErrorKind::ConnectionRefused)?;
         Ok(client)
@@ -81,6 +93,19 @@ impl Network {
         self.0.lock().unwrap()[&id].frozen.send_replace(true);
     }
 
+    /// Limits each new connection to 50 kB/s.
+    pub(crate) fn slow_down(&self) {
+        self.0.lock().unwrap().values_mut().for_each(|node| node.is_slow = true);
+    }
+
+    async fn dial(self, uri: Uri) -> io::Result<TokioIo<DuplexStream>> {
+        let host = uri.host().unwrap_or_default();
+        if self.hangs(host) {
+            std::future::pending::<()>().await;
+        }
+        self.open(host).map(TokioIo::new)
+    }
+
     pub(crate) fn start(&self, id: u64) {
         let mut nodes = self.0.lock().unwrap();
         let node = nodes.get_mut(&id).unwrap();
@@ -100,19 +125,29 @@ async fn carry(mut near: DuplexStream, mut far: DuplexStream, mut frozen: watch:
     }
 }
 
+async fn carry_slowly(near: DuplexStream, far: DuplexStream) {
+    async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) -> io::Result<()> {
+        let mut packet = [0; 1_000];
+        while let bytes @ 1.. = from.read(&mut packet).await? {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            to.write_all(&packet[..bytes]).await?;
+        }
+        to.shutdown().await
+    }
+    let (from_near, to_near) = tokio::io::split(near);
+    let (from_far, to_far) = tokio::io::split(far);
+    let _ = tokio::try_join!(copy(from_near, to_far), copy(from_far, to_near));
+}
+
 impl Connector for Network {
     fn connect(&self, endpoint: Endpoint) -> BoxFuture<'static, Result<Channel, Error>> {
         let network = self.clone();
-        let connector = tower::service_fn(move |uri: tonic::transport::Uri| {
-            let network = network.clone();
-            async move {
-                let host = uri.host().unwrap_or_default();
-                if network.hangs(host) {
-                    std::future::pending::<()>().await;
-                }
-                network.open(host).map(TokioIo::new)
-            }
-        });
+        let connector = tower::service_fn(move |uri| network.clone().dial(uri));
         async move { endpoint.connect_with_connector(connector).await }.boxed()
+    }
+
+    fn connect_watched(&self, endpoint: Endpoint, liveness: Liveness) -> BoxFuture<'static, Result<Channel, Error>> {
+        let network = self.clone();
+        liveness.connect(endpoint, tower::service_fn(move |uri| network.clone().dial(uri)))
     }
 }

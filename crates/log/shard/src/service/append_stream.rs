@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
@@ -20,7 +21,7 @@ use thalweg_proto::v1::{AppendFailure, AppendRequest, AppendResponse, AppendStre
 use thalweg_quotas::Meter;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
 use super::record::RecordApi;
 
@@ -28,6 +29,9 @@ use super::record::RecordApi;
 pub(super) const BATCHES_MAX: usize = 64;
 /// Bytes on their way in one call; at least a largest batch.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
+/// With this metadata, a client requests empty responses as a sign of life, because its pings wait behind its batches.
+const HEARTBEATS_HEADER: &str = "thalweg-heartbeats";
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// One batch, and its share of the bounds until it is answered.
 struct QueuedAppend {
@@ -52,7 +56,26 @@ struct ShardQueue {
 
 type Responses = mpsc::Sender<Result<AppendStreamResponse, Status>>;
 
-pub(super) async fn run(
+pub(super) async fn run(api: RecordApi, call: Request<Streaming<AppendStreamRequest>>, responses: Responses) {
+    let wants_heartbeats = call.metadata().contains_key(HEARTBEATS_HEADER);
+    let permit = CallerPermit::of(&call);
+    let meter = Meter::of(call.extensions());
+    tokio::select! {
+        biased;
+        () = dispatch(api, permit, meter, call.into_inner(), responses.clone()) => {}
+        () = send_heartbeats(responses), if wants_heartbeats => {}
+    }
+}
+
+async fn send_heartbeats(responses: Responses) {
+    loop {
+        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+        // Responses that are already waiting serve the same purpose.
+        let _ = responses.try_send(Ok(AppendStreamResponse::default()));
+    }
+}
+
+async fn dispatch(
     api: RecordApi,
     permit: CallerPermit,
     meter: Meter,

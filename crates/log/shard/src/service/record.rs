@@ -386,14 +386,7 @@ impl RecordService for RecordApi {
         request: Request<Streaming<AppendStreamRequest>>,
     ) -> Result<Response<Self::AppendStreamStream>, Status> {
         let (responses, mut receiver) = mpsc::channel(append_stream::BATCHES_MAX);
-        let meter = Meter::of(request.extensions());
-        tokio::spawn(append_stream::run(
-            self.clone(),
-            CallerPermit::of(&request),
-            meter,
-            request.into_inner(),
-            responses,
-        ));
+        tokio::spawn(append_stream::run(self.clone(), request, responses));
         let responses = futures::stream::poll_fn(move |context| receiver.poll_recv(context));
         Ok(Response::new(Box::pin(responses)))
     }
