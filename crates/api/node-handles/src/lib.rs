@@ -46,6 +46,8 @@ pub struct NodeHandles {
     pub time_lower_bound: Arc<dyn Fn() -> UnixMillis + Send + Sync>,
     /// Why the node ends its calls, once it does. Clients continue at another node.
     pub calls_end: watch::Receiver<Option<CallsEnd>>,
+    /// Whether the node has lost contact with its cluster. It ends its calls only from time to time then.
+    pub is_cut_off: Arc<dyn Fn() -> bool + Send + Sync>,
     /// Distinguishes the calls of this node from those of others.
     pub seed: u64,
     /// Counts the traffic with other zones.
@@ -71,6 +73,11 @@ impl NodeHandles {
     pub async fn calls_ended(&self) -> WireError {
         let cause = self.calls_end.clone().wait_for(Option::is_some).await.ok().and_then(|cause| *cause);
         cause.unwrap_or(CallsEnd::Stopping).into()
+    }
+
+    /// The problem for a heartbeat. A new call needs seconds to find one, and must not look healthy on a cut-off node.
+    pub fn problem_or_isolation(&self, problem: String) -> String {
+        if problem.is_empty() && (self.is_cut_off)() { CallsEnd::CutOff.to_string() } else { problem }
     }
 
     /// Whether deliveries and triggers wait for an operator. [`thalweg_catalog::JOBS_HELD`] is the text for it.

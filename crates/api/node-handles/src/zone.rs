@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use thalweg_client::Client;
-use thalweg_client::internal::with_nearby_reads;
+use thalweg_client::internal::{META_PLANNED, with_nearby_reads};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::zone::ZONE_HEADER;
 use tonic::Request;
@@ -42,6 +42,7 @@ impl CallerZone {
         let Some(node_returned) = self.node_returned.clone() else { return std::future::pending().await };
         node_returned.await;
         WireError::new(Reason::Unavailable, "a node in the client's zone is available again: reconnect")
+            .with(META_PLANNED, "true")
     }
 }
 

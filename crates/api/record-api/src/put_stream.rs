@@ -41,7 +41,10 @@ pub(crate) fn serve(
     tokio::spawn(Origin::current().run(async move {
         let waits = Waits::default();
         let heartbeat = || PutResponse {
-            heartbeat: Some(Heartbeat { problem: waits.problem(), ..Heartbeat::default() }),
+            heartbeat: Some(Heartbeat {
+                problem: shared.node.problem_or_isolation(waits.problem()),
+                ..Heartbeat::default()
+            }),
             ..PutResponse::default()
         };
         let ended = tokio::select! {

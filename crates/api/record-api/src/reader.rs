@@ -92,7 +92,7 @@ pub(crate) async fn serve(
         let status = ReadStatus { client, lags_ms: Mutex::default() };
         let ended = tokio::select! {
             ended = read(&status, consumer, &stream, filter.as_ref(), &permit, &meter, &responses) => ended,
-            never = heartbeats::send(&responses, || status.heartbeat()), if has_heartbeats => match never {},
+            never = heartbeats::send(&responses, || status.heartbeat(&node)), if has_heartbeats => match never {},
             () = responses.closed() => Ok(()),
             error = node.calls_ended() => Err(error),
             error = zone.failback() => Err(error),
@@ -129,9 +129,10 @@ impl ReadStatus {
         };
     }
 
-    fn heartbeat(&self) -> FollowResponse {
+    fn heartbeat(&self, node: &NodeHandles) -> FollowResponse {
         let lag_ms = self.lags_ms.lock().values().copied().max().unwrap_or(0);
-        let heartbeat = Heartbeat { problem: read_problem(&self.client), lag_ms, ..Heartbeat::default() };
+        let problem = node.problem_or_isolation(read_problem(&self.client));
+        let heartbeat = Heartbeat { problem, lag_ms, ..Heartbeat::default() };
         FollowResponse { heartbeat: Some(heartbeat), ..FollowResponse::default() }
     }
 }

@@ -176,6 +176,7 @@ pub(crate) fn build(
     kafka_access: Option<&Arc<Access>>,
 ) -> PublicServices {
     let calls_end = calls_end::watch(core);
+    let isolation = core.checks().isolation();
     let sizes =
         Sizes::new(core, calling.client.clone(), calling.compaction.window, http.map(|http| http.access.clone()));
     let steady_clock = core.host().steady_clock();
@@ -189,6 +190,7 @@ pub(crate) fn build(
         clock: core.clock(),
         time_lower_bound: Arc::new(move || steady_clock.lower_bound()),
         calls_end,
+        is_cut_off: Arc::new(move || isolation.borrow().sends_clients_away()),
         seed: calling.seed,
         cross_zone: cross_zone.clone(),
     };

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::transport::call::ask_line_at;
-use crate::transport::leader_call::at_leader;
+use crate::transport::leader_call::{at_leader, shard_of};
 use crate::transport::retry::CallError;
 use crate::transport::stub;
 
@@ -68,15 +68,18 @@ impl QueueShards {
         Ok(at_leader!(self, shard, queue_shards.watch, request)?.supplies)
     }
 
-    /// Waits at one node for visible records in the shards that it leads. The call is not repeated.
+    /// Waits at one node for visible records in the shards that it leads. The call is not repeated. It fails as soon as
+    /// its first shard has another leader, which is the earliest sign that the node is silent.
     pub async fn watch_at(
         &self,
         node: &str,
         request: v1::WatchQueueRequest,
     ) -> Result<Vec<v1::ShardSupply>, WireError> {
         let deadline = Instant::now() + self.timeout;
+        let first = shard_of(request.shards.first().and_then(|first| first.shard));
         let watch = |line| async move { stub::queue_shards(line).watch(request).await };
-        Ok(ask_line_at(&self.client, node, "answer", deadline, watch).await?.supplies)
+        let call = ask_line_at(&self.client, node, "answer", deadline, watch);
+        Ok(self.client.routing(&self.stream).unless_replaced(first, node, call).await?.supplies)
     }
 
     /// Shards by the address of their leader; `None` for those whose leader is not known.

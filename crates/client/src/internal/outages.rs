@@ -39,6 +39,11 @@ impl<K: Ord> Outages<K> {
         self.series.entry(key).or_insert(Outage { problem, first: now, last: now }).last = now;
     }
 
+    /// Ends a series, because an attempt has succeeded.
+    pub fn end(&mut self, key: &K) {
+        self.series.remove(key);
+    }
+
     /// The problems to report.
     pub fn lasting(&self, now: Instant) -> impl Iterator<Item = String> {
         let lasts = move |outage: &&Outage| {

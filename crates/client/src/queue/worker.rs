@@ -111,7 +111,6 @@ impl Queue {
                 }
                 Some(received) = async { Some(receiving.as_mut()?.await) } => {
                     receiving = None;
-                    self.count(&received);
                     run.hold(received);
                 }
             }
@@ -127,21 +126,29 @@ impl Queue {
         run.error.map_or(Ok(()), |error| Err(WorkError::Refused(error)))
     }
 
-    fn count(&self, received: &Result<Received, CallError>) {
+    fn count(&self, received: &Result<(Received, Option<String>), CallError>) {
         let mut stats = self.control.0.stats.lock();
-        stats.problem = received.as_ref().err().map(ToString::to_string);
         stats.nodes.clear();
         match received {
-            Ok(received) => {
+            Ok((received, problem)) => {
+                if problem.is_some() && *problem != stats.problem {
+                    tracing::warn!(problem, "the worker is waiting for a shard that cannot be read");
+                }
+                stats.problem.clone_from(problem);
                 stats.nodes.extend(self.client.pool().addresses().into_iter().next());
                 stats.records += received.records.iter().map(|one| one.records.len() as u64).sum::<u64>();
             }
-            Err(_) => stats.retries += 1,
+            Err(error) => {
+                stats.problem = Some(error.to_string());
+                stats.retries += 1;
+            }
         }
     }
 
     async fn receive_or_pause(&self, limit: usize) -> Result<Received, CallError> {
-        let received = self.receive(limit, WAIT).await;
+        let received = self.receive_with_problem(limit, WAIT).await;
+        self.count(&received);
+        let received = received.map(|(received, _)| received);
         // A node that stops answers at once, and without records.
         if !received.as_ref().is_ok_and(|received| !received.records.is_empty()) {
             tokio::time::sleep(PAUSE).await;

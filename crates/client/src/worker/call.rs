@@ -21,6 +21,7 @@ use super::inbox::{EndGuard, Inbox};
 use super::leases::Leases;
 use super::{Acknowledgement, GroupBatch, LeaseId, WorkError};
 use crate::client::Client;
+use crate::internal::META_PLANNED;
 use crate::shard::read::ConsumedRecord;
 use crate::transport::backoff::Backoff;
 use crate::transport::retry::{CATALOG_DELAY_MAX, is_broken_connection, leader_hint, may_be_outdated};
@@ -91,9 +92,9 @@ pub(super) async fn run(
             continue;
         }
         tracing::debug!(address, %error, "the worker's call ended");
-        {
+        inbox.stats.lock().nodes.clear();
+        if !error.metadata.contains_key(META_PLANNED) {
             let mut stats = inbox.stats.lock();
-            stats.nodes.clear();
             stats.retries += 1;
             stats.problem = Some(error.message.clone());
         }

@@ -154,6 +154,9 @@ impl Pending {
 
     /// A shard without a setting of its own has that of its nearest ancestor.
     fn is_paused(&self, lease: &Lease) -> bool {
+        if self.paused.is_empty() {
+            return self.are_all_paused;
+        }
         let mut lineage = std::iter::once(lease.shard).chain(lease.ancestors.iter().copied().map(ShardId));
         lineage.find_map(|shard| self.paused.get(&shard).copied()).unwrap_or(self.are_all_paused)
     }

@@ -155,16 +155,38 @@ impl AdviserApi {
     }
 
     async fn advise_one(&self, request: AdviseRequest) -> Result<AdviseResponse, WireError> {
+        let (tenure, image) = self.advised(request.adviser_shard.as_ref(), request.group.clone())?;
+        let held: BTreeSet<u32> = request.held_shards.iter().copied().collect();
+        let advice = self.decide(tenure.clone(), &image, request).await;
+        if !advice.only_free && advice.shards.iter().any(|shard| !held.contains(shard)) {
+            self.confirm(&tenure, &image).await?;
+        }
+        Ok(advice)
+    }
+
+    /// Fails unless a quorum confirms this adviser. A node that was frozen still believes that it leads, and would take the
+    /// shards of all members that have reported to its successor in the meantime.
+    async fn confirm(&self, tenure: &Tenure, image: &ConsumerGroupImage) -> Result<(), WireError> {
+        let Parts { read_barrier, leads, .. } = self.parts();
+        if let Some(shard) = image.stream.visible_shard(tenure.shard)
+            && read_barrier(shard.group).await.is_some()
+            && leads(tenure.stream, tenure.shard)? == tenure.term
+        {
+            return Ok(());
+        }
+        Err(WireError::new(Reason::Unavailable, format!("no quorum confirms that this node leads {}", tenure.shard)))
+    }
+
+    async fn decide(&self, tenure: Tenure, image: &ConsumerGroupImage, request: AdviseRequest) -> AdviseResponse {
         let state = request.state();
-        let (tenure, image) = self.advised(request.adviser_shard.as_ref(), request.group)?;
         // After a split or merge, one of the two catalogs is older. The member keeps its shards until its next report.
         let is_missing = |shard: &u32| image.stream.visible_shard(ShardId(*shard)).is_none();
         let is_behind = request.revision > image.revision && request.held_shards.iter().any(is_missing);
         if is_behind || image.adviser_shard() != Some(tenure.shard) {
-            return Ok(AdviseResponse { shards: request.held_shards, only_free: true, ..AdviseResponse::default() });
+            return AdviseResponse { shards: request.held_shards, only_free: true, ..AdviseResponse::default() };
         }
         let group = self.group(tenure);
-        group.note_moves(&image);
+        group.note_moves(image);
         // The member may not have noticed a move yet, after which it has not finished the shard. Older nodes name no
         // revision.
         let has_noticed = |shard: &ShardId| match request.revision {
@@ -172,7 +194,7 @@ impl AdviserApi {
             revision => image.group.generation_in(*shard) <= revision,
         };
         group.note_finished(request.finished_shards.iter().copied().map(ShardId).filter(has_noticed));
-        group.read_cursors(&self.context, &image).await;
+        group.read_cursors(&self.context, image).await;
         let held: BTreeSet<ShardId> = request.held_shards.iter().copied().map(ShardId).collect();
         let report = Report {
             member: request.member.clone(),
@@ -196,7 +218,7 @@ impl AdviserApi {
             let stream = &image.stream.name;
             tracing::debug!(%stream, group = image.group.name, member, shard = shard.0, "a lease timed out");
         }
-        Ok(match state.members.on_report(report, &shards, now) {
+        match state.members.on_report(report, &shards, now) {
             Advice::Hold(shards) => AdviseResponse {
                 shards: shards.iter().map(|shard| shard.0).collect(),
                 replaced: false,
@@ -205,7 +227,7 @@ impl AdviserApi {
                 awaits_earlier_call: state.members.has_closing_call(&request.member),
             },
             Advice::Replaced => AdviseResponse { replaced: true, ..AdviseResponse::default() },
-        })
+        }
     }
 
     fn list(&self, request: ListMembersRequest) -> Result<ListMembersResponse, WireError> {

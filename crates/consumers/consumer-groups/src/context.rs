@@ -10,7 +10,7 @@ use thalweg_client::{Cursors, Position};
 use thalweg_node_handles::{NodeHandles, catalog_with};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{DescribeCursorRequest, GroupRef, ShardRef};
-use thalweg_types::{HashKey, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis, visible};
+use thalweg_types::{GroupId, HashKey, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis, visible};
 
 use crate::acknowledger::Acknowledger;
 use crate::counts::ConsumerGroupCounts;
@@ -20,6 +20,9 @@ use crate::worker_calls::WorkerCalls;
 
 /// Returns the term in which this node leads a shard, or else an error that names the leader.
 pub type CheckLeader = Arc<dyn Fn(StreamId, ShardId) -> Result<u64, WireError> + Send + Sync>;
+
+/// Waits until this node's replica has applied all that its Raft group has committed; `None` if no quorum confirms that.
+pub type ReadBarrier = Arc<dyn Fn(GroupId) -> BoxFuture<'static, Option<u64>> + Send + Sync>;
 
 /// Returns what a group has left to do in a shard that this node leads; `None` if the shard does not answer. The generation
 /// of the group existed at the given time.
@@ -33,6 +36,8 @@ pub struct Parts {
     pub node: NodeHandles,
     /// Whether this node leads a shard.
     pub leads: CheckLeader,
+    /// Brings `leads` up to date.
+    pub read_barrier: ReadBarrier,
     /// Measures how far a group is behind.
     pub waiting: MeasureWaiting,
     /// Knows the members of Kafka's groups.

@@ -38,7 +38,7 @@ mod work;
 mod worker_calls;
 
 pub use adviser::AdviserApi;
-pub use context::{CheckLeader, MeasureWaiting, Parts};
+pub use context::{CheckLeader, MeasureWaiting, Parts, ReadBarrier};
 pub use counts::{ConsumerGroupCounts, LeaseCounts};
 pub use kafka::KafkaCoordinator;
 pub use kcl::{

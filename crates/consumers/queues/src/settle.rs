@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use futures::StreamExt;
 use thalweg_catalog::VISIBILITY_MS_MAX;
 use thalweg_client::CallError;
-use thalweg_proto::errors::WireError;
+use thalweg_client::internal::CallsEnd;
+use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::receipt::{RECEIPTS_MAX, Receipt};
 use thalweg_proto::v1::settle_request::What;
 use thalweg_proto::v1::{self, FailedReceipt, ReceiptFailure, ReceiptsResponse};
@@ -73,6 +74,8 @@ fn shard_of(text: &str, image: &QueueImage, dead_letters: bool) -> Result<ShardI
 impl QueueApi {
     pub(crate) async fn settle(&self, mut what: What) -> Result<ReceiptsResponse, WireError> {
         check(&what)?;
+        let mut calls_end = self.node.calls_end.clone();
+        let was_ending_calls = calls_end.borrow_and_update().is_some();
         let Common { queue, receipts, dead_letters } = common(&mut what);
         let receipts = std::mem::take(receipts);
         in_range("the number of receipts", receipts.len() as u64, 1..=RECEIPTS_MAX as u64)?;
@@ -97,6 +100,12 @@ impl QueueApi {
         });
         let calls: Vec<_> = calls.collect();
         failed.extend(futures::stream::iter(calls).buffer_unordered(SHARDS_AT_ONCE).concat().await);
+        // After a response, a worker that knows all nodes by one name would repeat the call on this connection.
+        let unknown = failed.iter().filter(|failed| failed.failure() == ReceiptFailure::Unknown).count();
+        if unknown == receipts.len() && (was_ending_calls || calls_end.has_changed().unwrap_or(false)) {
+            let cause = calls_end.borrow().unwrap_or(CallsEnd::CutOff);
+            return Err(WireError { reason: Reason::OutcomeUnknown, ..cause.into() });
+        }
         failed.sort_by_key(|failed| failed.index);
         self.count(&image, &what, (receipts.len() - failed.len()) as u64);
         Ok(ReceiptsResponse { failed })

@@ -4,6 +4,7 @@
 //! calls anew, and follows the catalog and the leaders. A queue without receives has no task.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use thalweg_client::QueueShards;
+use thalweg_client::internal::{Outages, summarize};
 use thalweg_node_handles::NodeHandles;
 use thalweg_proto::v1::{ShardSupply, WatchQueueRequest};
 use thalweg_types::ShardId;
@@ -27,6 +29,8 @@ const LATE_CALLS_MAX: usize = 32;
 const SEARCH_PAUSE: Duration = Duration::from_millis(100);
 /// Most shards whose leaders one call looks for at a time.
 const SEARCHES_AT_ONCE: usize = 16;
+/// A search that takes longer counts as a failure. The round ends before the search itself would fail.
+const SEARCH_USUAL: Duration = Duration::from_millis(500);
 
 /// A generation of a queue, and whether its dead letters are meant.
 type Key = (u64, bool);
@@ -36,8 +40,8 @@ type Key = (u64, bool);
 pub(crate) struct Watches(Arc<Mutex<BTreeMap<Key, Arc<Watch>>>>);
 
 /// The supply of one queue.
-#[derive(Default)]
 pub(crate) struct Watch {
+    outages: Mutex<Outages<ShardId>>,
     supply: Mutex<Supply>,
     /// Wakes one receive.
     pub(crate) stocked: Notify,
@@ -46,6 +50,16 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
+    fn new() -> Watch {
+        let outages = Mutex::new(Outages::over_after(3 * ROUND).reported_after(ROUND));
+        Watch { outages, supply: Mutex::default(), stocked: Notify::new(), idle: Notify::new() }
+    }
+
+    /// Names the shards that deliver no records because they have no leader; empty if there are none.
+    pub(crate) fn problem(&self) -> String {
+        summarize(self.outages.lock().lasting(Instant::now()))
+    }
+
     /// Changes the supply, and wakes what can go on.
     pub(crate) fn with<T>(&self, change: impl FnOnce(&mut Supply) -> T) -> T {
         let mut supply = self.supply.lock();
@@ -65,7 +79,7 @@ impl Watches {
     pub(crate) fn of(&self, node: &NodeHandles, image: &QueueImage, dead_letters: bool) -> Arc<Watch> {
         let key = (image.group.generation, dead_letters);
         let start = || {
-            let watch = Arc::<Watch>::default();
+            let watch = Arc::new(Watch::new());
             tokio::spawn(self.clone().run(node.clone(), (key, image.clone()), watch.clone()));
             watch
         };
@@ -146,7 +160,18 @@ async fn call(
     tokio::time::sleep(SEARCH_PAUSE).await;
     let search = |shard: ShardId| {
         let request = WatchQueueRequest { shards: vec![image.in_shard(shard)], wait_ms: 0, ..request.clone() };
-        async move { note(shards.watch(shard, request).await.unwrap_or_default()) }
+        async move {
+            let mut search = pin!(shards.watch(shard, request));
+            let supplies = match tokio::time::timeout(SEARCH_USUAL, &mut search).await {
+                Ok(supplies) => supplies,
+                Err(_) => {
+                    let problem = format!("{shard} has no reachable leader: check its quorum with `thalweg status`");
+                    watch.outages.lock().note(shard, problem, Instant::now());
+                    search.await
+                }
+            };
+            note(supplies.unwrap_or_default());
+        }
     };
     futures::stream::iter(unanswered).for_each_concurrent(SEARCHES_AT_ONCE, search).await;
 }

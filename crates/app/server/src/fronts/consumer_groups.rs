@@ -29,10 +29,15 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
 /// Connects consumer groups to the shards and the controller of this node.
 pub(super) fn parts(core: &Core, calling: &Calling, node: NodeHandles, kafka: Arc<dyn KafkaCoordinator>) -> Parts {
     let host = core.host().clone();
+    let groups = core.groups().clone();
     let leaders = LeaderCheck::new(core.host().clone(), Arc::new(ImageDirectory { image: core.image() }));
     Parts {
         node,
         leads: Arc::new(move |stream, shard| leaders.check(stream, shard)),
+        read_barrier: Arc::new(move |group| {
+            let group = groups.get(group);
+            Box::pin(async move { group?.read_barrier().await.ok() })
+        }),
         waiting: Arc::new(move |stream, shard, group, begun| {
             let replica = host.replica(stream, shard);
             let start = CursorStart { after: group.starts_after(shard), since: group.unread_since() };

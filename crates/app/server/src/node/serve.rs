@@ -40,7 +40,7 @@ pub(super) fn start(
 ) {
     let PortParts { tls, grpc_access, metrics_token, unfound } = parts;
     let PublicServices { routes, jobs, tasks, http, metrics: mut collectors, cross_zone, kafka } = fronts;
-    let zones = Zones { bytes: cross_zone.clone(), image: core.image() };
+    let zones = Zones { bytes: cross_zone.clone(), image: core.image(), peers_up: core.groups().peers_up() };
     let memory = ConnectionMemory::new(core.host().memory());
     core.add_task(tokio::spawn(grpc_answers::close_stalled(memory.clone())));
     let connections = Connections::new(memory.clone()).closed_during(core.checks().isolation());

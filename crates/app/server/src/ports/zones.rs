@@ -3,6 +3,7 @@
 //! Holds: only a call that asks for it is redirected, and before any of its messages is read. So a client that cannot
 //! reach the advertised addresses is still served.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -19,6 +20,7 @@ use thalweg_node_handles::{CallerZone, CrossZoneBytes, Traffic};
 use thalweg_proto::credentials::NODE_KEY;
 use thalweg_proto::errors::{META_LEADER_ADDRESS, Reason, WireError};
 use thalweg_proto::zone::{REDIRECT_HEADER, ZONE_HEADER};
+use thalweg_types::NodeId;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tonic::Status;
@@ -33,6 +35,8 @@ const FAILBACK_AFTER: Duration = Duration::from_secs(30);
 pub(crate) struct Zones {
     pub(crate) bytes: Arc<CrossZoneBytes>,
     pub(crate) image: watch::Receiver<Arc<ClusterImage>>,
+    /// Pings reveal a silent node before its clients leave it. The image can take longer.
+    pub(crate) peers_up: watch::Receiver<BTreeSet<NodeId>>,
 }
 
 impl Zones {
@@ -99,7 +103,8 @@ impl Zones {
     fn live_nodes(&self, zone: &str) -> Vec<String> {
         let image = self.image.borrow();
         let live = image.catalog.nodes().filter(|node| node.may_receive() && image.connected.contains(&node.id));
-        live.filter(|node| node.zone == zone).map(|node| node.public_address.clone()).collect()
+        let up = self.peers_up.borrow();
+        live.filter(|node| node.zone == zone && up.contains(&node.id)).map(|node| node.public_address.clone()).collect()
     }
 
     /// A node that stays live does not count, because the client has evidently failed to reach it.

@@ -94,6 +94,8 @@ pub(super) struct NotDelivered;
 
 #[derive(Default)]
 pub(super) struct Progress {
+    /// Whether the claim of the shard has succeeded.
+    pub(super) has_begun: bool,
     /// The first of them was sent.
     unacked: VecDeque<Delivered>,
     unacked_bytes: usize,
@@ -116,7 +118,7 @@ pub(super) struct Progress {
 impl Progress {
     /// A lease that begins after `done`.
     pub(super) fn after(done: Option<SequenceNumber>) -> Progress {
-        Progress { done, newest: done.map(|done| (done, u32::MAX)), ..Progress::default() }
+        Progress { has_begun: true, done, newest: done.map(|done| (done, u32::MAX)), ..Progress::default() }
     }
 
     /// Notes records that are about to be sent, and that so many bytes were borrowed for them. Returns false if they must

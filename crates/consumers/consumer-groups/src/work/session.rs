@@ -9,7 +9,9 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use thalweg_client::internal::{CallsEnd, HEARTBEAT_INTERVAL, KeyProblem, Outages, read_troubles, summarize};
+use thalweg_client::internal::{
+    CallsEnd, HEARTBEAT_INTERVAL, KeyProblem, META_PLANNED, Outages, read_troubles, summarize,
+};
 use thalweg_client::{CallError, Client};
 use thalweg_node_handles::CallerZone;
 use thalweg_proto::convert::stream_name;
@@ -323,7 +325,8 @@ impl MemberSession {
                 }
                 broken = outbox.broken() => return broken.map_or(Ok(SessionEnd::Broken), Err),
                 left = &mut expiring, if !self.is_ending => {
-                    cause = WireError::new(Reason::Unavailable, "the call's credentials are about to expire: rejoin");
+                    cause = WireError::new(Reason::Unavailable, "the call's credentials are about to expire: rejoin")
+                        .with(META_PLANNED, "true");
                     self.begin_ending(left);
                 }
                 error = node.calls_ended() => return Err(error),
@@ -388,8 +391,9 @@ impl MemberSession {
     fn heartbeat(&self) -> Heartbeat {
         let now_ms = self.context.parts.node.clock.now().0;
         let of_reads = read_troubles(&self.reader).into_iter().map(|error| error.message);
+        let problem = summarize(of_reads.chain(self.outages.lasting(Instant::now())));
         Heartbeat {
-            problem: summarize(of_reads.chain(self.outages.lasting(Instant::now()))),
+            problem: self.context.parts.node.problem_or_isolation(problem),
             lag_ms: self.leases.values().map(|lease| lease.progress.lock().lag_ms(now_ms)).max().unwrap_or(0),
             unacked_bytes: self.leases.values().map(|lease| lease.progress.lock().unacked_bytes()).sum(),
             node_address: self.context.parts.address.clone(),
@@ -454,6 +458,9 @@ impl MemberSession {
         }
         if advice.awaits_earlier_call {
             self.report_at = self.report_at.min(Instant::now() + HANDOVER_REPORT_INTERVAL);
+        }
+        for lease in self.leases.values().filter(|lease| lease.progress.lock().has_begun) {
+            self.outages.end(&lease.shard);
         }
         for shard in advice.unavailable_shards.into_iter().map(ShardId) {
             let problem =
