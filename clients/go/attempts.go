@@ -77,7 +77,7 @@ func (a *attempts) next(ctx context.Context) {
 
 // levelOf is the level at which the log has a call that is made again. A refusal is either outdated, or returned soon.
 func levelOf(err *Error) slog.Level {
-	if err.isTransient || err.isMisfit {
+	if err.isTransient && !err.isPlanned || err.isMisfit {
 		return slog.LevelWarn
 	}
 	return slog.LevelDebug

@@ -200,6 +200,7 @@ func (c *connection) errorOf(err error, header metadata.MD) *Error {
 		made := newError(Reason(info.reason), info.metadata["applied"] == "unknown", said.Message())
 		made.RequestID = requestIDIn(header)
 		made.redirect = info.metadata["leader_address"]
+		made.isPlanned = info.metadata["planned"] != ""
 		made.isMisfit = strings.HasPrefix(said.Message(), tlsDemand)
 		if delay, err := strconv.ParseUint(info.metadata["retry_after_ms"], 10, 32); err == nil {
 			made.retryAfter = min(durationOf(delay), retryAfterMax)

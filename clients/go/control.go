@@ -70,6 +70,9 @@ func (c *Control) setPaused(shards []uint32, isPaused bool) {
 func (c *Control) isPaused(lineage []uint32) bool {
 	c.pausing.Lock()
 	defer c.pausing.Unlock()
+	if len(c.paused) == 0 {
+		return c.areAllPaused
+	}
 	for _, shard := range lineage {
 		if isPaused, ok := c.paused[shard]; ok {
 			return isPaused
@@ -96,6 +99,7 @@ func (c *Control) attach(apply func()) error {
 
 func (c *Control) detach() {
 	c.disconnected()
+	c.update(func(stats *Stats) { stats.BufferedBytes, stats.Lag = 0, 0 })
 	c.pausing.Lock()
 	defer c.pausing.Unlock()
 	c.apply = nil

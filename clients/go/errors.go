@@ -74,6 +74,8 @@ type Error struct {
 	isUnimplemented bool
 	// The address to which the node has sent the client.
 	redirect string
+	// The node only asks the client to reconnect.
+	isPlanned bool
 	// How long the node has asked the client to wait.
 	retryAfter time.Duration
 	cause      error

@@ -19,16 +19,11 @@ func unconnected() *Producer {
 // awaitedContext reports when a call begins to wait.
 type awaitedContext struct {
 	context.Context
-	onWait       func()
-	isIdentified bool
+	onWait func()
 }
 
 func (c *awaitedContext) Done() <-chan struct{} {
-	// The first call only identifies the caller.
-	if c.isIdentified {
-		c.onWait()
-	}
-	c.isIdentified = true
+	c.onWait()
 	return c.Context.Done()
 }
 
@@ -55,14 +50,36 @@ func TestEveryFlushThatWaitsForAFailedRecordReportsIt(t *testing.T) {
 	}
 }
 
-func TestTheSenderLearnsOnceOfAFailureThatAnotherFlushHasReported(t *testing.T) {
+func TestAScopeLearnsOnceOfAFailureThatAnotherFlushHasReported(t *testing.T) {
+	ctx := context.Background()
 	producer := unconnected()
-	producer.Send(t.Context(), &Record{PartitionKey: "key"})
+	scope := producer.Scope()
+	scope.Send(ctx, &Record{PartitionKey: "key"})
 	producer.outbox.abandon(errSilent())
-	other := producer.Flush(context.Background())
-	own := producer.Flush(t.Context())
-	if again := producer.Flush(t.Context()); other == nil || own == nil || again != nil {
+	other := producer.Flush(ctx)
+	own := scope.Flush(ctx)
+	if again := scope.Flush(ctx); other == nil || own == nil || again != nil {
 		t.Fatal("expected two errors and a success, got", other, own, again)
+	}
+}
+
+func TestAScopeIgnoresOtherRecordsAndKeepsItsOwnAfterATimeout(t *testing.T) {
+	cancelled, cancel := context.WithCancel(context.Background())
+	cancel()
+	producer := unconnected()
+	scope := producer.Scope()
+	scope.TrySend(&Record{})
+	scope.TrySend(&Record{PartitionKey: "key"})
+	if err := producer.Scope().Flush(cancelled); err != nil {
+		t.Fatal("an empty scope has failed:", err)
+	}
+	early := scope.Flush(cancelled)
+	producer.outbox.abandon(errSilent())
+	if late := scope.Flush(cancelled); !errors.Is(early, context.Canceled) || !errors.Is(late, ErrInvalidArgument) {
+		t.Fatal("expected the cancellation and the first failure, got", early, late)
+	}
+	if err := producer.Close(); err != nil {
+		t.Fatal("the failure was reported before:", err)
 	}
 }
 

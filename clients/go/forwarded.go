@@ -31,13 +31,17 @@ func noteForwarded(ctx context.Context, sent *Result) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	// A handler may send more records than fit into memory.
-	for len(f.sent) > 0 && isSettled(f.sent[0]) {
-		f.sent = f.sent[1:]
-	}
 	if !f.hasEnded {
-		f.sent = append(f.sent, sent)
+		f.sent = append(withoutSettled(f.sent), sent)
 	}
+}
+
+// withoutSettled drops the oldest results that need no report, because a program may send more than fits into memory.
+func withoutSettled(sent []*Result) []*Result {
+	for len(sent) > 0 && isSettled(sent[0]) {
+		sent = sent[1:]
+	}
+	return sent
 }
 
 // isSettled tells whether a record is written, or the program knows that it has failed.

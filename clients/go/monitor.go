@@ -12,6 +12,9 @@ import (
 // For this long, a problem explains timeouts. It outlasts the move to another node, which has to notice it again.
 const explainsFor = 15 * time.Second
 
+// A new call needs seconds to notice a problem again, so the last one is shown for this long, or until records move.
+const carriesFor = 10 * time.Second
+
 // Stats is a snapshot of a producer, worker or reader, for health checks and metrics.
 type Stats struct {
 	// Node is the address of the node in use; empty while there is no connection.
@@ -36,6 +39,9 @@ type Monitor struct {
 	// The problem in the last heartbeat of this call, and the last problem of any call.
 	reported, lastReported string
 	lastReportedAt         time.Time
+	// The count of records when the last call ended, and until when its problem is shown.
+	carriedRecords int64
+	carriedUntil   time.Time
 }
 
 // Stats returns the current state. Any goroutine may call it.
@@ -44,6 +50,9 @@ func (m *Monitor) Stats() Stats {
 	defer m.mu.Unlock()
 	stats := m.stats
 	stats.Problem = cmp.Or(stats.Problem, m.reported)
+	if stats.Node != "" && stats.Records == m.carriedRecords && time.Now().Before(m.carriedUntil) {
+		stats.Problem = cmp.Or(stats.Problem, m.lastReported)
+	}
 	return stats
 }
 
@@ -61,10 +70,20 @@ func (m *Monitor) answered(conn *connection, records int) {
 	})
 }
 
-func (m *Monitor) disconnected() { m.update(func(stats *Stats) { stats.Node, m.reported = "", "" }) }
+func (m *Monitor) disconnected() {
+	m.update(func(stats *Stats) {
+		if m.reported != "" {
+			m.carriedRecords, m.carriedUntil = stats.Records, time.Now().Add(carriesFor)
+		}
+		stats.Node, m.reported = "", ""
+	})
+}
 
 // failed notes why a call has ended.
 func (m *Monitor) failed(err *Error) {
+	if err.isPlanned {
+		return
+	}
 	m.update(func(stats *Stats) {
 		stats.Node, stats.Problem = "", err.Message
 		stats.Retries++
@@ -75,12 +94,19 @@ func (m *Monitor) handlerFailed(records int) {
 	m.update(func(stats *Stats) { stats.Failures += int64(records) })
 }
 
-// heartbeat notes what the node reports, and logs each change of its problem.
+// heartbeat notes what the node reports.
 func (m *Monitor) heartbeat(heartbeat *thalwegv1.Heartbeat, log *slog.Logger, subject, stream string) {
-	problem, before := heartbeat.GetProblem(), ""
 	m.update(func(stats *Stats) {
 		stats.Lag = durationOf(heartbeat.GetLagMs())
 		stats.BufferedBytes = int64(heartbeat.GetUnackedBytes())
+	})
+	m.report(heartbeat.GetProblem(), log, subject, stream)
+}
+
+// report notes the node's problem, and logs each change.
+func (m *Monitor) report(problem string, log *slog.Logger, subject, stream string) {
+	var before string
+	m.update(func(*Stats) {
 		before, m.reported = m.reported, problem
 		if problem != "" {
 			m.lastReported, m.lastReportedAt = problem, time.Now()

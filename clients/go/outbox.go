@@ -1,8 +1,8 @@
 package thalweg
 
 import (
+	"context"
 	"crypto/rand"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -62,9 +62,7 @@ type outbox struct {
 	// Closed when there is room; nil unless a send has found none.
 	room   chan struct{}
 	failed []*Result
-	// The failures that have yet to be reported to the callers that sent the records.
-	failedOf map[callerID][]*Result
-	call     *putCall
+	call   *putCall
 	// Why the latest call has failed.
 	cause    *Error
 	isClosed bool
@@ -103,7 +101,7 @@ type putCall struct {
 func newOutbox(stream string, timeout time.Duration, bytesMax int) *outbox {
 	made := &outbox{
 		stream: stream, timeout: timeout, admission: newAdmission(timeout), bytesMax: bytesMax, producerID: make([]byte, 16),
-		due: make(chan struct{}, 1), call: &putCall{}, full: usualSize, failedOf: map[callerID][]*Result{},
+		due: make(chan struct{}, 1), call: &putCall{}, full: usualSize,
 	}
 	// Never fails: the runtime ends the program if the system has no random numbers.
 	_, _ = rand.Read(made.producerID)
@@ -112,11 +110,11 @@ func newOutbox(stream string, timeout time.Duration, bytesMax int) *outbox {
 
 // add takes a record, or notes why it cannot be written. The returned channel is closed when there is room for further
 // ones; it is nil if there is.
-func (o *outbox) add(record *thalwegv1.PutRecord, err *Error, onlyIfRoom bool, caller callerID) (*Result, <-chan struct{}) {
+func (o *outbox) add(record *thalwegv1.PutRecord, err *Error, onlyIfRoom bool) (*Result, <-chan struct{}) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	made := &Result{
-		done: make(chan struct{}), record: record, sentBy: caller, deadline: time.Now().Add(o.timeout),
+		done: make(chan struct{}), record: record, deadline: time.Now().Add(o.timeout),
 		bytes: len(record.GetData()) + len(record.GetPartitionKey()) + attributeBytes(record) +
 			len(record.GetTraceparent()) + recordOverhead,
 	}
@@ -222,64 +220,60 @@ func (o *outbox) waitsForMore() bool {
 }
 
 // beginFlush returns the records that a flush covers: unreported failures, and those without an outcome.
-func (o *outbox) beginFlush(caller callerID) []*Result {
+func (o *outbox) beginFlush() []*Result {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	covered := slices.Concat(o.failedOf[caller], o.failed)
+	covered := slices.Clone(o.failed)
 	for _, request := range o.unanswered {
 		covered = append(covered, request.results[request.expired:]...)
 	}
 	return append(covered, o.waiting...)
 }
 
-// endFlush returns the first failure among the records that the program has not read. Flushes that begin later no longer
-// cover these records.
-func (o *outbox) endFlush(caller callerID, covered []*Result) error {
+// await waits until the records have their outcomes.
+func (o *outbox) await(ctx context.Context, covered []*Result) error {
+	for _, one := range covered {
+		select {
+		case <-one.done:
+		case <-ctx.Done():
+			if !one.isDone() {
+				err := contextEnded(ctx, true)
+				err.Message += o.monitor.cause()
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// endFlush returns the first failure among the records that the program has not read. Later flushes of the producer no
+// longer cover these records.
+func (o *outbox) endFlush(covered []*Result) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	var first error
 	for _, one := range covered {
 		one.isFlushed = true
-		if one.sentBy == caller {
-			one.sentBy = nil
-		}
-		if first == nil && one.err != nil && !one.isSeen.Load() {
+		if first == nil && !isSettled(one) {
 			first = one.err
 		}
 	}
 	o.failed = slices.DeleteFunc(o.failed, func(one *Result) bool { return one.isFlushed })
-	o.failedOf[caller] = slices.DeleteFunc(o.failedOf[caller], func(one *Result) bool { return one.sentBy == nil })
-	if len(o.failedOf[caller]) == 0 {
-		delete(o.failedOf, caller)
-	}
 	return first
 }
 
 // keepFailure notes a failed record for the next flush.
 func (o *outbox) keepFailure(one *Result) {
-	o.failed = withFailure(o.failed, one)
-	if one.sentBy == nil {
-		return
-	}
-	if o.failedOf[one.sentBy] == nil && len(o.failedOf)%failuresKept == 0 {
-		maps.DeleteFunc(o.failedOf, func(caller callerID, _ []*Result) bool { return isClosed(caller) })
-	}
-	o.failedOf[one.sentBy] = withFailure(o.failedOf[one.sentBy], one)
-}
-
-func withFailure(failed []*Result, one *Result) []*Result {
-	for len(failed) > 0 && failed[0].isSeen.Load() {
-		failed = failed[1:]
-	}
+	o.failed = withoutSettled(o.failed)
 	// The newest failure is always kept, because a running flush may remove all the others.
-	return append(failed[:min(len(failed), failuresKept-1)], one)
+	o.failed = append(o.failed[:min(len(o.failed), failuresKept-1)], one)
 }
 
 func (o *outbox) stats() Stats {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	stats := o.monitor.Stats()
-	stats.Records, stats.Failures, stats.BufferedBytes = o.written, o.failures, int64(o.bytes)
+	stats.Failures, stats.BufferedBytes = o.failures, int64(o.bytes)
 	return stats
 }
 

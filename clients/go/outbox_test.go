@@ -12,7 +12,7 @@ func TestAnUnansweredRequestIsFollowedByAsManyAsAShardRemembers(t *testing.T) {
 	call := &putCall{unanswered: map[uint64]bool{}, hasWorked: true}
 	sent := 0
 	for range 40 {
-		outbox.add(&thalwegv1.PutRecord{PartitionKey: "k"}, nil, false, nil)
+		outbox.add(&thalwegv1.PutRecord{PartitionKey: "k"}, nil, false)
 		message := outbox.next(call)
 		if message == nil {
 			break
@@ -45,7 +45,7 @@ func newSending() sending {
 func (s sending) addRecords(count, bytes int) {
 	record := &thalwegv1.PutRecord{PartitionKey: "k", Data: make([]byte, bytes)}
 	for range count {
-		s.add(record, nil, false, nil)
+		s.add(record, nil, false)
 	}
 }
 
@@ -90,9 +90,9 @@ func TestABusyNodeGetsOnlyFullRequests(t *testing.T) {
 
 func TestASentRecordFailsAsPerhapsAppliedWhenDuplicateDetectionEnds(t *testing.T) {
 	outbox := newOutbox("orders", time.Hour, 1<<20)
-	sent, _ := outbox.add(&thalwegv1.PutRecord{PartitionKey: "k"}, nil, false, nil)
+	sent, _ := outbox.add(&thalwegv1.PutRecord{PartitionKey: "k"}, nil, false)
 	outbox.next(outbox.begin(func(*Error) {}))
-	unsent, _ := outbox.add(&thalwegv1.PutRecord{PartitionKey: "k"}, nil, false, nil)
+	unsent, _ := outbox.add(&thalwegv1.PutRecord{PartitionKey: "k"}, nil, false)
 	outbox.expire(time.Now().Add(repeatsFor))
 	if sent.err == nil || !sent.err.PerhapsApplied || unsent.err != nil {
 		t.Fatalf("the sent record has %v, and the other one %v", sent.err, unsent.err)

@@ -49,6 +49,7 @@ func (o *outbox) receive(call *putCall, response *thalwegv1.PutResponse, request
 	o.full = cmp.Or(response.GetAdvised(), usualSize)
 	results := response.GetResults()
 	canWrite := false
+	defer o.monitor.update(func(stats *Stats) { stats.Records = o.written })
 	for _, result := range results {
 		canWrite = canWrite || result.GetFailure() == nil || !failureOf(result.GetFailure(), "").isTransient
 	}

@@ -72,7 +72,7 @@ func (p *Producer) Send(ctx context.Context, record *Record) *Result {
 	if err == nil {
 		message.Traceparent = p.Tracing.traceparentOf(ctx)
 	}
-	made, room := p.opened().add(message, err, false, ctx.Done())
+	made, room := p.opened().add(message, err, false)
 	noteForwarded(ctx, made)
 	if room != nil {
 		select {
@@ -87,31 +87,21 @@ func (p *Producer) Send(ctx context.Context, record *Record) *Result {
 // TrySend is Send for programs that cannot wait: if the buffer is full, the result is ErrThrottled.
 func (p *Producer) TrySend(record *Record) *Result {
 	message, err := messageOf(record)
-	made, _ := p.opened().add(message, err, true, nil)
+	made, _ := p.opened().add(message, err, true)
 	return made
 }
 
 // Flush waits until all records that were sent before have their outcome. It returns the first error of a record for
 // whose result the program has not asked.
 //
-// Concurrent calls all report a failure. So does the next call with the context of the record's Send, if that context can
-// be cancelled. Goroutines that share a producer and flush independently therefore each need a context of their own.
+// Concurrent calls all report a failure, and later calls do not. Goroutines that share a producer and flush
+// independently therefore each need a Scope.
 func (p *Producer) Flush(ctx context.Context) error {
-	outbox := p.opened()
-	caller := ctx.Done()
-	covered := outbox.beginFlush(caller)
-	for _, one := range covered {
-		select {
-		case <-one.done:
-		case <-ctx.Done():
-			if !one.isDone() {
-				err := contextEnded(ctx, true)
-				err.Message += outbox.monitor.cause()
-				return err
-			}
-		}
+	covered := p.opened().beginFlush()
+	if err := p.outbox.await(ctx, covered); err != nil {
+		return err
 	}
-	return outbox.endFlush(caller, covered)
+	return p.outbox.endFlush(covered)
 }
 
 // Close refuses further records, and then does the same as Flush. It ends at the latest when the time of all records is

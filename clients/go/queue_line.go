@@ -2,8 +2,11 @@ package thalweg
 
 import (
 	"context"
+	"strings"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -12,6 +15,8 @@ type line struct {
 	nodes      *nodes
 	attempts   attempts
 	connection *connection
+	// The unavailable shards, as the last response has named them.
+	problem string
 }
 
 // call makes one attempt.
@@ -28,10 +33,12 @@ func (l *line) call(ctx context.Context, timeout time.Duration, method string, r
 	defer cancel()
 	l.connection.watch.probes.Store(true)
 	defer l.connection.watch.probes.Store(false)
-	if err := l.connection.invoke(ctx, method, request, response); err != nil {
+	var header metadata.MD
+	if err := l.connection.invoke(ctx, method, request, response, grpc.Header(&header)); err != nil {
 		l.close()
 		return err
 	}
+	l.problem = strings.Join(header.Get("thalweg-problem"), "; ")
 	l.attempts.hasReached = true
 	return nil
 }

@@ -14,9 +14,6 @@ type Position struct {
 	SequenceNumber string
 }
 
-// callerID is the Done channel of a context. It stands for the goroutine, which Go does not identify.
-type callerID = <-chan struct{}
-
 // Result is the outcome of a record that was given to a producer, as soon as it is known.
 type Result struct {
 	done     chan struct{}
@@ -26,7 +23,6 @@ type Result struct {
 	isSeen atomic.Bool
 	// Whether a flush has covered the outcome. Guarded by the mutex of the outbox.
 	isFlushed bool
-	sentBy    callerID
 
 	// Until the record is part of a request.
 	record   *thalwegv1.PutRecord
@@ -37,11 +33,9 @@ type Result struct {
 // Done is closed when the outcome is known.
 func (r *Result) Done() <-chan struct{} { return r.done }
 
-func (r *Result) isDone() bool { return isClosed(r.done) }
-
-func isClosed(done <-chan struct{}) bool {
+func (r *Result) isDone() bool {
 	select {
-	case <-done:
+	case <-r.done:
 		return true
 	default:
 		return false

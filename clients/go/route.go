@@ -21,13 +21,20 @@ type route struct {
 	sendsRecords                  bool
 	redirect                      string
 	redirectsFrom, compressesFrom time.Time
+	// The endpoint that has redirected. It is tried first after a failure, because the next one may be the failed node.
+	origin string
+	// The endpoint of the last call that was not redirected.
+	endpoint string
 	// About the present call.
 	mayRedirect, compresses, isAnswered bool
 }
 
 // connect connects to the endpoint, or to the node that the previous call was redirected to.
 func (r *route) connect(to *nodes, endpoint string) (*connection, *Error) {
-	address := cmp.Or(r.redirect, endpoint)
+	if r.redirect == "" {
+		r.endpoint, r.origin = cmp.Or(r.origin, endpoint), ""
+	}
+	address := cmp.Or(r.redirect, r.endpoint)
 	r.isAnswered = false
 	r.mayRedirect = to.zone != "" && r.redirect == "" && time.Now().After(r.redirectsFrom)
 	isWorthwhile := to.compresses(address) && (to.compression == "gzip" || to.zone == "")
@@ -56,7 +63,7 @@ func (r *route) failure(err *Error) *Error {
 		r.redirectsFrom = time.Now().Add(redirectPause)
 		return newError(ErrUnavailable, false, "cannot use "+redirect+", the node in this zone: "+err.Message)
 	case r.mayRedirect && err.redirect != "":
-		r.redirect = err.redirect
+		r.redirect, r.origin = err.redirect, r.endpoint
 		return nil
 	}
 	return err

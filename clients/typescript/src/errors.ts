@@ -173,6 +173,12 @@ export function retryAfterMs(error: ThalwegError): number {
 export const redirects = new WeakMap<ThalwegError, string>();
 
 /**
+ * The errors with which a node only asks the client to reconnect.
+ * @internal
+ */
+export const planned = new WeakSet<ThalwegError>();
+
+/**
  * Errors of nodes that run a version without the call. During an upgrade, others may know it.
  * @internal
  */
@@ -289,6 +295,7 @@ export function fromStatus(status: StatusObject, address: string, headersId?: st
     const perhapsApplied = info.metadata.applied === "unknown";
     const error = withReason(status.details, { reason: info.reason, perhapsApplied, requestId });
     if (info.metadata.leader_address) redirects.set(error, info.metadata.leader_address);
+    if (info.metadata.planned) planned.add(error);
     delaysMs.set(error, Number(info.metadata.retry_after_ms) || 0);
     if (status.details.startsWith(TLS_DEMAND)) errorsOfCertificates.add(error);
     return error;

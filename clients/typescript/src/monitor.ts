@@ -3,12 +3,14 @@
 import { performance } from "node:perf_hooks";
 
 import type { Connection } from "./connection.js";
-import type { ThalwegError } from "./errors.js";
+import { planned, type ThalwegError } from "./errors.js";
 import type { Heartbeat } from "./proto/thalweg/v1/groups.js";
 import type { Stats } from "./stats.js";
 
 /** For this long, a problem explains timeouts. It outlasts the move to another node, which has to notice it again. */
 const EXPLAINS_MS = 15_000;
+/** A new call needs seconds to notice a problem again, so the last one is shown for this long, or until records move. */
+const CARRIES_MS = 10_000;
 
 export class Monitor {
   records = 0;
@@ -23,6 +25,7 @@ export class Monitor {
   #unackedBytes = 0;
   #explanation = "";
   #explainsUntil = 0;
+  #carried = { problem: "", records: 0, until: 0 };
 
   /** `subject` names the client in the log. */
   constructor(subject: string, log: (message: string) => void) {
@@ -38,7 +41,11 @@ export class Monitor {
     connection.hasHeartbeats = true;
     this.#lagMs = Number(heartbeat.lagMs);
     this.#unackedBytes = Number(heartbeat.unackedBytes);
-    const problem = heartbeat.problem || undefined;
+    this.report(heartbeat.problem || undefined);
+  }
+
+  /** Notes the node's problem, and logs each change. */
+  report(problem: string | undefined): void {
     if (problem !== this.#reported) {
       this.#log(`the ${this.#subject} is ${problem === undefined ? "no longer waiting" : `waiting: ${problem}`}`);
     }
@@ -51,9 +58,12 @@ export class Monitor {
   /** Notes that a call has ended, and the error if it has failed. */
   ended(error?: ThalwegError): void {
     this.#connection = undefined;
+    if (this.#reported !== undefined) {
+      this.#carried = { problem: this.#reported, records: this.records, until: performance.now() + CARRIES_MS };
+    }
     this.#reported = undefined;
     this.#unackedBytes = 0;
-    if (error === undefined) return;
+    if (error === undefined || planned.has(error)) return;
     this.#failure = error.message;
     this.#retries += 1;
   }
@@ -70,9 +80,11 @@ export class Monitor {
 
   /** The node counts the buffered bytes of a group's worker. */
   stats(bufferedBytes = 0): Stats {
+    const { problem, records, until } = this.#carried;
+    const isCarried = this.#connection !== undefined && this.records === records && performance.now() < until;
     return {
       node: this.#connection?.peer,
-      problem: this.#failure ?? this.#reported,
+      problem: this.#failure ?? this.#reported ?? (isCarried ? problem : undefined),
       retries: this.#retries,
       records: this.records,
       failures: this.failures,

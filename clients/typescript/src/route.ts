@@ -22,6 +22,8 @@ export class Route {
   compresses = false;
   readonly #cluster: Cluster;
   #redirect: string | undefined;
+  /** The endpoint that has redirected. It is tried first after a failure, because the next one may be the failed node. */
+  #origin: string | undefined;
   #redirectsFrom = 0;
   #compressesFrom = 0;
 
@@ -32,7 +34,8 @@ export class Route {
   /** Connects to this endpoint, or to the node that the previous call was redirected to. */
   connect(endpoint: string, silenceMs?: number, { sendsRecords = false } = {}): Connection {
     const { zone, compression } = this.#cluster;
-    const address = this.#redirect ?? endpoint;
+    const address = this.#redirect ?? this.#origin ?? endpoint;
+    if (this.#redirect === undefined) this.#origin = undefined;
     const now = performance.now();
     const isWorthwhile = this.#cluster.compresses(address) && (compression === "gzip" || zone === "");
     this.compresses = sendsRecords && isWorthwhile && now >= this.#compressesFrom;
@@ -57,6 +60,8 @@ export class Route {
       return new errors.UnavailableError(message, { reason: "UNAVAILABLE" });
     }
     if (client.mayRedirect) this.#redirect = errors.redirects.get(error);
-    return this.#redirect === undefined ? error : undefined;
+    if (this.#redirect === undefined) return error;
+    this.#origin = client.address;
+    return undefined;
   }
 }

@@ -6,6 +6,7 @@ All languages play each scenario at the same time, each with its own stream. SCE
 import json
 import os
 import random
+import signal
 import sys
 import tempfile
 import threading
@@ -186,6 +187,13 @@ def put_a_large_file(cluster):
     lines.write_text("".join(f"{random.randbytes(1000).hex()}\n" for _ in range(5000)))
     cluster.command("stream create file --shards 16")
     cluster.command(f"put file --file {lines}")
+    # Unlike the Rust agent's records, this one is still large when it is compressed.
+    line = random.randbytes(500_000).hex()
+    lines.write_text(line)
+    cluster.slow_down(125_000)
+    cluster.command("stream create record --shards 1")
+    cluster.command(f"put record --file {lines}")
+    assert line in cluster.command("tail record --from oldest --limit 1")
 
 
 def records_are_compressed_in_both_directions(agent, cluster, together):
@@ -215,13 +223,15 @@ def a_slow_line_fails_no_record_and_loses_no_connection(agent, cluster, together
     agent.do("produce", "producer", records=2500, bytes=2000, timeout_ms=12_000)
     stats = agent.stats("producer")
     assert (stats["records"], stats["failures"], stats["retries"]) == (2500, 0, 0), stats
-    # This record takes longer to arrive than a node may be silent. For Rust, see docs/known-issues.md.
-    if agent.name != "rust":
-        agent.stream += "-large"
-        agent.create(1)
-        agent.do("produce", "large", records=1, bytes=1_000_000)
-        agent.do("follow", "reader", records=1)
-        assert [agent.stats(name)["retries"] for name in ("large", "reader")] == [0, 0], agent.stats("large")
+    # This record takes longer to arrive than a node may be silent.
+    agent.stream += "-large"
+    agent.create(1)
+    agent.do("produce", "large", records=1, bytes=1_000_000)
+    agent.send("work", "worker")
+    agent.do("follow", "reader", records=1)
+    agent.wait("worker", "handled")
+    assert [agent.stats(name)["retries"] for name in ("large", "reader", "worker")] == [0, 0, 0], agent.stats("large")
+    agent.do("stop", "worker")
     together(partial(put_a_large_file, cluster))
     together(lambda: cluster.slow_down(None))
 
@@ -259,6 +269,9 @@ def survive(agent, cluster, together, seconds, *, agents_too):
         for is_up, lasts in ((False, seconds), (True, 5)):
             together(partial(cluster.connect, node, is_up, agents_too=agents_too))
             time.sleep(lasts)
+            if not is_up and not agents_too:
+                # Acknowledgements have a connection of their own, which has to leave the node too.
+                agent.wait_for("queue", "buffered_bytes", lambda count: count == 0)
     agent.wait("producer", "done")
     assert not agent.seen("producer", "failed"), agent.seen("producer", "failed")[0]
     assert len({one["data"] for one in agent.wait("reader", "read", records + 1)}) == records + 1
@@ -325,23 +338,70 @@ def clients_use_the_node_in_their_zone_while_they_can_reach_it(agent, cluster, t
     agent.do("stop", "worker")
 
 
+def a_frozen_node_delays_its_zone_once_and_no_other_zone(agent, cluster, together):
+    endpoints = ",".join(f"node-{node}.test:{cluster.port}" for node in (1, 2))
+    healthy, hit = (agent.with_variables(THALWEG_ZONE=f"zone-{node}", THALWEG_ENDPOINT=endpoints) for node in (1, 2))
+    agent.create(2)
+    for name, member in (("healthy", healthy), ("hit", hit)):
+        member.send("work", name, events=True)
+        member.wait(name, "shard")
+    together(lambda: cluster.nodes[2].send_signal(signal.SIGSTOP))
+    try:
+        # The node misses the reports of all members for longer than it reserves their shards.
+        time.sleep(12)
+        stats = hit.stats("hit")
+        assert (stats["retries"], bool(stats["node"])) == (1, True), stats
+    finally:
+        cluster.nodes[2].send_signal(signal.SIGCONT)
+    hit.wait_for("hit", "node", lambda node: (node or "").startswith(("node-2.", f"127.0.{AGENTS}.2:")))
+    assert hit.stats("hit")["retries"] == 1, "the planned return counts as a failure"
+    agent.do("produce", "producer", records=32)
+    healthy.wait("healthy", "handled")
+    assert "lost" not in [one["kind"] for one in healthy.seen("healthy", "shard")]
+    healthy.do("stop", "healthy")
+    hit.do("stop", "hit")
+
+
+def no_client_looks_healthy_during_an_outage(agent, cluster, together):
+    agent.create(1)
+    agent.send("work", "worker")
+    agent.send("follow", "reader", records=2)
+    deliver(agent, "first", "worker", 1)
+    agent.wait("reader", "read")
+    together(lambda: [cluster.kill(node) for node in (2, 3)])
+    agent.send("produce", "producer", records=1, timeout_ms=HOUR_MS)
+    time.sleep(2 * GAP_SECONDS_MAX)
+    # The remaining node sends its clients away twice in this time.
+    samples = []
+    for _ in range(24):
+        samples += [name for name in ("producer", "worker", "reader") if not agent.stats(name).get("problem")]
+        time.sleep(0.25)
+    together(lambda: cluster.start(2, 3))
+    assert not samples, samples
+    agent.wait("reader", "done")
+    agent.wait_for("worker", "problem", lambda problem: not problem)
+    agent.do("stop", "worker")
+
+
 def clients_name_a_shard_without_a_quorum(agent, cluster, together):
     cluster.command(f"stream create {agent.stream} --shards 3 --replication 1")
     agent.do("create_group", "group")
     agent.do("create_group", "other", group="other")
     agent.send("work", "worker", events=True)
     agent.send("follow", "reader", records=32)
+    agent.send("work", "queue", form="shards", queue=QUEUE)
     agent.wait("worker", "shard", 3)
+    agent.wait_for("queue", "node", bool)
     together(lambda: cluster.kill(3))
     agent.send("work", "late", group="other")
     agent.send("produce", "producer", records=32, keys=32, timeout_ms=HOUR_MS)
-    for name in ("worker", "late", "reader"):
+    for name in ("worker", "late", "queue", "reader"):
         agent.wait_for(name, "problem", lambda problem: "shardId-" in (problem or ""))
     agent.wait_for("producer", "problem", bool)
     assert "is waiting" in agent.log.read_text()
     together(lambda: cluster.start(3))
     agent.wait("reader", "done")
-    for name in ("worker", "late"):
+    for name in ("worker", "late", "queue"):
         agent.wait(name, "handled", 32)
         agent.wait_for(name, "problem", lambda problem: not problem)
         agent.do("stop", name)
@@ -368,6 +428,8 @@ SCENARIOS = {
     3: [
         a_queue_worker_that_knows_only_the_name_leaves_a_silent_node,
         clients_use_the_node_in_their_zone_while_they_can_reach_it,
+        a_frozen_node_delays_its_zone_once_and_no_other_zone,
+        no_client_looks_healthy_during_an_outage,
         clients_name_a_shard_without_a_quorum,
         clients_leave_a_silent_node,
         clients_of_one_name_leave_a_node_that_is_cut_off,

@@ -27,6 +27,8 @@ class ThalwegError(Exception):
         self._retry_after = 0.0
         #: The address to which the node has sent the client.
         self._redirect = ""
+        #: The node only asks the client to reconnect.
+        self._is_planned = False
 
 
 class InvalidRequestError(ThalwegError):
@@ -159,7 +161,8 @@ def is_about_certificate(error: ThalwegError) -> bool:
 
 def log_level(error: ThalwegError) -> int:
     """The level for a call that is made again. A refusal is either outdated, or raised soon."""
-    return logging.WARNING if is_transient(error) or is_about_certificate(error) else logging.INFO
+    is_fault = (is_transient(error) and not error._is_planned) or is_about_certificate(error)
+    return logging.WARNING if is_fault else logging.INFO
 
 
 def may_be_outdated(error: ThalwegError) -> bool:
@@ -214,6 +217,7 @@ def from_end(end: End, address: str) -> ThalwegError:
         applied = info.metadata.get("applied") == "unknown"
         error = from_reason(info.reason, end.message, perhaps_applied=applied, request_id=request_id)
         error._redirect = info.metadata.get("leader_address", "")
+        error._is_planned = "planned" in info.metadata
         if (delay_ms := info.metadata.get("retry_after_ms", "")).isdecimal():
             error._retry_after = min(float(delay_ms) / 1000, _RETRY_AFTER_SECONDS_MAX)
         return error

@@ -11,6 +11,8 @@ from thalweg._proto.groups_pb2 import Heartbeat
 
 # For this long, a problem explains timeouts. It outlasts the move to another node, which has to notice it again.
 _EXPLAINS_SECONDS = 15.0
+# A new call needs seconds to notice a problem again, so the last one is shown for this long, or until records move.
+_CARRIES_SECONDS = 10.0
 
 _log = logging.getLogger("thalweg")
 
@@ -49,6 +51,9 @@ class Monitor:
         self._heartbeat = Heartbeat()
         self._explanation = ""
         self._explains_until = 0.0
+        self._carried = ""
+        self._carried_records = 0
+        self._carried_until = 0.0
 
     def answered(self, node: str) -> None:
         """Notes a response."""
@@ -58,9 +63,19 @@ class Monitor:
     def failed(self, error: ThalwegError) -> None:
         """Notes why a call has ended."""
         self.node = None
-        self._failure = str(error)
-        self._retries += 1
+        if not error._is_planned:
+            self._failure = str(error)
+            self._retries += 1
+        if self._heartbeat.problem:
+            self._carried = self._heartbeat.problem
+            self._carried_records = self.records
+            self._carried_until = time.monotonic() + _CARRIES_SECONDS
         self._heartbeat = Heartbeat(lag_ms=self._heartbeat.lag_ms)
+
+    def closed(self) -> None:
+        """Notes that the last call has ended."""
+        self.node = None
+        self._heartbeat = Heartbeat()
 
     def heartbeat(self, heartbeat: Heartbeat) -> None:
         """Notes what the node reports."""
@@ -83,9 +98,10 @@ class Monitor:
 
     def stats(self, buffered_bytes: int = 0) -> Stats:
         """The snapshot. The node counts the buffered bytes of a group's worker."""
+        is_carried = self.node and self.records == self._carried_records and time.monotonic() < self._carried_until
         return Stats(
             node=self.node,
-            problem=self._failure or self._heartbeat.problem or None,
+            problem=self._failure or self._heartbeat.problem or (self._carried if is_carried else None),
             retries=self._retries,
             records=self.records,
             failures=self.failures,

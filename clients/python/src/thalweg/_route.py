@@ -27,12 +27,16 @@ class Route:
         self._method = method
         self._sends_records = sends_records
         self._redirect = ""
+        #: The endpoint that has redirected. It follows a failure, because the next endpoint may be the failed node.
+        self._origin = ""
         self._redirects_from = 0.0
         self._compresses_from = 0.0
 
     def connect(self, endpoint: str) -> Connection:
         """A connection to this endpoint, or to the node that the previous call was redirected to."""
         now = time.monotonic()
+        if not self._redirect:
+            endpoint, self._origin = self._origin or endpoint, ""
         connection = self._cluster._connect(self._redirect or endpoint, self._method)
         if self._cluster._zone and not self._redirect and now >= self._redirects_from:
             connection.metadata["thalweg-redirect"] = "1"
@@ -53,6 +57,7 @@ class Route:
         if redirect:
             self._redirects_from = time.monotonic() + _REDIRECT_PAUSE_SECONDS
             return _errors.from_reason("UNAVAILABLE", f"cannot use {redirect}, the node in this zone: {error}")
-        if "thalweg-redirect" in connection.metadata:
+        if "thalweg-redirect" in connection.metadata and error._redirect:
             self._redirect = error._redirect
+            self._origin = connection.address
         return None if self._redirect else error

@@ -123,7 +123,7 @@ class Sender:
                 attempts.worked()
             elif not self._closing.is_set():
                 connection.avoid(error)
-                _log.log(_errors.log_level(error), "the producer lost its connection: %s", error)
+                _log.log(_errors.log_level(error), "the producer is reconnecting: %s", error)
             self._closing.wait(attempts.next_pause())
 
     def _make_call(self, call: Call, connection: Connection) -> ThalwegError:

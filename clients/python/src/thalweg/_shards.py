@@ -49,6 +49,8 @@ class Shards:
 
     def may_run(self, lease: Lease) -> bool:
         """Whether handlers may get records of the lease. A shard without a setting has that of its nearest ancestor."""
+        if not self._paused:
+            return lease.is_announced and not self.are_all_paused
         settings = (self._paused[shard] for shard in (lease.shard, *lease.ancestors) if shard in self._paused)
         return lease.is_announced and not next(settings, self.are_all_paused)
 

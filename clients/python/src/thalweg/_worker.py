@@ -453,7 +453,7 @@ class Worker:
             # Each write ends within the timeout of its producer.
             self._waiting.wait_for(lambda: not self._unstored or None)
             self._source.leave()
-            self._source.monitor.node = None
+            self._source.monitor.closed()
         if not self._has_handlers:
             self._awaiter.close()
         self._forget_exit()

@@ -43,6 +43,7 @@ export class Shards {
 
   /** A shard without a setting of its own has that of its nearest ancestor. */
   mayRun(lease: Lease): boolean {
+    if (this.#paused.size === 0) return lease.isAnnounced && !this.areAllPaused;
     const shard = [lease.shard, ...lease.ancestors].find((one) => this.#paused.has(one));
     return lease.isAnnounced && !(shard === undefined ? this.areAllPaused : this.#paused.get(shard));
   }

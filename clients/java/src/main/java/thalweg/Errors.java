@@ -164,6 +164,7 @@ final class Errors {
             boolean perhaps = "unknown".equals(info.get().getMetadataMap().get("applied"));
             ThalwegException error = create(info.get().getReason(), message, perhaps, requestId);
             error.redirect = info.get().getMetadataOrDefault("leader_address", "");
+            error.isPlanned = info.get().containsMetadata("planned");
             String delay = info.get().getMetadataOrDefault("retry_after_ms", "");
             if (delay.matches("[0-9]{1,18}")) {
                 error.retryAfterMillis = Math.min(Long.parseLong(delay), RETRY_AFTER_MILLIS_MAX);

@@ -1,5 +1,6 @@
 package thalweg;
 
+import io.grpc.Metadata;
 import java.lang.System.Logger;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
@@ -15,6 +16,13 @@ final class Monitor {
     /** For this long, a problem explains timeouts. It outlasts the move to another node, which has to notice it. */
     private static final Duration EXPLAINS_FOR = Duration.ofSeconds(15);
 
+    /** A new call needs seconds to notice a problem again. The last one is shown this long, or until records move. */
+    private static final Duration CARRIES_FOR = Duration.ofSeconds(10);
+
+    private record Carried(String problem, long records, long at) {}
+
+    private static final Metadata.Key<String> PROBLEM =
+            Metadata.Key.of("thalweg-problem", Metadata.ASCII_STRING_MARSHALLER);
     private static final Logger LOG = System.getLogger("thalweg");
 
     private final String subject;
@@ -22,6 +30,7 @@ final class Monitor {
     private Optional<String> failure = Optional.empty();
     private Heartbeat heartbeat = Heartbeat.getDefaultInstance();
     private Optional<String> explanation = Optional.empty();
+    private Optional<Carried> carried = Optional.empty();
     private long explainedAt;
     private long retries;
     private long records;
@@ -52,6 +61,11 @@ final class Monitor {
         return message instanceof PutResponse put && put.hasHeartbeat() && note(put.getHeartbeat());
     }
 
+    /** Notes the start of a response. That of a queue names the unavailable shards. */
+    synchronized void receivedHeaders(Metadata headers) {
+        note(heartbeat.toBuilder().setProblem(Optional.ofNullable(headers.get(PROBLEM)).orElse("")).build());
+    }
+
     private boolean note(Heartbeat next) {
         boolean isChange = !next.getProblem().equals(heartbeat.getProblem());
         heartbeat = next;
@@ -68,12 +82,18 @@ final class Monitor {
     }
 
     synchronized void disconnected() {
+        if (!heartbeat.getProblem().isEmpty()) {
+            carried = Optional.of(new Carried(heartbeat.getProblem(), records, System.nanoTime()));
+        }
         node = Optional.empty();
         heartbeat = Heartbeat.newBuilder().setLagMs(heartbeat.getLagMs()).build();
     }
 
     /** Notes why a call has ended. */
     synchronized void failed(ThalwegException error) {
+        if (error.isPlanned) {
+            return;
+        }
         failure = Optional.of(error.getMessage());
         retries++;
     }
@@ -98,6 +118,12 @@ final class Monitor {
         Optional<String> reported = Optional.of(heartbeat.getProblem()).filter(text -> !text.isEmpty());
         long bytes = bufferedBytes + heartbeat.getUnackedBytes();
         Duration lag = Duration.ofMillis(heartbeat.getLagMs());
-        return new Stats(node, failure.or(() -> reported), retries, records, failures, bytes, lag);
+        return new Stats(node, failure.or(() -> reported).or(this::carried), retries, records, failures, bytes, lag);
+    }
+
+    private Optional<String> carried() {
+        return carried.filter(last -> node.isPresent() && last.records() == records)
+                .filter(last -> System.nanoTime() - last.at() < CARRIES_FOR.toNanos())
+                .map(Carried::problem);
     }
 }

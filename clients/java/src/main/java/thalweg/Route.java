@@ -23,16 +23,23 @@ final class Route {
     private boolean mayRedirect;
     private boolean compresses;
 
+    /** The endpoint that has redirected. It follows a failure, because the next endpoint may be the failed node. */
+    private Optional<Endpoint> origin = Optional.empty();
+
+    private Endpoint connected;
+
     Route(Cluster cluster) {
         this.cluster = cluster;
     }
 
     /** This endpoint, or the node that the previous call was redirected to. */
     Endpoint node(Endpoint endpoint) {
-        return redirect.orElse(endpoint);
+        return redirect.or(() -> origin).orElse(endpoint);
     }
 
     ManagedChannel connect(Endpoint node, Monitor monitor) {
+        connected = node;
+        origin = origin.filter(unused -> redirect.isPresent());
         mayRedirect = cluster.traffic.hasZone() && redirect.isEmpty() && System.nanoTime() - redirectsFrom >= 0;
         return cluster.connect(node, monitor, mayRedirect);
     }
@@ -62,6 +69,7 @@ final class Route {
         }
         try {
             redirect = Optional.of(Endpoint.parse(error.redirect));
+            origin = Optional.of(connected);
             return Optional.empty();
         } catch (IllegalArgumentException invalid) {
             return unusable(error.redirect, invalid);

@@ -50,6 +50,9 @@ final class Shards {
 
     /** A shard without a setting of its own has that of its nearest ancestor. */
     boolean mayRun(Lease lease) {
+        if (paused.isEmpty()) {
+            return lease.isAnnounced && !areAllPaused;
+        }
         Optional<Boolean> inherited = lease.ancestors.stream().filter(paused::containsKey).findFirst().map(paused::get);
         return lease.isAnnounced && !paused.getOrDefault(lease.shard, inherited.orElse(areAllPaused));
     }

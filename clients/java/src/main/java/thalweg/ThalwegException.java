@@ -14,6 +14,9 @@ public class ThalwegException extends RuntimeException {
     /** The address to which the node has sent the client. */
     String redirect = "";
 
+    /** The node only asks the client to reconnect. */
+    boolean isPlanned;
+
     /**
      * Whether the TLS settings of this side and the node do not fit. No call works before one of them is changed, but
      * that happens in a running system: certificates are renewed.
