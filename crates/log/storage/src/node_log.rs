@@ -37,6 +37,9 @@ impl NodeLog {
     ) -> Result<(NodeLog, OpenReport), OpenError> {
         let (recovered, report) = recovery::open(options, disk, store, driver)?;
         let shared = Arc::new(Shared::new(recovered));
+        if report.damaged.is_none() {
+            space::refund_start(&shared);
+        }
         space::update_health(&shared);
         let threads = match driver {
             Driver::Threads => Threads::start(&shared).map_err(OpenError::Threads)?,

@@ -16,6 +16,8 @@ pub(crate) mod reserve;
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use thalweg_wal::Wal;
+
 pub(crate) use self::reserve::Reserve;
 use crate::shared::Shared;
 use crate::{Health, StorageError};
@@ -118,11 +120,25 @@ pub(crate) fn claim_for_store(shared: &Shared, bytes: u64) {
     shared.reserve.claim(bytes + bytes / 4 + bytes_to_drop(&shared.reserve) + for_writer);
 }
 
-pub(crate) fn adjust_reserve(shared: &Shared) {
+/// Each start takes a new segment. If that has cut into the reserve, the unused end of the previous segment makes up for
+/// it, so that restarts do not use the reserve up.
+pub(crate) fn refund_start(shared: &Shared) {
+    if shared.options.reserve_file.is_none() || require_free(shared, shared.reserve.bytes()).is_ok() {
+        return;
+    }
+    let shrunk = shared.wal.lock().as_ref().map(Wal::shrink_previous_segment);
+    if let Some(Err(error)) = shrunk {
+        tracing::warn!(%error, "cannot free the unused end of a segment of the write-ahead log");
+    }
+    adjust_reserve(shared, 0);
+}
+
+/// Leaves `writer_bytes` outside the file, because the writer may have claimed them for a segment.
+pub(crate) fn adjust_reserve(shared: &Shared, writer_bytes: u64) {
     // A simulated store is slow to measure, and is not on the disk.
     if shared.options.reserve_file.is_some() {
         let log_bytes = shared.counters.kept_bytes.load(Relaxed) + shared.counters.wal_bytes.load(Relaxed);
-        shared.reserve.adjust(&shared.options, shared.store.bytes_on_disk() + log_bytes);
+        shared.reserve.adjust(&shared.options, shared.store.bytes_on_disk() + log_bytes, writer_bytes);
     }
 }
 

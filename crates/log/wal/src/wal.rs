@@ -16,7 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub use self::errors::{AppendError, FenceError, ReleaseError, SyncError};
-use crate::disk::{Disk, DiskFile, is_disk_full, is_exhausted, lacks_descriptors};
+use crate::disk::{Disk, DiskFile, OpenMode, is_disk_full, is_exhausted, lacks_descriptors};
 use crate::fence_file::FenceFile;
 use crate::format::block::{BLOCK_HEADER_BYTES, BlockHeader, FRAME_HEADER_BYTES, frame_bytes, put_frame_header};
 use crate::format::fence_slot::FenceSlot;
@@ -336,6 +336,16 @@ impl Wal {
     pub fn remove_spares(&mut self, kept: usize) -> io::Result<()> {
         let extra = self.spares.split_off(self.spares.len().min(kept));
         self.files.remove_spares(&extra)
+    }
+
+    /// Frees the disk space behind the last block of the segment before the current one, which nothing will fill any more.
+    /// After a start that has found damage, that space may contain the only copy of a record.
+    pub fn shrink_previous_segment(&self) -> io::Result<()> {
+        let previous = self.segment - 1;
+        let Some(used_bytes) = self.used.get(&previous) else { return Ok(()) };
+        let file = self.files.open(previous, OpenMode::ReadWrite)?;
+        // Some file systems free the blocks only with their next commit.
+        file.set_len(PAGE_BYTES + used_bytes).and_then(|()| file.sync_data())
     }
 
     /// Treats a kept segment like one that damage cut off, see [`Wal::discard_lost`]. Durable when it returns.

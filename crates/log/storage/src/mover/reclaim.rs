@@ -56,7 +56,7 @@ pub(super) fn begin_if_due(shared: &Shared) {
     if passes.running.is_some() || shared.store_outage.is_active() {
         return;
     }
-    space::adjust_reserve(shared);
+    space::adjust_reserve(shared, shared.options.segment_bytes);
     let is_due = shared.store.is_reclaim_due() || space::is_disk_full(shared);
     let wait = if is_due { Duration::ZERO } else { RETRY_INTERVAL };
     if !passes.not_before.map_or(is_due, |time| Instant::now() >= time + wait) {

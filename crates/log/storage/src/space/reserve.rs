@@ -100,14 +100,13 @@ impl Reserve {
     }
 
     /// Adapts the reserve and its file to `stored_bytes`. The record store must not be using space that it has claimed.
-    pub(crate) fn adjust(&self, options: &Options, stored_bytes: u64) {
+    pub(crate) fn adjust(&self, options: &Options, stored_bytes: u64, writer_bytes: u64) {
         let reserve_bytes = options.reserve_bytes.max(stored_bytes / STORED_FRACTION);
         self.bytes.store(reserve_bytes, Relaxed);
         let _resizing = self.resizing.lock();
         let held_bytes = self.measure();
         let Ok(free_bytes) = self.free_bytes() else { return };
-        // A segment that the writer has claimed stays available.
-        let available = free_bytes.saturating_sub(options.segment_bytes + STEP_BYTES).max(held_bytes);
+        let available = free_bytes.saturating_sub(writer_bytes + STEP_BYTES).max(held_bytes);
         let wanted = bytes_to_hold(options.segment_bytes, reserve_bytes, stored_bytes, free_bytes).min(available);
         if wanted - wanted % STEP_BYTES != held_bytes {
             self.resize(wanted - wanted % STEP_BYTES);
@@ -165,15 +164,15 @@ mod tests {
         disk.set_capacity(Some(100 * MIB));
         let reserve = Reserve::new(Arc::new(disk.clone()), &options);
         let free = || [disk.free_bytes(&options.dir), reserve.free_bytes()].map(|bytes| bytes.unwrap() / MIB);
-        reserve.adjust(&options, 0);
+        reserve.adjust(&options, 0, 8 * MIB);
         assert_eq!(free(), [80, 100]);
         disk.set_capacity(Some(20 * MIB));
-        reserve.adjust(&options, 0);
+        reserve.adjust(&options, 0, 8 * MIB);
         assert_eq!(free(), [0, 20]);
         reserve.claim(5 * MIB);
         assert_eq!(free(), [8, 20]);
         disk.set_capacity(Some(100 * MIB));
-        reserve.adjust(&options, 64 * 256 * MIB);
+        reserve.adjust(&options, 64 * 256 * MIB, 8 * MIB);
         assert_eq!((free(), reserve.bytes()), ([60, 100], 64 * MIB));
     }
 }

@@ -199,6 +199,23 @@ fn the_reserve_file_lets_a_log_restart_and_free_space_on_a_disk_that_something_e
     node.put(A, entries(60..61, BYTES));
 }
 
+#[test]
+fn restarts_on_a_full_disk_do_not_use_up_the_reserve() {
+    let file = small_options().dir.with_file_name("reserve");
+    let mut node = Node::with(Options { reserve_file: Some(file.clone()), segment_bytes: 8 * MIB, ..small_options() });
+    node.disk.set_capacity(Some(100 * MIB));
+    node.log.flush().unwrap();
+    node.disk.set_capacity(Some(100 * MIB - node.disk.free_bytes(&node.options.dir).unwrap()));
+    for start in 0..10 {
+        node.put(A, entries(start..start + 1, BYTES));
+        thalweg_storage::claim_space_to_start(Arc::new(node.disk.clone()), &file, 8 * MIB);
+        node = node.crash();
+        assert_eq!(node.report.damaged, None);
+        assert!(node.disk.free_bytes(&node.options.dir).unwrap() < 8 * MIB, "other programs could take a segment");
+    }
+    assert_eq!(read_all(&node.log.group(A), 0, 100_000), entries(0..10, BYTES));
+}
+
 /// Otherwise its syncs would wait for the copies.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the pauses set the speed of the load")]
