@@ -128,6 +128,7 @@ impl Node {
             let identity = self.keeper.get();
             identity.members().find(|member| member.node == node).map(|member| member.peer_address.clone())
         };
-        in_image.or_else(|| known(&self.replica.applied.borrow())).or_else(saved)
+        // After a start, the replica replays addresses that the cluster has left, and that its original may use again.
+        in_image.or_else(saved).or_else(|| known(&self.replica.applied.borrow()))
     }
 }
