@@ -26,3 +26,4 @@ pub(crate) mod propose;
 pub(crate) mod round;
 pub(crate) mod scope;
 pub(crate) mod upgrade;
+mod zones;

@@ -81,9 +81,14 @@ impl<'a> Snapshot<'a> {
         }
         let (balancing, waiting_for) = self.balancing(history);
         let plan = Layout::new(self.nodes.clone(), shards).plan(balancing, with_leaders, seed);
+        let mut obstacles = Vec::from_iter(plan.obstacles.iter().map(|obstacle| self.explain(*obstacle)));
+        if waiting_for.is_none() && plan.changes.is_empty() && self.catalog.unsettled_shards().next().is_none() {
+            obstacles.extend(self.unrelieved_disks());
+        }
         let findings = Findings {
             waiting_for,
-            obstacles: plan.obstacles.iter().map(|obstacle| self.explain(*obstacle)).collect(),
+            obstacles,
+            zone_warnings: super::zones::warnings(self.catalog),
             failed: plan.failed.iter().map(|(shard, node)| (places[*shard].1.group, self.ids[*node])).collect(),
         };
         let mut changes =

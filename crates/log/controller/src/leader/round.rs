@@ -12,7 +12,8 @@ use thalweg_catalog::{
     Catalog, Command, Node, NodeChange, NodeState, Reshard, ReshardPhase, Shard, Step, Stream, StreamStatus, create,
     placement, reshard, rollback, scale,
 };
-use thalweg_types::{NodeId, UnixMillis};
+use thalweg_raft::Fitness;
+use thalweg_types::{GroupId, NodeId, UnixMillis};
 
 use super::hub::ClusterView;
 use super::placement::history::MoveHistory;
@@ -248,8 +249,11 @@ fn controller_voters(input: &RoundInput<'_>) -> Option<Command> {
         input.view.connected.contains(&node)
     });
     let known = voters.iter().all(|voter| catalog.node(*voter).is_some());
-    let differs = voters != catalog.controller_voters();
-    (known && differs && !voters.is_empty()).then_some(Command::SetControllerVoters { voters })
+    let is_healthy =
+        |node| input.view.connected.contains(&node) && (input.fitness)(node, GroupId::CONTROLLER) == Fitness::Fit;
+    let needs_change = voters != catalog.controller_voters();
+    let voters = if needs_change { voters } else { super::zones::spread_voters(catalog, is_healthy)? };
+    (known && !voters.is_empty()).then_some(Command::SetControllerVoters { voters })
 }
 
 #[cfg(test)]

@@ -120,7 +120,11 @@ impl ClusterService for ClusterApi {
             reported.extend(of_node.iter().map(|problem| problem.present(*node, &permit)));
         }
         let warnings = reported.iter().filter(|problem| problem.is_warning);
-        let warnings = warnings.map(|warning| format!("node {}: {}", warning.node_id, warning.text));
+        let warnings = warnings.map(|warning| match warning.topic() {
+            // The controller's leader reports these for the whole cluster.
+            crate::Topic::Placement => warning.text.clone(),
+            _ => format!("node {}: {}", warning.node_id, warning.text),
+        });
         let age_ms = image.catalog.cluster().map_or(0, |it| self.mutator.node.now().0.saturating_sub(it.formed_at.0));
         let warnings = warnings.chain(upgrade_warning(image.catalog.feature_level(), age_ms)).collect();
         let node = |known: &thalweg_catalog::Node| {

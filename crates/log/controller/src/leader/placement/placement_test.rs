@@ -107,3 +107,16 @@ fn a_new_group_has_a_connected_majority_and_leader_although_half_of_the_nodes_ar
     catalog.apply(&commands[0]).unwrap();
     assert!(catalog.shards().all(|(_, shard)| shard.replicas[..2].iter().all(|node| node.0 <= 2)));
 }
+
+#[test]
+fn a_full_disk_that_nothing_relieves_is_explained() {
+    let catalog = with_orders(3, 1);
+    let mut view = all_well(&catalog);
+    let disk = DiskUsage { total_bytes: 1_000 * MB, replica_bytes: 700 * MB, ..DiskUsage::default() };
+    view.usage
+        .entry(NodeId(2))
+        .or_default()
+        .apply(Some(disk), &[ReplicaUsage { group: 1, bytes: 700 * MB, applied: 9 }]);
+    let found = Vec::from_iter(Snapshot::new(&catalog, &view, &all_fit).unrelieved_disks().map(|(_, it)| it.text));
+    assert!(matches!(&found[..], [text] if text.contains("node 2, because no other node can take them")), "{found:?}");
+}

@@ -26,6 +26,7 @@ const PAUSED: &str = "balancing is paused, so disks may fill unevenly. Resume it
 pub(crate) struct Findings {
     pub(crate) waiting_for: Option<&'static str>,
     pub(crate) obstacles: Vec<(Severity, MoveObstacle)>,
+    pub(crate) zone_warnings: Vec<String>,
     pub(crate) failed: Vec<TransferId>,
 }
 
@@ -58,7 +59,8 @@ impl PlacementStatus {
         });
         let obstacles = findings.obstacles.iter().map(|(severity, obstacle)| (*severity, obstacle.text.clone()));
         let paused = is_paused.then(|| (Severity::Warning, PAUSED.to_owned()));
-        self.problems.set_with_severity(Topic::Placement, obstacles.chain(paused));
+        let zones = findings.zone_warnings.iter().map(|text| (Severity::Warning, text.clone()));
+        self.problems.set_with_severity(Topic::Placement, obstacles.chain(paused).chain(zones));
         *latest = Latest { findings, since };
     }
 }
@@ -104,6 +106,22 @@ impl Snapshot<'_> {
             Cause::NoMemory | Cause::NoSpace => Severity::Error,
         };
         (severity, MoveObstacle { node_id: node.map(|node| self.ids[node].0), text: format!("{what}, because {why}") })
+    }
+
+    /// Why full disks keep their replicas, given that nothing is moving.
+    pub(super) fn unrelieved_disks(&self) -> impl Iterator<Item = (Severity, MoveObstacle)> {
+        let why = match self.catalog.movement().balancing_paused {
+            true => "balancing is paused",
+            false => {
+                "no other node can take them without filling up or weakening the zone spread. Add a node to its zone"
+            }
+        };
+        let is_full =
+            |id: &NodeId| self.view.disk(*id).is_some_and(|disk| disk.room_bytes == 0 && disk.replica_bytes > 0);
+        self.catalog.active_nodes().map(|node| node.id).filter(is_full).map(move |id| {
+            let text = format!("replicas stay on the full disk of node {id}, because {why}");
+            (Severity::Warning, MoveObstacle { node_id: Some(id.0), text })
+        })
     }
 
     fn unfit_nodes(&self) -> String {
