@@ -336,7 +336,9 @@ fn of_wire(error: &WireError) -> Diagnosis {
         Reason::LimitExceeded | Reason::OutOfOrder | Reason::TooOld => (Exit::Conflict, None),
         Reason::AlreadySubscribed | Reason::TakenOver => (Exit::Conflict, None),
         Reason::Throttled => (Exit::Unavailable, Some("try again in a moment, or reduce the request rate")),
-        Reason::DiskFull => (Exit::Unavailable, Some("free up space on that node's disk; reads still work")),
+        Reason::DiskFull => {
+            (Exit::Unavailable, Some("`thalweg status` names the node and the remedy; reads still work"))
+        }
         Reason::NotLeader | Reason::Unavailable => {
             (Exit::Unavailable, Some("`thalweg admin nodes` shows the state of the nodes; try again in a moment"))
         }

@@ -45,13 +45,13 @@ impl ClusterDescription {
         }
         let mut problems: Vec<_> = of_nodes.collect();
         let outlook = match do_links_work {
-            true => "Replicas on running nodes catch up automatically",
+            true => "Replicas on running nodes catch up automatically, unless their disk is full or failing",
             false => "A replica cannot keep up while its link to the leader is broken or slow",
         };
         // On one node, no shard can have the three replicas that streams get by default.
         if let Some(shards) = self.under_replicated_shards.filter(|shards| *shards > 0 && nodes().count() > 1) {
             problems.push(format!(
-                "replicas are missing in {shards} shard{}. {outlook}; `thalweg stream check` lists the shards",
+                "replicas are missing in {shards} shard{}. {outlook}; `thalweg stream check` lists the streams",
                 if shards == 1 { "" } else { "s" }
             ));
         }
@@ -77,6 +77,9 @@ fn absence(node: &NodeDescription, successors: &[NodeDescription]) -> Option<Str
         });
     }
     match (state, connected) {
+        (NodeState::Dead, _) if node.replica_count == 0 => {
+            Some(format!("node {id} is dead, and has no replicas left. Restart it, or run `thalweg admin remove {id}`"))
+        }
         (NodeState::Dead, _) => Some(format!(
             "node {id} has been out of contact for too long, so the cluster rebuilds its replicas on other nodes. \
              Restart the node or, if its disk is lost, run `thalweg admin remove {id}`"

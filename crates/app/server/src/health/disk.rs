@@ -21,6 +21,8 @@ use crate::wiring::rest_after;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const NEARLY_FULL_PERCENT: u64 = 90;
+/// While the log copies kept segments, their records take space twice, for less than this time.
+const COPY_TIME_MAX: Duration = Duration::from_secs(60);
 /// A node with less data has ample room with this much, however full other programs have made the disk.
 const AMPLE_BYTES: u64 = 16 << 30;
 /// In a smaller store, fixed costs would pass for the overhead per byte.
@@ -49,11 +51,12 @@ pub(crate) fn watch(core: &Core, seconds_left: watch::Sender<f64>) -> impl Futur
     };
     async move {
         let mut repairs = Repairs::default();
+        let mut shortage = Shortage::default();
         let mut reported = None;
         loop {
             let began = Instant::now();
             let stats = groups.node_log().stats();
-            warn(Topic::DiskSpace, &[nearly_full(&stats)]);
+            warn(Topic::DiskSpace, &[shortage.warning(&stats, began)]);
             warn(Topic::DiskDamage, &[repairs.warning(groups.repair_counts().repaired, began)]);
             let logs = host.logs().await;
             let catalog = Arc::clone(&catalog.borrow());
@@ -68,6 +71,23 @@ pub(crate) fn watch(core: &Core, seconds_left: watch::Sender<f64>) -> impl Futur
             warn(Topic::DiskForecast, &[reported.and_then(full_soon), oversized]);
             sleep(CHECK_INTERVAL.max(rest_after(began.elapsed()))).await;
         }
+    }
+}
+
+/// Since when the disk has been nearly full.
+#[derive(Default)]
+struct Shortage {
+    since: Option<Instant>,
+}
+
+impl Shortage {
+    /// Withholds the warning for as long as a running copy could explain it.
+    fn warning(&mut self, stats: &Stats, now: Instant) -> Option<String> {
+        let warning = nearly_full(stats);
+        self.since = warning.as_ref().map(|_| self.since.unwrap_or(now));
+        let after_copy = Stats { free_bytes: stats.free_bytes + stats.kept_bytes, ..stats.clone() };
+        let is_certain = now - self.since? >= COPY_TIME_MAX || nearly_full(&after_copy).is_some();
+        warning.filter(|_| is_certain)
     }
 }
 
@@ -203,6 +223,16 @@ mod tests {
             [warning(4_000, 160, 1), warning(100, 11, 89), warning(100, 0, 99), warning(0, 0, 1)],
             [const { None }; 4]
         );
+    }
+
+    #[test]
+    fn a_shortage_that_a_copy_may_cause_is_reported_once_it_lasts() {
+        let stats = |kept_bytes| Stats { disk_bytes: 100, free_bytes: 8, kept_bytes, ..Stats::default() };
+        let mut shortage = Shortage::default();
+        let start = Instant::now();
+        assert!(shortage.warning(&stats(1), start).is_some());
+        assert!(shortage.warning(&stats(20), start).is_none());
+        assert!(shortage.warning(&stats(20), start + COPY_TIME_MAX).is_some());
     }
 
     #[test]

@@ -74,12 +74,12 @@ impl Records {
         self.lifetimes.iter().copied().filter(is_in_effect).fold(f64::INFINITY, f64::min)
     }
 
-    /// Bytes per second. A load that has ended in the first half of the window does not count.
+    /// Bytes per second. A load that has ended in the first half of the window does not count, unless it has resumed.
     fn rate(&self, window: f64) -> f64 {
         let known = self.spans.iter().filter(|span| span.bytes > 0.0);
         let window = known.map(|span| span.oldest).fold(0.0, f64::max).min(window);
         let mean = |period: f64| self.bytes_younger_than(period) / period;
-        if window < WINDOW_MIN { 0.0 } else { mean(window).min(mean(window / 2.0)) }
+        if window < WINDOW_MIN { 0.0 } else { mean(window).min(mean(window / 2.0).max(mean(window / 16.0))) }
     }
 
     /// Adds by how many bytes the records will have grown at each of the rising `times`.
@@ -144,6 +144,14 @@ mod tests {
     #[test]
     fn records_that_are_not_tiered_in_time_count_until_they_expire() {
         assert_eq!(days(&[written(DAY, 0.0, &[HOUR, 30.0 * DAY])]), Some(9.0));
+    }
+
+    #[test]
+    fn a_load_that_resumes_counts_with_its_earlier_records() {
+        let mut records = written(320.0, 180.0, &[DAY]);
+        assert_eq!(records.rate(HOUR), 0.0);
+        records.spans.extend(written(20.0, 0.0, &[DAY]).spans);
+        assert!((records.rate(HOUR) - 0.5).abs() < 0.01);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use thalweg_controller::{Problems, Topic};
 use thalweg_input::size;
 use thalweg_shard::ShardHost;
-use thalweg_storage::{Health, NodeLog};
+use thalweg_storage::{Health, NodeLog, Stats};
 use tokio::time::{Instant, sleep};
 
 use super::checks::Checks;
@@ -25,6 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 struct Sample {
     health: Health,
+    can_trim_help: bool,
     store_refusal: Option<String>,
     store_damage: Option<String>,
     /// Counted only by the controller's leader, so that the cluster reports them once.
@@ -47,6 +48,7 @@ pub(crate) async fn watch(log: NodeLog, host: ShardHost, checks: Checks, problem
         let store_refusal = log.store_refusal().borrow().clone();
         let sample = Sample {
             health,
+            can_trim_help: can_trim_help(&log.stats()),
             store_refusal,
             store_damage: log.store_damage(),
             shards_without_leader: if checks.leads_controller() { checks.shards_without_leader() } else { 0 },
@@ -63,7 +65,7 @@ impl Outages {
         self.leaderless_since = (sample.shards_without_leader > 0).then(|| self.leaderless_since.unwrap_or(now));
         let has_lasted = |since: Instant| now.duration_since(since) >= PATIENCE;
         let problems = [
-            refusal(&sample.health),
+            refusal(sample),
             sample.store_refusal.as_ref().map(|why| {
                 format!("the record store is rejecting writes, and the write-ahead log is filling up: {why}")
             }),
@@ -75,13 +77,24 @@ impl Outages {
     }
 }
 
-fn refusal(health: &Health) -> Option<String> {
-    match health {
+/// Whether deleting all records could restore the reserve. The log always keeps its current segment.
+fn can_trim_help(stats: &Stats) -> bool {
+    let closed_segment_bytes = stats.wal_bytes - stats.wal_bytes % stats.segment_bytes.max(1);
+    stats.free_bytes + stats.store_bytes + closed_segment_bytes >= stats.reserve_bytes
+}
+
+fn refusal(sample: &Sample) -> Option<String> {
+    let remedy = match sample.can_trim_help {
+        true => {
+            "add a node, or free space with `thalweg stream trim` or `thalweg stream delete`. `thalweg stream ls` shows the sizes"
+        }
+        false => "remove other files from it, or lower `reserve_bytes`. Deleting records would not free enough",
+    };
+    match &sample.health {
         Health::Ok => None,
         Health::DiskFull { need_bytes, .. } => Some(format!(
             "the disk is full, so this node accepts no records: free space is below the reserve of {}. Enlarge the \
-             disk, or free space with `thalweg stream trim` or `thalweg stream delete`. `thalweg stream ls` shows \
-             the sizes. If they are small, remove other files from the disk, or lower `reserve_bytes`",
+             disk, or {remedy}",
             size::format(*need_bytes)
         )),
         Health::LogFull { reason } => Some(format!(
@@ -118,6 +131,7 @@ mod tests {
 
     const WELL: Sample = Sample {
         health: Health::Ok,
+        can_trim_help: true,
         store_refusal: None,
         store_damage: None,
         shards_without_leader: 0,
@@ -138,6 +152,17 @@ mod tests {
         assert!(after(&[full(5)]).starts_with("the disk is full") && after(&[full(5)]).contains("256.00 MiB"));
         assert_eq!(after(&[full(5)]), after(&[full(6)]));
         assert_eq!(after(&[full(5), WELL]), "");
+    }
+
+    #[test]
+    fn trimming_is_advised_only_if_it_can_free_enough() {
+        let advises_trim = |store_bytes, wal_bytes| {
+            let stats = Stats { free_bytes: 200, reserve_bytes: 256, segment_bytes: 64, ..Stats::default() };
+            let can_trim_help = can_trim_help(&Stats { store_bytes, wal_bytes, ..stats });
+            let health = Health::DiskFull { free_bytes: 200, need_bytes: 256 };
+            after(&[Sample { health, can_trim_help, ..WELL }]).contains("stream trim")
+        };
+        assert_eq!([advises_trim(1, 60), advises_trim(1, 70), advises_trim(60, 1)], [false, true, true]);
     }
 
     #[test]
