@@ -8,6 +8,7 @@ mod drain;
 pub(crate) mod encryption;
 mod events;
 mod recover;
+mod remove;
 mod rolled_back;
 pub(crate) mod take_over;
 
@@ -43,7 +44,7 @@ pub(crate) enum AdminCommand {
     /// Move all leaders and replicas off nodes without failed writes, and wait until that is done
     Drain(drain::DrainArgs),
     /// Remove a node permanently; its replicas are rebuilt on other nodes
-    Remove(RemoveArgs),
+    Remove(remove::RemoveArgs),
     /// Recover the cluster after the permanent loss of a majority of its nodes
     Recover(recover::RecoverArgs),
     /// Replace all open shards after the disks of all nodes were rolled back to a snapshot
@@ -82,19 +83,6 @@ pub(crate) struct NodesArgs {
     connect: ConnectArgs,
     #[command(flatten)]
     output: OutputArgs,
-}
-
-/// Arguments of `thalweg admin remove`.
-#[derive(Args, Debug)]
-pub(crate) struct RemoveArgs {
-    /// The node ID, which cannot be reused afterwards
-    #[arg(value_parser = names::node)]
-    node: u64,
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
-    #[command(flatten)]
-    connect: ConnectArgs,
 }
 
 /// Arguments of `thalweg admin confirm-move`.
@@ -147,7 +135,7 @@ pub(crate) async fn run(command: AdminCommand) -> anyhow::Result<()> {
         AdminCommand::Nodes(args) => nodes(args).await,
         AdminCommand::Balancing(command) => balancing::run(command).await,
         AdminCommand::Drain(args) => drain::run(args).await,
-        AdminCommand::Remove(args) => remove(args).await,
+        AdminCommand::Remove(args) => remove::run(args).await,
         AdminCommand::Recover(args) => recover::run(args).await,
         AdminCommand::RolledBack(args) => rolled_back::run(args).await,
         AdminCommand::ConfirmMove(args) => confirm_move(args).await,
@@ -221,7 +209,13 @@ fn lost_majority(cluster: &ClusterDescription) -> Option<String> {
 
 fn cells(node: &NodeDescription, cluster: &ClusterDescription, usage: &Balancing) -> Vec<String> {
     let disk = usage.disks.iter().find(|disk| disk.node_id == node.id.0);
-    let state = if node.connected { state(node.state).to_owned() } else { format!("{}, silent", state(node.state)) };
+    let is_drained = node.state == NodeState::Draining && node.replica_count == 0 && !node.controller_voter;
+    let remark = match (node.connected, is_drained) {
+        (false, _) => ", silent",
+        (true, true) => ", done",
+        (true, false) => "",
+    };
+    let state = format!("{}{remark}", state(node.state));
     vec![
         node.id.to_string(),
         state,
@@ -277,15 +271,6 @@ fn state(state: NodeState) -> &'static str {
         NodeState::Dead => "dead",
         NodeState::Removed => "removed",
     }
-}
-
-async fn remove(args: RemoveArgs) -> anyhow::Result<()> {
-    thalweg_cli::confirm::by_name("remove node", &args.node.to_string(), args.yes)?;
-    let connection = args.connect.open()?;
-    let doing = format!("removing node {} and rebuilding its replicas on other nodes", args.node);
-    connection.change(doing, NODES_COMMAND, connection.cluster().remove(NodeId(args.node))).await?;
-    tell(&format!("removed node {}; its replicas are being rebuilt on other nodes", args.node));
-    Ok(())
 }
 
 async fn confirm_move(args: ConfirmMoveArgs) -> anyhow::Result<()> {

@@ -17,9 +17,9 @@ use crate::names::NodeArg;
 use crate::output::{print_facts, tell};
 
 /// Interval between two checks of a drain's progress.
-const DRAIN_POLL: Duration = Duration::from_millis(500);
+pub(super) const DRAIN_POLL: Duration = Duration::from_millis(500);
 /// How long `drain` waits if neither `--wait` nor `--timeout` is given.
-const DRAIN_WAIT_DEFAULT: Duration = Duration::from_secs(600);
+pub(super) const DRAIN_WAIT_DEFAULT: Duration = Duration::from_secs(600);
 
 /// Arguments of `thalweg admin drain`.
 #[derive(Args, Debug)]
@@ -115,7 +115,7 @@ async fn find(connection: &Connection, args: &DrainArgs) -> anyhow::Result<Vec<N
 }
 
 /// Why the drain of a node cannot proceed.
-async fn obstacles(client: &Client, node: NodeId) -> Vec<String> {
+pub(super) async fn obstacles(client: &Client, node: NodeId) -> Vec<String> {
     let all = balancing::describe_if_available(client).await.obstacles;
     all.into_iter().filter(|obstacle| obstacle.node_id == Some(node.0)).map(|obstacle| obstacle.text).collect()
 }
