@@ -4,7 +4,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::support::api::{shard_id, text};
-use crate::support::{Api, PATIENCE, Refusal, arn, main_cluster};
+use crate::support::{Api, Cluster, PATIENCE, Refusal, Shape, arn, main_cluster};
 
 async fn apis() -> [Api; 3] {
     let cluster = main_cluster();
@@ -64,7 +64,9 @@ async fn children_of_a_split_through_one_node_are_there_at_once_at_the_others() 
 
 #[tokio::test]
 async fn a_flood_of_wrong_names_is_refused_and_costs_the_controller_little() {
-    let api = Api::to(main_cluster(), 1).await;
+    // All nodes of a test cluster share two threads, so the flood would starve the other tests of the shared one.
+    let cluster = Cluster::start(Shape { name: "flooded", nodes: 3, ..Shape::default() });
+    let api = Api::to(&cluster, 1).await;
     let begun = Instant::now();
     let flood = (0..2_000).map(|number| {
         let api = api.clone();
