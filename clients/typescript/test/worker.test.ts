@@ -133,16 +133,18 @@ test("workers share the stream, and each key stays in order while the stream is 
     const { members } = await groups.describe(stream, "readers");
     return members.length === 2 && members.every((member) => member.shards.length === 2);
   });
-  await cluster.streams().scale(stream, 2);
+  // After the merges, one worker may briefly have both shards.
   put(10);
-  await eventually(() => count() === 800);
+  await eventually(() => handledBy.two > 0);
+  await cluster.streams().scale(stream, 2);
+  put(20);
+  await eventually(() => count() === 1200);
   one.stop();
   two.stop();
   await Promise.all(running);
   // On a busy machine a shard may be lost and come again; what counts is the first delivery.
-  const expected = Array.from({ length: 20 }, (_, number) => number);
+  const expected = Array.from({ length: 30 }, (_, number) => number);
   for (const numbers of seen.values()) assert.deepEqual([...new Set(numbers)], expected);
-  assert.ok(handledBy.two > 0);
 });
 
 test("a handler that fails ends the run, and its record is delivered again", async () => {
