@@ -54,14 +54,37 @@ def test_a_client_decodes_what_it_fetches(cluster, name):
     assert printed(client(name, "read", cluster.servers, topic.name, topic.name, "1000")) == written
 
 
-def test_json_arrives_compressed(topic):
+def fetched_share(cluster, rack=""):
+    """The bytes that librdkafka receives per byte of JSON."""
+    topic = Topic(cluster, settings={"client.rack": rack}).create()
     written = topic.write(orders(3_000))
     reports = []
     with topic.consumer(settings={"statistics.interval.ms": 50, "stats_cb": reports.append}) as consumer:
         consumer.assign(topic.each_partition())
         assert sorted(map(record_of, take(consumer, len(written)))) == sorted(written)
         eventually(lambda: consumer.poll(0.1) is None and reports and json.loads(reports[-1])["rxmsgs"] == len(written))
-    assert json.loads(reports[-1])["rx_bytes"] < sum(len(record.value) for record in written) / 6
+    return json.loads(reports[-1])["rx_bytes"] / sum(len(record.value) for record in written)
+
+
+def test_json_arrives_compressed_unless_it_stays_in_its_zone(zones):
+    assert fetched_share(zones) < 1 / 3
+    assert fetched_share(zones, "zone-1") > 1
+
+
+def test_the_operator_can_choose_a_stronger_codec_for_all_consumers(tmp_path):
+    with closing(Zones(tmp_path, 1, kafka_fetch_compression="zstd")) as node:
+        assert fetched_share(node, "zone-1") < 1 / 6
+
+
+def test_a_zone_without_nodes_is_logged_once(tmp_path):
+    with closing(Zones(tmp_path, 1)) as node:
+        topic = Topic(node, 1, settings={"client.rack": "Zone-1"}).create(shards=1)
+        written = topic.write(orders(1))
+        assert topic.read() == written
+        for zone in ("zone-1", "zone1", "zone1"):
+            node.records(topic.name, "--zone", zone)
+        eventually(lambda: node.has_logged("zone1", "zone-1") and node.has_logged("Zone-1", "zone-1"))
+        assert node.log().count("no node is in a client's zone") == 2
 
 
 @pytest.mark.parametrize("policy", ["delete", "compact"])

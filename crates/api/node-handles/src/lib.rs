@@ -3,6 +3,7 @@
 //! The server makes one [`NodeHandles`] and gives a clone to plain records, consumer groups, jobs, queues and functions.
 //! So these crates need neither the controller nor each other to reach their node.
 
+pub mod compression;
 mod leading;
 mod zone;
 

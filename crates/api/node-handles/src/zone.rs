@@ -2,16 +2,23 @@
 //!
 //! Holds: only the called node counts a call's bytes, in both directions, so the sum over all nodes has each byte once.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
+use thalweg_catalog::Catalog;
 use thalweg_client::Client;
 use thalweg_client::internal::{META_PLANNED, with_nearby_reads};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::zone::ZONE_HEADER;
 use tonic::Request;
+
+/// Clients choose these names, so a node logs only so many, and only their beginning.
+const UNKNOWN_ZONES_MAX: usize = 64;
+const UNKNOWN_ZONE_CHARS_MAX: usize = 64;
 
 /// How the zone of its caller affects a long call.
 #[derive(Clone)]
@@ -63,6 +70,7 @@ pub struct CrossZoneBytes {
     zone: String,
     received: [AtomicU64; 3],
     sent: [AtomicU64; 3],
+    unknown_zones: Mutex<BTreeSet<String>>,
 }
 
 impl CrossZoneBytes {
@@ -87,6 +95,23 @@ impl CrossZoneBytes {
     /// As [`Self::count`], for a client.
     pub fn count_client(&self, zone: &str, received_bytes: usize, sent_bytes: usize) {
         self.count(Traffic::Client, zone, received_bytes, sent_bytes);
+    }
+
+    /// Logs once that no node is in a client's zone. A misspelled zone would otherwise show only in the network bill.
+    pub fn warn_if_unknown(&self, zone: &str, catalog: &Catalog) {
+        let known = || catalog.nodes().map(|node| node.zone.as_str()).chain([self.zone()]);
+        if self.zone.is_empty() || zone.is_empty() || known().any(|known| known == zone) {
+            return;
+        }
+        let zone = String::from_iter(zone.chars().take(UNKNOWN_ZONE_CHARS_MAX));
+        let mut logged = self.unknown_zones.lock();
+        if logged.len() < UNKNOWN_ZONES_MAX && logged.insert(zone.clone()) {
+            tracing::warn!(
+                zone,
+                known = ?BTreeSet::from_iter(known()),
+                "no node is in a client's zone, so its reads cross zones: check its `zone` or `client.rack`"
+            );
+        }
     }
 
     /// The bytes so far, by the name of their direction.

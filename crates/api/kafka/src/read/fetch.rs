@@ -34,6 +34,7 @@ use super::Topic;
 use crate::connection::Session;
 use crate::failure::{Code, Result};
 use crate::metadata::broker_id;
+use crate::wire::codecs::Codec;
 use bookmarks::{Bookmark, Cursor};
 use call::Source;
 use compression::Compressor;
@@ -65,6 +66,7 @@ impl Session {
         let names = request.topics.iter().map(|topic| topic.topic.as_str());
         let catalog = timeout(wait, self.catalog_with(names)).await.unwrap_or_else(|_| self.catalog());
         let mut wanted = Vec::new();
+        self.front.parts.node.cross_zone.warn_if_unknown(&request.rack_id, &catalog);
         let rack = Rack::new(&request.rack_id, self.front.parts.id, &*(self.front.parts.cluster)());
         let mut plans = Vec::new();
         let mut quotas = ReadQuotas::default();
@@ -90,6 +92,8 @@ impl Session {
                 }));
             }
         }
+        // Traffic within a zone is fast and free, so it is compressed only if the operator has chosen a codec.
+        let codecs = if rack.is_local() { &[] } else { self.fetcher.codecs };
         let reader = Arc::new(Reader { front: self.front.clone(), rack, expects_newest: wait.is_zero() });
         let source: Source = Arc::new(move |question| shard::ask(reader.clone(), question).boxed());
         let max_bytes = (request.max_bytes.max(1) as usize).min(ANSWER_BYTES_MAX);
@@ -102,7 +106,7 @@ impl Session {
         };
         self.held.answer = Some(self.fetcher.fetch(&source, &self.shares.fetches, &mut wanted, limits).await);
         self.pause = quotas.settle(&self.meter, &mut wanted, &mut self.fetcher.bookmarks);
-        self.compress(&plans, &mut wanted).await;
+        self.compress(codecs, &plans, &mut wanted).await;
         let sent_bytes = wanted.iter().map(|one| one.records().len()).sum();
         self.front.parts.node.cross_zone.count_client(&request.rack_id, 0, sent_bytes);
 
@@ -136,12 +140,12 @@ impl Session {
         self.fetcher.redirects.attempt(cursor.key, cursor.offset, Instant::now()).then_some(node)
     }
 
-    async fn compress(&self, plans: &[Result<Plan>], wanted: &mut [Wanted]) {
+    async fn compress(&self, codecs: &[Codec], plans: &[Result<Plan>], wanted: &mut [Wanted]) {
         let mut compressor = Compressor::default();
         for plan in plans {
             let Ok(Plan::Read(topic, at)) = plan else { continue };
             let of_topic = topic.stream.settings.kafka.values.get("compression.type").map(String::as_str);
-            let codec = self.front.parts.fetch_compression.codec(self.fetcher.codecs, self.version, of_topic);
+            let codec = self.front.parts.fetch_compression.codec(codecs, self.version, of_topic);
             if let (Some(codec), Ok(records)) = (codec, &mut wanted[*at].outcome) {
                 compressor.compress(records, codec).await;
             }

@@ -7,6 +7,7 @@ use std::io::{self, Read, Write};
 
 use bytes::Buf;
 use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
+use thalweg_node_handles::compression;
 use thalweg_types::compression::{Effort, with_frame};
 use thalweg_types::limits::BATCH_BYTES_MAX;
 
@@ -17,14 +18,6 @@ pub(super) const UNPACKED_BYTES_MAX: usize = BATCH_BYTES_MAX;
 const ZSTD_WINDOW_BITS_MAX: u32 = 24;
 /// Java frames Snappy in blocks, behind this and two versions.
 const SNAPPY_FRAMED: &[u8] = b"\x82SNAPPY\0";
-/// Fewer bytes are not worth packing.
-const PACKED_BYTES_MIN: usize = 256;
-/// Records of several times this size are packed only if a sample shrinks.
-const SAMPLE_BYTES: usize = 8 * 1024;
-/// Packing has to save at least one part in this many.
-const SAVING_MIN_PART: usize = 8;
-/// Level 1 has only fixed codes, and leaves much more of JSON.
-const GZIP_LEVEL: u32 = 2;
 
 /// A codec for responses, with its number in the attributes of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,28 +29,17 @@ pub(crate) enum Codec {
 
 /// `None` if packing saves little.
 pub(super) fn pack(codec: Codec, records: &[u8]) -> Option<Vec<u8>> {
-    if records.len() < PACKED_BYTES_MIN {
-        return None;
-    }
-    if records.len() > 4 * SAMPLE_BYTES {
-        pack(codec, &records[records.len() / 2..][..SAMPLE_BYTES])?;
-    }
-    let packed = match codec {
-        Codec::Gzip => {
-            let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::new(GZIP_LEVEL));
-            encoder.write_all(records).ok()?;
-            encoder.finish().ok()?
-        }
+    compression::if_worthwhile(records, |plain| match codec {
+        Codec::Gzip => compression::gzip(plain),
         Codec::Lz4 => {
             // Java's client allocates a buffer of the block size, and librdkafka one of the content size.
-            let frame = FrameInfo::new().block_size(BlockSize::Max64KB).content_size(Some(records.len() as u64));
+            let frame = FrameInfo::new().block_size(BlockSize::Max64KB).content_size(Some(plain.len() as u64));
             let mut encoder = FrameEncoder::with_frame_info(frame, Vec::new());
-            encoder.write_all(records).ok()?;
-            encoder.finish().ok()?
+            encoder.write_all(plain).ok()?;
+            encoder.finish().ok()
         }
-        Codec::Zstd => with_frame(records, Effort::Full, <[u8]>::to_vec)?,
-    };
-    (packed.len() + records.len() / SAVING_MIN_PART < records.len()).then_some(packed)
+        Codec::Zstd => with_frame(plain, Effort::Full, <[u8]>::to_vec),
+    })
 }
 
 pub(super) fn unpack(codec: i16, packed: &[u8]) -> Result<Cow<'_, [u8]>> {

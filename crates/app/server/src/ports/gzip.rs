@@ -6,7 +6,7 @@
 //! Holds: services and access control see only plain messages. A request is decompressed when its service reads it, to at
 //! most [`MESSAGE_BYTES_MAX`], and its connection is charged for that memory first.
 
-use std::io::{Read, Write};
+use std::io::Read;
 use std::sync::Arc;
 
 use axum::Router;
@@ -15,14 +15,13 @@ use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use bytes::{Buf, BytesMut};
-use flate2::Compression;
 use flate2::bufread::GzDecoder;
-use flate2::write::GzEncoder;
 use futures::{TryStreamExt, stream};
 use http::HeaderValue;
 use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Frame;
 use parking_lot::Mutex;
+use thalweg_node_handles::compression;
 use thalweg_proto::errors::{Reason, WireError};
 use tonic::Status;
 
@@ -37,13 +36,8 @@ const ENCODING_HEADER: &str = "grpc-encoding";
 const COMPRESSED_FLAG: u8 = 1;
 /// The largest message that a service accepts.
 const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
-const COMPRESSED_BYTES_MIN: usize = 512;
-/// A large message is compressed only if a sample of this size shrinks.
-const SAMPLE_BYTES: usize = 4 * 1024;
 /// Work on more bytes would delay the other tasks of a runtime thread.
 const INLINE_BYTES_MAX: usize = 64 * 1024;
-/// The fastest level that builds Huffman tables.
-const LEVEL: Compression = Compression::new(2);
 
 /// Adds the encoding to the gRPC calls of a node in `zone`.
 pub(crate) fn supported(router: Router, zone: &str) -> Router {
@@ -98,18 +92,10 @@ fn compress_frame(frame: Bytes) -> Bytes {
     holding(parts.concat().into(), frame)
 }
 
-/// The compressed message with its prefix, if that saves at least a quarter.
+/// The compressed message with its prefix, if compression is worthwhile.
 fn compress(plain: &[u8]) -> Option<Bytes> {
-    if plain.len() < COMPRESSED_BYTES_MIN {
-        return None;
-    }
-    if plain.len() > 2 * SAMPLE_BYTES {
-        compress(&plain[plain.len() / 2..][..SAMPLE_BYTES])?;
-    }
-    let mut encoder = GzEncoder::new(vec![0; PREFIX_BYTES], LEVEL);
-    encoder.write_all(plain).ok()?;
-    let message = encoder.finish().ok()?;
-    (message.len() <= plain.len() / 4 * 3).then(|| with_prefix(message, COMPRESSED_FLAG))
+    let gzip = compression::if_worthwhile(plain, compression::gzip)?;
+    Some(with_prefix([&[0; PREFIX_BYTES][..], &gzip].concat(), COMPRESSED_FLAG))
 }
 
 fn decompressed(body: Body, charge: Option<Arc<Mutex<Charge>>>) -> Body {

@@ -64,6 +64,9 @@ impl Zones {
         self.layer(router, |zones, request, next| async move {
             let Some(zone) = zones.other_zone(&request) else { return next.run(request).await };
             let is_node = named_key(request.headers()).as_deref() == Some(NODE_KEY);
+            if !is_node {
+                zones.bytes.warn_if_unknown(&zone, &zones.image.borrow().catalog);
+            }
             let traffic = if is_node { Traffic::Forwarded } else { Traffic::Client };
             counted(request, next, move |received, sent| zones.bytes.count(traffic, &zone, received, sent)).await
         })

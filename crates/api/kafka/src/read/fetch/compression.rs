@@ -2,7 +2,7 @@
 //!
 //! The protocol does not negotiate codecs, but a client names its software in ApiVersions.
 //!
-//! Holds: unless the operator chooses a codec, a client receives only one that its software includes.
+//! Holds: unless the operator chooses a codec, a client receives only one that every build of its software includes.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ const ZSTD_VERSION_MIN: i16 = 10;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FetchCompression {
-    /// Only for clients that are known to have a codec.
+    /// Only for clients that are known to have a codec, and are not in the node's zone.
     #[default]
     Auto,
     /// For no client.
@@ -33,16 +33,15 @@ pub enum FetchCompression {
 /// The codecs of a client's software, beginning with the preferred one.
 pub(crate) fn codecs_of(software: &str) -> &'static [Codec] {
     match software {
-        "confluent-kafka-python"
+        "kgo" | "sarama" => &[Codec::Zstd, Codec::Lz4],
+        // Confluent's clients can be linked with any build of librdkafka, in which only LZ4 is not optional.
+        "librdkafka"
+        | "confluent-kafka-python"
         | "confluent-kafka-go"
         | "confluent-kafka-dotnet"
-        | "confluent-kafka-javascript"
-        | "kgo"
-        | "sarama" => &[Codec::Zstd, Codec::Lz4],
+        | "confluent-kafka-javascript" => &[Codec::Lz4],
         // Its Zstandard fails without a writable directory for a native library. Its LZ4 then falls back to Java code.
-        "apache-kafka-java" => &[Codec::Lz4, Codec::Zstd],
-        // In these two, the other codecs are optional.
-        "librdkafka" => &[Codec::Lz4],
+        "apache-kafka-java" => &[Codec::Lz4],
         "kafka-python" => &[Codec::Gzip],
         _ => &[],
     }
@@ -51,14 +50,11 @@ pub(crate) fn codecs_of(software: &str) -> &'static [Codec] {
 impl FetchCompression {
     /// The codec for a client with the `known` codecs and this version of Fetch, given the topic's `compression.type`.
     pub(super) fn codec(self, known: &[Codec], version: i16, of_topic: Option<&str>) -> Option<Codec> {
-        let if_known = |codec| known.contains(&codec).then_some(codec);
         let chosen = match (self, of_topic) {
             (Self::None, _) | (_, Some("uncompressed")) => return None,
             (Self::Gzip, _) => Some(Codec::Gzip),
             (Self::Lz4, _) => Some(Codec::Lz4),
             (Self::Zstd, _) => Some(Codec::Zstd),
-            (Self::Auto, Some("lz4")) => if_known(Codec::Lz4),
-            (Self::Auto, Some("zstd")) => if_known(Codec::Zstd),
             (Self::Auto, _) => None,
         };
         chosen.iter().chain(known).copied().find(|codec| *codec != Codec::Zstd || version >= ZSTD_VERSION_MIN)
@@ -108,8 +104,9 @@ mod tests {
     fn only_the_operator_can_choose_a_codec_that_a_client_may_lack() {
         let auto = |software, version, of_topic| FetchCompression::Auto.codec(codecs_of(software), version, of_topic);
         assert_eq!(auto("", 11, Some("lz4")), None);
-        assert_eq!(auto("librdkafka", 11, Some("zstd")), Some(Codec::Lz4));
-        assert_eq!(auto("apache-kafka-java", 11, Some("zstd")), Some(Codec::Zstd));
+        for software in ["librdkafka", "confluent-kafka-python", "confluent-kafka-go", "apache-kafka-java"] {
+            assert_eq!([None, Some("zstd")].map(|of_topic| auto(software, 11, of_topic)), [Some(Codec::Lz4); 2]);
+        }
         assert_eq!([9, 10].map(|version| auto("sarama", version, None)), [Some(Codec::Lz4), Some(Codec::Zstd)]);
         assert_eq!(auto("sarama", 11, Some("uncompressed")), None);
         assert_eq!([9, 10].map(|version| FetchCompression::Zstd.codec(&[], version, None)), [None, Some(Codec::Zstd)]);
@@ -128,12 +125,12 @@ mod tests {
         #[test]
         fn exactly_the_batches_that_shrink_are_compressed_and_all_keep_their_records(
             shrinks in prop::collection::vec(any::<bool>(), 0..5),
-            noise in prop::collection::vec(any::<u8>(), 400),
+            noise in prop::collection::vec(any::<u8>(), 600),
             codec in prop::sample::select(vec![Codec::Gzip, Codec::Lz4, Codec::Zstd]),
         ) {
             let mut writer = BatchWriter::new(true);
             for (time_ms, shrinks) in (0..).zip(&shrinks) {
-                let value = Some(if *shrinks { &[7; 400][..] } else { &noise[..] });
+                let value = Some(if *shrinks { &[7; 600][..] } else { &noise[..] });
                 writer.push(time_ms as u64, KafkaRecord { time_ms, key: None, value }, std::iter::empty());
             }
             let mut records = writer.finish();

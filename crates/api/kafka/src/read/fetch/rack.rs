@@ -39,9 +39,14 @@ impl Rack {
         replicas.max_by_key(|node| (Some(node.id) == leader, node.id == self.own))
     }
 
+    /// Whether this node is in the zone.
+    pub(super) fn is_local(&self) -> bool {
+        self.nodes.iter().any(|node| node.id == self.own)
+    }
+
     /// Whether the zone has nodes, and this node is not one of them.
     pub(super) fn is_elsewhere(&self) -> bool {
-        !self.nodes.is_empty() && self.nodes.iter().all(|node| node.id != self.own)
+        !self.nodes.is_empty() && !self.is_local()
     }
 }
 
