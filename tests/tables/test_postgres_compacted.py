@@ -97,3 +97,26 @@ def test_an_interrupted_load_counts_as_waiting_and_writes_no_row_twice(cluster, 
     mirror.sql("ALTER TABLE orders DROP CONSTRAINT small")
     mirror.assert_equal()
     assert loaded and loaded < set(mirror.sql("SELECT id, xmin::text FROM orders"))
+
+
+def test_tombstones_stay_until_a_stalled_load_is_complete(cluster, server, mirror):
+    def has_tombstone(topic):
+        return any(record["partition_key"] == "2" for record in cluster.records(topic))
+
+    mirror.sql("ALTER TABLE orders ADD CONSTRAINT stall CHECK (v <> 'first')")
+    # This row stands for one that the delivery has loaded from an earlier base.
+    mirror.sql("INSERT INTO orders VALUES (2, 'deleted since')")
+    # The last record of a partition is never removed.
+    later = dict.fromkeys(range(100, 200), "first")
+    mirror.write(later)
+    mirror.await_compaction()
+    mirror.deliver("create", *mirror.options(), *MIRRORING)
+    mirror.problem("no error output")
+    with closing(Mirror(cluster, server)) as unread:
+        for topic in (mirror.topic, unread.topic):
+            cluster.run("stream", "change", topic, "--kafka-setting=delete.retention.ms=1")
+        unread.write({2: None} | later)
+        eventually(lambda: not has_tombstone(unread.topic))
+    mirror.sql("ALTER TABLE orders DROP CONSTRAINT stall")
+    mirror.assert_equal()
+    eventually(lambda: not has_tombstone(mirror.topic))

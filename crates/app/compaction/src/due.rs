@@ -40,6 +40,8 @@ pub(crate) struct Contents {
     pub(crate) parents_closed_at: Option<UnixMillis>,
     /// Whether one of those has records with offsets.
     pub(crate) has_topic_parent: bool,
+    /// Whether a delivery is loading the base. Its table may have rows from an earlier base, which only tombstones remove.
+    pub(crate) is_being_loaded: bool,
 }
 
 /// What the current base contains.
@@ -82,7 +84,7 @@ impl Terms {
 
     /// Whether the tombstones before the mark may be removed.
     pub(crate) fn is_mark_due(&self, shard: &Contents) -> bool {
-        let mark = shard.base.and_then(|base| base.mark).filter(|_| !shard.has_topic_parent);
+        let mark = shard.base.and_then(|base| base.mark).filter(|_| !shard.has_topic_parent && !shard.is_being_loaded);
         mark.is_some_and(|mark| self.has_passed(self.policy.tombstone_retention_ms, mark.set_at))
     }
 
@@ -179,6 +181,7 @@ mod tests {
         let marked = Contents { base: Some(BaseContents { mark, ..base(1) }), ..idle };
         assert_eq!(due_after(usual, marked), Some(1_440));
         assert_eq!(due_after(usual, Contents { has_topic_parent: true, ..marked }), None);
+        assert_eq!(due_after(usual, Contents { is_being_loaded: true, ..marked }), None);
     }
 
     #[tokio::test(start_paused = true)]

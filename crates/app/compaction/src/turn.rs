@@ -118,6 +118,7 @@ impl LedShard {
             uncompacted_bytes: old_bytes.saturating_sub(bases.bytes()),
             parents_closed_at: parents.iter().filter_map(|parent| parent.closed_at()).max(),
             has_topic_parent: parents.iter().any(|parent| self.stream.layout_of(parent).is_some()),
+            is_being_loaded: self.stream.groups.values().any(|group| self.replica.is_loading_base(group)),
         })
     }
 

@@ -1,6 +1,6 @@
 //! How far a consumer group is behind in a shard.
 
-use thalweg_catalog::GroupBacklog;
+use thalweg_catalog::{ConsumerGroup, FeatureLevel, GroupBacklog};
 use thalweg_proto::v1::{CursorLag, PartitionLag};
 use thalweg_types::compression::uncompressed_len;
 use thalweg_types::{SequenceNumber, UnixMillis};
@@ -82,7 +82,20 @@ impl CursorStart {
     }
 }
 
+fn needs_base(group: &ConsumerGroup, cursor: Option<&Cursor>, level: FeatureLevel) -> bool {
+    cursor.is_none_or(|cursor| cursor.done.is_none() && !cursor.finished)
+        && group.since.is_none()
+        && group.job.as_ref().is_some_and(|job| job.loads_compacted(level))
+}
+
 impl Replica {
+    /// Whether the group is a delivery that has yet to complete its load of the shard's compacted records.
+    pub fn is_loading_base(&self, group: &ConsumerGroup) -> bool {
+        let shard = self.spec().shard;
+        let cursor = self.newest_cursor(&group.name).filter(|cursor| cursor.generation == group.generation_in(shard));
+        group.starts_after(shard).is_none() && needs_base(group, cursor.as_ref(), self.node().feature_level())
+    }
+
     /// What a consumer group has left to do. Until it has done a record, it begins at `start`. Its generation existed at
     /// `begun`. Costs no read if all records are done.
     pub async fn waiting(
@@ -155,14 +168,10 @@ impl Replica {
     /// The lag of a delivery that has yet to load the shard's compacted records; `None` for all other readers.
     async fn lag_with_base(&self, group: &str, cursor: Option<&Cursor>) -> Result<Option<Lag>, ReadError> {
         let unloaded = || {
-            let is_unbegun = cursor.is_none_or(|cursor| cursor.done.is_none() && !cursor.finished);
-            let closed = self.bases().current.filter(|_| is_unbegun)?;
+            let closed = self.bases().current?;
             let catalog = self.node().catalog()?;
             let group = catalog.stream_by_id(self.spec().stream_id)?.groups.get(group)?;
-            let job = group
-                .job
-                .as_ref()
-                .filter(|job| group.since.is_none() && job.loads_compacted(catalog.feature_level()))?;
+            let job = group.job.as_ref().filter(|_| needs_base(group, cursor, catalog.feature_level()))?;
             // Compacted records do not expire, so they count as waiting only since the load became due.
             Some((closed.closing.at.max(job.changed_at), closed))
         };
