@@ -42,6 +42,7 @@ pub use rows::rows_json;
 pub use thalweg_lease_tables::{Activity, Lease, LeasePage, LeaseTable};
 pub use uncompacted::UncompactedTail;
 
+pub use crate::queue::time_limit::exclude_startup;
 pub use crate::routing::nearby::{reads_nearby, with_nearby_reads};
 pub use crate::shard::tail::omitting_records;
 pub use crate::shard::tail::paging::{limit_paging, while_delivering};

@@ -17,6 +17,7 @@
 //! ```
 //! Holds: a record comes again until it is acknowledged or becomes a dead letter, and never after that.
 
+pub(crate) mod time_limit;
 mod worker;
 
 use std::time::Duration;

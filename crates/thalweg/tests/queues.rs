@@ -120,6 +120,16 @@ fn with_a_process_for_each_job_only_the_exit_code_counts() {
 }
 
 #[test]
+fn the_time_limit_begins_when_a_handler_reads_its_first_record() {
+    let dev = with_jobs(&["job"]);
+    for (queue, job, dead_letters) in [("quick", "echo", 0), ("slow", "sleep 30; echo", 1)] {
+        let script = format!("sleep 3; read -r r; kill $PPID; {job}");
+        let output = work(&dev, &["--queue", queue, "--retries", "0", "--time-limit", "2s"], &script);
+        assert_eq!(object(&dev.ok(&["queue", "describe", queue]))["dead_letters"], dead_letters, "{output:?}");
+    }
+}
+
+#[test]
 fn one_dead_letter_is_restored_or_dropped_by_itself_and_a_purge_empties_the_queue() {
     let dev = with_jobs(&["poison", "poison", "poison", "last"]);
     work(&dev, &["--queue", "crm", "--each", "--retries", "0"], JOB);

@@ -22,6 +22,7 @@ use thalweg_proto::v1::WorkRecord;
 use thalweg_types::ShardId;
 use tokio::time::Instant;
 
+use super::time_limit::within;
 use super::{Queue, RECORDS_MAX, ReceiptFailure, Received, ReceivedRecord, Rejection};
 use crate::dead_letters::is_permanent;
 use crate::internal::KeyProblem;
@@ -191,12 +192,8 @@ async fn handle_all<E: Display, F: Future<Output = Result<(), Unhandled<E>>>>(
 async fn guarded<T>(handler: impl Future<Output = T>, time_limit: Duration) -> Result<T, String> {
     // A panic would otherwise end the other jobs too.
     let caught = AssertUnwindSafe(handler).catch_unwind();
-    let late = |_| format!("the job has passed its time limit of {time_limit:?}");
-    let ended = if time_limit.is_zero() {
-        caught.await
-    } else {
-        tokio::time::timeout(time_limit, caught).await.map_err(late)?
-    };
+    let late = || format!("the job has passed its time limit of {time_limit:?}");
+    let ended = within(time_limit, caught).await.ok_or_else(late)?;
     ended.map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
         format!("the handler has panicked: {}", text.unwrap_or("no message"))

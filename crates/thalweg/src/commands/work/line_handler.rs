@@ -8,12 +8,13 @@
 //! first output may be a log message, so the order proves nothing, and only a record that is still unread is protected.
 
 use std::io;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
+use thalweg_client::internal::exclude_startup;
 use tokio::io::AsyncWriteExt;
 use tokio::process::{ChildStdin, Command};
 
@@ -25,6 +26,9 @@ use crate::exit::Failure;
 
 const INPUT: Token = Token(0);
 const OUTPUT: Token = Token(1);
+/// How long a handler may take to read its first record, if the time limit is shorter.
+const STARTUP_LIMIT: Duration = Duration::from_secs(60);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What a handler has done with a record.
 pub(super) enum Reply {
@@ -38,6 +42,8 @@ pub(super) enum Reply {
     },
     /// It has closed its output, and goes on running.
     Closed,
+    /// It has not read its first record within this time.
+    NotStarted(Duration),
 }
 
 /// One run of the program.
@@ -62,7 +68,7 @@ impl LineHandler {
     }
 
     pub(super) async fn ask(&mut self, line: &[u8]) -> io::Result<Reply> {
-        let LineHandler { process, input: Some(input), answers, .. } = self else {
+        let LineHandler { process, input: Some(input), answers, answered } = self else {
             return Ok(Reply::Ended { status: self.process.child.wait().await?, has_read: false });
         };
         let (head, rest) = line.split_at(line.len().min(PIPE_BYTES));
@@ -76,14 +82,23 @@ impl LineHandler {
             Some(observe(input, answers)?)
         };
         let is_given = input.write_all(head).await.is_ok();
-        if let Some(order) = order
-            && is_output_first(order).await?
-            && answers.take_written().await?
-        {
-            return Ok(Reply::Surplus);
-        }
-        // A handler may write while it reads, and may end without reading all.
-        let is_answered = tokio::join!(input.write_all(rest), answers.next(&mut process.child)).1?;
+        let unread = (*answered == 0).then(|| input.as_fd().try_clone_to_owned()).transpose()?;
+        let exchange = async {
+            if let Some(order) = order
+                && is_output_first(order).await?
+                && answers.take_written().await?
+            {
+                return Ok(None);
+            }
+            // A handler may write while it reads, and may end without reading all.
+            tokio::join!(input.write_all(rest), answers.next(&mut process.child)).1.map(Some)
+        };
+        let exchanged = tokio::select! {
+            biased;
+            exchanged = exchange => exchanged?,
+            Err(waited) = await_startup(unread, head.len()) => return Ok(Reply::NotStarted(waited)),
+        };
+        let Some(is_answered) = exchanged else { return Ok(Reply::Surplus) };
         let has_read = is_given && (!rest.is_empty() || rustix::io::ioctl_fionread(input)? < head.len() as u64);
         if is_answered {
             return Ok(if answers.allows_logs() && !has_read { Reply::Surplus } else { Reply::Answer });
@@ -100,6 +115,17 @@ impl LineHandler {
         self.input = None;
         tokio::time::timeout(END_TIMEOUT, self.answers.until_exit(&mut self.process.child)).await.ok()?.ok()
     }
+}
+
+/// Delays the job's time limit until a new handler has read some of the `bytes` in its `input`.
+async fn await_startup(input: Option<OwnedFd>, bytes: usize) -> Result<(), Duration> {
+    let Some(input) = input else { return Ok(()) };
+    let first_read = async {
+        while rustix::io::ioctl_fionread(&input).is_ok_and(|unread| unread == bytes as u64) {
+            tokio::time::sleep(STARTUP_POLL_INTERVAL).await;
+        }
+    };
+    exclude_startup(STARTUP_LIMIT, first_read).await
 }
 
 /// Notes from now on when the handler empties its input, and when it writes.

@@ -70,6 +70,13 @@ impl Handlers<'_> {
                     handler.end().await;
                     return Err(unhandled);
                 }
+                (Reply::NotStarted(waited), _) => {
+                    let text = format!(
+                        "the handler has not read its standard input within {waited:?}: if it needs longer to start, \
+                         raise --time-limit above that time"
+                    );
+                    return Err(broken(Failure::new(Exit::Generic, text)));
+                }
                 (Reply::Closed, _) => return Err(Unhandled::Failed("the handler closed its output".to_owned())),
                 (Reply::Ended { status, .. }, _) if is_interrupt(status) => {
                     return Err(self.watchdog.stop(Ok(Exit::Interrupted)));
