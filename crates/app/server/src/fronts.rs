@@ -30,6 +30,7 @@ mod kms;
 mod leadership;
 mod lease_tables;
 mod native;
+mod outgoing_dir;
 mod ownership;
 mod plain_records;
 mod queues;

@@ -162,6 +162,28 @@ async fn jobs_pass_over_a_node_that_lacks_their_settings_and_the_cluster_lists_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn separate_outgoing_dirs_are_a_problem_until_both_paths_lead_to_one_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let Started { node, client, peer_address } = start(config(dir.path(), 1)).await;
+    let orders = create_stream(&client).await;
+    let mount = |target: &str| {
+        std::fs::create_dir_all(dir.path().join(target)).unwrap();
+        std::os::unix::fs::symlink(target, dir.path().join("next")).unwrap();
+        std::fs::rename(dir.path().join("next"), dir.path().join("mount")).unwrap();
+    };
+    mount("separate");
+    let outgoing_dir = Some(dir.path().join("mount"));
+    let other = start(Config { seeds: vec![peer_address], outgoing_dir, ..config(dir.path(), 2) }).await;
+    let writes = DeliverySettings { to: "file:///lake/".to_owned(), ..Default::default() };
+    client.deliveries().create("lake", &orders, writes, START).await.unwrap();
+    let reports = async || problems(&client).await.concat().matches("does not share its `outgoing_dir`").count();
+    until("both nodes report it", async || reports().await == 2).await;
+    mount("delivered");
+    until("the problem ends", async || reports().await == 0).await;
+    tokio::join!(node.shutdown(), other.node.shutdown());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_node_ends_when_its_data_directory_is_gone() {
     let dir = tempfile::tempdir().unwrap();
     let Started { node, .. } = start(config(dir.path(), 1)).await;

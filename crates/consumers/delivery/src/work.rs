@@ -56,6 +56,7 @@ const PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs
 const SHARD_PAUSE: Duration = Duration::from_secs(1);
 
 /// Delivers the records of streams.
+#[derive(Clone)]
 pub struct Deliver(Arc<Parts>);
 
 struct Parts {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thalweg_catalog::{
     Catalog, EventKind, EventLog, FeatureLevel, Incident, IncidentKind, JOBS_HELD, JobTerms, OutgoingSettings,
 };
@@ -42,8 +43,16 @@ pub(crate) struct Terms {
     /// Whether this process has received an update from a leader.
     has_followed: AtomicBool,
     outgoing: OutgoingSettings,
+    outgoing_problems: Mutex<OutgoingProblems>,
     keeper: Arc<Keeper>,
     problems: Problems,
+}
+
+/// The problems of [`Topic::Outgoing`].
+#[derive(Default)]
+pub(crate) struct OutgoingProblems {
+    lacking_settings: Option<String>,
+    pub(crate) unshared_dir: Option<String>,
 }
 
 impl Terms {
@@ -58,6 +67,7 @@ impl Terms {
             is_disputed: AtomicBool::new(false),
             has_followed: AtomicBool::new(false),
             outgoing: options.outgoing.clone(),
+            outgoing_problems: Mutex::default(),
             keeper,
             problems,
         };
@@ -121,7 +131,7 @@ impl Terms {
         self.of_leader.send_replace(moves);
         let reported: BTreeMap<NodeId, OutgoingSettings> =
             update.outgoing.iter().map(|settings| (NodeId(settings.node), outgoing_from_wire(settings))).collect();
-        self.problems.set(Topic::Outgoing, self.outgoing.lack(reported.values()));
+        self.report_outgoing(|problems| problems.lacking_settings = self.outgoing.lack(reported.values()));
         self.current.send_if_modified(|terms| {
             let before = terms.outgoing.clone();
             // The settings of absent nodes stay, so that no job moves while the nodes attach to a new leader.
@@ -130,6 +140,12 @@ impl Terms {
             terms.outgoing != before
         });
         Ok(())
+    }
+
+    pub(crate) fn report_outgoing(&self, update: impl FnOnce(&mut OutgoingProblems)) {
+        let mut problems = self.outgoing_problems.lock();
+        update(&mut problems);
+        self.problems.set(Topic::Outgoing, problems.lacking_settings.iter().chain(&problems.unshared_dir).cloned());
     }
 
     /// Ends the hold of a move, and waits until the leader knows it. Returns whether there was one.

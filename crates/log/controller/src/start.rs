@@ -223,6 +223,12 @@ impl ControllerHandle {
         self.node.terms.current.subscribe()
     }
 
+    /// Returns a function that sets or clears the problem that other nodes do not share this node's `outgoing_dir`.
+    pub fn unshared_dir_reporter(&self) -> impl Fn(Option<String>) + use<> {
+        let node = self.node.clone();
+        move |problem| node.terms.report_outgoing(|problems| problems.unshared_dir = problem)
+    }
+
     /// What is wrong with this node although it runs.
     pub fn problems(&self) -> Problems {
         self.problems.clone()

@@ -3,7 +3,7 @@
 use thalweg_delivery::{Deliver, delivery_service};
 use thalweg_memory::Purpose;
 
-use super::{Calling, Front, FrontParts};
+use super::{Calling, Front, FrontParts, outgoing_dir};
 use crate::metrics::deliveries::DeliveryMetrics;
 
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
@@ -13,7 +13,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     let memory = core.host().memory().share(Purpose::Deliveries).clone();
     let change = parts.consumer_groups.node.change.clone();
     let deliver = Deliver::new(client.clone(), catalog, change, clock, called, memory, *seed);
-    Front::default()
+    outgoing_dir::check(parts, deliver.clone())
         .service(delivery_service(parts.consumer_groups.clone(), outside.clone(), parts.functions.clone(), !*seed))
         .metrics(Some("delivery"), DeliveryMetrics { counts: deliver.counts(), image: core.image() })
         .job(deliver)
