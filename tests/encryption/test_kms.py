@@ -225,6 +225,25 @@ def test_records_of_a_replaced_kms_key_open_in_another_cluster(cluster, start_cl
     assert earlier in cluster.refused("tail", "orders", "--from", "trim-horizon", "--no-follow")
 
 
+def test_a_restore_names_any_kms_key_that_refuses_to_decrypt(cluster, start_cluster, moto, tmp_path):
+    first, middle, last = (moto.create_key() for _ in range(3))
+    create_orders(cluster, first)
+    for key in (middle, last):
+        cluster.run(*add_key(key))
+        write(cluster, "later")
+    cluster.run("backup", "create", str(tmp_path), "orders")
+    restore = ("backup", "restore", str(tmp_path), "--stream", "orders", "--as", "copy")
+    intact = cluster.attempt(*restore)
+    assert intact.returncode == 0 and "decrypt" not in intact.stderr, intact.stderr
+
+    other = start_cluster()
+    moto.connect(other)
+    other.run(*add_key(last))
+    moto.client("kms").disable_key(KeyId=middle)
+    refused = other.attempt(*restore)
+    assert refused.returncode == 0 and re.search(f"cannot decrypt all.*{middle}", refused.stderr), refused.stderr
+
+
 def test_the_policy_of_the_manual_suffices_and_changed_credentials_take_effect(start_cluster, moto):
     policy = json.loads(re.search(r"```json(.*?)```", MANUAL.read_text(), re.DOTALL)[1])
     # moto does not know the resource of a request to KMS.

@@ -26,6 +26,7 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
     ("app/backup/src/create/shard_copy/decrypted.rs", &[POSITION], "probes one batch without a confirmed end"),
     ("app/backup/src/create/shard_copy/named.rs", &[POSITION], "probes a gap in the tiered records"),
     ("app/backup/src/restore.rs", &[INDEX], "compares cursors with stored batches"),
+    ("app/backup/src/restore/data_keys.rs", &[POSITION], "probes one batch for each data key"),
     ("app/backup/src/source.rs", &[POSITION], "implements a page source"),
     ("app/sql/src/history/plan.rs", &[INDEX], "divides a shard between the archive and the log"),
     ("base/types/src/sequence_number.rs", &[INDEX], "defines the method"),

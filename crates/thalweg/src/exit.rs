@@ -38,6 +38,7 @@ fn of_backup(error: &BackupError) -> Diagnosis {
             ManifestError::None
             | ManifestError::Unknown { .. }
             | ManifestError::NoStream { .. }
+            | ManifestError::NeverTogether
             | ManifestError::NowhereStream { .. },
         ) => (Exit::NotFound, None),
         BackupError::Manifest(ManifestError::Ambiguous { .. } | ManifestError::OnlyPartial { .. }) => (

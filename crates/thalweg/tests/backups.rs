@@ -169,3 +169,25 @@ fn a_restore_takes_neither_a_later_backup_of_one_stream_nor_that_of_the_new_clus
     new.ok(&["backup", "delete", place, empty["id"].as_str().unwrap(), "--yes"]);
     assert_eq!(json(&new.ok(&["backup", "restore", place]))["records"], 1);
 }
+
+#[test]
+fn several_streams_are_restored_from_the_newest_backup_that_has_them_all() {
+    let (dev, dir) = (Dev::start(1, &[]), tempfile::tempdir().unwrap());
+    let place = dir.path().to_str().unwrap();
+    for stream in ["a", "b", "c", "d"] {
+        dev.ok(&["stream", "create", stream, "--shards", "1"]);
+    }
+    dev.ok(&["backup", "create", place, "a", "b", "c"]);
+    dev.ok(&["put", "a", "later", "--key", "k"]);
+    dev.ok(&["backup", "create", place, "a", "d"]);
+    for stream in ["a", "b", "c"] {
+        dev.ok(&["stream", "delete", stream, "--yes"]);
+    }
+    let restore = |more: &[&str]| dev.run(&[&["backup", "restore", place, "--stream", "b", "--stream"], more].concat());
+    refused(&restore(&["a", "--as", "copy"]), 2, "--as renames one stream");
+    refused(&restore(&["typo"]), 3, "`typo`");
+    refused(&restore(&["d"]), 3, "restore them separately");
+    let output = restore(&["a"]);
+    let restored = text(&output.stdout).lines().map(json).map(|it| format!("{} {}", it["stream"], it["records"]));
+    assert_eq!(Vec::from_iter(restored), [r#""a" 0"#, r#""b" 0"#], "{output:?}");
+}

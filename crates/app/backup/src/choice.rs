@@ -10,21 +10,36 @@ use thalweg_types::StreamName;
 
 use crate::{Backup, Listed, ManifestError};
 
+impl Backup {
+    /// Whether it contains all of these streams.
+    pub fn has_streams(&self, names: &[StreamName]) -> bool {
+        names.iter().all(|name| self.stream(name).is_some())
+    }
+}
+
 impl Listed {
-    /// The backup from which to restore all streams, or this one.
-    pub fn to_restore(self, stream: Option<&StreamName>) -> Result<Backup, ManifestError> {
-        let has_stream = |backup: &&Backup| stream.is_none_or(|name| backup.stream(name).is_some());
+    /// The backup from which to restore these streams, or all if none is named. One backup must contain them all,
+    /// because positions are consistent only within a backup.
+    pub fn to_restore(self, streams: &[StreamName]) -> Result<Backup, ManifestError> {
+        let has_stream = |backup: &&Backup| backup.has_streams(streams);
+        if !self.backups.is_empty() && streams.len() > 1 && !self.backups.iter().any(|backup| has_stream(&backup)) {
+            let unknown = streams.iter().find(|name| self.backups.iter().all(|backup| backup.stream(name).is_none()));
+            return Err(unknown
+                .cloned()
+                .map_or(ManifestError::NeverTogether, |stream| ManifestError::NowhereStream { stream }));
+        }
         let has_holes = |backup: &Backup| backup.is_partial() && !backup.lists_everything();
         let (partial, whole): (Vec<Backup>, Vec<Backup>) = self.backups.into_iter().partition(has_holes);
         if let (None, Some(partial)) = (whole.iter().find(has_stream), partial.iter().rfind(has_stream)) {
             return Err(ManifestError::OnlyPartial { id: partial.id.clone() });
         }
-        let wants_all = stream.is_none() && whole.iter().any(|backup| backup.all_streams);
-        let backups = whole.iter().filter(|backup| backup.all_streams || !wants_all).cloned().collect();
-        let newest = Listed { backups, unreadable: self.unreadable }.newest(stream)?;
+        let wants_all = streams.is_empty() && whole.iter().any(|backup| backup.all_streams);
+        let backups = whole.iter().filter(|backup| backup.all_streams || !wants_all);
+        let backups = backups.filter(|backup| streams.len() < 2 || has_stream(backup)).cloned().collect();
+        let newest = Listed { backups, unreadable: self.unreadable }.newest(streams.first())?;
 
         let records = |backup: &Backup| -> u64 {
-            let wanted = backup.streams.iter().filter(|found| stream.is_none_or(|name| found.name == *name));
+            let wanted = backup.streams.iter().filter(|found| streams.is_empty() || streams.contains(&found.name));
             wanted.map(|found| found.records).sum()
         };
         // A backup without streams does not name its cluster, and may be an early one of the same.
@@ -77,7 +92,7 @@ mod tests {
     fn chosen(backups: &[Backup], stream: Option<&str>) -> String {
         let listed = Listed { backups: backups.to_vec(), unreadable: Vec::new() };
         let stream = stream.map(|name| name.parse().unwrap());
-        listed.to_restore(stream.as_ref()).map_or_else(|error| error.to_string(), |backup| backup.id)
+        listed.to_restore(stream.as_slice()).map_or_else(|error| error.to_string(), |backup| backup.id)
     }
 
     #[test]

@@ -236,6 +236,9 @@ pub enum ManifestError {
         /// The stream.
         stream: StreamName,
     },
+    /// Each of several streams is in a backup, but none has them all.
+    #[error("no single backup here has all of these streams: restore them separately")]
+    NeverTogether,
     /// No backup has this stream.
     #[error("no backup here has a stream `{stream}`; `backup ls` lists them")]
     NowhereStream {

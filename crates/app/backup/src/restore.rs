@@ -4,6 +4,8 @@
 //! the same call: the cluster knows which records it has. Damaged records are left out only if the caller says so, and the
 //! others keep their sequence numbers.
 
+mod data_keys;
+
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
@@ -12,6 +14,7 @@ use futures::{StreamExt, TryStreamExt};
 use thalweg_client::backup::{LoadingShard, RestoringStream, SavedJob, StoredBatch};
 use thalweg_client::{CallError, Client, StreamDefinition, StreamName, StreamStatus, UnixMillis};
 
+use self::data_keys::DataKeys;
 use crate::compacted::salvage::Salvage;
 use crate::compacted::{self, LACKS_BASE};
 use crate::location::Store;
@@ -62,6 +65,8 @@ pub struct Restored {
     pub retention_hours: u32,
     /// What was left out because it is damaged or missing.
     pub left_out: Vec<LeftOut>,
+    /// Why the cluster may be unable to decrypt the records that AWS KMS protects.
+    pub key_warning: Option<String>,
 }
 
 impl Restored {
@@ -190,6 +195,7 @@ pub(crate) async fn restore_content(
     let horizon = definition.expired_until(restore.now);
     let memory = Memory::of_command();
     let reading = Reading { store, memory: &memory, skip_damaged: restore.skip_damaged };
+    let data_keys = DataKeys::default();
     let loads = content.shards.iter().map(|shard| {
         let to = stream.shards.iter().find(|place| place.shard == shard.shard);
         ShardLoad {
@@ -203,6 +209,7 @@ pub(crate) async fn restore_content(
             horizon,
             now: restore.now,
             progress,
+            data_keys: &data_keys,
         }
         .run(to)
     });
@@ -219,6 +226,7 @@ pub(crate) async fn restore_content(
     let offset_gap = offset_gap.filter(|_| definition.settings.partitions.is_some());
     client.backups().end_restore_with_offset_gap(&restore.name, stream.id, offset_gap).await?;
     Ok(Restored {
+        key_warning: data_keys.check(client, &restore.name).await,
         name: restore.name,
         records: restore.stream.records,
         expired_records: loaded.iter().map(|shard| shard.expired_records).sum(),
@@ -278,6 +286,7 @@ struct ShardLoad<'a> {
     horizon: UnixMillis,
     now: UnixMillis,
     progress: &'a Progress,
+    data_keys: &'a DataKeys,
 }
 
 /// What became of the records of one shard.
@@ -307,6 +316,9 @@ impl ShardLoad<'_> {
             loaded.expired_records += records.map(|(_, records)| *records as u64).sum::<u64>();
             loaded.left_out.extend(object.left_out.take());
             let batches = self.repaired(std::mem::take(&mut object.batches), salvage.as_mut())?;
+            for (stored, _) in batches.iter().filter(|(stored, _)| !self.has_expired(stored)) {
+                self.data_keys.note(self.shard.shard, stored);
+            }
             next = writer.write(next, batches).await?;
             self.progress.add(object.records, object.bytes);
         }

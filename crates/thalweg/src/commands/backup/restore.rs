@@ -1,5 +1,7 @@
 //! `thalweg backup restore`: restores streams of a backup, and continues restores that were interrupted.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use serde_json::json;
 use thalweg_backup::location::Store;
@@ -16,6 +18,7 @@ use super::{
     PLACE_HELP, client, restore_quotas, restore_tables, s3_access, warn_of_limits, warn_of_local_state, watched,
 };
 use crate::cli::{ConnectArgs, OutputArgs};
+use crate::commands::admin::encryption::some_of;
 use crate::commands::offset_gap::OffsetGapArgs;
 use crate::exit::{Exit, Failure};
 use crate::human;
@@ -27,12 +30,12 @@ use crate::output::{Listing, tell};
 pub(crate) struct RestoreArgs {
     #[arg(value_name = "PLACE", help = PLACE_HELP)]
     place: Location,
-    /// The backup ID [default: the newest backup of all streams; with --stream, the newest backup that contains that
-    /// stream]
+    /// The backup ID [default: the newest backup of all streams; with --stream, the newest backup that contains
+    /// those streams]
     backup: Option<String>,
-    /// Restore only this stream
+    /// Restore only this stream; can be repeated
     #[arg(long, value_name = "NAME")]
-    stream: Option<StreamArg>,
+    stream: Vec<StreamArg>,
     /// Restore only this lease table
     #[arg(long, value_name = "NAME", value_parser = crate::commands::table::name)]
     #[arg(conflicts_with_all = ["stream", "name", "retention", "skip_damaged", "with_jobs", "offset_gap", "force"])]
@@ -67,6 +70,10 @@ fn new_name(given: &str) -> Result<StreamName, String> {
 }
 
 pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
+    let only = Vec::from_iter(BTreeSet::from_iter(args.stream.iter().map(|stream| StreamName::clone(stream))));
+    if args.name.is_some() && only.len() > 1 {
+        return Err(Failure::usage("--as renames one stream: specify --stream only once").into());
+    }
     let client = client(&args.connect)?;
     let store = args.place.open(&s3_access(args.connect.timeout)?).map_err(BackupError::from)?;
     if let Some(table) = &args.table {
@@ -74,13 +81,16 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     }
     let (backup, begun) = match &args.backup {
         Some(id) => (manifest::find(&store, Some(id)).await?, Vec::new()),
-        None => newest(&client, &store, &args).await?,
+        None => newest(&client, &store, &only, args.name.as_ref()).await?,
     };
-    let wanted = wanted(&backup, &begun, args.stream.as_deref())?;
+    let wanted = wanted(&backup, &begun, &only)?;
     warn_of_limits(&backup);
     let needed = keys::uses(wanted.iter().map(|(_, stream)| (&stream.name, &stream.encryption_keys)));
     check_before_restore(&client, &needed, &backup.resources, args.force).await?;
-    let mut jobs = Jobs::read(&store, &backup, &wanted, args.name.as_ref().or(args.stream.as_deref())).await?;
+    let mut jobs = Jobs::read(&store, &backup, &wanted, args.name.as_ref()).await?;
+    if !only.is_empty() {
+        jobs.drop_unused_resources();
+    }
     match args.with_jobs {
         true => jobs.restore_resources(&client).await?,
         false => jobs.tell_left_out(&client).await,
@@ -113,7 +123,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
                         backup.id
                     ));
                 }
-                if args.stream.is_some() {
+                if only.len() == 1 {
                     return Err(error.into());
                 }
                 existing += 1;
@@ -137,7 +147,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     }
     listing.print(args.output.format())?;
     warn_of_local_state(&client, Some(restored_now.as_slice())).await;
-    let tables = if args.stream.is_none() { &backup.tables[..] } else { &[] };
+    let tables = if only.is_empty() { &backup.tables[..] } else { &[] };
     let tables = restore_tables::all(&client, &store, tables, args.with_jobs, args.output.format()).await;
     let jobs = if args.with_jobs { jobs.report(&client, &restored_now, args.output.format()).await } else { Ok(()) };
     if damaged > 0 {
@@ -151,7 +161,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
         let text = format!("{damaged} streams are damaged in backup {}: {remedy}", backup.id);
         return Err(Failure::new(Exit::Generic, text).into());
     }
-    if args.stream.is_none() {
+    if only.is_empty() {
         restore_quotas::all(&client, &backup.quotas).await?;
     }
     tables?;
@@ -164,11 +174,18 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
 }
 
 /// The newest backup, and the restores that were interrupted, each with the backup from which it began.
-async fn newest(client: &Client, store: &Store, args: &RestoreArgs) -> Result<(Backup, Vec<Begun>), BackupError> {
-    let (mut listed, stream) = (manifest::list(store).await?, args.stream.as_deref());
-    let looking = thalweg_backup::begun(client, store, &listed.backups, stream, args.name.as_ref());
+async fn newest(
+    client: &Client,
+    store: &Store,
+    only: &[StreamName],
+    name: Option<&StreamName>,
+) -> Result<(Backup, Vec<Begun>), BackupError> {
+    let mut listed = manifest::list(store).await?;
+    let single = only.first().filter(|_| only.len() == 1);
+    let looking = thalweg_backup::begun(client, store, &listed.backups, single, name);
     let doing = "looking for restores that were interrupted";
-    let begun = watched(Some(client), doing, &Progress::default(), looking).await?;
+    let mut begun = watched(Some(client), doing, &Progress::default(), looking).await?;
+    begun.retain(|(_, stream)| only.is_empty() || only.contains(&stream.name));
     let told = |backup: &Backup| {
         let made = human::instant(UnixMillis(backup.created_ms));
         format!("{} (created {made} by cluster {})", backup.id, backup.cluster)
@@ -177,21 +194,21 @@ async fn newest(client: &Client, store: &Store, args: &RestoreArgs) -> Result<(B
         tell(&format!("continuing the restore of {} from backup {}", stream.name, told(backup)));
     }
     if let Some((first, _)) = begun.first() {
-        if stream.is_some() {
+        if !only.is_empty() && first.has_streams(only) {
             return Ok((first.clone(), begun));
         }
         // The new cluster may have made backups since. They lack the streams that are still to be restored.
         listed.backups.retain(|backup| backup.cluster == first.cluster);
     }
     let partial = listed.backups.iter().rfind(|backup| backup.is_partial()).cloned();
-    let backup = listed.to_restore(stream)?;
+    let backup = listed.to_restore(only)?;
     if let Some(newer) = partial.filter(|partial| partial.created_ms > backup.created_ms) {
         tell(&format!("backup {} is newer, but partial: it can only be restored by its ID", newer.id));
     }
-    let which = match stream {
-        Some(stream) => format!(" that contains {stream}"),
-        None if backup.all_streams => " of all streams".to_owned(),
-        None => String::new(),
+    let which = match only {
+        [_, ..] => format!(" that contains {}", some_of(only)),
+        [] if backup.all_streams => " of all streams".to_owned(),
+        [] => String::new(),
     };
     tell(&format!("restoring the newest backup{which}, {}", told(&backup)));
     Ok((backup, begun))
@@ -206,7 +223,10 @@ fn how_to_go_on(name: &StreamName) -> String {
 
 /// Names the records of the backup that cannot be read now.
 fn tell_missing(restored: &Restored) {
-    let Restored { name, records, expired_records, retention_hours, left_out } = restored;
+    let Restored { name, records, expired_records, retention_hours, left_out, key_warning } = restored;
+    if let Some(warning) = key_warning {
+        tell(&format!("warning: {warning}"));
+    }
     if *expired_records > 0 {
         tell(&format!(
             "{expired_records} of {records} records of {name} are older than its retention of {}, or had expired before \
@@ -243,16 +263,16 @@ fn described_restore(restored: &Restored) -> serde_json::Value {
 fn wanted<'b>(
     backup: &'b Backup,
     begun: &'b [Begun],
-    name: Option<&StreamName>,
+    only: &[StreamName],
 ) -> Result<Vec<(&'b Backup, &'b StreamInBackup)>, BackupError> {
     let is_new = |stream: &&StreamInBackup| begun.iter().all(|(_, begun)| begun.name != stream.name);
     let new = backup.streams.iter().filter(is_new).map(|stream| (backup, stream));
     let begun = begun.iter().map(|(backup, stream)| (backup, stream));
     let mut wanted: Vec<_> =
-        begun.chain(new).filter(|(_, stream)| name.is_none_or(|name| stream.name == *name)).collect();
+        begun.chain(new).filter(|(_, stream)| only.is_empty() || only.contains(&stream.name)).collect();
     wanted.sort_by_key(|(_, stream)| stream.stream_id);
-    match (name, wanted.is_empty()) {
-        (Some(name), true) => Err(ManifestError::NoStream { id: backup.id.clone(), stream: name.clone() }.into()),
-        _ => Ok(wanted),
+    match only.iter().find(|name| wanted.iter().all(|(_, stream)| stream.name != **name)) {
+        Some(name) => Err(ManifestError::NoStream { id: backup.id.clone(), stream: name.clone() }.into()),
+        None => Ok(wanted),
     }
 }

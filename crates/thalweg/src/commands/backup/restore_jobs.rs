@@ -33,27 +33,28 @@ struct Row {
 }
 
 impl Jobs {
-    /// Reads the jobs of these streams. With `only`, the name of the one restored stream, unused resources are left out.
+    /// Reads the jobs of these streams. `renamed` is the new name of a single stream.
     pub(super) async fn read(
         store: &Store,
         backup: &Backup,
         streams: &[(&Backup, &StreamInBackup)],
-        only: Option<&StreamName>,
+        renamed: Option<&StreamName>,
     ) -> Result<Jobs, BackupError> {
         let mut all = Jobs::default();
         for (_, stream) in streams.iter().filter(|(backup, _)| !backup.jobs.is_empty()) {
             match manifest::read_jobs(store, stream).await {
                 // The restore of the stream reports the damage.
                 Err(BackupError::Manifest(_)) => {}
-                read => all.of_streams.push((only.unwrap_or(&stream.name).clone(), read?)),
+                read => all.of_streams.push((renamed.unwrap_or(&stream.name).clone(), read?)),
             }
         }
         all.of_streams.retain(|(_, jobs)| !jobs.is_empty());
-        all.resources = match only {
-            Some(_) => jobs::used_by(&backup.resources, all.of_streams.iter().flat_map(|(_, jobs)| jobs)),
-            None => backup.resources.clone(),
-        };
+        all.resources = backup.resources.clone();
         Ok(all)
+    }
+
+    pub(super) fn drop_unused_resources(&mut self) {
+        self.resources = jobs::used_by(&self.resources, self.of_streams.iter().flat_map(|(_, jobs)| jobs));
     }
 
     pub(super) fn of(&self, stream: &StreamName) -> &[SavedJob] {

@@ -174,7 +174,10 @@ fn list(found: &[FoundStream], format: Format) -> anyhow::Result<()> {
 }
 
 fn show(found: &FoundStream, restored: &Restored, format: Format) -> anyhow::Result<()> {
-    let Restored { name, records, expired_records, retention_hours, left_out, .. } = restored;
+    let Restored { name, records, expired_records, retention_hours, left_out, key_warning } = restored;
+    if let Some(warning) = key_warning {
+        tell(&format!("warning: {warning}"));
+    }
     let newest = human::instant(found.newest);
     tell(&format!("the newest tiered record arrived at {newest}; records that had not been tiered are not restored"));
     if *expired_records > 0 {
