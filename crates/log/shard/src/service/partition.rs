@@ -345,16 +345,22 @@ impl PartitionService for PartitionApi {
         let commits =
             parse_commits(commits, |partition| spec.topic.as_ref().is_some_and(|it| it.own.contains(partition)))?;
         // A coordinator that was frozen would overwrite the commits of its successor.
-        if let Some((sender, known)) = coordinator.zip(self.0.directory.coordinator())
+        let known = self.0.directory.coordinator();
+        if let Some((sender, known)) = coordinator.zip(known)
             && sender != known.0
         {
             let text = format!("node {known} coordinates the groups, not node {sender}");
             return Err(WireError::new(Reason::Unavailable, text).into());
         }
-        replica.commit_offsets(&consumer_group_key(group)?, commits).await.map_err(|error| match error {
-            CommitError::TooLarge(error) => WireError::new(Reason::LimitExceeded, error.to_string()),
-            CommitError::NotReplicated(error) => self.0.append_error(&replica, error),
-        })?;
+        // If the sender cannot be verified, healthy groups must still advance.
+        let may_rewind = coordinator.is_none() || known.is_some();
+        replica.commit_offsets(&consumer_group_key(group)?, commits, may_rewind).await.map_err(
+            |error| match error {
+                CommitError::TooLarge(error) => WireError::new(Reason::LimitExceeded, error.to_string()),
+                CommitError::UnverifiedRewind => WireError::new(Reason::Unavailable, error.to_string()),
+                CommitError::NotReplicated(error) => self.0.append_error(&replica, error),
+            },
+        )?;
         Ok(Response::new(CommitOffsetsResponse {}))
     }
 

@@ -26,6 +26,8 @@ pub(crate) enum CommitError {
     TooLarge(#[from] CommitsTooLarge),
     #[error(transparent)]
     NotReplicated(#[from] AppendError),
+    #[error("an offset cannot move back while this node does not know which node coordinates the groups")]
+    UnverifiedRewind,
 }
 
 /// What a group has left to read in a shard.
@@ -57,12 +59,16 @@ impl Replica {
         &self,
         reader: &ReaderKey,
         mut commits: BTreeMap<Partition, Commit>,
+        may_rewind: bool,
     ) -> Result<(), CommitError> {
         let _turn = self.cursor_keeper().claims.lock().await;
         // A commit whose outcome was unknown is applied after this, or lost.
         self.read_barrier().await.map_err(|error| AppendError::Unavailable { reason: error.to_string() })?;
         let known = self.commits(reader);
         commits.retain(|partition, commit| known.get(*partition) != Some(&*commit));
+        if !may_rewind && commits.iter().any(|(partition, commit)| commit.position() < known.position(*partition)) {
+            return Err(CommitError::UnverifiedRewind);
+        }
         let size = known.size_with(&commits);
         let mut changes = if size.bytes() > known.size().bytes() { self.make_room(reader, size)? } else { Vec::new() };
         self.count_done(reader, known, &commits).await;

@@ -33,12 +33,12 @@ pub(crate) const DAY_MS: u64 = 86_400_000;
 /// The time at which every test begins.
 pub(crate) const START: UnixMillis = UnixMillis(1_700_000_000_000);
 
-/// Knows the nodes' addresses, and no leader of any shard.
-struct Addresses(Vec<String>);
+/// Knows the nodes' addresses and whether the controller is available, but no leader of any shard.
+struct Addresses(Vec<String>, Arc<watch::Sender<bool>>);
 
 impl Directory for Addresses {
     fn coordinator(&self) -> Option<NodeId> {
-        Some(NodeId(1))
+        self.1.borrow().then_some(NodeId(1))
     }
 
     fn locate(&self, stream: StreamId, shard: ShardId) -> Located {
@@ -136,7 +136,7 @@ impl Cluster {
                 groups.into_iter().filter_map(|group| Some((*told.replica_of(group)?.spec()).clone())).collect()
             }
         });
-        let directory = Arc::new(Addresses(self.addresses.clone()));
+        let directory = Arc::new(Addresses(self.addresses.clone(), self.controller.clone()));
         let allow = |mut request: tonic::Request<()>| {
             request.extensions_mut().insert(CallerPermit::everything());
             Ok(request)

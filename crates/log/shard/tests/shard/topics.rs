@@ -392,10 +392,13 @@ async fn a_replaced_coordinator_cannot_move_an_offset_back() {
     cluster.leader(1).await;
     let mut client = client(&cluster, 1).await;
     let group = Some(GroupRef { group: "g".to_owned(), generation: 1 });
-    for (node, offset) in [(1, 9), (2, 5)] {
+    for (has_controller, node, offset, is_accepted) in
+        [(true, 1, 8, true), (true, 1, 7, true), (true, 2, 5, false), (false, 1, 9, true), (false, 2, 5, false)]
+    {
+        cluster.controller.send_replace(has_controller);
         let commits = vec![OffsetCommit { offset, ..OffsetCommit::default() }];
         let request = CommitOffsetsRequest { shard: SHARD, group: group.clone(), commits, coordinator: Some(node) };
-        assert_eq!(client.commit_offsets(request).await.is_ok(), node == 1);
+        assert_eq!(client.commit_offsets(request).await.is_ok(), is_accepted);
     }
     let listed = client.list_commits(ListCommitsRequest { shard: SHARD, group }).await.unwrap();
     assert_eq!(listed.into_inner().commits[0].offset, 9);
