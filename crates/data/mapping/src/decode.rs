@@ -13,13 +13,12 @@ mod protobuf;
 mod registry;
 pub(crate) mod typed_json;
 
-use std::collections::BTreeSet;
-
 use prost_reflect::MessageDescriptor;
 use thalweg_formats::Column;
 
 pub use self::output::ROW_BYTES_MAX;
 pub use self::proto_schema::ProtoFile;
+pub(crate) use self::protobuf::Unknown;
 pub(crate) use self::registry::split_prefix;
 pub use self::registry::{SCHEMA_BYTES_MAX, Schema, SchemaFetch, Schemas};
 use crate::value::types::{Purpose, TypeId, Types};
@@ -67,6 +66,11 @@ impl Decoder {
 
     /// The record as JSON. A schema registry's prefix is skipped without looking at its id.
     pub fn decode(&self, record: &[u8]) -> Result<String, String> {
+        self.decode_with_unknown(record).map(|(json, _)| json)
+    }
+
+    /// Also returns the fields that were dropped because the Protobuf schema lacks them.
+    pub(crate) fn decode_with_unknown(&self, record: &[u8]) -> Result<(String, Unknown), String> {
         let unprefixed = split_prefix(record).map(|(_, rest)| rest);
         if let Format::Protobuf(message) = &self.format {
             // No message begins with a zero, because no field has that number.
@@ -85,21 +89,17 @@ impl Decoder {
         unprefixed.and_then(|rest| self.decode_bare(rest).ok()).map_or_else(|| self.decode_bare(record), Ok)
     }
 
-    /// The fields that [`Decoder::decode`] drops, because the Protobuf schema lacks them.
-    pub(crate) fn unknown_fields(&self, record: &[u8]) -> BTreeSet<String> {
-        let Format::Protobuf(message) = &self.format else { return BTreeSet::new() };
-        let prefixed = split_prefix(record).and_then(|(_, rest)| protobuf::split_indexes(rest));
-        protobuf::unknown_fields(message, prefixed.map_or(record, |(_, bare)| bare))
-    }
-
-    pub(crate) fn decode_bare(&self, bytes: &[u8]) -> Result<String, String> {
+    pub(crate) fn decode_bare(&self, bytes: &[u8]) -> Result<(String, Unknown), String> {
+        let complete = |json| (json, Unknown::new());
         match &self.format {
             Format::Avro => avro::decode(&self.types, self.root, bytes)
+                .map(complete)
                 .map_err(|why| format!("the record does not match the Avro schema: {why}")),
             Format::Protobuf(message) => protobuf::decode(message, bytes)
-                .and_then(|json| typed_json::decode(&self.types, self.root, &json))
+                .and_then(|(json, unknown)| Ok((typed_json::decode(&self.types, self.root, &json)?, unknown)))
                 .map_err(|why| format!("the record is not a valid `{}` message: {why}", message.name())),
             Format::ConnectJson => typed_json::decode(&self.types, self.root, bytes)
+                .map(complete)
                 .map_err(|why| format!("the record's payload does not match its schema: {why}")),
         }
     }

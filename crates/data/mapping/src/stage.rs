@@ -14,6 +14,8 @@ mod rule;
 pub(crate) mod stage_test;
 mod used_rules;
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use thalweg_formats::{Json, TimeUnit, Unfit, key_bytes};
 use thalweg_sql_filter::Filter;
@@ -48,12 +50,14 @@ pub struct Stage {
 }
 
 /// A record after the stage.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mapped {
     /// One JSON object per row, together at most [`ROW_BYTES_MAX`](crate::ROW_BYTES_MAX).
     pub data: Bytes,
     /// What the JSON cannot express.
     pub facts: RowFacts,
+    /// The fields of the record that the Protobuf schema of the options lacks, as `MESSAGE#NUMBER`.
+    pub unknown: BTreeSet<String>,
 }
 
 impl Stage {
@@ -119,7 +123,7 @@ impl Stage {
         let is_tombstone = record.attributes.marks().is_tombstone && record.data.is_empty();
         if is_tombstone && !self.tombstones_delete {
             let passes = self.filter.as_ref().is_none_or(|filter| filter.passes(record));
-            return Ok(passes.then(|| Mapped { data: Bytes::new(), facts: RowFacts::default() }));
+            return Ok(passes.then(Mapped::default));
         }
         let key = self.key_to_decode(record).map(|key| self.reader.key(key, schemas));
         let (key, key_decoder) = match &key {
@@ -128,11 +132,11 @@ impl Stage {
             None => (Ok(Json::NULL), None),
         };
         let context = Context { record, key, has_fillers: false };
-        let (effect, decoder) = if is_tombstone {
-            (self.effect(&Event::tombstone(key.ok()), context, used)?, key_decoder.cloned())
+        let (effect, decoder, unknown) = if is_tombstone {
+            (self.effect(&Event::tombstone(key.ok()), context, used)?, key_decoder.cloned(), BTreeSet::new())
         } else {
             let value = self.reader.value(record.data, schemas)?;
-            (self.effect_of_value(&value, context, used)?, value.decoder)
+            (self.effect_of_value(&value, context, used)?, value.decoder, value.unknown)
         };
         let Some(Effect { json, operation, unchanged, is_logged_removal, delete_matches }) = effect else {
             return Ok(None);
@@ -146,12 +150,7 @@ impl Stage {
             ..self.facts(decoder.as_ref(), key_decoder)
         };
         // Without spare capacity, the length is what the row costs in the memory budget.
-        Ok(Some(Mapped { data: json.into_bytes().into_boxed_slice().into(), facts }))
-    }
-
-    /// The fields of a record that the Protobuf schema of the options lacks, as `MESSAGE#NUMBER`.
-    pub fn unknown_fields(&self, data: &[u8]) -> Vec<String> {
-        self.reader.stored.iter().flat_map(|decoder| decoder.unknown_fields(data)).collect()
+        Ok(Some(Mapped { data: json.into_bytes().into_boxed_slice().into(), facts, unknown }))
     }
 
     fn effect_of_value(

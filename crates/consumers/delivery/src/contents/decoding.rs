@@ -188,8 +188,7 @@ impl Contents {
         {
             match decoding.apply(&record, &self.columns) {
                 Ok(None) => self.dropped += 1,
-                Ok(Some(Mapped { data, facts })) => {
-                    let mut unknown = decoding.mapping.stage.unknown_fields(&record.data);
+                Ok(Some(Mapped { data, facts, mut unknown })) => {
                     unknown.retain(|field| !self.definition.mapping.ignore_fields.contains(field));
                     decoding.unknown.add_record(unknown.iter().map(String::as_str));
                     self.bytes += data.len().saturating_sub(record.data.len()) as u64;

@@ -174,7 +174,7 @@ proptest! {
         let bytes = GenericDatumWriter::builder(&schema).build().unwrap().write_value_to_vec(datum).unwrap();
         let (a, b, c) = (json!(numbers), json!(note), json!({key: flag}));
         let expected = format!(r#"{{"a":{a},"b":{b},"c":{c},"d":{double:?},"e":{unscaled}}}"#);
-        prop_assert_eq!(avro(types).decode_bare(&bytes), Ok(expected));
+        prop_assert_eq!(avro(types).decode_bare(&bytes).map(|(json, _)| json), Ok(expected));
     }
 
     #[test]

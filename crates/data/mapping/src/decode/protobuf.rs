@@ -23,7 +23,7 @@ const MALFORMED: &str = "a field is incomplete or malformed";
 const UNKNOWN_MAX: usize = 32;
 
 /// Fields that the schema lacks, as `MESSAGE#NUMBER`.
-type Unknown = BTreeSet<String>;
+pub(crate) type Unknown = BTreeSet<String>;
 
 pub(super) fn decoder(message: MessageDescriptor, purpose: Purpose) -> Decoder {
     let mut builder = Builder { types: Types::new(purpose), records: BTreeMap::new(), pending: Vec::new() };
@@ -35,20 +35,16 @@ pub(super) fn decoder(message: MessageDescriptor, purpose: Purpose) -> Decoder {
     Decoder { format: Format::Protobuf(message), types: builder.types, root, is_from_connect: false }
 }
 
-/// The message in Protobuf's own JSON mapping.
-pub(super) fn decode(message: &MessageDescriptor, bytes: &[u8]) -> Result<Vec<u8>, String> {
-    if tree_bytes(Some(message), &mut &*bytes, 0, &mut Unknown::new())? > TREE_BYTES_MAX {
+/// The message in Protobuf's own JSON mapping, and the fields that it drops.
+pub(super) fn decode(message: &MessageDescriptor, bytes: &[u8]) -> Result<(Vec<u8>, Unknown), String> {
+    let mut unknown = Unknown::new();
+    if tree_bytes(Some(message), &mut &*bytes, 0, &mut unknown)? > TREE_BYTES_MAX {
         return Err(too_large(TREE_BYTES_MAX));
     }
     let decoded = DynamicMessage::decode(message.clone(), bytes).map_err(|error| error.to_string())?;
     let mut json = serde_json::Serializer::new(Limited { bytes: Vec::new(), max: output::bytes_max(bytes.len()) });
     decoded.serialize_with_options(&mut json, &AS_JSON).map_err(|error| error.to_string())?;
-    Ok(json.into_inner().bytes)
-}
-
-pub(super) fn unknown_fields(message: &MessageDescriptor, mut bytes: &[u8]) -> Unknown {
-    let mut unknown = Unknown::new();
-    tree_bytes(Some(message), &mut bytes, 0, &mut unknown).map(|_| unknown).unwrap_or_default()
+    Ok((json.into_inner().bytes, unknown))
 }
 
 /// Splits off the path of the message within its file, which a registry's clients write after the schema id.

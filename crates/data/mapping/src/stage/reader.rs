@@ -7,7 +7,7 @@ use thalweg_formats::{Json, data_text};
 
 use crate::cache::Cache;
 use crate::decode::connect::{self, Envelope};
-use crate::decode::split_prefix;
+use crate::decode::{Unknown, split_prefix};
 use crate::value::spelling;
 use crate::{Decoder, Options, OptionsError, ProtoFile, Purpose, Schemas};
 
@@ -19,6 +19,13 @@ pub(super) struct Document<'r> {
     /// Not yet validated if it has no decoder.
     pub(super) json: Cow<'r, str>,
     pub(super) decoder: Option<Arc<Decoder>>,
+    pub(super) unknown: Unknown,
+}
+
+impl<'r> Document<'r> {
+    fn new(json: Cow<'r, str>, decoder: Option<Arc<Decoder>>) -> Document<'r> {
+        Document { json, decoder, unknown: Unknown::new() }
+    }
 }
 
 #[derive(Debug)]
@@ -78,7 +85,8 @@ impl Reader {
 
     fn decode_value<'r>(&self, data: &'r [u8], schemas: &Schemas) -> Result<Document<'r>, String> {
         if let Some(decoder) = &self.stored {
-            return Ok(Document { json: decoder.decode(data)?.into(), decoder: Some(decoder.clone()) });
+            let (json, unknown) = decoder.decode_with_unknown(data)?;
+            return Ok(Document { unknown, ..Document::new(json.into(), Some(decoder.clone())) });
         }
         if let Some((id, rest)) = self.registered(data) {
             return decode_registered(id, rest, schemas);
@@ -93,7 +101,7 @@ impl Reader {
             None => data,
         };
         let json = str::from_utf8(json).map_err(|_| NOT_JSON)?.trim_start_matches('\u{feff}');
-        if self.unwraps_connect { self.unwrap(json) } else { Ok(Document { json: json.into(), decoder: None }) }
+        if self.unwraps_connect { self.unwrap(json) } else { Ok(Document::new(json.into(), None)) }
     }
 
     /// A key that is neither registered nor a JSON object or string becomes a string.
@@ -105,21 +113,21 @@ impl Reader {
         }
         match serde_json::from_slice::<Json<'_>>(split_prefix(key).map_or(key, |(_, rest)| rest)) {
             Ok(json) if json.is_object() || json.text().is_some() => self.unwrap(json.as_written()),
-            _ => Ok(Document { json: spelling::string(&data_text(key)).into(), decoder: None }),
+            _ => Ok(Document::new(spelling::string(&data_text(key)).into(), None)),
         }
     }
 
     fn unwrap<'r>(&self, json: &'r str) -> Result<Document<'r>, String> {
-        let Some(envelope) = Envelope::of(json) else { return Ok(Document { json: json.into(), decoder: None }) };
+        let Some(envelope) = Envelope::of(json) else { return Ok(Document::new(json.into(), None)) };
         let (schema, payload) = (envelope.schema.as_written(), envelope.payload.as_written());
         if envelope.schema.is_null() {
-            return Ok(Document { json: payload.into(), decoder: None });
+            return Ok(Document::new(payload.into(), None));
         }
         let decoder = match self.connect_schemas.find(|known| known == schema) {
             Some(decoder) => decoder,
             None => self.connect_schemas.insert(schema.to_owned(), connect::decoder(schema)?, 2 * schema.len()),
         };
-        Ok(Document { json: decoder.decode_bare(payload.as_bytes())?.into(), decoder: Some(decoder) })
+        Ok(Document::new(decoder.decode_bare(payload.as_bytes())?.0.into(), Some(decoder)))
     }
 }
 
@@ -137,10 +145,10 @@ fn decode_registered<'r>(id: u32, mut bytes: &'r [u8], schemas: &Schemas) -> Res
     let schema = schemas.get(&id).ok_or_else(|| format!("schema {id} has not been fetched from the registry"))?;
     let decoder = schema.as_ref().map_err(String::clone)?.decoder(&mut bytes)?;
     let json = match &decoder {
-        Some(decoder) => decoder.decode_bare(bytes)?.into(),
+        Some(decoder) => decoder.decode_bare(bytes)?.0.into(),
         None => str::from_utf8(bytes).map_err(|_| "the record has a JSON schema, but is not valid UTF-8")?.into(),
     };
-    Ok(Document { json, decoder })
+    Ok(Document::new(json, decoder))
 }
 
 fn protobuf(options: &Options) -> Result<Decoder, String> {

@@ -30,7 +30,7 @@ pub(crate) fn run(stage: &Stage, value: impl ToString) -> Outcome {
 
 /// The rows, preceded by the operation unless that is an upsert.
 pub(crate) fn text(outcome: Outcome) -> String {
-    let Some(Mapped { data, facts }) = outcome.unwrap() else { return "skipped".to_owned() };
+    let Some(Mapped { data, facts, .. }) = outcome.unwrap() else { return "skipped".to_owned() };
     let json = str::from_utf8(&data).unwrap();
     if facts.operation == Operation::Upsert { json.to_owned() } else { format!("{:?} {json}", facts.operation) }
 }
@@ -244,9 +244,11 @@ fn a_rejected_row_counts_against_rules_only_if_the_filter_reads_a_mapped_column(
 fn protobuf_fields_that_the_schema_lacks_are_named_at_any_depth() {
     let schema = "syntax = 'proto3'; message Order { int32 id = 1; Item item = 2; } message Item {}".to_owned();
     let stage = Stage::new(&Options { schema, ..Options::default() }, &[]).unwrap();
+    let unknown =
+        |data: &[u8]| Vec::from_iter(apply(&stage, None, Some(data), &Schemas::new()).unwrap().unwrap().unknown);
     let newer = [8, 5, 18, 2, 24, 1, 56, 1];
     for prefix in [&[][..], &[0, 0, 0, 0, 9, 0]] {
-        assert_eq!(stage.unknown_fields(&[prefix, &newer].concat()), ["Item#3", "Order#7"]);
+        assert_eq!(unknown(&[prefix, &newer].concat()), ["Item#3", "Order#7"]);
     }
-    assert!(stage.unknown_fields(&newer[..2]).is_empty());
+    assert!(unknown(&newer[..2]).is_empty());
 }
