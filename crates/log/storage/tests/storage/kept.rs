@@ -181,7 +181,8 @@ fn the_reserve_file_lets_a_log_restart_and_free_space_on_a_disk_that_something_e
     let file = small_options().dir.with_file_name("reserve");
     let node = Node::with(Options { reserve_file: Some(file.clone()), segment_bytes: 8 * MIB, ..small_options() });
     node.log.keep_segments();
-    for next in 0..60 {
+    // This fills the last segment, so that the restart gets little space back from it.
+    for next in 0..63 {
         node.put(A, entries(next..next + 1, MIB as usize));
         node.log.group(A).set_applied(next);
         node.log.flush().unwrap();
@@ -193,10 +194,10 @@ fn the_reserve_file_lets_a_log_restart_and_free_space_on_a_disk_that_something_e
     assert!(node.log.stats().free_bytes < stats.reserve_bytes);
     unpack_all(&node);
     assert_eq!(node.log.stats().moved_bytes, 0, "a partial copy would only use up the reserve");
-    node.log.group(A).trim(59, 1, ignored());
+    node.log.group(A).trim(62, 1, ignored());
     node.write();
     node.log.flush().unwrap();
-    node.put(A, entries(60..61, BYTES));
+    node.put(A, entries(63..64, BYTES));
 }
 
 #[test]
@@ -207,7 +208,8 @@ fn restarts_on_a_full_disk_do_not_use_up_the_reserve() {
     node.log.flush().unwrap();
     node.disk.set_capacity(Some(100 * MIB - node.disk.free_bytes(&node.options.dir).unwrap()));
     for start in 0..10 {
-        node.put(A, entries(start..start + 1, BYTES));
+        node.log.group(A).append_admitted(entries(start..start + 1, BYTES), true, ignored());
+        node.write();
         thalweg_storage::claim_space_to_start(Arc::new(node.disk.clone()), &file, 8 * MIB);
         node = node.crash();
         assert_eq!(node.report.damaged, None);
