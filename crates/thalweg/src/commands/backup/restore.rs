@@ -147,6 +147,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     }
     listing.print(args.output.format())?;
     warn_of_local_state(&client, Some(restored_now.as_slice())).await;
+    tell_if_replicating(&client).await;
     let tables = if only.is_empty() { &backup.tables[..] } else { &[] };
     let tables = restore_tables::all(&client, &store, tables, args.with_jobs, args.output.format()).await;
     let jobs = if args.with_jobs { jobs.report(&client, &restored_now, args.output.format()).await } else { Ok(()) };
@@ -219,6 +220,14 @@ type Begun = (Backup, StreamInBackup);
 
 fn how_to_go_on(name: &StreamName) -> String {
     format!("run the command again to resume it, or cancel it with `thalweg stream delete {name}`")
+}
+
+/// A restore loads one replica of each shard, from which the others catch up.
+async fn tell_if_replicating(client: &Client) {
+    let Ok(cluster) = client.cluster().describe().await else { return };
+    if cluster.nodes.len() > 1 && cluster.under_replicated_shards.is_some_and(|shards| shards > 0) {
+        tell("not all replicas have their records yet: stop no node until `thalweg stream check` succeeds");
+    }
 }
 
 /// Names the records of the backup that cannot be read now.
