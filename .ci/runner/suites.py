@@ -58,6 +58,7 @@ TIMED = {
         "localstack::a_reset_takes_less_than_a_second",
     ),
     "failover": EVERY_TEST,
+    "kinesis": ("consistency::a_flood_of_wrong_names_",),
     # Dozens of scenarios share one cluster, and each write has 60 s.
     "conformance": EVERY_TEST,
     "system": (
