@@ -59,6 +59,7 @@ mod saved_jobs;
 mod settings;
 mod sites;
 mod streams;
+mod utc;
 
 pub use apply::{Applied, Losses, Outcome, Survivors};
 pub use catalog::{Catalog, Cluster, FormerCluster};

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use thalweg_types::{NodeId, ShardId, StreamName, UnixMillis};
 
 use super::stream_note::{StreamNote, at_limit};
+use crate::utc::Utc;
 use crate::{Demand, FeatureLevel, GroupTrouble, Incident, ReshardCause, ReshardKind, SiteEvent, StreamMode};
 
 /// The kinds of events.
@@ -276,7 +277,7 @@ impl EventKind {
             }
             EventKind::StreamDeleted { .. } => "deleted".to_owned(),
             EventKind::StreamTrimmed { limit_bytes: None, before, .. } => {
-                format!("trimmed: the records before Unix time {} were deleted", before.secs())
+                format!("trimmed: the records before {} were deleted", Utc(*before))
             }
             EventKind::StreamTrimmed { .. } => "dropping its oldest records".to_owned(),
             EventKind::StreamNoted { note, .. } => note.what(),
