@@ -100,7 +100,7 @@ fn should_be_left(catalog: &Catalog, id: NodeId) -> bool {
 }
 
 /// Number of members in a zone.
-fn zone_use(catalog: &Catalog, members: &[NodeId], zone: &str) -> usize {
+pub fn zone_use(catalog: &Catalog, members: &[NodeId], zone: &str) -> usize {
     members.iter().filter_map(|id| catalog.node(*id)).filter(|node| node.zone == zone).count()
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_catalog::placement::zone_use;
 use thalweg_catalog::{Catalog, NodeState};
 use thalweg_types::NodeId;
 
@@ -10,8 +11,7 @@ const SPREAD_MIN: usize = 3;
 
 /// How many of the `members` are in the zone of `node`.
 fn in_zone_of(catalog: &Catalog, node: NodeId, members: &[NodeId]) -> usize {
-    let zone = |id: NodeId| catalog.node(id).map(|known| &known.zone);
-    members.iter().filter(|member| zone(**member) == zone(node)).count()
+    catalog.node(node).map_or(0, |known| zone_use(catalog, members, &known.zone))
 }
 
 /// The voters with one of them replaced, if that spreads them more evenly. The change is optional, so all nodes that take
