@@ -57,7 +57,11 @@ impl PlacementStatus {
             since.insert(obstacle.text.clone(), appeared);
             appeared.elapsed() >= REPORTED_AFTER
         });
-        let obstacles = findings.obstacles.iter().map(|(severity, obstacle)| (*severity, obstacle.text.clone()));
+        let obstacles = findings.obstacles.iter().map(|(severity, obstacle)| match severity {
+            Severity::Warning => (*severity, obstacle.text.clone()),
+            // Released programs put the reporting node in front of every error, although it is not at fault here.
+            Severity::Error => (*severity, format!("as the controller's leader, it reports that {}", obstacle.text)),
+        });
         let paused = is_paused.then(|| (Severity::Warning, PAUSED.to_owned()));
         let zones = findings.zone_warnings.iter().map(|text| (Severity::Warning, text.clone()));
         self.problems.set_with_severity(Topic::Placement, obstacles.chain(paused).chain(zones));
