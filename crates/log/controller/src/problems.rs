@@ -13,7 +13,7 @@ use thalweg_proto::peer::{self, TenantProblem};
 use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::NodeProblem;
 pub use thalweg_proto::v1::ProblemTopic as Topic;
-use thalweg_types::{KeyFingerprint, NodeId};
+use thalweg_types::{KeyFingerprint, NodeId, StreamId, StreamName};
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
@@ -58,9 +58,12 @@ impl Problem {
         NodeProblem { node_id: node.0, topic: self.0.topic, is_warning: self.0.is_warning, text: self.shown_to(permit) }
     }
 
-    /// The text for a caller, which names the tenant only if the caller may know it.
+    /// The text for a caller, which names the stream or tenant only if the caller may know it.
     fn shown_to(&self, permit: &CallerPermit) -> String {
         let text = &self.0.text;
+        if self.0.stream_id.is_some_and(|id| permit.covers(Shown::Stream(StreamId(id)))) {
+            return format!("stream `{}`: {text}", self.0.stream_name);
+        }
         let Some(tenant) = &self.0.tenant else { return text.clone() };
         // A remark may follow the name, such as "(not logged in)".
         match tenant.split(' ').next().unwrap_or_default() {
@@ -114,6 +117,20 @@ impl Problems {
     /// Sets all problems of a topic, each as an error or as a warning.
     pub fn set_with_severity(&self, topic: Topic, problems: impl IntoIterator<Item = (Severity, String)>) {
         self.replace(topic, problems.into_iter().map(|(severity, text)| Problem::new(topic, severity, text)).collect());
+    }
+
+    /// Sets all problems of a topic as warnings, each with the stream that causes it, if one does.
+    pub fn set_warnings(
+        &self,
+        topic: Topic,
+        texts: impl IntoIterator<Item = (Option<(StreamId, StreamName)>, String)>,
+    ) {
+        let warnings = texts.into_iter().map(|(stream, text)| {
+            let (stream_id, name) = stream.map(|(id, name)| (id.0, name.to_string())).unzip();
+            let Problem(warning) = Problem::new(topic, Severity::Warning, text);
+            Problem(peer::Problem { stream_id, stream_name: name.unwrap_or_default(), ..warning })
+        });
+        self.replace(topic, warnings.collect());
     }
 
     /// Sets all problems of a topic that is about tenants.
@@ -173,7 +190,26 @@ impl Problems {
 
 #[cfg(test)]
 mod tests {
+    use thalweg_proto::errors::WireError;
+    use thalweg_proto::permit::{Permit, RecordUse};
+
     use super::*;
+
+    struct OtherTeam;
+
+    impl Permit for OtherTeam {
+        fn check(&self, _: StreamId, _: RecordUse<'_>) -> Result<(), WireError> {
+            Ok(())
+        }
+
+        fn check_function(&self, _: &str) -> Result<(), WireError> {
+            Ok(())
+        }
+
+        fn covers(&self, _: Shown<'_>) -> bool {
+            false
+        }
+    }
 
     #[test]
     fn a_problem_stays_until_its_topic_has_none() {
@@ -190,6 +226,15 @@ mod tests {
         assert!(!changes.has_changed().unwrap(), "the same again");
         problems.set(Topic::Auth, None);
         assert_eq!(problems.list(), ["wrong seeds"]);
+    }
+
+    #[test]
+    fn a_stream_is_named_only_to_callers_who_may_see_it() {
+        let problems = Problems::default();
+        problems.set_warnings(Topic::DiskForecast, [(Some((StreamId(7), "orders".parse().unwrap())), "large".into())]);
+        let shown = |permit| problems.all()[0].shown_to(&permit);
+        assert_eq!(shown(CallerPermit::everything()), "stream `orders`: large");
+        assert_eq!(shown(CallerPermit::new(OtherTeam)), "large");
     }
 
     #[test]

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::{Catalog, Stream};
-use thalweg_controller::{Severity, Topic};
+use thalweg_controller::Topic;
 use thalweg_shard::LedLog;
 use thalweg_storage::Stats;
-use thalweg_types::{StreamId, UnixMillis};
+use thalweg_types::{StreamId, StreamName, UnixMillis};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -46,9 +46,7 @@ pub(crate) fn watch(core: &Core, seconds_left: watch::Sender<f64>) -> impl Futur
     let catalog = core.controller().catalog();
     let problems = core.controller().problems();
     let clock = core.clock();
-    let warn = move |topic, texts: &[Option<String>]| {
-        problems.set_with_severity(topic, texts.iter().flatten().map(|text| (Severity::Warning, text.clone())));
-    };
+    let of_node = |text: Option<String>| text.map(|text| (None, text)).into_iter();
     async move {
         let mut repairs = Repairs::default();
         let mut shortage = Shortage::default();
@@ -56,8 +54,8 @@ pub(crate) fn watch(core: &Core, seconds_left: watch::Sender<f64>) -> impl Futur
         loop {
             let began = Instant::now();
             let stats = groups.node_log().stats();
-            warn(Topic::DiskSpace, &[shortage.warning(&stats, began)]);
-            warn(Topic::DiskDamage, &[repairs.warning(groups.repair_counts().repaired, began)]);
+            problems.set_warnings(Topic::DiskSpace, of_node(shortage.warning(&stats, began)));
+            problems.set_warnings(Topic::DiskDamage, of_node(repairs.warning(groups.repair_counts().repaired, began)));
             let logs = host.logs().await;
             let catalog = Arc::clone(&catalog.borrow());
             let now = clock.now();
@@ -67,8 +65,8 @@ pub(crate) fn watch(core: &Core, seconds_left: watch::Sender<f64>) -> impl Futur
             reported = forecast.seconds_left.map(|left| {
                 reported.filter(|earlier: &f64| (earlier - left).abs() <= left * FORECAST_TOLERANCE).unwrap_or(left)
             });
-            let oversized = forecast.has_oversized_shard.then(oversized_shard);
-            warn(Topic::DiskForecast, &[reported.and_then(full_soon), oversized]);
+            let oversized = forecast.oversized.map(|stream| (Some(stream), oversized_shard()));
+            problems.set_warnings(Topic::DiskForecast, of_node(reported.and_then(full_soon)).chain(oversized));
             sleep(CHECK_INTERVAL.max(rest_after(began.elapsed()))).await;
         }
     }
@@ -120,7 +118,8 @@ fn oversized_shard() -> String {
 #[derive(Default)]
 struct Forecast {
     seconds_left: Option<f64>,
-    has_oversized_shard: bool,
+    /// A stream with a shard that will outgrow the disk.
+    oversized: Option<(StreamId, StreamName)>,
 }
 
 impl Forecast {
@@ -130,14 +129,16 @@ impl Forecast {
         }
         // A stream's shards are summed, so that its rate carries over a split or merge.
         let mut streams: BTreeMap<StreamId, Records> = BTreeMap::new();
-        let mut has_oversized_shard = false;
+        let mut oversized = None;
         for log in logs {
             let spec = log.spec();
             let Some(stream) = catalog.stream_by_id(spec.stream_id) else { continue };
             let mut shard = records_of(stream, log, now);
             let open_shards = stream.shards.open_count().max(1) as f64;
             shard.bytes_max = if spec.closed { 0.0 } else { shard.bytes_max / open_shards };
-            has_oversized_shard |= shard.level_bytes() > stats.disk_bytes as f64;
+            if shard.level_bytes() > stats.disk_bytes as f64 {
+                oversized = oversized.max(Some((stream.id, stream.name.clone())));
+            }
             let empty = Records { spans: Vec::new(), lifetimes: shard.lifetimes, bytes_max: 0.0 };
             let sum = streams.entry(stream.id).or_insert(empty);
             sum.spans.append(&mut shard.spans);
@@ -150,7 +151,7 @@ impl Forecast {
             0 => Some(0.0),
             room => seconds_until_full(&streams, room as f64 / overhead),
         };
-        Forecast { seconds_left, has_oversized_shard }
+        Forecast { seconds_left, oversized }
     }
 }
 
