@@ -242,4 +242,9 @@ async fn expired_producers_continue_and_their_retries_are_never_written_again() 
         };
         eventually("every replica has freed the memory", PATIENCE, is_counted).await.unwrap();
     }
+
+    site.client.streams().delete(&site.stream).await.unwrap();
+    let node = &site.cluster.nodes()[0];
+    let remains = async || gauge(node, "memory_closed_replicas_bytes").await.filter(|bytes| *bytes == 3 * 1024);
+    eventually("the votes of three deleted replicas are counted", PATIENCE, remains).await.unwrap();
 }

@@ -18,6 +18,8 @@ const REPLICA_BYTES: u64 = MIB / 2;
 pub const CLOSED_PER_OPEN: u64 = 4;
 /// The measured memory of a closed replica: its idle Raft group, its reports and its part of the catalog.
 pub const CLOSED_REPLICA_BYTES: u64 = 72 * 1024;
+/// What remains in memory of a deleted replica: its last vote.
+pub const DELETED_REPLICA_BYTES: u64 = 1024;
 /// Automatic merges may fill this much of a node's capacity with closed replicas.
 const AUTOMATIC_MERGES_PERCENT: u64 = 85;
 

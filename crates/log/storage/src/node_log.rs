@@ -69,6 +69,11 @@ impl NodeLog {
         self.shared.all_groups().iter().filter(|group| exists(group)).map(|group| group.id).collect()
     }
 
+    /// The number of groups in memory. A destroyed group counts, because its vote stays.
+    pub fn known_group_count(&self) -> usize {
+        self.shared.groups.read().len()
+    }
+
     /// The id below which unknown groups begin fenced, because this node may have lost them without a trace. 0 if no
     /// acknowledged bytes were ever lost here. After a loss it is the highest id, until
     /// [`fence_unknown_below`](Self::fence_unknown_below) is called.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use thalweg_catalog::ReplicaSpec;
-use thalweg_catalog::capacity::CLOSED_REPLICA_BYTES;
+use thalweg_catalog::capacity::{CLOSED_REPLICA_BYTES, DELETED_REPLICA_BYTES};
 use thalweg_memory::Purpose;
 use thalweg_types::UnixMillis;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -50,7 +50,10 @@ pub(super) async fn run(host: Arc<Host>) {
         let state_bytes: usize = replicas.iter().map(|replica| replica.state().memory_bytes()).sum();
         replicated.set(state_bytes + calls::sweep(&host.node, &replicas));
         let closed = Vec::from_iter(replicas.iter().filter(|replica| replica.spec().closed));
-        host.node.options.memory.set_closed_replica_bytes(closed.len() as u64 * CLOSED_REPLICA_BYTES);
+        // One group is the controller's.
+        let deleted = host.groups.node_log().known_group_count().saturating_sub(replicas.len() + 1);
+        let idle_bytes = closed.len() as u64 * CLOSED_REPLICA_BYTES + deleted as u64 * DELETED_REPLICA_BYTES;
+        host.node.options.memory.set_closed_replica_bytes(idle_bytes);
         if number.is_multiple_of(CLOSED_CACHE_SWEEPS) {
             closed.iter().for_each(|replica| replica.state().topic_readers().clear_searches());
         }
