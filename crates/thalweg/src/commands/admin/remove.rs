@@ -42,7 +42,9 @@ pub(super) async fn run(args: RemoveArgs) -> anyhow::Result<()> {
         if error.downcast_ref().is_none_or(|error| of_call(error).exit != Exit::Unavailable) {
             return Err(error);
         }
-        let Ok(Some(left)) = timeout(CHECK_TIMEOUT, replicas_to_rebuild(client, node)).await else { return Err(error) };
+        let Ok(Ok(Some(left))) = timeout(CHECK_TIMEOUT, replicas_to_rebuild(client, node)).await else {
+            return Err(error);
+        };
         let left = Cell::new(left);
         let progress = || format!("{doing}: {} left", left.get());
         connection.watch(progress, wait_until_rebuilt(client, node, &left, deadline)).await?;
@@ -52,10 +54,10 @@ pub(super) async fn run(args: RemoveArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// `None` unless the node is known to be marked dead.
-async fn replicas_to_rebuild(client: &Client, node: NodeId) -> Option<u32> {
-    let nodes = client.cluster().describe().await.ok()?.nodes;
-    nodes.iter().find(|known| known.id == node && known.state == NodeState::Dead).map(|known| known.replica_count)
+/// `None` unless the node is marked dead.
+async fn replicas_to_rebuild(client: &Client, node: NodeId) -> anyhow::Result<Option<u32>> {
+    let nodes = client.cluster().describe().await?.nodes;
+    Ok(nodes.iter().find(|known| known.id == node && known.state == NodeState::Dead).map(|known| known.replica_count))
 }
 
 async fn wait_until_rebuilt(client: &Client, node: NodeId, left: &Cell<u32>, deadline: Instant) -> Result<(), Failure> {
@@ -70,8 +72,10 @@ async fn wait_until_rebuilt(client: &Client, node: NodeId, left: &Cell<u32>, dea
             return Err(Failure::new(Exit::Unavailable, text));
         }
         sleep(DRAIN_POLL).await;
-        // If the node has returned, the next removal says so.
-        left.set(replicas_to_rebuild(client, node).await.unwrap_or(0));
+        if let Ok(replicas) = replicas_to_rebuild(client, node).await {
+            // If the node has returned, the next removal says so.
+            left.set(replicas.unwrap_or(0));
+        }
     }
     Ok(())
 }
