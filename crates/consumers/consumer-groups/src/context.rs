@@ -101,8 +101,8 @@ impl ConsumerGroupImage {
         let found = stream.groups.get(group).cloned().ok_or_else(|| {
             let or_commit =
                 stream.settings.partitions.map_or("", |_| ", or commit an offset for it from a Kafka client");
-            let text =
-                format!("stream `{name}` has no consumer group `{}`; create it first{or_commit}", visible(group));
+            let remedy = "create it first, with an access key that may create groups";
+            let text = format!("stream `{name}` has no consumer group `{}`; {remedy}{or_commit}", visible(group));
             WireError::new(Reason::GroupNotFound, text)
         })?;
         Ok(ConsumerGroupImage { stream: stream.clone(), group: found, revision: catalog.revision() })

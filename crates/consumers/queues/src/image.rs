@@ -21,7 +21,8 @@ impl QueueImage {
         let found =
             catalog.find_job(JobKind::Queue, name).and_then(|(stream, group)| Some((stream, group, group.queue()?)));
         let (stream, group, definition) = found.ok_or_else(|| {
-            WireError::new(Reason::JobNotFound, format!("there is no queue `{}`; create it first", visible(name)))
+            let remedy = "create it first, with an access key that may create queues";
+            WireError::new(Reason::JobNotFound, format!("there is no queue `{}`; {remedy}", visible(name)))
         })?;
         let reference = v1::QueueRef {
             generation: group.generation,

@@ -326,18 +326,8 @@ async fn create_group(connection: &Connection, args: &WorkArgs) -> anyhow::Resul
     let creating = groups.create(&args.stream, args.group(), group_start(args.from));
     match connection.wait(format!("looking for the consumer group `{}`", args.group()), creating).await {
         Ok(_) => Ok(()),
-        // It exists with another start.
-        Err(error) if error.reason() == Some(Reason::AlreadyExists) => Ok(()),
-        // This access key may only join it.
-        Err(denied) if denied.reason() == Some(Reason::PermissionDenied) => {
-            match groups.describe(&args.stream, args.group()).await {
-                Err(missing) if missing.reason() == Some(Reason::GroupNotFound) => {
-                    let text = format!("{missing}, with `thalweg group create` and another access key: {denied}");
-                    Err(Failure::new(Exit::NotFound, text).into())
-                }
-                _ => Ok(()),
-            }
-        }
+        // It exists with another start, or this access key may only join it.
+        Err(error) if matches!(error.reason(), Some(Reason::AlreadyExists | Reason::PermissionDenied)) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }
