@@ -231,6 +231,7 @@ const SERVER_BUILDS: &[&str] = &[
     "raft",
     "access",
     "client",
+    "video",
     "node-handles",
     "shard",
     "controller",

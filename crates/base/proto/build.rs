@@ -32,6 +32,7 @@ const FILES: &[&str] = &[
     "thalweg/v1/trigger.proto",
     "thalweg/v1/function.proto",
     "thalweg/v1/plain.proto",
+    "thalweg/v1/video.proto",
     "thalweg/peer/v1/peer.proto",
 ];
 /// Derives serde for settings, so that definition files and JSON output need no code for each field.

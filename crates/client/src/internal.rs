@@ -23,6 +23,7 @@ mod partition_reader;
 mod reader;
 mod rows;
 mod uncompacted;
+mod video;
 
 pub use at_rest::{EncryptedBatches, EncryptionNotice, PageAtRest, WrittenAtRest, encryption_notices};
 pub use calls_end::CallsEnd;
@@ -41,6 +42,7 @@ pub use reader::{OnLag, ReadPlan, ShardReader, Step};
 pub use rows::rows_json;
 pub use thalweg_lease_tables::{Activity, Lease, LeasePage, LeaseTable};
 pub use uncompacted::UncompactedTail;
+pub use video::index_video;
 
 pub use crate::queue::time_limit::exclude_startup;
 pub use crate::routing::nearby::{reads_nearby, with_nearby_reads};

@@ -6,6 +6,10 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use thalweg_client::{Client, Options, UnixMillis};
+use thalweg_memory::Share;
+use thalweg_video::media::Cutting;
+use thalweg_video::{Timecodes, Upload, UploadOptions};
 
 use crate::with_cluster::{Dev, text};
 
@@ -60,6 +64,36 @@ fn pictures(clip: &Output) -> Vec<u8> {
 
 fn objects(dev: &Dev, arguments: &[&str]) -> Vec<Value> {
     dev.ok(arguments).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_footage_between_newer_uploads_is_found_also_after_a_restore() {
+    let dev = &Dev::start(1, &[]);
+    run(dev, "video put door", &recording(&[0]), 0, "created `door`");
+    let deadline = Duration::from_secs(120);
+    let client = Client::connect(Options { request_timeout: deadline, ..Options::new([dev.endpoint()]) }).unwrap();
+    let door = client.streams().describe(&"door".parse().unwrap()).await.unwrap();
+    for (day, seconds) in [(5, 0..110), (1, 0..3), (6, 0..255), (7, 0..10)] {
+        let options = UploadOptions {
+            cutting: Cutting::AtClusters,
+            timecodes: Timecodes::Since(UnixMillis(day * 86_400_000)),
+            deadline,
+            random: u128::from(day) << 32,
+            memory: Share::new(1 << 20),
+        };
+        let mut upload = Upload::new(&client, &door.name, door.id, options);
+        upload.push(&recording(&Vec::from_iter(seconds)), None).unwrap();
+        upload.end();
+        while upload.next_ack().await.unwrap().is_some() {}
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let location = folder.path().to_str().unwrap();
+    dev.ok(&["backup", "create", location, "--timeout", "120s"]);
+    dev.ok(&["backup", "restore", location, "--stream", "door", "--as", "copy", "--timeout", "120s"]);
+    for (stream, from) in [("door", "oldest"), ("copy", "1970-01-02T00:00:00Z")] {
+        let clip = format!("video clip {stream} --clock producer --from {from} --for 1m");
+        assert_eq!(pictures(&run(dev, &clip, b"", 0, "wrote")), [0, 1, 2]);
+    }
 }
 
 #[test]

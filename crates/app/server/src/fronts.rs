@@ -41,6 +41,7 @@ mod sizes;
 mod standby;
 mod tiering;
 mod triggers;
+mod video;
 
 use std::sync::Arc;
 
@@ -82,6 +83,7 @@ const FRONTS: &[fn(&FrontParts<'_>) -> Front] = &[
     access_keys::front,
     lease_tables::front,
     plain_records::front,
+    video::front,
     kafka::front,
     consumer_groups::front,
     deliveries::front,

@@ -25,6 +25,7 @@ use thalweg_proto::v1::table_service_client::TableServiceClient;
 use thalweg_proto::v1::tiering_service_client::TieringServiceClient;
 use thalweg_proto::v1::traffic_service_client::TrafficServiceClient;
 use thalweg_proto::v1::trigger_service_client::TriggerServiceClient;
+use thalweg_proto::v1::video_service_client::VideoServiceClient;
 
 use crate::transport::connect::MESSAGE_BYTES_MAX;
 use crate::transport::retry::CallChannel;
@@ -52,6 +53,10 @@ pub(crate) fn ownership(channel: CallChannel) -> OwnershipServiceClient<CallChan
 
 pub(crate) fn standby(channel: CallChannel) -> StandbyServiceClient<CallChannel> {
     StandbyServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn video(channel: CallChannel) -> VideoServiceClient<CallChannel> {
+    VideoServiceClient::new(channel)
 }
 
 pub(crate) fn loads(channel: CallChannel) -> LoadServiceClient<CallChannel> {

@@ -10,9 +10,10 @@ use std::time::Duration;
 use thalweg_client::Position;
 use thalweg_types::{SequenceNumber, ShardId};
 
+use crate::index::Index;
 use crate::log::Records;
-use crate::record::{Entry, Fragment, Marks, PART_BYTES};
-use crate::seek::Selection;
+use crate::record::{Entry, Fragment, Marks, PART_BYTES, Span};
+use crate::seek::{MARGIN_FRAGMENTS, Selection, TimeSource};
 use crate::{Reader, VideoError};
 
 /// Small fragments and foreign records are read many at a time, which costs less than two reads for each.
@@ -36,6 +37,12 @@ pub struct Cursor {
     later: u32,
     /// A later log index at which the selection may continue.
     second_start: Option<(ShardId, u64)>,
+    /// Loaded when a selection by producer time first needs it.
+    index: Option<Box<Index>>,
+    /// The last fragment of the span that it is scanning.
+    span_end: Option<SequenceNumber>,
+    /// The last index record that it has passed.
+    pub(crate) index_record: Option<(SequenceNumber, Vec<Span>)>,
 }
 
 impl Cursor {
@@ -49,7 +56,14 @@ impl Cursor {
             selection: None,
             later: 0,
             second_start: None,
+            index: None,
+            span_end: None,
+            index_record: None,
         }
+    }
+
+    pub(crate) fn with_index(self, index: Index) -> Cursor {
+        Cursor { index: Some(Box::new(index)), ..self }
     }
 
     /// Continues at this log index if the selection ends before it.
@@ -57,7 +71,7 @@ impl Cursor {
         Cursor { second_start: Some((shard, index)), ..self }
     }
 
-    /// Leaves out the fragments that are not selected, and ends after the selection.
+    /// Leaves out the fragments that are not selected.
     #[must_use]
     pub fn within(self, selection: Selection) -> Cursor {
         Cursor { selection: Some(selection), ..self }
@@ -70,36 +84,62 @@ impl Cursor {
 
     /// Goes back, so that this fragment is the next one.
     pub(crate) fn rewind(&mut self, fragment: &Fragment) {
-        self.records = Records::new(self.reader.log.clone(), fragment.number.shard(), Position::At(fragment.number));
+        self.move_to(fragment.number.shard(), Position::At(fragment.number));
+    }
+
+    fn move_to(&mut self, shard: ShardId, position: Position) {
+        self.records = Records::new(self.reader.log.clone(), shard, position);
         self.later = 0;
     }
 
-    /// Whether it has passed its selection.
-    pub fn has_ended(&self) -> bool {
-        self.selection.is_some_and(|selection| self.later > selection.later_fragments_max())
+    /// Only server times always rise.
+    fn has_ended(&self) -> bool {
+        self.later > 0 && self.selection.is_some_and(|selection| selection.source == TimeSource::Server)
     }
 
-    /// `None` if it [has ended](Self::has_ended), or no further record has come within `wait`, which is at most 30 s.
+    /// `None` after a selection of server times, or if no further record has come within `wait`, which is at most 30 s.
     pub async fn next(&mut self, wait: Duration) -> Result<Option<Fragment>, VideoError> {
         while !self.has_ended() {
             let Some(fragment) = self.next_stored(wait).await? else { break };
-            let is_later = self.selection.is_some_and(|selection| selection.is_before(&fragment));
-            self.later = if is_later { self.later + 1 } else { 0 };
-            if self.has_ended()
-                && let Some((shard, index)) = self.second_start
-                && fragment.is_before(shard, index)
-            {
-                self.records = Records::new(self.reader.log.clone(), shard, Position::Index(index));
-                self.later = 0;
-            }
-            if self.selection.is_none_or(|selection| selection.has(&fragment)) {
+            let Some(selection) = self.selection else { return Ok(Some(fragment)) };
+            self.later = if selection.is_before(&fragment) { self.later + 1 } else { 0 };
+            if selection.has(&fragment) {
                 return Ok(Some(fragment));
+            }
+            if selection.source == TimeSource::Producer && self.span_end <= Some(fragment.number) {
+                Box::pin(self.skip_after(&fragment, selection)).await?;
             }
         }
         Ok(None)
     }
 
-    async fn next_stored(&mut self, wait: Duration) -> Result<Option<Fragment>, VideoError> {
+    /// Moves forward to where a selection of producer times may continue.
+    async fn skip_after(&mut self, fragment: &Fragment, selection: Selection) -> Result<(), VideoError> {
+        let index = match &mut self.index {
+            Some(index) => index,
+            missing => missing.insert(Box::new(self.reader.index().await?)),
+        };
+        let Some((first, last)) = index.bounds().filter(|(_, last)| fragment.number < *last) else { return Ok(()) };
+        if fragment.number < first {
+            if self.later > MARGIN_FRAGMENTS {
+                match self.second_start.filter(|(shard, start)| fragment.is_before(*shard, *start)) {
+                    Some((shard, start)) => self.move_to(shard, Position::Index(start)),
+                    None => self.move_to(first.shard(), Position::At(first)),
+                }
+            }
+            return Ok(());
+        }
+        let span = index.next_span(&self.reader, selection, fragment.number).await?;
+        self.span_end = span.map(|span| span.last);
+        match span {
+            Some(span) if span.first <= fragment.number => {}
+            Some(span) => self.move_to(span.first.shard(), Position::At(span.first)),
+            None => self.move_to(last.shard(), Position::After(last)),
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn next_stored(&mut self, wait: Duration) -> Result<Option<Fragment>, VideoError> {
         while let Some(record) = self.records.next(self.page_bytes, wait).await? {
             match Entry::decode(&record) {
                 Some(Entry::Begin { id, bytes, marks }) => {
@@ -118,6 +158,7 @@ impl Cursor {
                         return Ok(Some(fragment));
                     }
                 }
+                Some(Entry::Index(spans)) => self.index_record = Some((record.sequence_number, spans)),
                 Some(Entry::Part { .. } | Entry::Finish(_)) => {}
                 None => self.page_bytes = PAGE_BYTES,
             }

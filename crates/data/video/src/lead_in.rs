@@ -63,9 +63,8 @@ impl Reader {
         let overlapping = Selection { overlapping: true, ..selection };
         match (selection.source, selection.until) {
             (TimeSource::Producer, _) => {
-                let mut cursor = self.select(overlapping).await?;
-                let has_begun = |one: &Fragment| one.producer_time <= overlapping.from;
-                while let Some(playing) = cursor.next(Duration::ZERO).await?.filter(has_begun) {
+                let mut cursor = self.select(Selection { until: Some(overlapping.from), ..overlapping }).await?;
+                while let Some(playing) = cursor.next(Duration::ZERO).await? {
                     selection.from = playing.producer_time;
                 }
             }

@@ -6,11 +6,12 @@
 //! Holds: `end` is written after the other records are acknowledged, and only `end` makes a fragment visible. Its sequence
 //! number is the number of the fragment.
 //!
-//! Read in this order: [`record`], [`dating`], [`upload`], [`log`], [`cursor`], [`reader`], [`seek`], [`lead_in`],
-//! [`timeline`], [`play`], [`transfer`], [`state`].
+//! Read in this order: [`record`], [`dating`], [`upload`], [`log`], [`cursor`], [`reader`], [`index`], [`seek`],
+//! [`lead_in`], [`timeline`], [`play`], [`transfer`], [`state`].
 
 mod cursor;
 mod dating;
+mod index;
 mod lead_in;
 mod log;
 mod play;
@@ -33,4 +34,4 @@ pub use seek::{Selection, Start, TimeSource};
 pub use state::{Source, SourceState};
 pub use thalweg_media as media;
 pub use timeline::{Placed, Timeline};
-pub use upload::{Ack, Upload, UploadError, UploadOptions, finish_recording};
+pub use upload::{Ack, Upload, UploadError, UploadOptions, finish_recording, update_index};

@@ -129,7 +129,7 @@ impl Reader {
         })
     }
 
-    async fn entry(&self, number: SequenceNumber) -> Result<Option<Entry>, VideoError> {
+    pub(crate) async fn entry(&self, number: SequenceNumber) -> Result<Option<Entry>, VideoError> {
         if !self.log.shards().await?.contains(&number.shard()) {
             return Ok(None);
         }

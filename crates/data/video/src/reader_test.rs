@@ -230,6 +230,75 @@ async fn a_late_upload_of_old_footage_does_not_hide_live_footage() {
     }
 }
 
+/// Appends the next index record, as a node does for an upload.
+async fn indexed(log: MemoryLog) -> MemoryLog {
+    let log = Arc::new(log);
+    let reader = Reader { log: log.clone(), memory: Share::new(1), hls_audio: None };
+    let update = reader.index().await.unwrap().update();
+    drop(reader);
+    let mut log = Arc::into_inner(log).unwrap();
+    if let Some(update) = update {
+        assert_eq!(Entry::decode(&log.append(update.encode())), Some(update));
+    }
+    log
+}
+
+fn minute_from(fragment: &Fragment) -> Selection {
+    let from = fragment.producer_time;
+    Selection { source: TimeSource::Producer, from, until: Some(UnixMillis(from.0 + 60_000)), overlapping: true }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(12))]
+    #[test]
+    fn a_search_by_producer_time_equals_a_full_scan_in_any_order_of_uploads(
+        uploads in vec((1..50_u128, prop_oneof![Just(0), 0..2_000_000_u64], prop::bool::weighted(0.05)), 40),
+        expired in 0..300_usize,
+    ) {
+        tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(async {
+            let mut log = MemoryLog::default();
+            let mut written = Vec::new();
+            for (count, delay_ms, is_restored) in uploads {
+                log.delay_ms = delay_ms;
+                written.extend((0..count).map(|id| log.write(id, 10)));
+                log.open_shard += u32::from(is_restored);
+                log = indexed(log).await;
+            }
+            log.records.drain(..expired.min(log.records.len()));
+            written.retain(|one| one.begin.raft_index() > expired as u64);
+            let reader = reader_of(log);
+            assert_eq!(reader.earliest().await.unwrap(), written.iter().copied().min_by_key(|one| one.producer_time));
+            for minute in written.iter().step_by(67).map(minute_from) {
+                let expected = Vec::from_iter(written.iter().copied().filter(|one| minute.has(one)));
+                assert_eq!(all(reader.select(minute).await).await, expected);
+                let next_page = reader.cursor(Start::After(expected[0].number)).await;
+                assert_eq!(all(next_page.map(|cursor| cursor.within(minute))).await, expected[1..]);
+            }
+        });
+    }
+}
+
+#[tokio::test]
+async fn the_index_finds_one_late_fragment_with_few_reads_also_after_footage_of_an_earlier_release() {
+    let mut log = MemoryLog::default();
+    let mut written = Vec::new();
+    for id in 0..6_000 {
+        log.delay_ms = if [3_010, 4_510].contains(&id) { 8_000_000 } else { 0 };
+        written.push(log.write(id, 9_000));
+        if id >= 1_000 && id % 50 == 0 {
+            log = indexed(log).await;
+        }
+    }
+    let log = Arc::new(log);
+    let reader = Reader { log: log.clone(), memory: Share::new(1), hls_audio: None };
+    for minute in [&written[3_010], &written[4_510]].map(minute_from) {
+        log.read_bytes.store(0, Ordering::Relaxed);
+        let expected = Vec::from_iter(written.iter().copied().filter(|one| minute.has(one)));
+        assert_eq!(all(reader.select(minute).await).await, expected);
+        assert!(log.read_bytes.load(Ordering::Relaxed) < 150_000);
+    }
+}
+
 #[test]
 fn a_timeline_begins_at_a_key_frame_and_has_neither_gaps_nor_repetitions() {
     let mut log = MemoryLog::default();

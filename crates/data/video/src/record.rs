@@ -6,9 +6,10 @@
 //!   2 part    ordinal:u32 content
 //!   3 end     bytes:u32 producer_ms:u64 configuration:u64 origin:i64 duration:u32 frame_bytes:u32 key:u8 begin:digits
 //!   4 finish  unexplained:u32
+//!   5 index   count:u32, and for each span: from_ms:u64 until_ms:u64 level:u8 first:digits last:digits [details:digits]
 //! ```
-//! The [`Marks`] in brackets and `finish` came with feature level 5. Earlier releases ignore both, and so still play all
-//! video. The marks are in `begin` because those releases would reject a longer `end`.
+//! The [`Marks`] in brackets and `finish` came with feature level 5, and `index` with level 6. Earlier releases ignore
+//! them, and so still play all video. The marks are in `begin` because those releases would reject a longer `end`.
 //!
 //! Holds: any other record is foreign, and readers skip it.
 
@@ -22,6 +23,7 @@ const BEGIN: u8 = 1;
 const PART: u8 = 2;
 const END: u8 = 3;
 const FINISH: u8 = 4;
+const INDEX: u8 = 5;
 const NUMBER_DIGITS: usize = 56;
 /// The content of each part but the last. A record of any stream may have 1 MiB.
 pub(crate) const PART_BYTES: usize = 1_000_000;
@@ -118,6 +120,55 @@ impl Fragment {
     }
 }
 
+/// Consecutive fragments, and the range of their producer times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Span {
+    pub(crate) first: SequenceNumber,
+    pub(crate) last: SequenceNumber,
+    pub(crate) from: UnixMillis,
+    pub(crate) until: UnixMillis,
+    /// Its height in the [index](crate::index).
+    pub(crate) level: u8,
+    /// Above level 0: the index record that divides it into shorter spans.
+    pub(crate) details: Option<SequenceNumber>,
+}
+
+impl Span {
+    pub(crate) fn of(fragment: &Fragment) -> Span {
+        let from = fragment.producer_time;
+        let until = UnixMillis(from.0 + fragment.duration_ms());
+        Span { first: fragment.number, last: fragment.number, from, until, level: 0, details: None }
+    }
+
+    pub(crate) fn followed_by(self, next: Span) -> Span {
+        Span { last: next.last, from: self.from.min(next.from), until: self.until.max(next.until), ..self }
+    }
+
+    fn encode(&self, data: &mut Vec<u8>) {
+        data.put_u64(self.from.0);
+        data.put_u64(self.until.0);
+        data.put_u8(self.level);
+        for number in [self.first, self.last].into_iter().chain(self.details) {
+            data.extend(number.to_string().bytes());
+        }
+    }
+
+    /// A span can refer only to records before its own `record`, so a search cannot loop.
+    fn decode(data: &mut &[u8], record: SequenceNumber) -> Option<Span> {
+        let from = UnixMillis(data.try_get_u64().ok()?);
+        let until = UnixMillis(data.try_get_u64().ok()?);
+        let level = data.try_get_u8().ok()?;
+        let mut number = || {
+            let digits = str::from_utf8(data.split_off(..NUMBER_DIGITS)?).ok()?;
+            digits.parse::<SequenceNumber>().ok().filter(|number| *number < record)
+        };
+        let first = number()?;
+        let last = number().filter(|last| first <= *last)?;
+        let details = if level > 0 { Some(number()?) } else { None };
+        Some(Span { first, last, from, until, level, details })
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Entry {
     Begin {
@@ -134,6 +185,8 @@ pub(crate) enum Entry {
     End(Fragment),
     /// The upload of a live source has ended without an error.
     Finish(Ending),
+    /// In the order of the log.
+    Index(Vec<Span>),
 }
 
 /// Why the upload of a live source has ended.
@@ -162,6 +215,11 @@ impl Entry {
                 [head(BEGIN, id, bytes), marks.map(Marks::encode).unwrap_or_default()].concat()
             }
             Entry::Finish(ending) => head(FINISH, &0, &u32::from(*ending == Ending::Unexplained)),
+            Entry::Index(spans) => {
+                let mut data = head(INDEX, &0, &(spans.len() as u32));
+                spans.iter().for_each(|span| span.encode(&mut data));
+                data
+            }
             Entry::Part { id, ordinal, content } => [&head(PART, id, ordinal)[..], content].concat(),
             Entry::End(Fragment { id, bytes, producer_time, configuration, facts, begin, .. }) => {
                 let mut data = head(END, id, bytes);
@@ -186,6 +244,11 @@ impl Entry {
         Some(match kind {
             BEGIN => Entry::Begin { id, bytes: number, marks: Marks::decode(data, record.sequence_number) },
             FINISH => Entry::Finish(if number == 0 { Ending::OnPurpose } else { Ending::Unexplained }),
+            INDEX => {
+                let spans: Option<Vec<_>> =
+                    (0..number).map(|_| Span::decode(&mut data, record.sequence_number)).collect();
+                Entry::Index(spans.filter(|spans| spans.is_sorted_by(|one, next| one.last < next.first))?)
+            }
             PART => Entry::Part { id, ordinal: number, content: record.data.slice_ref(data) },
             END => Entry::End(Fragment {
                 id,

@@ -1,7 +1,8 @@
 //! Finds where to begin in a stream.
 //!
-//! Holds: the reads grow with the logarithm of the fragments. Producer times need not rise, so a search by them looks at a
-//! margin on both sides, and at what arrived at that time. It misses what is further out of order.
+//! Holds: the reads grow with the logarithm of the fragments. A search by producer time finds every fragment that the
+//! [index](crate::index) covers, and all later ones. Footage from before the index is bisected with a margin on both
+//! sides, which misses what is further out of order.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::{Cursor, Fragment, Reader, VideoError};
 
 /// Producers repeat up to 40 seconds after a failure.
 const MARGIN_MS: u64 = 120_000;
-const MARGIN_FRAGMENTS: u32 = 100;
+pub(crate) const MARGIN_FRAGMENTS: u32 = 100;
 /// Of the smallest fragment.
 const FRAGMENT_ENTRIES: u64 = 3;
 
@@ -71,10 +72,6 @@ impl Selection {
     pub fn has(&self, fragment: &Fragment) -> bool {
         self.from <= self.times(fragment).1 && !self.is_before(fragment)
     }
-
-    pub(crate) fn later_fragments_max(&self) -> u32 {
-        if self.source == TimeSource::Producer { MARGIN_FRAGMENTS } else { 0 }
-    }
 }
 
 impl Reader {
@@ -92,7 +89,16 @@ impl Reader {
     pub async fn select(&self, selection: Selection) -> Result<Cursor, VideoError> {
         let cursor = match selection.source {
             TimeSource::Server => self.at(self.oldest_shard().await?, Position::AtTime(selection.from)),
-            TimeSource::Producer => self.near_producer_time(selection.from).await?,
+            TimeSource::Producer => {
+                let index = self.index().await?;
+                let cursor = match index.bounds().zip(self.oldest().await?) {
+                    Some(((first, _), oldest)) if oldest.number < first => {
+                        self.near_producer_time(selection.from, first).await?
+                    }
+                    _ => self.cursor(Start::Oldest).await?,
+                };
+                cursor.with_index(index)
+            }
         };
         Ok(cursor.within(selection))
     }
@@ -100,6 +106,24 @@ impl Reader {
     /// The oldest fragment.
     pub async fn oldest(&self) -> Result<Option<Fragment>, VideoError> {
         self.cursor(Start::Oldest).await?.next(Duration::ZERO).await
+    }
+
+    /// The fragment with the lowest producer time.
+    pub async fn earliest(&self) -> Result<Option<Fragment>, VideoError> {
+        let mut cursor = self.cursor(Start::Oldest).await?;
+        let mut earliest = None;
+        while let Some(fragment) = cursor.next(Duration::ZERO).await? {
+            earliest = Some(fragment);
+            let Some(until_ms) = fragment.producer_time.0.checked_sub(1) else { break };
+            let until = Some(UnixMillis(until_ms));
+            cursor = cursor.within(Selection {
+                source: TimeSource::Producer,
+                from: UnixMillis(0),
+                until,
+                overlapping: false,
+            });
+        }
+        Ok(earliest)
     }
 
     /// Up to so many of the newest fragments, in their order.
@@ -142,13 +166,16 @@ impl Reader {
         Ok(newest.into())
     }
 
+    /// Finds a start among the fragments before the first `indexed` one.
+    ///
     /// Old footage that was uploaded late can lead the bisection past live footage, which arrives as it is recorded. The
     /// fragment that arrived at `from` reveals that, and the cursor then visits both positions.
-    async fn near_producer_time(&self, from: UnixMillis) -> Result<Cursor, VideoError> {
+    async fn near_producer_time(&self, from: UnixMillis, indexed: SequenceNumber) -> Result<Cursor, VideoError> {
         let early = from.minus_ms(MARGIN_MS);
-        let Some((shard, index)) = self.before_producer_time(early).await? else {
+        let Some(found) = self.before_producer_time(early).await? else {
             return self.cursor(Start::Oldest).await;
         };
+        let (shard, index) = found.min((indexed.shard(), indexed.raft_index()));
         let oldest = self.oldest_shard().await?;
         let arrived = self.at(oldest, Position::AtTime(from)).next(Duration::ZERO).await?;
         Ok(match arrived.is_some_and(|one| one.producer_time >= early && one.is_before(shard, index)) {
@@ -187,7 +214,7 @@ impl Reader {
             .map(|next| next.number.raft_index()))
     }
 
-    async fn end_index(&self, shard: ShardId) -> Result<u64, VideoError> {
+    pub(crate) async fn end_index(&self, shard: ShardId) -> Result<u64, VideoError> {
         Ok(self.log.page(shard, Position::Latest, ONE_BATCH, Duration::ZERO).await?.next_index)
     }
 
@@ -195,7 +222,7 @@ impl Reader {
         Ok(self.log.shards().await?.first().copied().unwrap_or(ShardId(0)))
     }
 
-    fn at(&self, shard: ShardId, position: Position) -> Cursor {
+    pub(crate) fn at(&self, shard: ShardId, position: Position) -> Cursor {
         Cursor::new(self.clone(), Records::new(self.log.clone(), shard, position))
     }
 }

@@ -7,12 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use md5::{Digest, Md5};
+use thalweg_client::internal::index_video;
 use thalweg_client::{Client, ProduceError, Producer, Routing};
 use thalweg_media::{Cutting, Fragmenter, Header, MatroskaError, NewFragment, Step, TICKS_PER_SECOND};
 use thalweg_memory::{Reservation, Share};
 use thalweg_types::{Record, SequenceNumber, StreamId, StreamName, UnixMillis};
 
+use crate::Reader;
 use crate::dating::{Dating, Timecodes, Timing};
+use crate::index::UPDATE_ENTRIES;
 use crate::record::{Ending, Entry, Fragment, Marks, PRODUCER_MS_MAX};
 
 const PARTITION_KEY: &str = "video";
@@ -25,6 +28,8 @@ const COPIES: usize = 2;
 const LENGTH_TOLERANCE_MS: u64 = 1_000;
 /// ffmpeg's `-ss` with `-c copy` adds the frames since the preceding key frame to the declared length.
 const EXCESS_MS_MAX: u64 = 20_000;
+/// How long an upload waits for an update of the index. A longer pause would look like an outage of the camera.
+const INDEX_WAIT: Duration = Duration::from_secs(2);
 
 /// The settings of an upload.
 #[derive(Clone, Debug)]
@@ -74,6 +79,7 @@ pub enum UploadError {
 
 /// One upload. After each other call, call [`next_ack`](Self::next_ack) until it has none. An error is final.
 pub struct Upload {
+    client: Client,
     producer: Producer,
     routing: Routing,
     stream: StreamId,
@@ -85,6 +91,8 @@ pub struct Upload {
     is_between_fragments: bool,
     dating: Dating,
     last: Option<Fragment>,
+    /// The log index at which it last requested an update of the stream's index.
+    indexed_at: u64,
     /// The latest header, and the milliseconds of video written since. The input may consist of several files.
     file: Option<(Arc<Header>, u64)>,
 }
@@ -99,6 +107,7 @@ impl Upload {
         let fragmenter = Fragmenter::new(options.cutting);
         Upload {
             dating: Dating::new(options.timecodes),
+            client: client.clone(),
             producer,
             routing: client.routing(name),
             stream,
@@ -109,6 +118,7 @@ impl Upload {
             timecode: None,
             is_between_fragments: true,
             last: None,
+            indexed_at: 0,
             file: None,
         }
     }
@@ -164,6 +174,7 @@ impl Upload {
             self.reserved.resize(self.needed_bytes(0));
             return Ok(Some(Ack::Persisted(fragment)));
         }
+        self.request_index().await;
         if self.is_between_fragments {
             self.timecode = None;
         }
@@ -176,6 +187,15 @@ impl Upload {
             }
             Step::Whole(new) => Ack::Received(self.received.insert(new).clone()),
         }))
+    }
+
+    /// A failure must not stop the recording. Readers scan the fragments that the index lacks, and the next update adds them.
+    async fn request_index(&mut self) {
+        let written = self.last.map_or(0, |last| last.number.raft_index());
+        if written.abs_diff(self.indexed_at) >= UPDATE_ENTRIES {
+            self.indexed_at = written;
+            let _ = tokio::time::timeout(INDEX_WAIT, index_video(&self.client, self.routing.stream())).await;
+        }
     }
 
     fn needed_bytes(&self, further: usize) -> usize {
@@ -265,8 +285,30 @@ pub async fn finish_recording(
     stream: StreamId,
     deadline: Duration,
 ) -> Result<(), ProduceError> {
+    append_one(client, name, stream, deadline, Entry::Finish(Ending::OnPurpose)).await
+}
+
+/// Adds the newest fragments to the index of producer times. The cluster must be at feature level 6.
+pub async fn update_index(
+    client: &Client,
+    name: &StreamName,
+    stream: StreamId,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    // A listing reserves no memory.
+    let index = Reader::new(client, name, stream, Share::new(1)).index().await?;
+    let Some(update) = index.update() else { return Ok(()) };
+    Ok(append_one(client, name, stream, client.request_timeout(), update).await?)
+}
+
+async fn append_one(
+    client: &Client,
+    name: &StreamName,
+    stream: StreamId,
+    deadline: Duration,
+    entry: Entry,
+) -> Result<(), ProduceError> {
     let producer = client.producer(name).since(stream).delivery_deadline(deadline).build();
-    producer.send(Record::new(PARTITION_KEY, Entry::Finish(Ending::OnPurpose).encode())).await?.await?;
+    producer.send(Record::new(PARTITION_KEY, entry.encode())).await?.await?;
     Ok(())
 }
 

@@ -94,7 +94,8 @@ pub(super) struct Stored {
 impl Stored {
     /// `None` if it has none.
     pub(super) async fn read(reader: &Reader, clock: VideoClock) -> Result<Option<Stored>, VideoError> {
-        let ends = reader.oldest().await?.zip(reader.newest(1).await?.pop());
+        let oldest = if clock == VideoClock::Producer { reader.earliest().await? } else { reader.oldest().await? };
+        let ends = oldest.zip(reader.newest(1).await?.pop());
         Ok(ends.map(|(oldest, newest)| Stored { from: clock.start(&oldest), until: clock.end(&newest), newest }))
     }
 

@@ -307,6 +307,10 @@ const METHODS: &[Method] = &[
     records("thalweg.v1.PlainRecordService/PutStream", Rule::Permit),
     records("thalweg.v1.PlainRecordService/Follow", Rule::Permit),
     question("thalweg.v1.PlainRecordService/SeekPartition", Rule::Permit),
+    records(
+        "thalweg.v1.VideoService/IndexVideo",
+        of_stream!(IndexVideoRequest, stream_name, &["PutRecords", "PutRecord"]),
+    ),
     // Kinesis has no operations for consumer groups.
     change("thalweg.v1.GroupService/CreateGroup", of_group!(CreateGroupRequest, group, "CreateGroup")),
     question(
