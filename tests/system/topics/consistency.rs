@@ -67,6 +67,13 @@ impl Site {
         self.client.tables().call_json(Operation::PutItem, &lease).await.unwrap();
     }
 
+    /// Deletes both records of a partition, as Kafka Streams does once it has processed them.
+    async fn purge(&self) {
+        let starts = vec![v1::StartOffset { partition: 0, offset: 2 }];
+        let request = v1::DeleteRecordsRequest { shard: self.shards_of(0).await.pop(), starts };
+        self.client.partitions(&orders(), PATIENCE).delete_records(request).await.unwrap();
+    }
+
     /// Checks that the output and every position stand for so many records.
     async fn has_processed(&self, count: u64) {
         assert_eq!([self.count("bills").await, self.count("progress").await], [count; 2]);
@@ -130,9 +137,7 @@ async fn a_backup_has_the_output_of_records_that_the_application_deletes_meanwhi
     let (site, bucket) = tokio::join!(Site::with_application(1), Bucket::in_memory());
     let purge = async {
         site.process(2).await;
-        let starts = vec![v1::StartOffset { partition: 0, offset: 2 }];
-        let request = v1::DeleteRecordsRequest { shard: site.shards_of(0).await.pop(), starts };
-        site.client.partitions(&orders(), PATIENCE).delete_records(request).await.unwrap();
+        site.purge().await;
     };
     let backup = back_up_during(&site.client, &bucket, purge).await;
     Site::restored(&bucket, &backup).await.has_processed(2).await;
@@ -150,6 +155,37 @@ async fn a_backup_has_the_output_of_records_that_are_trimmed_before_their_turn()
     let backup = back_up_during(&site.client, &bucket, trim).await;
     let restored = Site::restored(&bucket, &backup).await;
     assert_eq!([restored.count("bills").await, restored.count("signups").await], [2, 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_starts_over_only_if_a_reader_has_processed_the_deleted_part_of_its_input() {
+    let site = Site::with_application(1).await;
+    let stored = async || Vec::from_iter(records(&site.client, &orders()).await.into_values().flatten());
+    let save_lease = async |record: &thalweg_client::ConsumedRecord| {
+        let item = json!({ "leaseKey": { "S": "1" }, "checkpoint": { "S": record.sequence_number.to_string() } });
+        site.client.tables().call_json(Operation::PutItem, &json!({ "TableName": "app", "Item": item })).await.unwrap();
+    };
+    for (number, reader) in (2..).zip(["kafka", "kcl", "idle"]) {
+        let bucket = Bucket::in_memory().await;
+        site.write(number..number + 1).await;
+        let input = stored().await;
+        let kept = input.last().unwrap();
+        save_lease(&input[0]).await;
+        let bills = site.count("bills").await;
+        let process_and_trim = async {
+            site.append("bills").await;
+            match reader {
+                "kafka" => site.commit([2; 4]).await,
+                "kcl" => save_lease(kept).await,
+                _ => {}
+            }
+            site.client.streams().trim(&orders(), kept.arrived.minus_ms(1)).await.unwrap();
+            let is_trimmed = async || (stored().await.len() == 4).then_some(());
+            eventually("only the newest input is left", PATIENCE, is_trimmed).await.unwrap();
+        };
+        let backup = back_up_during(&site.client, &bucket, process_and_trim).await;
+        assert_eq!(backup.stream(&name("bills")).unwrap().records, bills + u64::from(reader != "idle"), "{reader}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -200,13 +236,17 @@ async fn while_the_output_is_stale_a_schedule_keeps_its_positions_and_a_manual_b
     let (restored, manual) = tokio::join!(Site::restored(&bucket, &held), site.back_up(&elsewhere));
     restored.has_processed(1).await;
     assert!(manual.position_warning().unwrap().contains("group seek"));
+    client.streams().trim(&orders(), SystemClock.now()).await.unwrap();
+    let is_trimmed = async || (site.count("orders").await == 0).then_some(());
+    eventually("the input is trimmed", PATIENCE, is_trimmed).await.unwrap();
+    assert!(next_backup(&["bills", "progress"]).await.lacks_output().unwrap().why.contains("deleted"));
 
     site.cluster.node(down).restart().await.unwrap();
     Site::restored(&bucket, &next_backup(&[]).await).await.has_processed(2).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_standby_that_cannot_load_the_output_opens_with_its_earlier_positions() {
+/// Opens a standby that cannot load the newest output. Also returns its warning about positions.
+async fn partly_loaded_standby(purges_input: bool) -> (Site, String) {
     let (source, bucket) = tokio::join!(Site::with_application(1), Bucket::in_memory());
     source.back_up(&bucket).await;
     let (cluster, client) = site(1, &bucket).await;
@@ -215,11 +255,28 @@ async fn a_standby_that_cannot_load_the_output_opens_with_its_earlier_positions(
     eventually("the standby has loaded a backup", PATIENCE, has_loaded).await.unwrap();
 
     source.process(2).await;
+    if purges_input {
+        source.purge().await;
+    }
     bucket.set(Gate::Closed);
     let backup = source.back_up(&bucket).await;
     let output = format!("{}/{}/", backup.cluster, backup.stream(&name("bills")).unwrap().stream_id.0);
     bucket.take(&bucket.names(&output).await.pop().unwrap()).await;
     bucket.set(Gate::Open);
-    assert!(open(&client, false).await.unread.contains("stream bills"));
-    Site { cluster, client }.has_processed(1).await;
+    let opened = open(&client, false).await;
+    assert!(opened.unread.contains("stream bills"));
+    (Site { cluster, client }, opened.position_warning)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_that_cannot_load_the_output_opens_with_its_earlier_positions() {
+    let (standby, warning) = partly_loaded_standby(false).await;
+    standby.has_processed(1).await;
+    assert_eq!(warning, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_warns_if_a_partly_loaded_backup_has_deleted_the_input_of_its_positions() {
+    let (_standby, warning) = partly_loaded_standby(true).await;
+    assert!(warning.contains("partly loaded") && warning.contains("group seek"), "{warning}");
 }

@@ -70,14 +70,8 @@ impl Backup {
 
     /// What an operator must know about its positions before applications continue from them.
     pub fn position_warning(&self) -> Option<String> {
-        if let Some(Stale { complete_until_ms, why }) = self.lacks_output() {
-            return Some(format!(
-                "consumers that continue from this backup may skip records whose output it lacks, because {why}. \
-                 After a restore, rewind each consumer that writes to a stream to a TIME before {}, minus its lag: \
-                 `thalweg group seek STREAM GROUP --to TIME`, and likewise `queue seek` and `trigger seek`. Reset \
-                 positions in lease tables and topics with the application's own tools",
-                time(complete_until_ms)
-            ));
+        if let Some(stale) = self.lacks_output() {
+            return Some(rewind_warning(&stale));
         }
         Some(format!(
             "a stream is stale, so this backup keeps the positions of {}, and consumers will repeat their work since \
@@ -86,6 +80,17 @@ impl Backup {
             time(self.consistency.as_ref()?.held_since_ms?)
         ))
     }
+}
+
+/// The warning for positions that may stand for missing output.
+pub fn rewind_warning(Stale { complete_until_ms, why }: &Stale) -> String {
+    format!(
+        "consumers that continue from this backup may skip records whose output it lacks, because {why}. \
+         After a restore, rewind each consumer that writes to a stream to a TIME before {}, minus its lag: \
+         `thalweg group seek STREAM GROUP --to TIME`, and likewise `queue seek` and `trigger seek`. Reset \
+         positions in lease tables and topics with the application's own tools",
+        time(*complete_until_ms)
+    )
 }
 
 fn time(ms: u64) -> jiff::Timestamp {

@@ -12,10 +12,12 @@
 //! Nodes say how busy they are with new records. The busier they are, the longer the backup pauses between pages.
 //!
 //! Each `pass` makes a `plan` of positions and ends before it copies records, which keeps the backup
-//! [consistent](crate::consistency). `hold_back` keeps it so when a stream is stale.
+//! [consistent](crate::consistency). `hold_back` keeps it so when a stream is stale. `overtaken` detects input that
+//! was processed and then deleted before its copy.
 
 mod carry;
 mod hold_back;
+mod overtaken;
 mod pass;
 mod plan;
 mod shard_copy;
@@ -264,7 +266,7 @@ struct Streams {
     left_out: BTreeSet<StreamName>,
     /// The streams of which a manual backup has nothing, each with the reason.
     missing: BTreeMap<StreamName, String>,
-    /// See [`plan::Plan::is_outdated_by`].
+    /// See [`plan::Plan::is_outdated_by`] and [`overtaken`].
     are_positions_outdated: bool,
 }
 
@@ -343,6 +345,7 @@ impl Run<'_> {
             }
         }
         self.saved.set_back_ms = set_back::newest(self.store, &self.cluster()).await?;
+        self.saved.streams.are_positions_outdated |= self.are_held_positions_overtaken().await?;
         self.saved.consistency = self.settle_positions(self.saved.set_back_ms);
         Ok(())
     }

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 pub use finder::{Finder, Newest};
 use futures::TryStreamExt;
+pub(crate) use positions::Deleted;
 pub use positions::Positions;
 use thalweg_client::{ShardId, StreamDefinition, StreamName};
 pub use writers::{Writer, last_active, writers};

@@ -302,6 +302,16 @@ impl ShardSource<'_> {
         })
     }
 
+    /// The same, without a read if the shard's `end` already shows it.
+    pub(crate) async fn horizon_before(&self, end: &ShardEnd) -> Result<Horizon, BackupError> {
+        match (&end.tiered, end.base) {
+            // A read would need the storage of the tiered records, even if earlier backups have them all.
+            (Some(tiered), _) => Ok(Horizon::tiered(tiered.first_index)),
+            (None, Some(base)) => Ok(Horizon { index: base.horizon(), arrived: None }),
+            (None, None) => self.horizon().await,
+        }
+    }
+
     /// The first batch with one of these indexes, which a majority has confirmed.
     pub(crate) async fn first_in(&self, indexes: Range<u64>) -> Result<Option<StoredBatch>, BackupError> {
         let plan = ReadPlan::indexes(indexes, self.wait_for_replicas());
@@ -349,6 +359,20 @@ impl ShardSource<'_> {
             Err(BackupError::Call(error)) if error.reason() == Some(Reason::ShardNotFound) => Ok(None),
             read => self.tolerate(read),
         }
+    }
+
+    /// The first offset of each partition from a log index on; `None` if that cannot be determined.
+    pub(crate) async fn offsets_at(&self, index: u64) -> Option<BTreeMap<u32, u64>> {
+        let stream = self.stream.definition();
+        let shard = stream.shards.iter().find(|shard| shard.id == self.shard)?;
+        let own = shard.offsets.layout.resolve(stream.settings.partitions)?.within(shard.range);
+        let request = v1::FindOffsetsRequest {
+            shard: Some(to_shard_ref(self.stream.stream_id(), self.shard)),
+            position: Some(v1::Position { at: Some(v1::position::At::AtIndex(index)) }),
+        };
+        let client = self.stream.impatient();
+        let found = client.partitions(&self.stream.name, client.request_timeout()).offsets(request).await.ok()?;
+        (!found.offsets.is_empty()).then(|| own.map(u32::from).zip(found.offsets).collect())
     }
 
     /// The offsets below which the records of partitions were deleted.

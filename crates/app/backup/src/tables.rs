@@ -2,13 +2,15 @@
 //!
 //! Holds: tables are copied before the records, so no lease stands for a record or for output that the backup lacks.
 
+use std::collections::BTreeSet;
+
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use thalweg_client::readers::{SCHEDULE_PAUSED, SCHEDULES_TABLE};
 use thalweg_client::tables::{Operation, RefusalKind, TableError, Tables};
-use thalweg_client::{CallError, Client};
+use thalweg_client::{CallError, Client, SequenceNumber};
 
 use crate::location::Store;
 use crate::manifest::{self, FORMAT};
@@ -103,6 +105,26 @@ pub(crate) async fn read(store: &Store, table: &TableInBackup) -> Result<Json, B
     let missing = || ManifestError::Damaged { object: object.to_string(), what: "it is missing".to_owned() };
     let content = set_aside::get(store, &object).await?.ok_or_else(missing)?;
     Ok(manifest::decode::<TableContent>(object.as_ref(), &content, Some(&table.sha256))?.saved)
+}
+
+/// Whether a KCL application may have moved on from a saved checkpoint whose record `is_deleted`.
+pub(crate) async fn has_moved_lease(
+    client: &Client,
+    store: &Store,
+    table: &TableInBackup,
+    is_deleted: &(dyn Fn(SequenceNumber) -> bool + Sync),
+) -> bool {
+    let deleted_checkpoints = |table: Json| {
+        let leases = table["Items"].as_array().into_iter().flatten();
+        let checkpoints = leases.filter_map(|lease| lease["checkpoint"]["S"].as_str()?.parse().ok());
+        BTreeSet::<SequenceNumber>::from_iter(checkpoints.filter(|done| is_deleted(*done)))
+    };
+    let Ok(saved) = read(store, table).await.map(deleted_checkpoints) else { return true };
+    if saved.is_empty() {
+        return false;
+    }
+    let current = client.tables().save(&table.name).await.ok().and_then(|json| serde_json::from_slice(&json).ok());
+    current.is_none_or(|current| !saved.is_subset(&deleted_checkpoints(current)))
 }
 
 /// The names of the schedules of SQL in a table.

@@ -235,6 +235,7 @@ impl Follower<'_> {
             Some(loss) if !self.task.is_forced => return Err(loss),
             loss => loss.or(unread),
         };
+        self.warn_of_deleted_input().await?;
         Ok(self.site.change_standby(StandbyChange::Seal { unread: unread.map(|failure| failure.0) }).await?)
     }
 

@@ -121,7 +121,7 @@ pub(super) fn carried(attempt: ShardContent, earlier: Option<Earlier<'_>>, strea
 }
 
 /// The groups and the jobs of a stream.
-fn readers(content: &StreamContent) -> impl Iterator<Item = &ConsumerGroup> {
+pub(super) fn readers(content: &StreamContent) -> impl Iterator<Item = &ConsumerGroup> {
     content.definition.groups.iter().chain(content.jobs.iter().flatten().map(|job| &job.group))
 }
 

@@ -33,6 +33,8 @@ impl Run<'_> {
             }
             are_ends_due = self.copy_rank(&plans, rank, &mut saved).await?;
         }
+        let copies = saved.copied.iter().map(|(name, copied)| (plans[name].positions(), &copied.content));
+        saved.are_positions_outdated |= self.is_overtaken(copies.collect(), &self.saved.tables).await?;
         Ok(saved)
     }
 
@@ -57,6 +59,7 @@ impl Run<'_> {
                 let mut plan = Plan::without_positions(self.open(&name).await?);
                 if with_positions {
                     plan.read_positions().await?;
+                    plan.read_horizons(!self.saved.tables.is_empty()).await?;
                 }
                 Ok(plan)
             };
@@ -136,7 +139,7 @@ impl Run<'_> {
     }
 
     /// An error fails the whole backup, because without the controller no other stream can be saved either.
-    async fn open(&self, name: &StreamName) -> Result<StreamSource<'_>, BackupError> {
+    pub(super) async fn open(&self, name: &StreamName) -> Result<StreamSource<'_>, BackupError> {
         Ok(StreamSource::open(self.client, name, self.how.without_majority).await?.tolerating(&self.outage))
     }
 
@@ -148,7 +151,7 @@ impl Run<'_> {
     }
 
     /// `None` if the stream is not open, and the caller has not asked for it by name.
-    fn if_open<T>(&self, result: Result<T, BackupError>) -> Result<Option<T>, BackupError> {
+    pub(super) fn if_open<T>(&self, result: Result<T, BackupError>) -> Result<Option<T>, BackupError> {
         match result {
             Err(error) if self.is_of_all() && is_not_open(&error) => Ok(None),
             result => result.map(Some),

@@ -8,9 +8,9 @@ use futures::{StreamExt, TryStreamExt};
 use thalweg_client::{ShardId, StreamDefinition};
 
 use super::POSITIONS_MAX;
-use super::carry::Earlier;
+use super::carry::{Earlier, readers};
 use crate::consistency::Rank;
-use crate::manifest::{ShardContent, StreamContent};
+use crate::manifest::{Horizon, ShardContent, StreamContent};
 use crate::missing::says_missing;
 use crate::source::{ShardSource, StreamSource};
 use crate::{BackupError, jobs};
@@ -45,6 +45,22 @@ impl<'a> Plan<'a> {
             self.positions.jobs = Some(saved);
         }
         Ok(())
+    }
+
+    /// Notes where the shards begin, if the stream may have readers, so that [deletions](super::overtaken) show later.
+    pub(super) async fn read_horizons(&mut self, has_lease_tables: bool) -> Result<(), BackupError> {
+        if !has_lease_tables && readers(&self.positions).next().is_none() {
+            return Ok(());
+        }
+        let shards = self.source.shards().await;
+        let reads = Vec::from_iter(shards.iter().map(horizon));
+        let horizons: Vec<_> = futures::stream::iter(reads).buffered(POSITIONS_MAX).try_collect().await?;
+        self.positions.shards.iter_mut().zip(horizons).for_each(|(shard, horizon)| shard.horizon = horizon);
+        Ok(())
+    }
+
+    pub(super) fn positions(&self) -> &StreamContent {
+        &self.positions
     }
 
     /// Sets the ends to where the shards are now.
@@ -96,25 +112,9 @@ impl<'a> Plan<'a> {
     /// Whether the stream has changed so that the planned positions no longer lead a reader to all unprocessed records.
     pub(super) fn is_outdated_by(&self, copy: &StreamContent) -> bool {
         let is_outdated = |planned: Earlier<'_>| {
-            planned.has_lost_commits(copy)
-                || planned.has_moved_reader(copy)
-                || planned.has_purged_input(copy)
-                || self.has_trimmed_input(copy)
+            planned.has_lost_commits(copy) || planned.has_moved_reader(copy) || planned.has_purged_input(copy)
         };
         Rank::of(&copy.definition) < self.rank() || self.as_earlier(copy).is_some_and(is_outdated)
-    }
-
-    /// Whether a trim or a size limit has removed records that a reader may have processed only after the ends were fixed.
-    fn has_trimmed_input(&self, copy: &StreamContent) -> bool {
-        let is_overtaken = |shard: &ShardContent| {
-            let horizon = shard.first_readable();
-            let mut cursors = shard.positions.iter().chain(shard.jobs.iter().map(|job| &job.cursor));
-            // Commits and queues have no cursor, so they count as overtaken only if all planned records are gone.
-            let is_all_gone = self.ends.get(&shard.shard).is_some_and(|end| horizon >= *end);
-            is_all_gone && !(shard.commits.is_empty() && shard.jobs.is_empty())
-                || cursors.any(|it| !it.finished && it.done.is_some_and(|done| done.raft_index() < horizon))
-        };
-        copy.definition.trimmed_until > self.source.definition().trimmed_until && copy.shards.iter().any(is_overtaken)
     }
 
     fn as_earlier(&self, copy: &StreamContent) -> Option<Earlier<'_>> {
@@ -123,7 +123,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-async fn group_positions(shard: &ShardSource<'_>) -> Result<ShardContent, BackupError> {
+pub(super) async fn group_positions(shard: &ShardSource<'_>) -> Result<ShardContent, BackupError> {
     let groups = &shard.stream.definition().groups;
     let mut content = ShardContent::empty(shard.shard);
     if groups.iter().any(|group| group.is_kafka) {
@@ -132,4 +132,14 @@ async fn group_positions(shard: &ShardSource<'_>) -> Result<ShardContent, Backup
     content.positions = shard.positions(groups).await?;
     content.commits = shard.commits(groups).await?;
     Ok(content)
+}
+
+async fn horizon(shard: &ShardSource<'_>) -> Result<Option<Horizon>, BackupError> {
+    if shard.is_lost() || !shard.is_confirmed() {
+        return Ok(None);
+    }
+    match async { shard.horizon_before(&shard.end().await?).await }.await {
+        Err(error) if says_missing(&error) => Ok(None),
+        horizon => shard.tolerate(horizon),
+    }
 }

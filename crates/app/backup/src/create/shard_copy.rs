@@ -21,7 +21,7 @@ use super::How;
 use super::stream_copy::StreamCopy;
 use crate::layout::{self, ObjectKind, RecordObject};
 use crate::location::Store;
-use crate::manifest::{FIRST_INDEX, Horizon, ShardContent};
+use crate::manifest::{FIRST_INDEX, ShardContent};
 use crate::records::{OBJECT_BYTES_MAX, ObjectWriter};
 use crate::scheduled::merge;
 use crate::source::{ShardEnd, ShardSource};
@@ -146,12 +146,7 @@ impl<'a> ShardCopy<'a> {
     ) -> Result<(), BackupError> {
         loop {
             end.first_extended.map(|index| self.first_extended.set(index));
-            let mut horizon = match (&end.tiered, end.base) {
-                // A read would need the storage of the tiered records, even if earlier backups have them all.
-                (Some(tiered), _) => Horizon::tiered(tiered.first_index),
-                (None, Some(base)) => Horizon { index: base.horizon(), arrived: None },
-                (None, None) => self.source.horizon().await?,
-            };
+            let mut horizon = self.source.horizon_before(&end).await?;
             if self.source.base() != end.base {
                 if self.overtaken.fetch_add(1, Ordering::Relaxed) + 1 >= compacted::ATTEMPTS_MAX {
                     return Err(compacted::overtaken(self.source.to_string()));

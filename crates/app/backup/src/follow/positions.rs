@@ -6,6 +6,7 @@
 //!
 //! The positions of a backup apply only once the whole backup is loaded, because their output may be in any stream.
 
+mod deleted;
 mod rewind;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,9 +15,10 @@ use serde::{Deserialize, Serialize};
 use thalweg_client::backup::{GroupCommits, GroupPosition, JobPosition};
 use thalweg_client::{ShardId, UnixMillis};
 
-use crate::manifest::{FIRST_INDEX, StreamContent};
+use crate::manifest::{FIRST_INDEX, ShardContent, StreamContent};
 use crate::shard_writer::{ShardTarget, ShardWriter};
 use crate::{BackupError, jobs};
+pub(crate) use deleted::Deleted;
 
 /// Bytes of one stream from which on its positions are cut down. Every node gets them with each backup.
 const BYTES_MAX: usize = 256 * 1024;
@@ -31,6 +33,9 @@ pub struct Positions {
     /// The groups of Kafka whose commits were left out. Without them, their clients may skip records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacks_groups: Vec<String>,
+    /// In a fallback: whether records that its readers have to process again may have been deleted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_input: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     fallback: Option<Box<Fallback>>,
 }
@@ -58,19 +63,22 @@ struct InShard {
     required_cut: Option<u64>,
 }
 
+impl InShard {
+    fn of(shard: &ShardContent) -> InShard {
+        InShard {
+            first_index: shard.first_readable(),
+            groups: shard.positions.clone(),
+            commits: shard.commits.clone(),
+            jobs: shard.jobs.clone(),
+            start_offsets: shard.start_offsets.clone(),
+            required_cut: None,
+        }
+    }
+}
+
 impl Positions {
     pub(crate) fn of(content: &StreamContent) -> Positions {
-        let shards = content.shards.iter().map(|shard| {
-            let in_shard = InShard {
-                first_index: shard.first_readable(),
-                groups: shard.positions.clone(),
-                commits: shard.commits.clone(),
-                jobs: shard.jobs.clone(),
-                start_offsets: shard.start_offsets.clone(),
-                required_cut: None,
-            };
-            (shard.shard, in_shard)
-        });
+        let shards = content.shards.iter().map(|shard| (shard.shard, InShard::of(shard)));
         Positions { shards: shards.collect(), ..Positions::default() }
     }
 

@@ -196,7 +196,11 @@ impl Follower<'_> {
             let known = known.transpose()?.unwrap_or_default();
             let current = known.fallback(self.loaded_at()?).unwrap_or(&known);
             let positions = saved.positions_after(|id| loaded(id).unwrap_or_default());
-            let positions = positions.with_fallback(current, backup).encode();
+            let mut positions = positions.with_fallback(current, backup);
+            if catalog.feature_level() >= FeatureLevel::BALANCING {
+                positions.note_deleted_input(current);
+            }
+            let positions = positions.encode();
             let (definition, sha256) = (Box::new(saved.definition()), stream.sha256.clone());
             self.site.change_standby(StandbyChange::Define { backup, definition, sha256, positions }).await?;
         }

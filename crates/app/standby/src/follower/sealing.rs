@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
+use thalweg_backup::Stale;
+use thalweg_backup::consistency::rewind_warning;
 use thalweg_backup::follow::{Positions, SavedStream};
 use thalweg_catalog::{Catalog, Shard, StandbyChange, StandbyStream, StreamStatus, TroubleCause};
 use thalweg_types::{ShardId, StreamId, StreamName};
@@ -22,6 +24,25 @@ const STREAMS_MAX: usize = 16;
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Follower<'_> {
+    /// A partly loaded backup may have deleted records that the positions of the last whole backup still need.
+    pub(super) async fn warn_of_deleted_input(&self) -> Result<(), Failure> {
+        let standby = self.standby()?;
+        let loaded_at = self.loaded_at()?;
+        let lacks_input = self.site.catalog().standby_streams().any(|(_, followed)| {
+            Positions::decode(&followed.positions)
+                .is_ok_and(|newest| newest.fallback(loaded_at).is_some_and(|it| it.lacks_input))
+        });
+        let why = "a newer backup is partly loaded, and lacks records that they may have processed".to_owned();
+        let added = rewind_warning(&Stale { complete_until_ms: standby.loaded_until().0, why });
+        let warning = match &standby.position_warning {
+            _ if !lacks_input => return Ok(()),
+            Some(known) if known.ends_with(&added) => return Ok(()),
+            Some(known) => Some(format!("{known}. In addition, {added}")),
+            None => Some(added),
+        };
+        Ok(self.site.change_standby(StandbyChange::NotePositions { backup: standby.begun, warning }).await?)
+    }
+
     pub(super) async fn seal(&self) -> Result<(), Failure> {
         let catalog = self.site.catalog();
         let loading = catalog.standby_streams().filter(|(source, _)| catalog.followed_stream(*source).is_some());

@@ -68,7 +68,7 @@ fn limit_commits(commits: &mut GroupCommits, limits: &Commits<'_>) {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use proptest::prelude::*;
     use thalweg_client::backup::{GroupPosition, QueuePosition};
     use thalweg_types::{SequenceNumber, UnixMillis};
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     /// A reader of each kind at `index` of one shard, and a delivery at `delivered`.
-    fn readers(shard: u32, index: u64, delivered: u64) -> Positions {
+    pub(crate) fn readers(shard: u32, index: u64, delivered: u64) -> Positions {
         let cursor = |group: &str, index| {
             let done = Some(SequenceNumber::new(UnixMillis(0), ShardId(shard), index, 0, UnixMillis(0)));
             GroupPosition { group: group.to_owned(), token: 1, done, finished: false }
