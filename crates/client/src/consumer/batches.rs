@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use futures::Stream;
-use thalweg_types::{HashRange, ShardId};
+use thalweg_types::{HashRange, ShardId, UnixMillis};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::AbortHandle;
 
@@ -41,6 +41,7 @@ pub(super) struct Queued {
     pub(super) batch: ShardBatch,
     /// The hash key range of its shard.
     pub(super) range: HashRange,
+    pub(super) shard_created: UnixMillis,
     pub(super) _room: OwnedSemaphorePermit,
 }
 
@@ -86,6 +87,9 @@ impl Consumer {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<(ShardBatch, HashRange), ConsumeError>>> {
         let Some(queued) = ready!(self.queue.poll_recv(cx)) else { return Poll::Ready(None) };
+        if let Ok(queued) = &queued {
+            self.checkpoint.note_created(queued.batch.shard, queued.shard_created);
+        }
         let mut batch = queued.map(|queued| (queued.batch, queued.range));
         match &mut batch {
             Ok((batch, _)) => {

@@ -27,19 +27,28 @@ pub enum ShardProgress {
     Finished,
 }
 
-/// How far each shard of a stream has been read. To save a checkpoint, write down all three parts. To restore it,
-/// use [`Checkpoint::new`] and [`Checkpoint::note`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// How far each shard of a stream has been read. To save a checkpoint, write down its stream, its start time, and
+/// each shard's progress and [creation time](Checkpoint::created). To restore it, use [`Checkpoint::new`],
+/// [`Checkpoint::note`] and [`Checkpoint::note_created`].
+#[derive(Clone, Debug, Eq)]
 pub struct Checkpoint {
     stream: StreamId,
     since: Option<UnixMillis>,
     shards: BTreeMap<ShardId, ShardProgress>,
+    created: BTreeMap<ShardId, UnixMillis>,
+}
+
+/// Creation times are optional, so a checkpoint equals a copy that was saved without them.
+impl PartialEq for Checkpoint {
+    fn eq(&self, other: &Checkpoint) -> bool {
+        (self.stream, self.since, &self.shards) == (other.stream, other.since, &other.shards)
+    }
 }
 
 impl Checkpoint {
     /// The start of a stream: all records, or those that arrived at `since` or later.
     pub fn new(stream: StreamId, since: Option<UnixMillis>) -> Checkpoint {
-        Checkpoint { stream, since, shards: BTreeMap::new() }
+        Checkpoint { stream, since, shards: BTreeMap::new(), created: BTreeMap::new() }
     }
 
     /// The incarnation of the stream. A later stream of the same name has other records at the same places.
@@ -65,5 +74,16 @@ impl Checkpoint {
     /// Records progress.
     pub fn note(&mut self, shard: ShardId, progress: ShardProgress) {
         self.shards.insert(shard, progress);
+    }
+
+    /// When the shard to which the progress refers was created. Two restores of one backup can give different shards the
+    /// same ID. A consumer that finds another creation time treats the shard as not started.
+    pub fn created(&self, shard: ShardId) -> Option<UnixMillis> {
+        self.created.get(&shard).copied()
+    }
+
+    /// Records the [creation time](Checkpoint::created) of a shard.
+    pub fn note_created(&mut self, shard: ShardId, created: UnixMillis) {
+        self.created.insert(shard, created);
     }
 }

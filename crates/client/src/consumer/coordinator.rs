@@ -67,8 +67,9 @@ impl Coordinator {
                 return Err(RoutingError::StreamNotFound { stream }.into());
             }
         };
+        let ready = self.lineage.begin_ready(&image);
         self.outdated = self.lineage.outdates(&image);
-        for (shard, position) in self.lineage.begin_ready(&image) {
+        for (shard, position) in ready {
             let context = self.context.clone();
             let range = image.shard(shard).map_or(HashRange::FULL, |shard| shard.range);
             let end = self.ends.as_ref().and_then(|ends| ends.progress(shard));

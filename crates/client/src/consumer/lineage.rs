@@ -28,6 +28,8 @@ enum ShardStage {
 pub(super) struct Lineage {
     stream: StreamId,
     stages: BTreeMap<ShardId, ShardStage>,
+    /// The creation times of the shards to which the first stages refer.
+    created: BTreeMap<ShardId, UnixMillis>,
     /// Shards without a stage start with records that arrived at this time; with their oldest record if it is `None`.
     since: Option<UnixMillis>,
     /// The shards that are wanted; `None` for all, and those to come.
@@ -42,11 +44,25 @@ impl Lineage {
             StartPosition::TrimHorizon | StartPosition::Latest => None,
         };
         let stages = image.shards().filter_map(|shard| Some((shard.id, first_stage(start, since, shard)?))).collect();
-        let mut lineage = Lineage { stream: image.stream_id(), stages, since, wanted: None };
+        let created = image.shards().map(|shard| (shard.id, shard.created)).collect();
+        let mut lineage = Lineage { stream: image.stream_id(), stages, created, since, wanted: None };
         if let StartPosition::Resume(checkpoint) = start {
             checkpoint.shards().for_each(|(shard, progress)| lineage.pin(shard, progress));
+            lineage
+                .created
+                .extend(checkpoint.shards().filter_map(|(shard, _)| Some((shard, checkpoint.created(shard)?))));
+            lineage.forget_other_history(image);
         }
         lineage
+    }
+
+    /// Discards progress that was made in another shard with the same ID. Even a later split can create such a shard.
+    fn forget_other_history(&mut self, image: &Image) {
+        let is_other =
+            |id: &ShardId, created: &mut UnixMillis| image.shard(*id).is_some_and(|shard| shard.created != *created);
+        for (shard, _) in self.created.extract_if(.., is_other) {
+            self.stages.remove(&shard);
+        }
     }
 
     /// Reads these shards only.
@@ -81,7 +97,10 @@ impl Lineage {
             match stage {
                 ShardStage::From(Position::Index(index)) => checkpoint.note(*shard, ShardProgress::ReadTo(*index)),
                 ShardStage::Finished => checkpoint.note(*shard, ShardProgress::Finished),
-                _ => {}
+                _ => continue,
+            }
+            if let Some(created) = self.created.get(shard) {
+                checkpoint.note_created(*shard, *created);
             }
         }
         checkpoint
@@ -89,6 +108,7 @@ impl Lineage {
 
     /// The shards that may be read now, and where each starts. They count as being read from now on.
     pub(super) fn begin_ready(&mut self, image: &Image) -> Vec<(ShardId, Position)> {
+        self.forget_other_history(image);
         let otherwise = self.since.map_or(Position::TrimHorizon, Position::AtTime);
         let mut ready = Vec::new();
         for shard in image.shards().filter(|shard| self.wants(shard.id)).collect::<Vec<_>>() {

@@ -31,6 +31,24 @@ fn children_wait_for_their_parent() {
 }
 
 #[test]
+fn progress_in_a_shard_of_another_restore_with_the_same_id_skips_nothing() {
+    let split = after_split();
+    let created = split.shard(ShardId(1)).unwrap().created;
+    let before = image(1, vec![shard(0, HashRange::FULL, &[], false)]);
+    for (first, progress) in [(&split, ShardProgress::ReadTo(9)), (&before, ShardProgress::Finished)] {
+        let mut checkpoint = Checkpoint::new(split.stream_id(), None);
+        checkpoint.note(ShardId(0), ShardProgress::Finished);
+        checkpoint.note(ShardId(1), ShardProgress::ReadTo(7));
+        checkpoint.note_created(ShardId(1), created);
+        checkpoint.note(ShardId(2), progress);
+        checkpoint.note_created(ShardId(2), UnixMillis(created.0 + 1_000));
+        let saved_again = Lineage::new(&StartPosition::Resume(checkpoint), first).checkpoint();
+        let ready = Lineage::new(&StartPosition::Resume(saved_again), first).begin_ready(&split);
+        assert_eq!(ready, [(ShardId(1), Position::Index(7)), (ShardId(2), Position::TrimHorizon)]);
+    }
+}
+
+#[test]
 fn a_merged_shard_waits_for_both_parents() {
     let halves = halves();
     let parents = [shard(0, halves[0], &[], true), shard(1, halves[1], &[], true)];

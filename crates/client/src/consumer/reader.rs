@@ -150,12 +150,12 @@ impl ReaderContext {
             return;
         }
         let progress = if ended { ShardProgress::Finished } else { ShardProgress::ReadTo(page.next_index) };
-        let ReadPage { shard, records, millis_behind_latest, .. } = page;
+        let ReadPage { shard, records, millis_behind_latest, shard_created, .. } = page;
         let batch = ShardBatch { shard, records, millis_behind_latest, progress };
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).clamp(1, self.room_bytes);
         let room = self.room.clone().acquire_many_owned(bytes).await;
         let room = room.expect("the semaphore is never closed");
         // The receiver is gone if the consumer was dropped. The coordinator then ends this task.
-        let _ = self.sender.send(Ok(Queued { batch, range, _room: room }));
+        let _ = self.sender.send(Ok(Queued { batch, range, shard_created, _room: room }));
     }
 }

@@ -130,6 +130,7 @@ async fn a_checkpoint_resumes_without_gap_or_repeat_across_a_split() {
     let rest = 60 - taken.len();
     taken.extend(take(&mut second, rest).await);
     check(&fake, &taken, 0..60);
+    assert!(second.checkpoint().shards().all(|(shard, _)| second.checkpoint().created(shard).is_some()));
 }
 
 #[tokio::test(start_paused = true)]
