@@ -1,7 +1,7 @@
 //! Brings callers and runtimes from any node to the one that has the inbox of their function.
 //!
-//! Holds: nodes that reach each other choose the same node for a function. A call is passed on at most once. The id of an
-//! invocation names the node that waits for its answer, and cannot be guessed.
+//! Holds: all nodes choose the same node for a function, also while one link is broken. A call is passed on at most
+//! once. The id of an invocation names the node that waits for its answer, and cannot be guessed.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
-use thalweg_catalog::{Catalog, Function, JOBS_HELD, JobTerms};
+use thalweg_catalog::{Catalog, FeatureLevel, Function, JOBS_HELD, JobTerms};
 use thalweg_client::Client;
 use thalweg_client::functions::{Finish, FunctionDescription, Functions, Invocation, Outcome, Taken};
 use thalweg_egress::{CallLimits, Outgoing};
@@ -53,6 +53,8 @@ pub struct DispatcherParts {
     pub job_terms: watch::Receiver<JobTerms>,
     /// The other nodes that it reaches.
     pub peers_up: watch::Receiver<BTreeSet<NodeId>>,
+    /// Whether a node reports no broken link, and no worse fault that would conceal one.
+    pub is_fit: Box<dyn Fn(NodeId) -> bool + Send + Sync>,
     /// Whether it is being shut down.
     pub stopping: watch::Receiver<bool>,
     /// The hosts that it may call.
@@ -91,8 +93,9 @@ struct Served {
 }
 
 /// The node with the inbox of a function, among those that are up. A node that comes or goes moves only its own inboxes.
-fn choose(function: &str, up: impl Iterator<Item = NodeId>) -> Option<NodeId> {
-    up.min_by_key(|node| (HashKey::of_partition_key(&format!("{function}/{}", node.0)), *node))
+/// The two ends of a broken link see different nodes as up, but both are unfit, so all nodes prefer the same third one.
+fn choose(function: &str, up: impl Iterator<Item = NodeId>, is_fit: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+    up.min_by_key(|node| (!is_fit(*node), HashKey::of_partition_key(&format!("{function}/{}", node.0)), *node))
 }
 
 impl Dispatcher {
@@ -262,7 +265,9 @@ impl Dispatcher {
             .job_terms
             .borrow()
             .candidates(&Vec::from_iter(up), |settings| url.is_none_or(|url| Outgoing::lists(&settings.hosts, url)));
-        let node = choose(name, able.into_iter()).filter(|node| *node != parts.node && !is_forwarded)?;
+        // Earlier releases ignore fitness, and all nodes must apply the same rule.
+        let is_fit = |node| catalog.feature_level() < FeatureLevel::BALANCING || (parts.is_fit)(node);
+        let node = choose(name, able.into_iter(), is_fit).filter(|node| *node != parts.node && !is_forwarded)?;
         Some((node, self.client_of(node)?))
     }
 
@@ -343,11 +348,19 @@ mod tests {
     proptest! {
         #[test]
         fn an_inbox_moves_only_if_its_own_node_leaves(up in prop::collection::btree_set(1_u64..20, 2..9), name: String) {
-            let chosen = choose(&name, up.iter().copied().map(NodeId)).unwrap();
+            let chosen = choose(&name, up.iter().copied().map(NodeId), |_| true).unwrap();
             for gone in up.iter().filter(|node| NodeId(**node) != chosen) {
                 let others = up.iter().rev().filter(|node| *node != gone).copied().map(NodeId);
-                prop_assert_eq!(choose(&name, others), Some(chosen));
+                prop_assert_eq!(choose(&name, others, |_| true), Some(chosen));
             }
+        }
+
+        #[test]
+        fn all_nodes_choose_the_same_inbox_while_one_link_is_broken(nodes in 3_u64..7, name: String) {
+            // Nodes 1 and 2 cannot reach each other.
+            let seen_by = |own: u64| (1..=nodes).filter(move |other| own + other != 3).map(NodeId);
+            let chosen = BTreeSet::from_iter((1..=nodes).map(|own| choose(&name, seen_by(own), |node| node.0 > 2)));
+            prop_assert_eq!(chosen.len(), 1);
         }
     }
 }
