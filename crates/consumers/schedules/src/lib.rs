@@ -2,10 +2,11 @@
 //!
 //! The crate `sql` computes them. Nodes, the console and `thalweg apply` use this crate, and need no query engine.
 //!
-//! Read in this order: [`timing`], [`progress`], [`missed`], [`store`].
+//! Read in this order: [`timing`], [`progress`], [`missed`], [`short_form`], [`store`].
 
 mod missed;
 mod progress;
+mod short_form;
 mod store;
 mod timing;
 

@@ -11,6 +11,7 @@ use thalweg_client::readers::{SCHEDULE_PAUSED, SCHEDULES_TABLE as TABLE};
 use thalweg_client::tables::{Operation, RefusalKind, TableError, Tables};
 use thalweg_client::{Client, Reason, StreamStatus, Streams, UnixMillis};
 
+use crate::short_form::ShortForm;
 use crate::{Progress, Schedule, ScheduleError};
 
 /// The schedules of a cluster.
@@ -46,9 +47,10 @@ impl<Table: DeserializeOwned> Stored<Table> {
             name: text("name").to_owned(),
             why: error.to_string(),
         };
+        let short = serde_json::from_str::<ShortForm>(text("progress")).map(Progress::from);
         Ok(Stored {
             schedule: serde_json::from_str(text("schedule")).map_err(unreadable)?,
-            progress: serde_json::from_str(text("progress")).map_err(unreadable)?,
+            progress: short.or_else(|_| serde_json::from_str(text("progress"))).map_err(unreadable)?,
             is_paused: item[SCHEDULE_PAUSED]["BOOL"] == true,
             saves: text("version").rsplit('-').next().and_then(|saves| saves.parse().ok()).unwrap_or(0),
         })
@@ -198,13 +200,19 @@ impl<Table: Clone + Serialize + DeserializeOwned> Schedules<Table> {
     pub async fn save(&self, read: &Stored<Table>, progress: Progress) -> Result<Option<Stored<Table>>, ScheduleError> {
         let saved =
             Stored { schedule: read.schedule.clone(), progress, is_paused: read.is_paused, saves: read.saves + 1 };
-        let update = json!({
+        let mut update = json!({
             "TableName": TABLE,
             "Key": key(&read.schedule.name),
             "UpdateExpression": "SET progress = :progress, version = :new",
             "ConditionExpression": "version = :read",
             "ExpressionAttributeValues": {":progress": attribute(&saved.progress), ":new": saved.version(), ":read": read.version()},
         });
-        Ok(unless(GONE_OR_CHANGED, self.tables.call_json(Operation::UpdateItem, &update).await)?.map(|_| saved))
+        let mut answer = self.tables.call_json(Operation::UpdateItem, &update).await;
+        // Only the size of the item can make this request invalid.
+        if answer.as_ref().is_err_and(|error| error.kind() == Some(RefusalKind::Validation)) {
+            update["ExpressionAttributeValues"][":progress"] = attribute(&ShortForm::from(saved.progress.clone()));
+            answer = self.tables.call_json(Operation::UpdateItem, &update).await;
+        }
+        Ok(unless(GONE_OR_CHANGED, answer)?.map(|_| saved))
     }
 }
