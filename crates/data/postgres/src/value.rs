@@ -169,7 +169,8 @@ impl Kind {
                 if !self.keeps(&text)? {
                     return Err(Misfit::Inexact);
                 }
-                let text = self.within_decimals(text)?;
+                let span = if matches!(self, Kind::Interval { .. }) { time_span(&text) } else { None };
+                let text = self.within_decimals(span.map_or(text, Cow::Owned))?;
                 // The server would assume its `TimeZone`.
                 let lacks_zone = matches!(self, Kind::Time { has_zone: true, .. }) && zone(&text).is_empty();
                 Ok(if lacks_zone { text + "+00" } else { text })
@@ -310,6 +311,14 @@ pub(crate) fn bytea(bytes: &[u8]) -> String {
     format!("\\x{}", base16ct::lower::encode_string(bytes))
 }
 
+/// Converts .NET's `DAYS.HH:MM:SS`, in which the server would read the hours as a fraction of a day.
+fn time_span(text: &str) -> Option<String> {
+    let (days, time) = text.trim().split_once('.')?;
+    let has_days_and_hours = days.parse::<i64>().is_ok() && time.split_once(':')?.0.parse::<u64>().is_ok();
+    let sign = if days.starts_with('-') { "-" } else { "" };
+    has_days_and_hours.then(|| format!("{days} days {sign}{time}"))
+}
+
 /// What follows a time of day.
 fn zone(text: &str) -> &str {
     text.trim_start_matches(|c| matches!(c, '0'..='9' | ':' | '.'))
@@ -354,6 +363,19 @@ mod tests {
             kind.configure_times(&settings);
             assert_eq!(kind.scalar(Json::parse(given).unwrap()).unwrap(), truncated);
         }
+    }
+
+    #[test]
+    fn the_hours_of_a_dotnet_time_span_are_not_a_fraction_of_its_days() {
+        for (given, converted) in [
+            (r#""1.02:03:04""#, "1 days 02:03:04"),
+            (r#""-1.02:03:04.5""#, "-1 days -02:03:04.5"),
+            (r#""02:03:04.5""#, "02:03:04.5"),
+            (r#""1.5 days 02:00""#, "1.5 days 02:00"),
+        ] {
+            assert_eq!(Kind::of(Type::INTERVAL.oid(), -1).scalar(Json::parse(given).unwrap()).unwrap(), converted);
+        }
+        assert!(fits(Kind::of(Type::INTERVAL.oid(), INTERVAL_SECONDS), r#""1.02:03:04""#), "interval(0)");
     }
 
     proptest! {
