@@ -244,3 +244,23 @@ fn a_terminal_is_told_that_lines_are_read_and_how_to_end() {
     assert!(told.contains("each line is a record") && told.contains("Ctrl-D"), "{told}");
     assert_eq!(cluster.records("trim-horizon"), pairs(&[("k", "typed")]));
 }
+
+#[test]
+fn input_whose_format_is_not_detected_is_written_with_a_warning_if_it_has_no_lines() {
+    let cluster = Cluster::start();
+    let put = |more: &[&str], input: &[u8]| {
+        let output = cluster.run(&[&PREFIX[..2], more].concat(), input);
+        assert!(output.status.success(), "{output:?}");
+        (text(&output.stdout).lines().count(), text(&output.stderr).to_owned())
+    };
+    let gzip = b"\x1f\x8b\x08abc";
+    let rows = b"id,n\r1,a\r2,b\r";
+    for ((records, warning), cause) in [
+        (put(&[], gzip), "gzip"),
+        (put(&["--file", &cluster.file("a.csv.gz", gzip), "--split", "csv"], b""), "gzip"),
+        (put(&[], rows), "--split csv"),
+    ] {
+        assert!(records == 1 && warning.contains(cause), "{records}: {warning}");
+    }
+    assert_eq!(put(&["--file", &cluster.file("cr.csv", rows)], b""), (3, String::new()));
+}

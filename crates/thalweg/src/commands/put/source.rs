@@ -122,10 +122,13 @@ struct OpenFile {
     /// `None` after the end.
     splitter: Option<Splitter>,
     parts: std::vec::IntoIter<Part>,
+    /// Set until the first bytes were checked for a format that cannot be split in this way.
+    unchecked: Option<(Split, SavedAs)>,
 }
 
 impl OpenFile {
     async fn new(path: &Path, saved_as: SavedAs, mut split: Option<Split>) -> anyhow::Result<OpenFile> {
+        let mut unchecked = Some((split.unwrap_or(Split::Lines), saved_as));
         let (name, bytes): (_, Box<dyn AsyncRead + Send + Unpin>) = if path == Path::new(STDIN) {
             if std::io::stdin().is_terminal() {
                 tell("reading from this terminal: each line is a record, Ctrl-D on an empty line ends the input");
@@ -145,11 +148,12 @@ impl OpenFile {
                     return Err(Failure::usage(format!("`{shown}` {why}. {otherwise}")).into());
                 }
                 split = Some(detected);
+                unchecked = None;
             }
             (Some(shown.to_string().into()), Box::new(std::io::Cursor::new(head).chain(file)))
         };
         let splitter = Some(Splitter::new(split.unwrap_or(Split::Lines), saved_as, LINE_BYTES_MAX));
-        Ok(OpenFile { name, bytes, splitter, parts: Vec::new().into_iter() })
+        Ok(OpenFile { name, bytes, splitter, parts: Vec::new().into_iter(), unchecked })
     }
 
     async fn next(&mut self) -> anyhow::Result<Option<Found>> {
@@ -162,6 +166,12 @@ impl OpenFile {
             let mut chunk = vec![0; CHUNK_BYTES];
             let name = || self.name.as_ref().map_or_else(|| "standard input".to_owned(), |name| format!("`{name}`"));
             let length = self.bytes.read(&mut chunk).await.with_context(|| format!("cannot read {}", name()))?;
+            // Scripts may rely on such input being accepted, so this is only a warning.
+            if let Some((split, saved_as)) = self.unchecked.take()
+                && let Some(why) = split::obstacle(&chunk[..length], split, saved_as)
+            {
+                tell(&format!("warning: {} {why}. Its bytes are written as they are", name()));
+            }
             self.parts = splitter.feed(&chunk[..length]).map_err(|error| undivided(&name(), error))?.into_iter();
             if length == 0 {
                 self.splitter = None;
@@ -228,6 +238,12 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         for (content, cause) in [
             (&b"\x1f\x8b\x08abc\ndef"[..], Some("gzip")),
+            (b"P*M\x18\x04", Some("Zstandard")),
+            (b"x\x9c\xab\xae\x05\0", Some("zlib")),
+            (b"x\x01\xab\xae\x05\0", Some("zlib")),
+            (b"x\xda\xab\xae\x05\0", Some("zlib")),
+            (b"x^2 caf\xe9\n", None),
+            (b"x\x01y\n", None),
             (b"PAR1\x15\x04", Some("Parquet")),
             (b"{}\r{}\r", Some("CR alone")),
             (b"\xff\xfea\0\r\0b\0", Some("CR alone")),

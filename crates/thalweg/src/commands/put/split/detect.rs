@@ -19,7 +19,13 @@ pub(crate) fn obstacle(head: &[u8], split: Split, saved_as: SavedAs) -> Option<S
     let export = |what: &str| Some(format!("is {what}: export its records as JSON Lines or CSV"));
     match head {
         [0x1f, 0x8b, ..] => convert("is compressed with gzip", "gunzip --keep FILE"),
-        [0x28, 0xb5, 0x2f, 0xfd, ..] => convert("is compressed with Zstandard", "unzstd FILE"),
+        // Text can begin with these bytes too.
+        [0x78, 0x01 | 0x5e | 0x9c | 0xda, ..] if is_binary(head) => {
+            convert("is compressed with zlib", "pigz -dz < FILE")
+        }
+        [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
+            convert("is compressed with Zstandard", "unzstd FILE")
+        }
         [b'B', b'Z', b'h', _, b'1', b'A', b'Y', ..] => convert("is compressed with bzip2", "bunzip2 --keep FILE"),
         [0xfd, b'7', b'z', b'X', b'Z', ..] => convert("is compressed with xz", "unxz --keep FILE"),
         [0x04, 0x22, 0x4d, 0x18, ..] => convert("is compressed with LZ4", "unlz4 FILE"),
@@ -31,11 +37,17 @@ pub(crate) fn obstacle(head: &[u8], split: Split, saved_as: SavedAs) -> Option<S
         [b'O', b'b', b'j', 1, ..] => export("an Avro container file"),
         _ if head.starts_with(b"SQLite format 3\0") => export("a SQLite database"),
         _ if head.get(256..262) == Some(b"\0ustar") => convert("is a tar archive", "tar -xf FILE"),
-        _ if split != Split::Json && has_cr_line_ends(head, saved_as) => {
-            convert("has lines that end with CR alone", "mac2unix FILE")
-        }
+        _ if split == Split::Lines && has_cr_line_ends(head, saved_as) => Some(
+            "has lines that end with CR alone: use --split csv for CSV, or convert it with `mac2unix FILE`".to_owned(),
+        ),
         _ => None,
     }
+}
+
+/// Whether the bytes contain both a control character and invalid UTF-8.
+fn is_binary(head: &[u8]) -> bool {
+    head.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace())
+        && str::from_utf8(head).is_err_and(|error| error.error_len().is_some())
 }
 
 /// Whether the first line ends with CR alone, and most others do. A spreadsheet still writes LF within a cell.
