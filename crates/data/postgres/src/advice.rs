@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use thalweg_formats::{ColumnType, Json, Picked, Picker, REST, RecordColumn, Scalar, infer};
 use thalweg_sink::{Record, Settings};
+use thalweg_sql_filter::Filter;
 use tokio_postgres::types::Type;
 
 use crate::address::{Address, is_name, listed, quoted};
@@ -123,6 +124,7 @@ impl Advice<'_> {
         if !left_out.is_empty() {
             warnings.push(format!("fields without a column are not stored: {}", self.add_statement(left_out)));
         }
+        warnings.extend(self.absent_delete_fields(layout));
         let (converted, refused) = convert(layout, self.sample.iter().enumerate());
         if let Some(first) = refused.first() {
             warnings.push(format!(
@@ -167,6 +169,21 @@ impl Advice<'_> {
         warnings
     }
 
+    /// A warning about the fields of `--delete-where` that may be misspelled.
+    fn absent_delete_fields(&self, layout: &Layout) -> Option<String> {
+        // A mapping evaluates the condition itself, and also sees removed fields and metadata such as `_op`.
+        let has_matched = self.sample.iter().any(|record| record.facts.delete_matches.contains(&true));
+        let is_absent =
+            |field: &&String| !field.starts_with('_') && self.objects().all(|row| row.get_in_any_case(field).is_none());
+        let absent = listed(layout.delete_where.as_ref()?.fields().iter().filter(is_absent).map(|field| quoted(field)));
+        (!absent.is_empty() && !has_matched && self.objects().any(Json::is_object)).then(|| {
+            format!(
+                "no sampled row contains {absent}, which --delete-where reads: check the spelling, unless only deletes \
+                 contain the field or --map removes it"
+            )
+        })
+    }
+
     fn scatters_keys(&self, layout: &Layout, converted: &[Converted]) -> bool {
         let mut seen = BTreeMap::new();
         converted.iter().any(|record| {
@@ -189,7 +206,10 @@ impl Advice<'_> {
         };
         let rests: Vec<String> = self.objects().filter_map(rest).collect();
         let mut columns = self.inferred(rests.iter().map(String::as_bytes));
-        columns.retain(|(name, _)| !self.is_named(name) && !self.settings.ignored_fields.contains(name));
+        let is_read =
+            |name: &str| layout.delete_where.iter().flat_map(Filter::fields).any(|field| is_similar(field, name));
+        columns
+            .retain(|(name, _)| !self.is_named(name) && !is_read(name) && !self.settings.ignored_fields.contains(name));
         columns
     }
 

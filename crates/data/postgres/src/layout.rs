@@ -95,7 +95,8 @@ impl Layout {
         });
         Layout {
             picker: Picker::of_flat_table(picked.iter().map(|at| columns[*at].name.as_str()), &settings.matching)
-                .ignoring(&settings.ignored_fields),
+                .ignoring(&settings.ignored_fields)
+                .ignoring_in_any_case(delete_where.as_ref().map(Filter::fields).unwrap_or_default()),
             of_record: all()
                 .filter(|at| is_filled[*at])
                 .filter_map(|at| Some((at, record_column(&columns[at].name)?)))

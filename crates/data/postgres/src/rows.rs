@@ -9,7 +9,6 @@ use thalweg_formats::{Json, Picked, REST, RecordColumn, Unfit, key_bytes, key_te
 use thalweg_mapping::RowFacts;
 use thalweg_sink::positions::Offset;
 use thalweg_sink::{Record, Refusal};
-use thalweg_sql_filter::INCOMPARABLE;
 use thalweg_types::{RecordView, SequenceNumber, UnixMillis, visible};
 
 use crate::layout::Layout;
@@ -200,19 +199,20 @@ impl Values {
             self.push(*at, text.as_deref());
         }
         self.shared_cells = self.cells.len();
+        let unfit = || Unfit::of_record(&record.data).to_string();
         for object in objects(&record.data) {
-            let object = object.map_err(|error| Unfit::NotJson { reason: error.to_string() }.to_string())?;
+            let object = object.map_err(|_| unfit())?;
             let data = object.as_written().as_bytes();
             picked.clear();
-            layout.picker.pick(data, picked).map_err(|unfit| unfit.to_string())?;
+            layout.picker.pick(data, picked).map_err(|_| unfit())?;
             let view =
                 RecordView { shard, arrived: record.arrived, partition_key: &record.partition_key, attributes, data };
             let deletes = match (record.facts.delete_matches.get(self.objects.len()), &layout.delete_where) {
                 _ if record.facts.deletes(self.objects.len()) => true,
                 (Some(matches), _) => *matches,
-                (None, Some(filter)) => {
-                    filter.passes_unless_ambiguous(view).ok_or_else(|| format!("--delete-where {INCOMPARABLE}"))?
-                }
+                (None, Some(filter)) => filter
+                    .passes_unless_ambiguous(view)
+                    .ok_or_else(|| format!("--delete-where {}", filter.why_incomparable(view, data)))?,
                 (None, None) => false,
             };
             self.add_row(layout, picked, &record.facts, deletes)?;

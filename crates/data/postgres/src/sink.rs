@@ -43,7 +43,7 @@ const WAIT_PAUSE_MAX: Duration = Duration::from_secs(1);
 pub fn open(
     address: Address,
     login: Option<Login>,
-    mut settings: Settings,
+    settings: Settings,
     outgoing: &Outgoing,
 ) -> Result<Arc<dyn Sink>, SinkError> {
     if let Some(name) = named(&settings).find(|name| !is_name(name)) {
@@ -62,7 +62,6 @@ pub fn open(
         Filter::optional(&rows.delete_where).map_err(|error| SinkError::Failed(format!("--delete-where: {error}")))?;
     let delete_where =
         delete_where.map(|filter| filter.with_time_unit(settings.time_unit).untyped(settings.has_untyped_deletes));
-    settings.ignored_fields.extend(delete_where.iter().flat_map(Filter::fields).cloned());
     let pool = Pool::new(&address, login, outgoing).map_err(SinkError::Failed)?;
     Ok(Arc::new(Postgres {
         address,

@@ -6,7 +6,11 @@ use std::cmp::Ordering;
 use thalweg_formats::{ColumnType, Json, Number, Scalar, TimeUnit, data_text, key_text, producer_micros};
 
 use crate::like::Pattern;
-use thalweg_types::RecordView;
+use thalweg_types::{RecordView, visible};
+
+/// Characters of a value that a reason repeats.
+const SHOWN_CHARS: usize = 64;
+const SAME_TYPE: &str = "use a constant of the value's type in the condition";
 
 #[derive(Clone, Debug)]
 pub(crate) enum Condition {
@@ -119,6 +123,43 @@ impl Condition {
                     && !matches!(text.as_deref(), Some("" | "0" | "false"))
             }
             Condition::IsNull(_) | Condition::Like(..) => false,
+        }
+    }
+
+    /// Describes the first comparison that leaves the condition without a result.
+    pub(crate) fn why_incomparable(&self, row: &Row<'_, '_>, fields: &[String]) -> Option<String> {
+        match self {
+            _ if self.holds(row).is_some() => None,
+            Condition::And(parts) | Condition::Or(parts) => {
+                parts.iter().find_map(|part| part.why_incomparable(row, fields))
+            }
+            Condition::Not(inner) => inner.why_incomparable(row, fields),
+            Condition::Compare(operand, _, constant) if self.needs_result(row) => {
+                let name = match operand {
+                    Operand::Member(place, path) => {
+                        path.iter().fold(fields[*place].clone(), |name, step| name + "." + step)
+                    }
+                    Operand::Header(name) => format!("header('{name}')"),
+                    Operand::Key => "_key".to_owned(),
+                    _ => return None,
+                };
+                let value = operand.value(row)?.text()?;
+                let is_number = Number::parse(value.trim()).is_some();
+                let (kind, remedy) = match constant {
+                    Constant::Time(..) if is_number => ("a time", "set --time-unit to the unit of the number"),
+                    Constant::Time(..) => ("a time", "write times in ISO 8601"),
+                    Constant::Boolean(_) => ("a boolean", SAME_TYPE),
+                    Constant::Number(_) => ("a number", SAME_TYPE),
+                    Constant::Text(_) | Constant::Null => ("a string", SAME_TYPE),
+                };
+                let shown: String = value.chars().take(SHOWN_CHARS).collect();
+                Some(format!(
+                    "cannot compare `{}`, which is `{}`, with {kind}: {remedy}",
+                    visible(&name),
+                    visible(&shown)
+                ))
+            }
+            Condition::Compare(..) | Condition::IsNull(_) | Condition::Like(..) => None,
         }
     }
 

@@ -208,3 +208,26 @@ fn a_value_of_another_type_is_ambiguous_unless_it_means_not_set() {
         }
     }
 }
+
+#[test]
+fn an_incomparable_value_is_named_with_the_remedy_for_its_type() {
+    let data = br#"{"del": 1, "meta": {"at": 86400000}}"#;
+    let attributes = Attributes::NONE;
+    let record = RecordView {
+        shard: ShardId(0),
+        arrived: UnixMillis(0),
+        partition_key: "k",
+        attributes: attributes.view(),
+        data,
+    };
+    for (filter, reason) in [
+        ("missing = 1 OR NOT del", "`del`, which is `1`, with a boolean: use a constant"),
+        (
+            "(del AND del = 2) OR meta.at < timestamp '2000-01-01 00:00:00'",
+            "`meta.at`, which is `86400000`, with a time: set --time-unit",
+        ),
+    ] {
+        let found = filter.parse::<Filter>().unwrap().why_incomparable(record, data);
+        assert!(found.contains(reason), "{found}");
+    }
+}

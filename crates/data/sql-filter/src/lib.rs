@@ -25,11 +25,6 @@ pub use effort::BoundedDialect;
 pub use parse::FilterError;
 pub use spaces::with_plain_spaces;
 
-/// Why [`Filter::decide`] has no result although all fields are known. It follows the name of the setting.
-pub const INCOMPARABLE: &str = "cannot compare a value of the record, because its type differs from that of the \
-                                constant, or it is a number whose time unit is ambiguous: change the condition, or \
-                                set --time-unit";
-
 /// A condition that records have to meet.
 #[derive(Clone, Debug)]
 pub struct Filter {
@@ -115,11 +110,21 @@ impl Filter {
     }
 
     /// Whether a record passes whose fields are in the JSON object `row`. `None` if that may depend on an unknown field,
-    /// or on a value that is [`INCOMPARABLE`].
+    /// or on a value that is [incomparable](Filter::why_incomparable).
     pub fn decide(&self, record: RecordView<'_>, row: &[u8], is_unknown: impl Fn(&str) -> bool) -> Option<bool> {
         let mut values = Picked::default();
         self.picker.pick(row, &mut values).ok()?;
         self.decide_row(&Row { record, member: &|place| values.get(place), time_unit: self.time_unit }, is_unknown)
+    }
+
+    /// Why the condition has no result for `row` although all fields are known. The text follows the name of the setting.
+    pub fn why_incomparable(&self, record: RecordView<'_>, row: &[u8]) -> String {
+        let mut values = Picked::default();
+        let reason = self.picker.pick(row, &mut values).ok().and_then(|_| {
+            let row = Row { record, member: &|place| values.get(place), time_unit: self.time_unit };
+            self.condition.why_incomparable(&row, &self.fields)
+        });
+        reason.unwrap_or_else(|| "cannot compare a value of the record: change the condition".to_owned())
     }
 
     fn decide_row(&self, row: &Row<'_, '_>, is_unknown: impl Fn(&str) -> bool) -> Option<bool> {
@@ -129,7 +134,7 @@ impl Filter {
     }
 
     /// As [`Filter::passes`] for a record that is one JSON object, but `None` if the result may depend on a value that is
-    /// [`INCOMPARABLE`]. `""`, `0` and `false` only fail to match.
+    /// [incomparable](Filter::why_incomparable). `""`, `0` and `false` only fail to match.
     pub fn passes_unless_ambiguous(&self, record: RecordView<'_>) -> Option<bool> {
         let mut values = Picked::default();
         if self.picker.pick(record.data, &mut values).is_err() {

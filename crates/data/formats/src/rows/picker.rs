@@ -29,7 +29,15 @@ pub struct Picker {
     rest: Option<usize>,
     reports: Reports,
     /// The fields that are never reported.
-    ignored: Vec<String>,
+    ignored: Vec<Ignored>,
+}
+
+/// The name of a field that is never reported.
+#[derive(Clone, Debug)]
+enum Ignored {
+    Exact(String),
+    /// In lower case.
+    AnyCase(String),
 }
 
 /// Which fields a picker reports as [unmapped](Picked::unmapped).
@@ -150,8 +158,16 @@ impl Picker {
     pub(super) fn ignoring_within(self, prefix: &str, paths: &[String]) -> Picker {
         let is_outer = |path: &String| prefix.strip_prefix(path.as_str()).is_some_and(|rest| rest.starts_with('.'));
         let reports = if paths.iter().any(is_outer) { Reports::Nothing } else { self.reports };
-        let ignored = paths.iter().filter_map(|path| path.strip_prefix(prefix)).map(str::to_owned).collect();
+        let ignored =
+            paths.iter().filter_map(|path| path.strip_prefix(prefix)).map(str::to_owned).map(Ignored::Exact).collect();
         Picker { reports, ignored, ..self }
+    }
+
+    /// Does not report the fields that a condition reads. A condition finds them in any case.
+    #[must_use]
+    pub fn ignoring_in_any_case(mut self, fields: &[String]) -> Picker {
+        self.ignored.extend(fields.iter().map(|field| Ignored::AnyCase(field.to_lowercase())));
+        self
     }
 
     /// Also reports the fields in `_rest`, for a table whose owner did not ask for that column.
@@ -252,7 +268,11 @@ impl Row<'_> {
     }
 
     fn report(&mut self, name: &str) {
-        if self.picker.reports != Reports::Nothing && !self.picker.ignored.iter().any(|ignored| ignored == name) {
+        let matches = |ignored: &Ignored| match ignored {
+            Ignored::Exact(field) => field == name,
+            Ignored::AnyCase(field) => field == name || *field == name.to_lowercase(),
+        };
+        if self.picker.reports != Reports::Nothing && !self.picker.ignored.iter().any(matches) {
             self.values.unmapped.push("", name);
         }
     }
@@ -325,7 +345,13 @@ mod tests {
     #[test]
     fn each_object_of_a_record_is_a_row_unless_one_is_broken() {
         assert_eq!(picked("{\"id\": 1}\n{\"id\": 2}\n").unwrap(), [json!(1), json!(null), json!(2), json!(null)]);
+        assert!(picked("\0\0\0\0\x01\x02").unwrap_err().contains("--registry"));
+        assert!(picked("\u{feff}{}").unwrap_err().contains("byte order mark"));
         assert!(picked(r#"{"id": 1} {"id""#).unwrap_err().starts_with("the record is not JSON"));
+        assert!(picked("{}\n\u{feff}{}").unwrap_err().contains("line 2 has a byte order mark"));
+        for text in ["2,é", "\"a\",1", "404 not found"] {
+            assert!(picked(text).unwrap_err().starts_with("the record is not JSON"), "{text}");
+        }
         assert!(picked("[1]").unwrap_err().contains("is an array"));
         assert!(picked(" ").unwrap_err().contains("is empty"));
     }

@@ -85,6 +85,22 @@ impl Unfit {
         }
     }
 
+    /// The error for a record that is not JSON.
+    fn of_syntax(record: &[u8], error: &serde_json::Error) -> Unfit {
+        let line = record.split(|byte| *byte == b'\n').nth(error.line().saturating_sub(1)).unwrap_or_default();
+        let unexpected = line.get(error.column().saturating_sub(1)..).unwrap_or_default();
+        let reason = match record {
+            [0, 0, _, _, _, _, ..] => {
+                "it begins with a schema registry's prefix, for which a delivery needs --registry".to_owned()
+            }
+            _ if unexpected.starts_with("\u{feff}".as_bytes()) => {
+                format!("line {} has a byte order mark (BOM), which the producer must remove", error.line())
+            }
+            _ => error.to_string(),
+        };
+        Unfit::NotJson { reason }
+    }
+
     /// The error for a field without a column.
     pub fn of_unmapped(path: &str) -> Unfit {
         Unfit::Unmapped { field: truncated(path).to_owned() }
@@ -109,25 +125,29 @@ impl Unfit {
     }
 
     /// The error for a record whose members could not be picked.
-    pub(crate) fn of_record(record: &[u8]) -> Unfit {
-        let not_json = |error: serde_json::Error| Unfit::NotJson { reason: error.to_string() };
-        let fault = |value: serde_json::Result<Json<'_>>| {
+    pub fn of_record(record: &[u8]) -> Unfit {
+        let not_json = |error: serde_json::Error| Unfit::of_syntax(record, &error);
+        let values = || serde_json::Deserializer::from_slice(record).into_iter::<Json<'_>>();
+        // Syntax comes first, because a CSV row or a log line may begin with a valid number or string.
+        if let Some(error) = values().find_map(Result::err) {
+            return not_json(error);
+        }
+        let fault = |value: Json<'_>| {
             let found = match value {
-                Err(error) => return Some(not_json(error)),
-                Ok(value) if value.is_object() => {
+                _ if value.is_object() => {
                     return serde_json::from_str::<Members<'_>>(value.as_written()).err().map(not_json);
                 }
-                Ok(value) if value.is_null() => "null",
-                Ok(value) if value.is_array() => "an array",
-                Ok(value) if value.boolean().is_some() => "a boolean",
-                Ok(value) if value.number().is_some() => "a number",
-                Ok(_) => "a string",
+                _ if value.is_null() => "null",
+                _ if value.is_array() => "an array",
+                _ if value.boolean().is_some() => "a boolean",
+                _ if value.number().is_some() => "a number",
+                _ => "a string",
             };
             Some(Unfit::NoObject { found })
         };
         let otherwise =
             if record.trim_ascii().is_empty() { Unfit::NoObject { found: "empty" } } else { Unfit::NoColumn };
-        serde_json::Deserializer::from_slice(record).into_iter().find_map(fault).unwrap_or(otherwise)
+        values().flatten().find_map(fault).unwrap_or(otherwise)
     }
 
     /// The word for it that Amazon Data Firehose has in error outputs.

@@ -3,7 +3,7 @@
 //! Holds: with change events, a key and a filter, the table contains exactly those rows of the source that match the filter.
 
 use thalweg_formats::{Json, RecordColumn};
-use thalweg_sql_filter::{Filter, INCOMPARABLE};
+use thalweg_sql_filter::Filter;
 
 use super::event::{Change, Event, Feed, is_unavailable};
 use super::row::{Context, EVENT, Field, OP, Row, SOURCE_SCHEMA, SOURCE_TABLE, SOURCE_TIME, UNCHANGED};
@@ -184,16 +184,20 @@ fn decide(
     context: Context<'_>,
     is_known: impl Fn(Option<&Field<'_>>) -> bool,
 ) -> Option<bool> {
-    let fields = filter.fields().iter().filter_map(|name| Some((name.as_str(), row.get(name)?.json()?)));
     let is_unknown = |name: &str| !is_known(row.get(name)) || row.get(name).is_some_and(|it| it.json().is_none());
-    filter.decide(context.record, spelling::object(fields).as_bytes(), is_unknown)
+    filter.decide(context.record, operands(filter, row).as_bytes(), is_unknown)
+}
+
+/// The fields that the filter reads, as a JSON object.
+fn operands(filter: &Filter, row: &Row<'_>) -> String {
+    spelling::object(filter.fields().iter().filter_map(|name| Some((name.as_str(), row.get(name)?.json()?))))
 }
 
 /// The result of an option's condition for a complete row, or the reason why it has none.
 fn evaluate(option: &str, filter: &Filter, row: &Row<'_>, context: Context<'_>) -> Result<bool, String> {
     decide(filter, row, context, |_| true).ok_or_else(|| {
         if filter.fields().iter().filter_map(|name| row.get(name)).all(|field| field.json().is_some()) {
-            return format!("{option} {INCOMPARABLE}");
+            return format!("{option} {}", filter.why_incomparable(context.record, operands(filter, row).as_bytes()));
         }
         row.to_json(|_| true).err().unwrap_or_else(|| format!("{option} {UNDECIDED}"))
     })
