@@ -178,7 +178,13 @@ impl Attempts {
         let outcome = tokio::time::timeout(limit, call(client.pool().call_channel(connection, Some(limit)))).await;
         let late = || {
             let late = format!("{} did not respond within {limit:.1?}", connection.address);
-            self.last.as_ref().map_or(late.clone(), |last| format!("{late}; previous error: {last}"))
+            let is_cut_short = limit < self.timeout / 10 && limit < IDEMPOTENT_ATTEMPT_MAX;
+            match &self.last {
+                // The deadline left the node too little time, so its silence is not the cause.
+                Some(last) if is_cut_short && !matches!(idempotency, Idempotency::NotIdempotent) => last.clone(),
+                Some(last) => format!("{late}; previous error: {last}"),
+                None => late,
+            }
         };
         let is_outdated = outcome.as_ref().is_ok_and(outdated::is_marked);
         let answer = settle(client, connection, outcome, late);
