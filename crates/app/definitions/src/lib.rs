@@ -6,12 +6,14 @@
 //!   cluster ──► kinds ──► Present ─┘
 //!                            └──► file ──► text
 //! ```
-//! Each of the [`kinds`] is a table of [settings](setting), from which reading, writing and comparing follow. Only [`cluster`]
-//! and the kinds make calls.
+//! Each of the [`kinds`] is a table of [settings](setting), from which reading, writing and comparing follow. Only [`cluster`],
+//! [`dry_run`] and the kinds make calls.
 //!
 //! Holds: no text that is made here contains a secret. Records and positions are lost only by steps that say so.
 
 mod cluster;
+pub mod delivery_check;
+mod dry_run;
 mod file;
 mod kinds;
 mod plan;

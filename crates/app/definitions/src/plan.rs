@@ -74,6 +74,27 @@ pub struct Change {
 }
 
 impl Step {
+    /// The definitions that this one needs, each with the setting that names it.
+    pub(crate) fn references(&self) -> Vec<(&'static str, Kind, String)> {
+        let table = self.kind.table();
+        let mut named = (table.implied)(&self.name, &self.after);
+        for setting in table.settings {
+            if let (Form::Name(kind), Some(name)) = (setting.form, self.after[setting.name].as_str()) {
+                named.push((setting.name, kind, name.to_owned()));
+            }
+        }
+        named
+    }
+
+    /// The stream that a group or a job reads after this step.
+    pub(crate) fn source(&self) -> Option<&str> {
+        match self.kind {
+            Kind::Group => self.name.rsplit_once('/').map(|(stream, _)| stream),
+            Kind::Queue | Kind::Trigger | Kind::Delivery => self.after["stream"].as_str(),
+            _ => None,
+        }
+    }
+
     /// Whether a setting must be sent: it changes, or has a secret.
     pub(crate) fn sends(&self, setting: &str) -> bool {
         self.before[setting] != self.after[setting]
@@ -334,13 +355,6 @@ fn loss(before: &Values, after: &Values) -> Option<&'static str> {
 
 /// A mistake for each definition that a step names, and that will not exist.
 fn unknown_names(step: &Step, entry: &Entry, file: &Definitions, present: &Present, prunes: bool) -> Vec<Mistake> {
-    let table = step.kind.table();
-    let mut named = (table.implied)(&step.name, &step.after);
-    for setting in table.settings {
-        if let (Form::Name(kind), Some(name)) = (setting.form, step.after[setting.name].as_str()) {
-            named.push((setting.name, kind, name.to_owned()));
-        }
-    }
     let mistake = |(setting, kind, name): (&str, Kind, String)| {
         let key = (kind, name);
         let why = match present.entries.contains_key(&key) {
@@ -366,5 +380,5 @@ fn unknown_names(step: &Step, entry: &Entry, file: &Definitions, present: &Prese
         );
         Some(entry.mistake(setting, text))
     };
-    named.into_iter().filter_map(mistake).collect()
+    step.references().into_iter().filter_map(mistake).collect()
 }

@@ -110,7 +110,8 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
         }
     }
     if args.dry_run {
-        return Ok(());
+        let checked = cluster.wait("checking the plan", plan.dry_run(&target(cluster.advisory_client()))).await;
+        return Ok(checked.map_err(|mistakes| refusal(&set_up.name, &mistakes))?);
     }
     let all = plan.steps.iter().filter(|step| is_change(step)).count();
     let done = Cell::new(0);
@@ -141,6 +142,11 @@ async fn plan_id(client: &Client, losses: &[Drift]) -> anyhow::Result<String> {
         }
     }
     consent::plan_id(client, &text).await
+}
+
+fn target(client: Client) -> Cluster {
+    let warn = |text: &str| tell(&format!("warning: {text}"));
+    Cluster { client, now: SystemClock.now(), complete_schedule: engine::complete, warn }
 }
 
 fn is_change(step: &Step) -> bool {
@@ -183,9 +189,7 @@ impl SetUp {
     }
 
     async fn carry_out(&self, plan: &Plan, client: Client, on_done: impl FnMut(&Step)) -> anyhow::Result<()> {
-        let warn = |text: &str| tell(&format!("warning: {text}"));
-        let cluster = Cluster { client, now: SystemClock.now(), complete_schedule: engine::complete, warn };
-        plan.apply(&cluster, on_done)
+        plan.apply(&target(client), on_done)
             .await
             .map_err(|StepError { step, error }| with_exit(error).context(self.position(step)))
     }

@@ -10,16 +10,16 @@ use thalweg_client::deliveries::{
     Delivery, DeliveryPreview, DeliverySettings, DestinationKind, MappingSettings, RequestSettings, TableSettings,
 };
 use thalweg_client::internal::rows_json;
-use thalweg_client::{Client, Reason, wire};
+use thalweg_client::{CallError, Client, GroupStart, Reason, StreamName, wire};
 use thalweg_formats::{Split, TimeUnit};
 use thalweg_types::secrets::masked_address;
-use tokio::time::timeout;
+use thalweg_types::visible;
 
 use super::forms::{self, FROM, PAUSED, STREAM, WHERE};
 use super::{Listed, Needed, Settled, Table, refuse};
 use crate::setting::{Form, Rule, Setting, setting};
 use crate::values::{Typed, Values, fill, normal};
-use crate::{Action, ApplyError, Cluster, Kind, Step};
+use crate::{Action, ApplyError, Cluster, Kind, Step, delivery_check};
 
 /// A table that does not respond must not keep its delivery from being created.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -271,6 +271,35 @@ fn settings(step @ Step { after: values, .. }: &Step) -> DeliverySettings {
     }
 }
 
+/// Has the cluster validate the settings, and try them on recent records.
+pub(crate) async fn preview(cluster: &Cluster, step: &Step, stream: &StreamName) -> Result<DeliveryPreview, CallError> {
+    let client = cluster.client.with_request_timeout(CHECK_TIMEOUT.min(cluster.client.request_timeout()));
+    client.deliveries().preview(&step.name, stream, settings(step)).await
+}
+
+/// Shows the warnings that follow from a [`preview`].
+pub(crate) fn warn(cluster: &Cluster, step: &Step, previewed: Result<DeliveryPreview, CallError>) {
+    let preview = delivery_check::warnings(&settings(step), previewed);
+    let may_duplicate = step.action == Action::Create
+        && step.after["continue_from"].is_null()
+        && forms::start(cluster, step) != GroupStart::Latest;
+    let warnings = preview.problems.iter().chain(may_duplicate.then_some(&preview.existing_rows));
+    for line in warnings.flat_map(|warning| warning.lines()) {
+        (cluster.warn)(&format!("delivery `{}`: {}", step.name, visible(line)));
+    }
+}
+
+async fn check(cluster: &Cluster, step: &Step) -> Result<(), ApplyError> {
+    if delivery_check::is_needed(&settings(step)) {
+        match preview(cluster, step, &forms::stream(&step.after["stream"].text())?).await {
+            // The step itself reports invalid settings.
+            Err(error) if error.reason() == Some(Reason::InvalidArgument) => {}
+            previewed => warn(cluster, step, previewed),
+        }
+    }
+    Ok(())
+}
+
 pub(super) async fn apply(cluster: &Cluster, step @ Step { name, after, .. }: &Step) -> Result<(), ApplyError> {
     let deliveries = cluster.client.deliveries();
     let paused = after["paused"] == true;
@@ -279,21 +308,15 @@ pub(super) async fn apply(cluster: &Cluster, step @ Step { name, after, .. }: &S
         Action::Create => {
             let stream = forms::stream(&after["stream"].text())?;
             let predecessor = after["continue_from"].text();
-            if predecessor.is_empty() && DestinationKind::of(&after["to"].text()).is_table() {
-                let warning = match timeout(CHECK_TIMEOUT, deliveries.preview(name, &stream, settings(step))).await {
-                    Ok(Ok(preview)) => preview.existing_rows,
-                    Ok(Err(_)) | Err(_) => DeliveryPreview::ROWS_UNKNOWN.to_owned(),
-                };
-                if !warning.is_empty() {
-                    (cluster.warn)(&format!("delivery `{name}`: {warning}"));
-                }
-            }
+            // The check comes first, because the delivery starts to write rows at once.
+            check(cluster, step).await?;
             let start = forms::start(cluster, step);
             deliveries.create_continuing(name, &stream, settings(step), start, paused, &predecessor).await?;
         }
         _ => {
             if step.sends_beside(&["paused"]) {
                 deliveries.update(name, settings(step), 0).await?;
+                check(cluster, step).await?;
             }
             if step.sends("paused") {
                 deliveries.pause(name, paused).await?;

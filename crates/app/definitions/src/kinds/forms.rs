@@ -62,7 +62,7 @@ pub(super) fn columns(given: &str) -> Result<String, String> {
 }
 
 /// Where a new reader starts.
-pub(super) fn start(cluster: &Cluster, step: &Step) -> GroupStart {
+pub(crate) fn start(cluster: &Cluster, step: &Step) -> GroupStart {
     match time::parse(&step.after["from"].text()).unwrap_or(Moment::Oldest) {
         Moment::Oldest => GroupStart::TrimHorizon,
         Moment::Newest => GroupStart::Latest,

@@ -35,11 +35,7 @@ fn resulting(step: &Step) -> &Values {
 fn conflict(step: &Step, topic: &StreamName, kafka: &KafkaSettings) -> Option<String> {
     let values = resulting(step);
     let names_topic = |setting: &str| values[setting] == topic.as_str();
-    let reads_topic = match step.kind {
-        Kind::Group => step.name.rsplit_once('/').is_some_and(|(stream, _)| stream == topic.as_str()),
-        Kind::Queue | Kind::Trigger | Kind::Delivery => names_topic("stream"),
-        _ => false,
-    };
+    let reads_topic = step.source() == Some(topic.as_str());
     let from = time::parse(&values["from"].text()).unwrap_or(Moment::Oldest);
     let delivery = (step.kind == Kind::Delivery).then(|| DeliveryShape {
         to: DestinationKind::of(&values["to"].text()),

@@ -1,0 +1,78 @@
+//! Checks the steps of a plan for the mistakes that only the cluster can detect.
+//!
+//! Holds: nothing is changed, and a step is not refused if an earlier step could remove the cause.
+
+use futures::future::join_all;
+use thalweg_client::internal::UncompactedTail;
+use thalweg_client::{GroupStart, Reason, StreamName};
+
+use crate::cluster::CALLS_MAX;
+use crate::kinds::{delivery, forms};
+use crate::{Action, Cluster, Kind, Mistake, Plan, Step};
+
+impl Plan {
+    /// Shows the warnings about deliveries, and returns the delivery settings and start times that would be refused.
+    pub async fn dry_run(&self, cluster: &Cluster) -> Result<(), Vec<Mistake>> {
+        let changing: Vec<_> =
+            self.steps.iter().filter(|step| matches!(step.action, Action::Create | Action::Change)).collect();
+        let mut mistakes = Vec::new();
+        for batch in changing.chunks(CALLS_MAX) {
+            mistakes.extend(join_all(batch.iter().map(|step| self.mistake(cluster, step))).await.into_iter().flatten());
+        }
+        mistakes.sort();
+        if mistakes.is_empty() { Ok(()) } else { Err(mistakes) }
+    }
+
+    async fn mistake(&self, cluster: &Cluster, step: &Step) -> Option<Mistake> {
+        let stream = step.source()?.parse().ok()?;
+        let why = match self.start_refusal(cluster, step, &stream).await {
+            Some(why) => why,
+            None => self.delivery_refusal(cluster, step, &stream).await?,
+        };
+        Some(Mistake::at(step.line?, format!("{} `{}`: {why}", step.kind, step.name)))
+    }
+
+    async fn start_refusal(&self, cluster: &Cluster, step: &Step, stream: &StreamName) -> Option<String> {
+        let (Action::Create, GroupStart::At(since)) = (step.action, forms::start(cluster, step)) else { return None };
+        if self.pending(Kind::Stream, &stream.to_string()).is_some_and(|topic| topic.sends("kafka_settings"))
+            || !cluster.client.streams().describe(stream).await.ok()?.settings.kafka.is_compacted()
+        {
+            return None;
+        }
+        UncompactedTail::of(&cluster.client, stream).await.ok()?.check_start(since, cluster.now).err()
+    }
+
+    async fn delivery_refusal(&self, cluster: &Cluster, step: &Step, stream: &StreamName) -> Option<String> {
+        if step.kind != Kind::Delivery || !step.sends_beside(&["paused"]) {
+            return None;
+        }
+        let skip = |kind: Kind, name: &str| {
+            (cluster.warn)(&format!(
+                "delivery `{}` can be fully checked only after the {kind} `{name}` is applied",
+                step.name
+            ));
+        };
+        // The cluster validates the settings before it looks for the stream.
+        let references = step.references().into_iter().filter(|(_, kind, _)| *kind != Kind::Stream);
+        let pending: Vec<_> = references.filter_map(|(_, kind, name)| self.pending(kind, &name)).collect();
+        if let Some(needed) = pending.iter().find(|needed| needed.action != Action::SetSecrets) {
+            skip(needed.kind, &needed.name);
+            return None;
+        }
+        match delivery::preview(cluster, step, stream).await {
+            Err(error) if error.reason() == Some(Reason::InvalidArgument) && pending.is_empty() => {
+                return Some(error.to_string());
+            }
+            Err(error) if error.reason() == Some(Reason::StreamNotFound) => skip(Kind::Stream, &stream.to_string()),
+            previewed => delivery::warn(cluster, step, previewed),
+        }
+        None
+    }
+
+    /// The step that would modify this definition.
+    fn pending(&self, kind: Kind, name: &str) -> Option<&Step> {
+        self.steps
+            .iter()
+            .find(|step| step.kind == kind && step.name == name && !matches!(step.action, Action::Keep | Action::Leave))
+    }
+}
