@@ -79,10 +79,9 @@ func (n *nodes) callNode(ctx context.Context, address, method string, request, r
 	return conn.invoke(ctx, method, request, response)
 }
 
-func (c *connection) invoke(ctx context.Context, method string, request, response proto.Message, options ...grpc.CallOption) *Error {
+func (c *connection) invoke(ctx context.Context, method string, request, response proto.Message) *Error {
 	var header, trailer metadata.MD
-	options = append(options, grpc.Header(&header), grpc.Trailer(&trailer))
-	if failed := c.Invoke(ctx, method, request, response, options...); failed != nil {
+	if failed := c.Invoke(ctx, method, request, response, grpc.Header(&header), grpc.Trailer(&trailer)); failed != nil {
 		err := c.failure(failed, orMetadata(header, trailer))
 		c.avoidAfter(ctx, err)
 		return err

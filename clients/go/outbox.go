@@ -35,8 +35,9 @@ var usualSize = &thalwegv1.PutSize{Records: 2000, Bytes: 4 << 20}
 //	                     ▲            │
 //	                     └────────────┘ with the next call, if one breaks
 //
-// Holds: records leave in the order in which they were added, and a request that is sent again has the same number and
-// records. Each record gets one outcome, at its deadline at the latest.
+// Holds: the records of a shard leave in the order in which they were added. A request that is sent again has the same
+// number and records, except those that a partial response has settled. Each record gets one outcome, at its deadline at
+// the latest.
 type outbox struct {
 	stream     string
 	timeout    time.Duration
@@ -55,6 +56,7 @@ type outbox struct {
 	lastNumber uint64
 	waiting    []*Result
 	unanswered []*putRequest
+	stalls     stalls
 	bytes      int
 	admission  admission
 	// The records that were written, and those that have failed.
@@ -81,6 +83,26 @@ type putRequest struct {
 	deliveredBefore int64
 	// A call has ended without its answer.
 	isDoubtful bool
+	// The unavailable shards for which the request waits.
+	stalled []*thalwegv1.StalledRange
+}
+
+// isActive tells whether the request counts towards the limits on requests, which a stalled one does not.
+func (r *putRequest) isActive() bool { return len(r.stalled) == 0 }
+
+// active returns the unanswered requests that are not stalled.
+func (o *outbox) active() []*putRequest {
+	return slices.DeleteFunc(slices.Clone(o.unanswered), func(one *putRequest) bool { return !one.isActive() })
+}
+
+// answersDue counts the active requests of a call.
+func (o *outbox) answersDue(call *putCall) (count int) {
+	for _, request := range o.unanswered {
+		if request.isActive() && call.unanswered[request.message.GetNumber()] {
+			count++
+		}
+	}
+	return count
 }
 
 // putCall is one PutStream call.
@@ -137,7 +159,7 @@ func (o *outbox) add(record *thalwegv1.PutRecord, err *Error, onlyIfRoom bool) (
 	if len(o.waiting) == 1 {
 		o.wake()
 	}
-	if o.bytes > o.admission.bufferBytes(o.bytesMax) {
+	if !o.hasRoom() {
 		if o.room == nil {
 			o.room = make(chan struct{})
 		}
@@ -150,7 +172,7 @@ func (o *outbox) add(record *thalwegv1.PutRecord, err *Error, onlyIfRoom bool) (
 func (o *outbox) next(call *putCall) *thalwegv1.PutRequest {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(call.unanswered) >= unansweredMax || len(call.unanswered) > 0 && !call.hasWorked {
+	if o.answersDue(call) >= unansweredMax || len(call.unanswered) > 0 && !call.hasWorked {
 		return nil
 	}
 	var request *putRequest
@@ -184,20 +206,28 @@ func (o *outbox) next(call *putCall) *thalwegv1.PutRequest {
 
 // gather makes a request of all that is waiting and fits.
 func (o *outbox) gather() *putRequest {
-	if len(o.waiting) == 0 || o.waitsForMore() ||
-		len(o.unanswered) > 0 && o.lastNumber-o.unanswered[0].message.GetNumber() >= laterMax {
+	active := o.active()
+	if len(o.waiting) == 0 || o.waitsForMore(active) || len(active) > 0 && o.lastNumber-active[0].message.GetNumber() >= laterMax {
 		return nil
 	}
 	bytesMax := o.admission.requestBytes(o.full.GetBytes())
-	count, bytes := 1, o.waiting[0].bytes
-	for count < min(len(o.waiting), int(o.full.GetRecords())) && bytes+o.waiting[count].bytes <= bytesMax {
-		bytes += o.waiting[count].bytes
-		count++
+	countMax := max(1, int(o.full.GetRecords()))
+	made := &putRequest{results: make([]*Result, 0, min(len(o.waiting), countMax))}
+	for len(o.waiting) > 0 && len(made.results) < countMax && (made.bytes == 0 || made.bytes+o.waiting[0].bytes <= bytesMax) {
+		if one := o.waiting[0]; !o.stalls.hold(one) {
+			made.results = append(made.results, one)
+			made.bytes += one.bytes
+		}
+		o.waiting = o.waiting[1:]
+	}
+	// Holding records back may have made room.
+	o.free(0)
+	if len(made.results) == 0 {
+		return nil
 	}
 	o.lastNumber++
-	message := &thalwegv1.PutRequest{Number: o.lastNumber, Records: make([]*thalwegv1.PutRecord, count)}
-	made := &putRequest{message: message, results: o.waiting[:count:count], bytes: bytes}
-	o.waiting = o.waiting[count:]
+	message := &thalwegv1.PutRequest{Number: o.lastNumber, Records: make([]*thalwegv1.PutRecord, len(made.results))}
+	made.message = message
 	latest := time.Now().Add(repeatsFor)
 	for i, one := range made.results {
 		one.deadline = earliest(one.deadline, latest)
@@ -209,13 +239,13 @@ func (o *outbox) gather() *putRequest {
 
 // waitsForMore tells whether the node is busy and the next request is not full. It would wait for its turn at the node,
 // and each request costs the cluster a batch in each of its shards.
-func (o *outbox) waitsForMore() bool {
-	sentRecords, waitingBytes := 0, o.bytes
-	for _, request := range o.unanswered {
+func (o *outbox) waitsForMore(active []*putRequest) bool {
+	sentRecords, waitingBytes := 0, o.activeBytes()
+	for _, request := range active {
 		sentRecords += len(request.results)
 		waitingBytes -= request.bytes
 	}
-	isBusy := len(o.unanswered) >= busyRequests && sentRecords >= busyRecords
+	isBusy := len(active) >= busyRequests && sentRecords >= busyRecords
 	return isBusy && len(o.waiting) < int(o.full.GetRecords()) && waitingBytes < o.admission.requestBytes(o.full.GetBytes())
 }
 
@@ -227,7 +257,7 @@ func (o *outbox) beginFlush() []*Result {
 	for _, request := range o.unanswered {
 		covered = append(covered, request.results[request.expired:]...)
 	}
-	return append(covered, o.waiting...)
+	return slices.Concat(covered, o.stalls.held, o.waiting)
 }
 
 // await waits until the records have their outcomes.
@@ -304,10 +334,17 @@ func (o *outbox) settle(one *Result, position Position, err *Error) {
 	close(one.done)
 }
 
+// activeBytes leaves out the records that wait for unavailable shards, and so put no load on the network.
+func (o *outbox) activeBytes() int { return o.bytes - o.stalls.heldBytes - o.stalls.requestBytes }
+
+func (o *outbox) hasRoom() bool {
+	return o.bytes <= o.bytesMax && o.activeBytes() <= o.admission.bufferBytes(o.bytesMax)
+}
+
 // free notes that so many bytes are no longer in the buffer.
 func (o *outbox) free(bytes int) {
 	o.bytes -= bytes
-	if o.room != nil && o.bytes <= o.admission.bufferBytes(o.bytesMax) {
+	if o.room != nil && o.hasRoom() {
 		close(o.room)
 		o.room = nil
 	}

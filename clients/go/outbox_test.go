@@ -98,3 +98,26 @@ func TestASentRecordFailsAsPerhapsAppliedWhenDuplicateDetectionEnds(t *testing.T
 		t.Fatalf("the sent record has %v, and the other one %v", sent.err, unsent.err)
 	}
 }
+
+func TestAStalledRequestKeepsOnlyItsOpenRecordsAndHoldsBackOnlyTheirRange(t *testing.T) {
+	s := newSending()
+	addBoth := func() {
+		s.add(&thalwegv1.PutRecord{PartitionKey: "k", ExplicitHashKey: "0"}, nil, false)
+		s.addRecords(1, 1)
+	}
+	addBoth()
+	s.receive(s.call, &thalwegv1.PutResponse{
+		Number: s.expect(t, 2).GetNumber(), Results: []*thalwegv1.PutResult{{}, {SequenceNumber: "1"}},
+		Stalled: []*thalwegv1.StalledRange{{First: make([]byte, 16), Last: make([]byte, 16)}},
+	}, "")
+	for range 20 {
+		addBoth()
+		s.answer(s.expect(t, 1), nil)
+	}
+	if len(s.beginFlush()) != 21 || s.activeBytes() != 0 {
+		t.Fatalf("%d records have no outcome, and %d bytes are active", len(s.beginFlush()), s.activeBytes())
+	}
+	s.call = s.begin(nil)
+	s.answer(s.expect(t, 1), nil)
+	s.expect(t, 20)
+}

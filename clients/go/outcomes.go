@@ -39,12 +39,14 @@ func (o *outbox) receive(call *putCall, response *thalwegv1.PutResponse, request
 		o.fail(request, err)
 		o.forget(request)
 		if !err.isTransient {
-			call.answered()
+			o.answered(call)
 		}
 		return nil
 	}
 	call.hasWorked = true
-	o.admission.answered(request.bytes, request.deliveredBefore, time.Since(request.sentAt))
+	if request.isActive() {
+		o.admission.answered(request.bytes, request.deliveredBefore, time.Since(request.sentAt))
+	}
 	o.cause = nil
 	o.full = cmp.Or(response.GetAdvised(), usualSize)
 	results := response.GetResults()
@@ -55,6 +57,7 @@ func (o *outbox) receive(call *putCall, response *thalwegv1.PutResponse, request
 	}
 	for i := request.expired; i < len(request.results); i++ {
 		switch {
+		case isPending(response, i):
 		case i >= len(results):
 			o.settle(request.results[i], Position{}, newError(ErrOutcomeUnknown, true, "the node did not report the outcome"))
 		case results[i].GetFailure() != nil:
@@ -68,18 +71,22 @@ func (o *outbox) receive(call *putCall, response *thalwegv1.PutResponse, request
 			o.settle(request.results[i], position, nil)
 		}
 	}
-	o.forget(request)
+	if len(response.GetStalled()) > 0 {
+		o.reduced(request, request.stall(response))
+	} else {
+		o.forget(request)
+	}
 	if canWrite {
-		call.answered()
+		o.answered(call)
 	}
 	return nil
 }
 
 // answered notes an answer that shows that the node can write. One that is cut off from the others answers too: it gives
 // up on each record at its deadline.
-func (c *putCall) answered() {
+func (o *outbox) answered(c *putCall) {
 	c.silentSince = time.Time{}
-	if len(c.unanswered) > 0 {
+	if o.answersDue(c) > 0 {
 		c.silentSince = time.Now()
 	}
 }
@@ -111,6 +118,11 @@ func (o *outbox) end(call *putCall, err *Error, isFinal bool) {
 		}
 	}
 	clear(call.unanswered)
+	for _, request := range slices.Clone(o.unanswered) {
+		if request.expired == len(request.results) {
+			o.forget(request)
+		}
+	}
 	if isFinal {
 		o.failAll(err)
 	}
@@ -153,6 +165,10 @@ func (o *outbox) expire(now time.Time) time.Duration {
 			next = earliest(next, request.results[request.expired].deadline)
 			continue
 		}
+		if isSent && !request.isActive() {
+			// The node is not at fault, and answers when it stops trying.
+			continue
+		}
 		o.forget(request)
 		if isSent {
 			// Another node may answer the requests that follow.
@@ -162,22 +178,30 @@ func (o *outbox) expire(now time.Time) time.Duration {
 	if since := o.call.silentSince; !since.IsZero() {
 		if now.Sub(since) >= o.admission.patience {
 			o.call.cancel(errSilent())
-			o.admission.stalled(o.unanswered)
+			o.admission.stalled(o.active())
 			o.call.silentSince = now
 		}
 		next = earliest(next, o.call.silentSince.Add(o.admission.patience))
 	}
-	count := 0
-	for count < len(o.waiting) && !o.waiting[count].deadline.After(now) {
-		count++
+	if count := countLate(o.stalls.held, now); count > 0 {
+		o.failUnsent(o.stalls.release(count), o.tooLate(false))
 	}
-	if count > 0 {
+	if count := countLate(o.waiting, now); count > 0 {
 		o.failWaiting(count, o.tooLate(false))
 	}
-	if len(o.waiting) > 0 {
-		next = earliest(next, o.waiting[0].deadline)
+	for _, unsent := range [][]*Result{o.stalls.held, o.waiting} {
+		if len(unsent) > 0 {
+			next = earliest(next, unsent[0].deadline)
+		}
 	}
 	return next.Sub(now)
+}
+
+func countLate(unsent []*Result, now time.Time) (count int) {
+	for count < len(unsent) && !unsent[count].deadline.After(now) {
+		count++
+	}
+	return count
 }
 
 // errDropped is for a record that a node of an earlier release has written without some of its attributes.
@@ -236,6 +260,10 @@ func (o *outbox) fail(request *putRequest, err *Error) {
 func (o *outbox) failWaiting(count int, err *Error) {
 	failed := o.waiting[:count]
 	o.waiting = o.waiting[count:]
+	o.failUnsent(failed, err)
+}
+
+func (o *outbox) failUnsent(failed []*Result, err *Error) {
 	for _, one := range failed {
 		o.settle(one, Position{}, err)
 		o.free(one.bytes)
@@ -246,6 +274,14 @@ func (o *outbox) failWaiting(count int, err *Error) {
 func (o *outbox) forget(request *putRequest) {
 	o.unanswered = slices.DeleteFunc(o.unanswered, func(one *putRequest) bool { return one == request })
 	delete(o.call.unanswered, request.message.GetNumber())
-	o.free(request.bytes)
+	o.reduced(request, request.bytes)
+}
+
+// reduced notes that some or all records have left a request.
+func (o *outbox) reduced(request *putRequest, bytes int) {
+	if !request.isActive() {
+		o.waiting = slices.Insert(o.waiting, 0, o.stalls.update(o.unanswered)...)
+	}
+	o.free(bytes)
 	o.wake()
 }

@@ -210,7 +210,8 @@ func (p *Producer) makeCall(route *route, address string) (_ *putCall, err *Erro
 		conn.leave(p.ctx, err)
 		p.outbox.monitor.disconnected()
 	}()
-	call, failed := thalwegv1.NewPlainRecordServiceClient(conn).PutStream(ctx)
+	call, failed := thalwegv1.NewPlainRecordServiceClient(conn).PutStream(
+		metadata.AppendToOutgoingContext(ctx, "thalweg-partial-responses", "1"))
 	if failed != nil {
 		return state, conn.failure(failed, nil)
 	}

@@ -2,11 +2,8 @@ package thalweg
 
 import (
 	"context"
-	"strings"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -15,8 +12,6 @@ type line struct {
 	nodes      *nodes
 	attempts   attempts
 	connection *connection
-	// The unavailable shards, as the last response has named them.
-	problem string
 }
 
 // call makes one attempt.
@@ -33,12 +28,10 @@ func (l *line) call(ctx context.Context, timeout time.Duration, method string, r
 	defer cancel()
 	l.connection.watch.probes.Store(true)
 	defer l.connection.watch.probes.Store(false)
-	var header metadata.MD
-	if err := l.connection.invoke(ctx, method, request, response, grpc.Header(&header)); err != nil {
+	if err := l.connection.invoke(ctx, method, request, response); err != nil {
 		l.close()
 		return err
 	}
-	l.problem = strings.Join(header.Get("thalweg-problem"), "; ")
 	l.attempts.hasReached = true
 	return nil
 }

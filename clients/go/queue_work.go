@@ -219,7 +219,7 @@ func (q *queueWork) receiveAll(line *line) {
 		q.arrive(response)
 		if err == nil {
 			q.settings.Control.answered(line.connection, 0)
-			q.settings.Control.report(line.problem, q.log, "worker", q.settings.Stream)
+			q.settings.Control.report(response.GetProblem(), q.log, "worker", q.settings.Stream)
 			line.attempts.worked()
 			continue
 		}

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use thalweg_client::{ListShards, NodeId, Reason, ShardFilter, ShardId, StreamName, WireError};
+use thalweg_client::{CreateStream, ListShards, NodeId, Reason, ShardFilter, ShardId, StreamName, WireError};
 use thalweg_proto::v1::plain_record_service_client::PlainRecordServiceClient;
 use thalweg_proto::v1::{
     FollowEnd, FollowPosition, FollowRequest, FollowResponse, GroupStart, PutRecord, PutRequest, PutResponse,
@@ -356,4 +356,39 @@ async fn arrived(nodes: &[String], written: &PutResult) -> u64 {
         times.extend(response.records.iter().filter(|record| record.data == "2").map(|record| record.arrived_ms));
     }
     times.into_iter().min().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_client_that_asks_receives_partial_responses_and_its_reduced_retry_is_written_once() {
+    let mut cluster = TestCluster::start(ClusterOptions::new(env!("CARGO_BIN_EXE_test-node"))).await.unwrap();
+    let client = cluster.client();
+    let stream: StreamName = "orders".parse().unwrap();
+    let unreplicated = CreateStream { replication: Some(1), shard_count: Some(3), ..CreateStream::default() };
+    client.streams().create(&stream, unreplicated).await.unwrap();
+    let lost = cluster.leader_of(&client, &stream, ShardId(0)).await.unwrap();
+    let mut nodes: Vec<String> = cluster.nodes().iter().map(|node| node.public_address()).collect();
+    nodes.retain(|address| *address != cluster.node(lost).public_address());
+    put(&nodes, request(1, 1, "first")).await;
+    cluster.node(lost).kill().unwrap();
+
+    let mut last = request(1, 2, LAST);
+    let mut service = connect(&nodes[0]).await.unwrap();
+    let mut call = tonic::Request::new(tokio_stream::once(last.clone()));
+    call.metadata_mut().insert("thalweg-partial-responses", 1.into());
+    let mut responses = service.put_stream(call).await.unwrap().into_inner();
+    let partial = responses.message().await.unwrap().unwrap();
+    assert_eq!(partial.stalled[0].first[..], [0; 16]);
+
+    let as_released = tokio_stream::once(PutRequest { is_retry: true, timeout_ms: 500, ..last.clone() });
+    let whole = service.put_stream(as_released).await.unwrap().into_inner().message().await.unwrap().unwrap();
+    assert!(whole.stalled.is_empty() && !whole.results.contains(&PutResult::default()));
+
+    let mut results = partial.results.iter();
+    last.records.retain(|_| results.next() == Some(&PutResult::default()));
+    cluster.node(lost).restart().await.unwrap();
+    let retried = put(&nodes, PutRequest { is_retry: true, ..last }).await;
+    assert_eq!(responses.message().await.unwrap().unwrap().results.len(), retried.len());
+    for (key, texts) in read(&nodes).await {
+        assert_eq!(texts, ["first", LAST], "{key}");
+    }
 }

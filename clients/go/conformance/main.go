@@ -158,7 +158,6 @@ func (a *agent) produce(ctx context.Context, given command) error {
 	a.watched.Store(given.ID, &producer)
 	results := make(chan *thalweg.Result, given.Records)
 	go func() {
-		defer close(results)
 		for n := range given.Records {
 			results <- producer.Send(ctx, &thalweg.Record{
 				PartitionKey: fmt.Sprintf("%s-%d", given.ID, n%given.Keys),
@@ -173,11 +172,17 @@ func (a *agent) produce(ctx context.Context, given command) error {
 			_ = producer.Shutdown(closing)
 		}
 	}()
-	n := 0
-	for result := range results {
-		a.reportWrite(ctx, given, n, result)
-		n++
+	// A record of an unavailable shard must not delay the reports of later ones.
+	var reports sync.WaitGroup
+	for n := range given.Records {
+		result := <-results
+		reports.Add(1)
+		go func() {
+			defer reports.Done()
+			a.reportWrite(ctx, given, n, result)
+		}()
 	}
+	reports.Wait()
 	return producer.Close()
 }
 

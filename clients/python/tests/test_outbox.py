@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from thalweg import _outbox, _put_record
 from thalweg._http2 import Sending
 from thalweg._outbox import Outbox
-from thalweg._proto.plain_pb2 import PutRequest, PutResponse, PutResult, PutSize
+from thalweg._proto.plain_pb2 import PutRequest, PutResponse, PutResult, PutSize, StalledRange
 
 
 class Working:
@@ -79,3 +79,24 @@ def test_a_sent_record_fails_as_perhaps_applied_when_duplicate_detection_ends(mo
     for seconds, expected in [(599, []), (600, [True]), (3599, []), (3600, [False])]:
         clock.monotonic = lambda seconds=seconds: seconds
         assert [error.perhaps_applied for _, error in working.outbox.expire()[0]] == expected
+
+
+def test_a_stalled_request_keeps_only_its_open_records_and_holds_back_only_their_range():
+    def add_both():
+        working.outbox.add(_put_record.encode(b"k", b"", b"0"), 1, only_if_room=False)
+        working.add(1)
+
+    working = Working()
+    add_both()
+    partial = PutResponse(number=working.expect(2).number, results=[PutResult(), PutResult(sequence_number="1")])
+    partial.stalled.append(StalledRange(first=bytes(16), last=bytes(16)))
+    assert len(working.outbox.receive(working.call, partial, "")) == 1
+    for _ in range(20):
+        add_both()
+        working.answer(working.expect(1))
+    assert len(working.outbox.begin_flush()) == 21
+    working.call = working.outbox.begin_call()
+    working.outbox.connected(working.call)
+    working.answer(working.expect(1))
+    working.answer(working.expect(20))
+    assert working.outbox.stats().buffered_bytes == 0

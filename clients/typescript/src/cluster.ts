@@ -174,6 +174,7 @@ export class Cluster {
   metadata(method: string, client?: Connection): Metadata {
     const metadata = new Metadata();
     metadata.set("thalweg-heartbeats", "1");
+    metadata.set("thalweg-partial-responses", "1");
     if (this.zone !== "") metadata.set("thalweg-zone", this.zone);
     if (client?.mayRedirect) metadata.set("thalweg-redirect", "1");
     if (client && this.compresses(client.address)) metadata.set("thalweg-compression", this.compression);

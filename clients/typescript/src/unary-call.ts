@@ -13,10 +13,10 @@ export interface Method<Request, Response> {
 }
 
 /**
- * The outcome of one attempt. A queue's response names the unavailable shards as its `problem`.
+ * The outcome of one attempt.
  * @internal
  */
-export type Answer<Response> = { response: Response; problem: string | undefined } | { error: errors.ThalwegError };
+export type Answer<Response> = { response: Response } | { error: errors.ThalwegError };
 
 /**
  * Makes the attempt with exactly this metadata.
@@ -32,7 +32,6 @@ export async function callUnary<Request, Response>(
   let unwatch = (): void => undefined;
   try {
     const answer = await new Promise<Answer<Response>>((resolve) => {
-      let problem: string | undefined;
       const call = client.makeUnaryRequest(
         method.path,
         method.requestSerialize,
@@ -42,10 +41,9 @@ export async function callUnary<Request, Response>(
         { deadline },
         (failure, response) => {
           if (failure !== null) resolve({ error: errors.fromStatus(failure, address) });
-          else if (response !== undefined) resolve({ response, problem });
+          else if (response !== undefined) resolve({ response });
         },
       );
-      call.on("metadata", (headers: Metadata) => (problem = headers.get("thalweg-problem")[0]?.toString()));
       cancel = () => call.cancel();
       signal?.addEventListener("abort", cancel);
       // Other calls may rightly take long on a node that is too busy for a probe.

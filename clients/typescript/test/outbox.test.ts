@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
 import { Outbox, type Request } from "../src/producer/outbox.js";
-import { PutRecord, type PutSize } from "../src/proto/thalweg/v1/plain.js";
+import { PutRecord, PutResponse, type PutSize } from "../src/proto/thalweg/v1/plain.js";
 
 let outbox: Outbox;
 beforeEach(() => {
@@ -26,6 +26,7 @@ function answer(request: Request | undefined, advised?: PutSize): void {
       refused: undefined,
       heartbeat: undefined,
       advised,
+      stalled: [],
       keepsHeaders: true,
       keepsKafkaFields: true,
     },
@@ -61,4 +62,26 @@ test("the deadline of a sent record ends with the duplicate detection", () => {
   void outbox.add(PutRecord.create({ partitionKey: "k" }), 3_600_000);
   assert.equal(outbox.next(Infinity, 600_000)?.perhapsApplied, true);
   assert.equal(outbox.nextDeadline, 600_000);
+});
+
+test("a stalled request keeps only its open records, and holds back only their range", async () => {
+  const addStalled = (): void => void outbox.add(PutRecord.create({ partitionKey: "k", explicitHashKey: "0" }), 0);
+  addStalled();
+  add(1, 1);
+  const first = outbox.next();
+  const stalled = [{ first: Buffer.alloc(16), last: Buffer.alloc(16) }];
+  outbox.answer(PutResponse.create({ number: 1n, results: [{}, { sequenceNumber: "1" }], stalled }), undefined);
+  for (let i = 0; i < 20; i++) {
+    addStalled();
+    add(1, 1);
+    answer(outbox.next());
+  }
+  assert.deepEqual([outbox.count, outbox.bytes], [21, outbox.stalledBytes]);
+  const flushed = outbox.flushed().then(() => outbox.count);
+  outbox.repeat();
+  assert.equal(outbox.next()?.pending.length, 1);
+  answer(first);
+  await Promise.resolve();
+  answer(outbox.next());
+  assert.equal(await flushed, 0);
 });

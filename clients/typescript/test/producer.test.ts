@@ -226,6 +226,7 @@ test("a node that is cut off and gives up on all records is left", async () => {
         refused: undefined,
         advised: undefined,
         heartbeat: undefined,
+        stalled: [],
         keepsHeaders: true,
         keepsKafkaFields: true,
       };

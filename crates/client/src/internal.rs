@@ -51,11 +51,5 @@ pub use crate::shard::tail::paging::{limit_paging, while_delivering};
 pub use crate::transport::outdated::on_outdated_view;
 pub use crate::transport::read_trouble::{read_problem, read_troubles, summarize};
 
-/// The metadata with which an AppendStream, PutStream or Follow call requests heartbeats.
-pub const HEARTBEATS_HEADER: &str = "thalweg-heartbeats";
-/// The metadata in which the response to a queue's Receive names the shards that are unavailable.
-pub const PROBLEM_HEADER: &str = "thalweg-problem";
 /// The key in the metadata of an error that only asks a client to reconnect. Clients report no problem for it.
 pub const META_PLANNED: &str = "planned";
-/// How often a node sends a heartbeat. Client libraries leave a node after 3 s of silence.
-pub const HEARTBEAT_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);

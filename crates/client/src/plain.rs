@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use thalweg_catalog::{FeatureLevel, GroupStart};
 use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::heartbeat::HEARTBEATS_HEADER;
 pub use thalweg_proto::v1::error::Reason as PutReason;
 pub use thalweg_proto::v1::seek_partition_request::At as SeekTo;
 use thalweg_proto::v1::{FollowEnd, FollowPosition, FollowRequest, FollowResponse, follow_end};
@@ -18,7 +19,7 @@ use tonic::Streaming;
 use tonic::metadata::MetadataValue;
 
 use crate::client::Client;
-use crate::internal::{HEARTBEATS_HEADER, KeyProblem};
+use crate::internal::KeyProblem;
 use crate::transport::backoff::Backoff;
 use crate::transport::retry::{CallError, Idempotency, is_broken_connection};
 use crate::transport::{stub, version};

@@ -28,7 +28,6 @@ pub use thalweg_proto::v1::{FailedReceipt, ReceiptFailure, ReceiveResponse as Re
 pub use self::worker::QueueRecord;
 use crate::admin::queues::call_queues;
 use crate::client::Client;
-use crate::internal::PROBLEM_HEADER;
 use crate::transport::retry::{CallError, Idempotency};
 use crate::transport::stub;
 use crate::worker::Control;
@@ -122,15 +121,6 @@ impl Queue {
 
     /// At most `limit` records, as soon as there are any; none after `wait`, which is from 1 to 20 s.
     pub async fn receive(&self, limit: usize, wait: Duration) -> Result<Received, CallError> {
-        Ok(self.receive_with_problem(limit, wait).await?.0)
-    }
-
-    /// Also returns the node's report on unavailable shards.
-    async fn receive_with_problem(
-        &self,
-        limit: usize,
-        wait: Duration,
-    ) -> Result<(Received, Option<String>), CallError> {
         let request = v1::ReceiveRequest {
             queue: self.name.clone(),
             limit: u32::try_from(limit).unwrap_or(u32::MAX),
@@ -141,14 +131,7 @@ impl Queue {
             accepts_large_headers: true,
         };
         let client = self.client.with_request_timeout(wait.saturating_add(RECEIVE_SLACK));
-        let request = &request;
-        let receive = |line| async move {
-            let response = stub::queues(line).receive(request.clone()).await?;
-            let problem = response.metadata().get(PROBLEM_HEADER).and_then(|problem| problem.to_str().ok());
-            let problem = problem.map(str::to_owned);
-            Ok(response.map(|received| (received, problem)))
-        };
-        client.call(Idempotency::IdempotentAndSlow, receive).await
+        call_queues!(client, Idempotency::IdempotentAndSlow, receive, request)
     }
 
     /// Notes that records are done. Like the next calls, it returns the receipts for which it has failed.

@@ -3,9 +3,11 @@
 All languages play each scenario at the same time, each with its own stream. SCENARIOS=a,b selects by parts of names.
 """
 
+import hashlib
 import json
 import os
 import random
+import re
 import signal
 import sys
 import tempfile
@@ -407,6 +409,35 @@ def clients_name_a_shard_without_a_quorum(agent, cluster, together):
         agent.do("stop", name)
 
 
+def a_shard_without_a_quorum_delays_only_its_own_records(agent, cluster, together):
+    def shard_of(name, number):
+        key = f"{agent.stream}/{name}-{number % 50}".encode()
+        return int(hashlib.md5(key, usedforsecurity=False).hexdigest(), 16) * 3 >> 128
+
+    def written():
+        return {one["n"] for one in agent.seen("patient", "written")}
+
+    cluster.command(f"stream create {agent.stream} --shards 3 --replication 1")
+    together(lambda: cluster.kill(3))
+    # This producer outlasts its timeout, and the other exceeds what a new producer admits.
+    agent.send("produce", "hasty", records=300, keys=50, pause_ms=40, timeout_ms=GAP_SECONDS_MAX * 1000)
+    agent.send("produce", "patient", records=1000, keys=50, bytes=8000, pause_ms=2, timeout_ms=120_000)
+    agent.wait("hasty", "done")
+    lost = {shard_of("hasty", one["n"]): one for one in agent.seen("hasty", "failed")}
+    assert len(lost) == 1, lost
+    healthy = {number for number in range(1000) if shard_of("patient", number) not in lost}
+    eventually("the other shards confirm", lambda: written() == healthy, seconds=20)
+    assert agent.stats("patient")["problem"]
+    # A new call repeats the stalled requests, long after the other shards have forgotten them.
+    together(lambda: [cluster.links[AGENTS, node].is_up.clear() for node in ADDRESSES])
+    time.sleep(4)
+    together(lambda: [cluster.links[AGENTS, node].is_up.set() for node in ADDRESSES])
+    together(lambda: cluster.start(3))
+    agent.wait("patient", "written", 1000)
+    stored = re.findall(r"/patient (\d+)", cluster.command(f"tail {agent.stream} --from oldest --until now"))
+    assert sorted(map(int, stored), key=lambda n: n % 50) == sorted(range(1000), key=lambda n: n % 50)
+
+
 # By the number of nodes.
 SCENARIOS = {
     1: [
@@ -431,6 +462,7 @@ SCENARIOS = {
         a_frozen_node_delays_its_zone_once_and_no_other_zone,
         no_client_looks_healthy_during_an_outage,
         clients_name_a_shard_without_a_quorum,
+        a_shard_without_a_quorum_delays_only_its_own_records,
         clients_leave_a_silent_node,
         clients_of_one_name_leave_a_node_that_is_cut_off,
     ],

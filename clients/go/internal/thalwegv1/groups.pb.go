@@ -3833,7 +3833,9 @@ type ReceiveResponse struct {
 	// Whether a shard hands out no new records, because too many are in flight, wait for a retry, or are dead letters.
 	Full bool `protobuf:"varint,3,opt,name=full,proto3" json:"full,omitempty"`
 	// The setting of the queue. A worker rejects a record whose handler has run this long.
-	TimeLimitMs   uint64 `protobuf:"varint,4,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`
+	TimeLimitMs uint64 `protobuf:"varint,4,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`
+	// Names the shards that deliver no records because they are unavailable. For logs and health checks.
+	Problem       string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3894,6 +3896,13 @@ func (x *ReceiveResponse) GetTimeLimitMs() uint64 {
 		return x.TimeLimitMs
 	}
 	return 0
+}
+
+func (x *ReceiveResponse) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
 }
 
 type ReceivedRecord struct {
@@ -4679,12 +4688,13 @@ const file_thalweg_v1_groups_proto_rawDesc = "" +
 	"\fdead_letters\x18\x05 \x01(\bR\vdeadLetters\x12#\n" +
 	"\rwhole_records\x18\x06 \x01(\bR\fwholeRecords\x122\n" +
 	"\x15accepts_large_headers\x18\a \x01(\bR\x13acceptsLargeHeadersB\x10\n" +
-	"\x0e_visibility_ms\"\xa4\x01\n" +
+	"\x0e_visibility_ms\"\xbe\x01\n" +
 	"\x0fReceiveResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.thalweg.v1.ReceivedRecordR\arecords\x12#\n" +
 	"\rvisibility_ms\x18\x02 \x01(\x04R\fvisibilityMs\x12\x12\n" +
 	"\x04full\x18\x03 \x01(\bR\x04full\x12\"\n" +
-	"\rtime_limit_ms\x18\x04 \x01(\x04R\vtimeLimitMs\"\xf1\x01\n" +
+	"\rtime_limit_ms\x18\x04 \x01(\x04R\vtimeLimitMs\x12\x18\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\"\xf1\x01\n" +
 	"\x0eReceivedRecord\x12\x18\n" +
 	"\areceipt\x18\x01 \x01(\tR\areceipt\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x120\n" +

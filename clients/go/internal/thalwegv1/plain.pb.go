@@ -262,7 +262,14 @@ type PutResponse struct {
 	// False only from a node of an earlier release, which ignores `binary_key`, `is_tombstone` and `has_null_key`.
 	KeepsKafkaFields bool `protobuf:"varint,6,opt,name=keeps_kafka_fields,json=keepsKafkaFields,proto3" json:"keeps_kafka_fields,omitempty"`
 	// If it is set, this response belongs to no request. The first heartbeat is sent when the call begins.
-	Heartbeat     *Heartbeat `protobuf:"bytes,7,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
+	Heartbeat *Heartbeat `protobuf:"bytes,7,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
+	// Set in a partial response, which only a PutStream call with the metadata `thalweg-partial-responses: 1` receives: the
+	// request is waiting for unavailable shards with these hash keys. Results with neither a sequence number nor a failure
+	// are pending. From now on the request consists of only the pending records, both in later responses and in retries.
+	//
+	// Until the next response to the request, the client should send no new records with these hash keys. Later requests
+	// then do not count towards the 15 after which a retry may fail.
+	Stalled       []*StalledRange `protobuf:"bytes,8,rep,name=stalled,proto3" json:"stalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -346,6 +353,66 @@ func (x *PutResponse) GetHeartbeat() *Heartbeat {
 	return nil
 }
 
+func (x *PutResponse) GetStalled() []*StalledRange {
+	if x != nil {
+		return x.Stalled
+	}
+	return nil
+}
+
+// The first and the last hash key, each as 16 bytes in big-endian order, like the MD5 of a partition key.
+type StalledRange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	First         []byte                 `protobuf:"bytes,1,opt,name=first,proto3" json:"first,omitempty"`
+	Last          []byte                 `protobuf:"bytes,2,opt,name=last,proto3" json:"last,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StalledRange) Reset() {
+	*x = StalledRange{}
+	mi := &file_thalweg_v1_plain_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StalledRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StalledRange) ProtoMessage() {}
+
+func (x *StalledRange) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_plain_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StalledRange.ProtoReflect.Descriptor instead.
+func (*StalledRange) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *StalledRange) GetFirst() []byte {
+	if x != nil {
+		return x.First
+	}
+	return nil
+}
+
+func (x *StalledRange) GetLast() []byte {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
 // The most that a request should have.
 type PutSize struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -359,7 +426,7 @@ type PutSize struct {
 
 func (x *PutSize) Reset() {
 	*x = PutSize{}
-	mi := &file_thalweg_v1_plain_proto_msgTypes[3]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -371,7 +438,7 @@ func (x *PutSize) String() string {
 func (*PutSize) ProtoMessage() {}
 
 func (x *PutSize) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_plain_proto_msgTypes[3]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -384,7 +451,7 @@ func (x *PutSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSize.ProtoReflect.Descriptor instead.
 func (*PutSize) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{3}
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PutSize) GetRecords() uint32 {
@@ -415,7 +482,7 @@ type PutResult struct {
 
 func (x *PutResult) Reset() {
 	*x = PutResult{}
-	mi := &file_thalweg_v1_plain_proto_msgTypes[4]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +494,7 @@ func (x *PutResult) String() string {
 func (*PutResult) ProtoMessage() {}
 
 func (x *PutResult) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_plain_proto_msgTypes[4]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +507,7 @@ func (x *PutResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResult.ProtoReflect.Descriptor instead.
 func (*PutResult) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{4}
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PutResult) GetShard() uint32 {
@@ -477,7 +544,7 @@ type PutFailure struct {
 
 func (x *PutFailure) Reset() {
 	*x = PutFailure{}
-	mi := &file_thalweg_v1_plain_proto_msgTypes[5]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -489,7 +556,7 @@ func (x *PutFailure) String() string {
 func (*PutFailure) ProtoMessage() {}
 
 func (x *PutFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_plain_proto_msgTypes[5]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -502,7 +569,7 @@ func (x *PutFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFailure.ProtoReflect.Descriptor instead.
 func (*PutFailure) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{5}
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PutFailure) GetReason() Error_Reason {
@@ -542,7 +609,7 @@ type FollowPosition struct {
 
 func (x *FollowPosition) Reset() {
 	*x = FollowPosition{}
-	mi := &file_thalweg_v1_plain_proto_msgTypes[6]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -554,7 +621,7 @@ func (x *FollowPosition) String() string {
 func (*FollowPosition) ProtoMessage() {}
 
 func (x *FollowPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_plain_proto_msgTypes[6]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -567,7 +634,7 @@ func (x *FollowPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowPosition.ProtoReflect.Descriptor instead.
 func (*FollowPosition) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{6}
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *FollowPosition) GetShard() uint32 {
@@ -614,7 +681,7 @@ type FollowEnd struct {
 
 func (x *FollowEnd) Reset() {
 	*x = FollowEnd{}
-	mi := &file_thalweg_v1_plain_proto_msgTypes[7]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -626,7 +693,7 @@ func (x *FollowEnd) String() string {
 func (*FollowEnd) ProtoMessage() {}
 
 func (x *FollowEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_plain_proto_msgTypes[7]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -639,7 +706,7 @@ func (x *FollowEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowEnd.ProtoReflect.Descriptor instead.
 func (*FollowEnd) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{7}
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *FollowEnd) GetAt() isFollowEnd_At {
@@ -723,7 +790,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_thalweg_v1_plain_proto_msgTypes[8]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -735,7 +802,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_plain_proto_msgTypes[8]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -748,7 +815,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{8}
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FollowRequest) GetStreamName() string {
@@ -841,7 +908,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_thalweg_v1_plain_proto_msgTypes[9]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -853,7 +920,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_plain_proto_msgTypes[9]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -866,7 +933,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{9}
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FollowResponse) GetRecords() []*WorkRecord {
@@ -928,7 +995,7 @@ type SeekPartitionRequest struct {
 
 func (x *SeekPartitionRequest) Reset() {
 	*x = SeekPartitionRequest{}
-	mi := &file_thalweg_v1_plain_proto_msgTypes[10]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -940,7 +1007,7 @@ func (x *SeekPartitionRequest) String() string {
 func (*SeekPartitionRequest) ProtoMessage() {}
 
 func (x *SeekPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_plain_proto_msgTypes[10]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -953,7 +1020,7 @@ func (x *SeekPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekPartitionRequest.ProtoReflect.Descriptor instead.
 func (*SeekPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SeekPartitionRequest) GetStreamName() string {
@@ -1039,7 +1106,7 @@ type SeekPartitionResponse struct {
 
 func (x *SeekPartitionResponse) Reset() {
 	*x = SeekPartitionResponse{}
-	mi := &file_thalweg_v1_plain_proto_msgTypes[11]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1051,7 +1118,7 @@ func (x *SeekPartitionResponse) String() string {
 func (*SeekPartitionResponse) ProtoMessage() {}
 
 func (x *SeekPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_plain_proto_msgTypes[11]
+	mi := &file_thalweg_v1_plain_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1064,7 +1131,7 @@ func (x *SeekPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekPartitionResponse.ProtoReflect.Descriptor instead.
 func (*SeekPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_plain_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SeekPartitionResponse) GetStreamId() uint64 {
@@ -1153,7 +1220,7 @@ const file_thalweg_v1_plain_proto_rawDesc = "" +
 	"\x06number\x18\x04 \x01(\x04R\x06number\x12\x19\n" +
 	"\bis_retry\x18\x05 \x01(\bR\aisRetry\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x06 \x01(\rR\ttimeoutMs\"\xbf\x02\n" +
+	"timeout_ms\x18\x06 \x01(\rR\ttimeoutMs\"\xf3\x02\n" +
 	"\vPutResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12/\n" +
 	"\aresults\x18\x02 \x03(\v2\x15.thalweg.v1.PutResultR\aresults\x120\n" +
@@ -1161,7 +1228,11 @@ const file_thalweg_v1_plain_proto_rawDesc = "" +
 	"\aadvised\x18\x04 \x01(\v2\x13.thalweg.v1.PutSizeR\aadvised\x12#\n" +
 	"\rkeeps_headers\x18\x05 \x01(\bR\fkeepsHeaders\x12,\n" +
 	"\x12keeps_kafka_fields\x18\x06 \x01(\bR\x10keepsKafkaFields\x123\n" +
-	"\theartbeat\x18\a \x01(\v2\x15.thalweg.v1.HeartbeatR\theartbeat\"9\n" +
+	"\theartbeat\x18\a \x01(\v2\x15.thalweg.v1.HeartbeatR\theartbeat\x122\n" +
+	"\astalled\x18\b \x03(\v2\x18.thalweg.v1.StalledRangeR\astalled\"8\n" +
+	"\fStalledRange\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\fR\x05first\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\fR\x04last\"9\n" +
 	"\aPutSize\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\rR\arecords\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\rR\x05bytes\"|\n" +
@@ -1247,56 +1318,58 @@ func file_thalweg_v1_plain_proto_rawDescGZIP() []byte {
 	return file_thalweg_v1_plain_proto_rawDescData
 }
 
-var file_thalweg_v1_plain_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_thalweg_v1_plain_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_thalweg_v1_plain_proto_goTypes = []any{
 	(*PutRecord)(nil),             // 0: thalweg.v1.PutRecord
 	(*PutRequest)(nil),            // 1: thalweg.v1.PutRequest
 	(*PutResponse)(nil),           // 2: thalweg.v1.PutResponse
-	(*PutSize)(nil),               // 3: thalweg.v1.PutSize
-	(*PutResult)(nil),             // 4: thalweg.v1.PutResult
-	(*PutFailure)(nil),            // 5: thalweg.v1.PutFailure
-	(*FollowPosition)(nil),        // 6: thalweg.v1.FollowPosition
-	(*FollowEnd)(nil),             // 7: thalweg.v1.FollowEnd
-	(*FollowRequest)(nil),         // 8: thalweg.v1.FollowRequest
-	(*FollowResponse)(nil),        // 9: thalweg.v1.FollowResponse
-	(*SeekPartitionRequest)(nil),  // 10: thalweg.v1.SeekPartitionRequest
-	(*SeekPartitionResponse)(nil), // 11: thalweg.v1.SeekPartitionResponse
-	(*Header)(nil),                // 12: thalweg.v1.Header
-	(*Heartbeat)(nil),             // 13: thalweg.v1.Heartbeat
-	(Error_Reason)(0),             // 14: thalweg.v1.Error.Reason
-	(*GroupStart)(nil),            // 15: thalweg.v1.GroupStart
-	(*WorkRecord)(nil),            // 16: thalweg.v1.WorkRecord
+	(*StalledRange)(nil),          // 3: thalweg.v1.StalledRange
+	(*PutSize)(nil),               // 4: thalweg.v1.PutSize
+	(*PutResult)(nil),             // 5: thalweg.v1.PutResult
+	(*PutFailure)(nil),            // 6: thalweg.v1.PutFailure
+	(*FollowPosition)(nil),        // 7: thalweg.v1.FollowPosition
+	(*FollowEnd)(nil),             // 8: thalweg.v1.FollowEnd
+	(*FollowRequest)(nil),         // 9: thalweg.v1.FollowRequest
+	(*FollowResponse)(nil),        // 10: thalweg.v1.FollowResponse
+	(*SeekPartitionRequest)(nil),  // 11: thalweg.v1.SeekPartitionRequest
+	(*SeekPartitionResponse)(nil), // 12: thalweg.v1.SeekPartitionResponse
+	(*Header)(nil),                // 13: thalweg.v1.Header
+	(*Heartbeat)(nil),             // 14: thalweg.v1.Heartbeat
+	(Error_Reason)(0),             // 15: thalweg.v1.Error.Reason
+	(*GroupStart)(nil),            // 16: thalweg.v1.GroupStart
+	(*WorkRecord)(nil),            // 17: thalweg.v1.WorkRecord
 }
 var file_thalweg_v1_plain_proto_depIdxs = []int32{
-	12, // 0: thalweg.v1.PutRecord.headers:type_name -> thalweg.v1.Header
+	13, // 0: thalweg.v1.PutRecord.headers:type_name -> thalweg.v1.Header
 	0,  // 1: thalweg.v1.PutRequest.records:type_name -> thalweg.v1.PutRecord
-	4,  // 2: thalweg.v1.PutResponse.results:type_name -> thalweg.v1.PutResult
-	5,  // 3: thalweg.v1.PutResponse.refused:type_name -> thalweg.v1.PutFailure
-	3,  // 4: thalweg.v1.PutResponse.advised:type_name -> thalweg.v1.PutSize
-	13, // 5: thalweg.v1.PutResponse.heartbeat:type_name -> thalweg.v1.Heartbeat
-	5,  // 6: thalweg.v1.PutResult.failure:type_name -> thalweg.v1.PutFailure
-	14, // 7: thalweg.v1.PutFailure.reason:type_name -> thalweg.v1.Error.Reason
-	6,  // 8: thalweg.v1.FollowEnd.positions:type_name -> thalweg.v1.FollowPosition
-	15, // 9: thalweg.v1.FollowRequest.start:type_name -> thalweg.v1.GroupStart
-	6,  // 10: thalweg.v1.FollowRequest.positions:type_name -> thalweg.v1.FollowPosition
-	7,  // 11: thalweg.v1.FollowRequest.end:type_name -> thalweg.v1.FollowEnd
-	16, // 12: thalweg.v1.FollowResponse.records:type_name -> thalweg.v1.WorkRecord
-	6,  // 13: thalweg.v1.FollowResponse.positions:type_name -> thalweg.v1.FollowPosition
-	6,  // 14: thalweg.v1.FollowResponse.ends:type_name -> thalweg.v1.FollowPosition
-	13, // 15: thalweg.v1.FollowResponse.heartbeat:type_name -> thalweg.v1.Heartbeat
-	1,  // 16: thalweg.v1.PlainRecordService.Put:input_type -> thalweg.v1.PutRequest
-	1,  // 17: thalweg.v1.PlainRecordService.PutStream:input_type -> thalweg.v1.PutRequest
-	8,  // 18: thalweg.v1.PlainRecordService.Follow:input_type -> thalweg.v1.FollowRequest
-	10, // 19: thalweg.v1.PlainRecordService.SeekPartition:input_type -> thalweg.v1.SeekPartitionRequest
-	2,  // 20: thalweg.v1.PlainRecordService.Put:output_type -> thalweg.v1.PutResponse
-	2,  // 21: thalweg.v1.PlainRecordService.PutStream:output_type -> thalweg.v1.PutResponse
-	9,  // 22: thalweg.v1.PlainRecordService.Follow:output_type -> thalweg.v1.FollowResponse
-	11, // 23: thalweg.v1.PlainRecordService.SeekPartition:output_type -> thalweg.v1.SeekPartitionResponse
-	20, // [20:24] is the sub-list for method output_type
-	16, // [16:20] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	5,  // 2: thalweg.v1.PutResponse.results:type_name -> thalweg.v1.PutResult
+	6,  // 3: thalweg.v1.PutResponse.refused:type_name -> thalweg.v1.PutFailure
+	4,  // 4: thalweg.v1.PutResponse.advised:type_name -> thalweg.v1.PutSize
+	14, // 5: thalweg.v1.PutResponse.heartbeat:type_name -> thalweg.v1.Heartbeat
+	3,  // 6: thalweg.v1.PutResponse.stalled:type_name -> thalweg.v1.StalledRange
+	6,  // 7: thalweg.v1.PutResult.failure:type_name -> thalweg.v1.PutFailure
+	15, // 8: thalweg.v1.PutFailure.reason:type_name -> thalweg.v1.Error.Reason
+	7,  // 9: thalweg.v1.FollowEnd.positions:type_name -> thalweg.v1.FollowPosition
+	16, // 10: thalweg.v1.FollowRequest.start:type_name -> thalweg.v1.GroupStart
+	7,  // 11: thalweg.v1.FollowRequest.positions:type_name -> thalweg.v1.FollowPosition
+	8,  // 12: thalweg.v1.FollowRequest.end:type_name -> thalweg.v1.FollowEnd
+	17, // 13: thalweg.v1.FollowResponse.records:type_name -> thalweg.v1.WorkRecord
+	7,  // 14: thalweg.v1.FollowResponse.positions:type_name -> thalweg.v1.FollowPosition
+	7,  // 15: thalweg.v1.FollowResponse.ends:type_name -> thalweg.v1.FollowPosition
+	14, // 16: thalweg.v1.FollowResponse.heartbeat:type_name -> thalweg.v1.Heartbeat
+	1,  // 17: thalweg.v1.PlainRecordService.Put:input_type -> thalweg.v1.PutRequest
+	1,  // 18: thalweg.v1.PlainRecordService.PutStream:input_type -> thalweg.v1.PutRequest
+	9,  // 19: thalweg.v1.PlainRecordService.Follow:input_type -> thalweg.v1.FollowRequest
+	11, // 20: thalweg.v1.PlainRecordService.SeekPartition:input_type -> thalweg.v1.SeekPartitionRequest
+	2,  // 21: thalweg.v1.PlainRecordService.Put:output_type -> thalweg.v1.PutResponse
+	2,  // 22: thalweg.v1.PlainRecordService.PutStream:output_type -> thalweg.v1.PutResponse
+	10, // 23: thalweg.v1.PlainRecordService.Follow:output_type -> thalweg.v1.FollowResponse
+	12, // 24: thalweg.v1.PlainRecordService.SeekPartition:output_type -> thalweg.v1.SeekPartitionResponse
+	21, // [21:25] is the sub-list for method output_type
+	17, // [17:21] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_plain_proto_init() }
@@ -1307,23 +1380,23 @@ func file_thalweg_v1_plain_proto_init() {
 	file_thalweg_v1_error_proto_init()
 	file_thalweg_v1_groups_proto_init()
 	file_thalweg_v1_plain_proto_msgTypes[0].OneofWrappers = []any{}
-	file_thalweg_v1_plain_proto_msgTypes[7].OneofWrappers = []any{
+	file_thalweg_v1_plain_proto_msgTypes[8].OneofWrappers = []any{
 		(*FollowEnd_Now)(nil),
 		(*FollowEnd_AtTimestampMs)(nil),
 	}
-	file_thalweg_v1_plain_proto_msgTypes[8].OneofWrappers = []any{}
-	file_thalweg_v1_plain_proto_msgTypes[10].OneofWrappers = []any{
+	file_thalweg_v1_plain_proto_msgTypes[9].OneofWrappers = []any{}
+	file_thalweg_v1_plain_proto_msgTypes[11].OneofWrappers = []any{
 		(*SeekPartitionRequest_Offset)(nil),
 		(*SeekPartitionRequest_Last)(nil),
 	}
-	file_thalweg_v1_plain_proto_msgTypes[11].OneofWrappers = []any{}
+	file_thalweg_v1_plain_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_plain_proto_rawDesc), len(file_thalweg_v1_plain_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -6,8 +6,9 @@ add ─► waiting ─► request ─► unanswered ─► outcome
                      └────────────┘ with the next call, if one breaks
 ```
 
-Holds: records leave in the order in which they were added, and a request that is sent again has the same number and
-records. Each record gets one outcome, at its deadline at the latest.
+Holds: the records of a shard leave in the order in which they were added. A request that is sent again has the same
+number and records, except those that a partial response has settled. Each record gets one outcome, at its deadline at
+the latest.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
-from itertools import chain, islice
+from itertools import chain, compress, islice
 from operator import attrgetter
 
 from thalweg import _errors, _fork
@@ -30,6 +31,7 @@ from thalweg._http2 import Sending
 from thalweg._monitor import Monitor, Stats
 from thalweg._proto.error_pb2 import Error
 from thalweg._proto.plain_pb2 import PutFailure, PutRequest, PutResponse, PutSize
+from thalweg._stalls import HashRange, Stalls
 
 # That of a full request unless the node advises another. A larger record has a request of its own.
 _USUAL_SIZE = PutSize(records=2_000, bytes=4 * 1024 * 1024)
@@ -59,6 +61,7 @@ class _Request:
         "number",
         "sent_at",
         "size",
+        "stalled",
         "was_sent",
     )
 
@@ -77,6 +80,22 @@ class _Request:
         self.delivered_before = 0
         #: Whether a call has ended without its answer.
         self.is_doubtful = False
+        #: The unavailable shards for which it waits. It does not count towards the limits on requests then.
+        self.stalled: list[HashRange] = []
+
+    def stall(self, response: PutResponse) -> int:
+        """Keeps only the records that a partial response has left open. Returns the size of the others."""
+        is_pending = [not (result.sequence_number or result.HasField("failure")) for result in response.results]
+        message = PutRequest.FromString(self.message)
+        records = PutRequest(records=compress(message.records, is_pending)).SerializeToString()
+        message.ClearField("records")
+        self.message = message.SerializeToString() + records
+        self.deliveries = list(compress(self.deliveries, is_pending))
+        self.expired = sum(is_pending[: self.expired])
+        self.stalled = [(one.first, one.last) for one in response.stalled]
+        before = self.size
+        self.size = sum(map(_bytes_of, self.deliveries))
+        return before - self.size
 
 
 class Call:
@@ -97,9 +116,6 @@ class Call:
         #: yet, a second request must not be written before the first.
         self.has_worked = False
 
-    def _may_send(self) -> bool:
-        return self._is_connected and len(self._unanswered) < (_UNANSWERED_MAX if self.has_worked else 1)
-
 
 class Outbox:
     """All records of one producer that have no outcome. Safe for use by several threads."""
@@ -119,6 +135,7 @@ class Outbox:
         self._full = _USUAL_SIZE
         self._waiting: deque[Delivery] = deque()
         self._unanswered: dict[int, _Request] = {}
+        self._stalls = Stalls()
         self._buffered_bytes = 0
         self._failures = Failures()
         #: What each thread tells the program at present, or has told it last.
@@ -189,13 +206,13 @@ class Outbox:
         """The records without an outcome."""
         with self._lock:
             sent = [delivery for request in self._unanswered.values() for delivery in request.deliveries]
-            return sent + list(self._waiting)
+            return sent + list(self._stalls.held) + list(self._waiting)
 
     def begin_flush(self) -> list[Delivery]:
         """The records that the caller's flush covers: unreported failures, and those without an outcome."""
         with self._lock:
             sent = [one for request in self._unanswered.values() for one in request.deliveries[request.expired :]]
-            return self._failures.due(current_caller()) + sent + list(self._waiting)
+            return self._failures.due(current_caller()) + sent + list(self._stalls.held) + list(self._waiting)
 
     def end_flush(self, covered: list[Delivery]) -> list[BaseException]:
         """The errors that the program has not read, which the caller must report. All records need their outcome."""
@@ -218,6 +235,7 @@ class Outbox:
             delivery._settle_after_fork(error)
         for delivery, outcome in chain.from_iterable(self._latest.values()):
             delivery._settle_after_fork(outcome)
+        self._stalls = Stalls()
         self._waiting.clear()
         self._unanswered.clear()
         self._failures = Failures()
@@ -245,7 +263,7 @@ class Outbox:
     def next_request(self, call: Call) -> bytes | Sending:
         """The next message of a call."""
         with self._lock:
-            while call._may_send() and (call._again or self._may_gather()):
+            while self._may_send(call) and (call._again or self._may_gather()):
                 request = call._again.popleft() if call._again else self._gather()
                 # All of its records may have been cancelled, or have failed at their deadline.
                 if request is None or request.number not in self._unanswered:
@@ -269,16 +287,17 @@ class Outbox:
             request = self._unanswered.get(response.number)
             if request is None:
                 return []
-            call._unanswered.discard(request.number)
             outcomes: Outcomes
             if response.HasField("refused"):
+                call._unanswered.discard(request.number)
                 error = _error(response.refused, request_id)
                 if not call.has_worked and (_errors.is_transient(error) or _errors.may_be_outdated(error)):
                     raise error
                 outcomes = self._fail(request, error)
             else:
                 call.has_worked = True
-                self._admission.answered(request.size, request.delivered_before, time.monotonic() - request.sent_at)
+                if not request.stalled:
+                    self._admission.answered(request.size, request.delivered_before, time.monotonic() - request.sent_at)
                 self._cause = None
                 self._full = response.advised if response.HasField("advised") else _USUAL_SIZE
                 # The constructor of a named tuple takes twice as long.
@@ -298,10 +317,16 @@ class Outbox:
                 outcomes = list(zip(request.deliveries, results + [unknown] * missing, strict=False))[request.expired :]
                 if not (response.keeps_headers and response.keeps_kafka_fields):
                     outcomes = _of_old_node(outcomes, response, request_id)
-            self._forget(request)
             # A node that is cut off from the others answers too: it gives up on each record at its deadline.
-            if not all(isinstance(outcome, ThalwegError) and _errors.is_transient(outcome) for _, outcome in outcomes):
-                call._silent_since = time.monotonic() if call._unanswered else None
+            can_write = not all(isinstance(one, ThalwegError) and _errors.is_transient(one) for _, one in outcomes)
+            if response.stalled:
+                self._reduced(request, request.stall(response))
+                pending = set(request.deliveries)
+                outcomes = [(delivery, outcome) for delivery, outcome in outcomes if delivery not in pending]
+            else:
+                self._forget(request)
+            if can_write or response.stalled:
+                call._silent_since = time.monotonic() if self._answers_due(call) else None
             return self._noted(outcomes)
 
     def end_call(self, call: Call, error: ThalwegError, *, is_final: bool) -> Outcomes:
@@ -315,6 +340,9 @@ class Outbox:
                 for number in call._unanswered:
                     self._unanswered[number].is_doubtful = True
             call._unanswered.clear()
+            for request in list(self._unanswered.values()):
+                if request.expired == len(request.deliveries):
+                    self._forget(request)
             if self._buffered_bytes:
                 self.monitor.failed(error)
             self._admission.failed()
@@ -341,25 +369,30 @@ class Outbox:
             now = time.monotonic()
             outcomes: Outcomes = []
             is_stuck = False
+            deadlines = []
             # Deadlines are in the order of the records.
             for request in list(self._unanswered.values()):
                 late = [delivery for delivery in request.deliveries[request.expired :] if delivery._deadline <= now]
                 request.expired += len(late)
-                applied = request.is_doubtful or request.number in self._call._unanswered
+                is_sent = request.number in self._call._unanswered
+                applied = request.is_doubtful or is_sent
                 outcomes += [(delivery, self._timeout_error(perhaps_applied=applied)) for delivery in late]
-                if request.expired == len(request.deliveries):
-                    is_stuck = is_stuck or request.number in self._call._unanswered
+                if request.expired < len(request.deliveries):
+                    deadlines.append(request.deliveries[request.expired]._deadline)
+                # The node is not at fault for a stalled request, and answers when it stops trying.
+                elif not (is_sent and request.stalled):
+                    is_stuck = is_stuck or is_sent
                     self._forget(request)
+            self._waiting.extendleft(reversed(self._stalls.release(now)))
             late = self._take_waiting(lambda delivery: delivery._deadline <= now)
             outcomes += [(delivery, self._timeout_error(perhaps_applied=False)) for delivery in late]
-            deadlines = [request.deliveries[request.expired]._deadline for request in self._unanswered.values()]
-            deadlines += [delivery._deadline for delivery in list(self._waiting)[:1]]
+            deadlines += [unsent[0]._deadline for unsent in (self._stalls.held, self._waiting) if unsent]
             # What is sent meanwhile has the whole time before it.
             deadlines.append(now + self._patience)
             if (since := self._call._silent_since) is not None:
                 if now - since >= self._patience:
                     is_stuck = True
-                    self._admission.stalled(sum(request.size for request in self._unanswered.values()))
+                    self._admission.stalled(sum(request.size for request in self._active()))
                     # The call ends soon.
                     since = self._call._silent_since = now
                 deadlines.append(since + self._patience)
@@ -378,7 +411,9 @@ class Outbox:
             taken.append(delivery)
         for _ in taken:
             self._waiting.popleft()
-        deliveries = self._keep(taken)
+        deliveries = self._keep(self._stalls.hold(taken))
+        if self._stalls.held:
+            self._free(0)
         if not deliveries:
             return None
         if deliveries[-1]._deadline > (latest := time.monotonic() + _REPEAT_SECONDS):
@@ -398,8 +433,18 @@ class Outbox:
     def _request_bytes(self) -> int:
         return min(self._full.bytes, self._admission.request_bytes())
 
+    def _active(self) -> list[_Request]:
+        return [request for request in self._unanswered.values() if not request.stalled]
+
+    def _answers_due(self, call: Call) -> int:
+        return sum(request.number in call._unanswered for request in self._active())
+
+    def _may_send(self, call: Call) -> bool:
+        has_room = self._answers_due(call) < _UNANSWERED_MAX if call.has_worked else not call._unanswered
+        return call._is_connected and has_room
+
     def _may_gather(self) -> bool:
-        oldest = next(iter(self._unanswered), self._last_number)
+        oldest = next((request.number for request in self._active()), self._last_number)
         return bool(self._waiting) and self._last_number - oldest < _LATER_MAX and not self._waits_for_more()
 
     def _waits_for_more(self) -> bool:
@@ -407,9 +452,9 @@ class Outbox:
 
         It would wait for its turn at the node, and each request costs the cluster a batch in each of its shards.
         """
-        sent = self._unanswered.values()
+        sent = self._active()
         is_busy = len(sent) >= _BUSY_REQUESTS and sum(len(request.deliveries) for request in sent) >= _BUSY_RECORDS
-        waiting_bytes = self._buffered_bytes - sum(request.size for request in sent)
+        waiting_bytes = self._buffered_bytes - self._stalls.size() - sum(request.size for request in sent)
         return is_busy and len(self._waiting) < self._full.records and waiting_bytes < self._request_bytes()
 
     def _fail(self, request: _Request, error: ThalwegError) -> Outcomes:
@@ -422,11 +467,20 @@ class Outbox:
         """Lets other requests follow."""
         del self._unanswered[request.number]
         self._call._unanswered.discard(request.number)
-        self._free(request.size)
+        self._reduced(request, request.size)
+
+    def _reduced(self, request: _Request, size: int) -> None:
+        """Notes that some or all records have left a request."""
+        if request.stalled:
+            stalled = [one for one in self._unanswered.values() if one.stalled]
+            ranges = {hash_range for one in stalled for hash_range in one.stalled}
+            self._waiting.extendleft(reversed(self._stalls.update(ranges, sum(one.size for one in stalled))))
+        self._free(size)
 
     def _free(self, number: int) -> None:
         self._buffered_bytes -= number
-        self._limit = min(self._max_buffered_bytes, self._admission.buffer_bytes())
+        # Records that wait for unavailable shards put no load on the network.
+        self._limit = min(self._max_buffered_bytes, self._admission.buffer_bytes() + self._stalls.size())
         if self.has_room():
             self._room.notify_all()
             waiting, self._on_room = self._on_room, []

@@ -106,6 +106,7 @@ class Sender:
         route = Route(self._cluster, _METHOD, sends_records=True)
         while self.outbox.wait_for_work():
             connection = route.connect(attempts.address)
+            connection.metadata["thalweg-partial-responses"] = "1"
             call = self.outbox.begin_call(connection.wake)
             with connection:
                 error = route.failure(connection, self._make_call(call, connection))

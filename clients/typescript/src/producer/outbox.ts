@@ -6,15 +6,16 @@
  *                             ▲        │
  *                             └ repeat ┘ after a broken call
  * ```
- * Holds: requests leave in the order of their records, also when they are repeated. A repeated request has the same
- * number and the same records, so that the cluster recognises it.
+ * Holds: the records of a shard leave in their order, also when they are repeated. A repeated request has the same number
+ * and the same records, except those that a partial response has settled, so that the cluster recognises it.
  */
 
 import Denque from "denque";
 
 import { fromFailure, InvalidRequestError, ThalwegError } from "../errors.js";
-import type { PutFailure, PutRecord, PutResponse, PutSize } from "../proto/thalweg/v1/plain.js";
+import type { PutFailure, PutRecord, PutResponse, PutSize, StalledRange } from "../proto/thalweg/v1/plain.js";
 import { attributeBytes, droppedAttributes } from "./attributes.js";
+import { Stalls } from "./stalls.js";
 
 /** That of a full request unless the node advises another. A larger record has a request of its own. */
 const USUAL_SIZE: PutSize = { records: 2_000, bytes: 4 * 1024 * 1024 };
@@ -41,17 +42,20 @@ interface Pending {
   deadline: number;
   readonly resolve: (written: Written) => void;
   readonly reject: (error: ThalwegError) => void;
-  request: Request | undefined;
   isSettled: boolean;
-  /** Called when this record and all before it have their results. */
-  whenFlushed: (() => void)[] | undefined;
+  /** Rises with each record of the producer. */
+  readonly order: number;
 }
 
 /** Records that are sent together. */
 export interface Request {
   readonly number: bigint;
-  readonly pending: readonly Pending[];
-  readonly bytes: number;
+  pending: readonly Pending[];
+  bytes: number;
+  /** The number of records, from the first, that have failed at their deadline. */
+  expired: number;
+  /** The unavailable shards for which it waits. It does not count towards the limits on requests then. */
+  stalled: StalledRange[];
   /** When its last record fails. */
   readonly deadline: number;
   wasSent: boolean;
@@ -69,16 +73,18 @@ export class Outbox {
   settled = 0;
   failures = 0;
   readonly #onSettled: () => void;
-  /** All records without a result, in order. Settled ones in the middle are removed when they reach the front. */
-  readonly #pending = new Denque<Pending>();
+  /** Each flush waits for the records up to its `order`. */
+  readonly #flushes = new Denque<{ order: number; resolve: () => void }>();
+  readonly #stalls = new Stalls<Pending>();
   readonly #waiting = new Denque<Pending>();
   readonly #unanswered = new Map<bigint, Request>();
   /** Requests of a broken call, which leave before any new one. */
   readonly #repeated = new Denque<Request>();
   #lastNumber = 0n;
+  #added = 0;
   #full = USUAL_SIZE;
   #bytes = 0;
-  /** Of the records that are in no request. */
+  /** Of the records in `#waiting`. */
   #waitingBytes = 0;
 
   /** Calls `onSettled` when `bytes` or `nextDeadline` have changed because records got their results, and after a call. */
@@ -91,14 +97,19 @@ export class Outbox {
     return this.#bytes;
   }
 
-  /** The number of records without a result. */
-  get count(): number {
-    return this.#pending.toArray().filter((pending) => !pending.isSettled).length;
+  /** The part of it that waits for unavailable shards, and so puts no load on the network. */
+  get stalledBytes(): number {
+    return this.#stalls.bytes;
   }
 
-  /** When the oldest record fails. */
+  /** The number of records without a result. */
+  get count(): number {
+    return this.#added - this.settled;
+  }
+
+  /** When the next record fails. */
   get nextDeadline(): number | undefined {
-    return this.#pending.peekFront()?.deadline;
+    return this.count === 0 ? undefined : Math.min(...this.#firstRecords().map((pending) => pending.deadline));
   }
 
   /** Adds a record. Its deadline must not be before that of an earlier one. */
@@ -106,11 +117,10 @@ export class Outbox {
     return new Promise((resolve, reject) => {
       const attributes = attributeBytes(message) + message.traceparent.length;
       const bytes = message.data.length + message.partitionKey.length + attributes + RECORD_OVERHEAD;
-      const state = { request: undefined, isSettled: false, whenFlushed: undefined };
-      const pending: Pending = { message, bytes, deadline, resolve, reject, ...state };
+      this.#added += 1;
+      const pending: Pending = { message, bytes, deadline, resolve, reject, isSettled: false, order: this.#added };
       this.#bytes += bytes;
       this.#waitingBytes += bytes;
-      this.#pending.push(pending);
       this.#waiting.push(pending);
     });
   }
@@ -118,9 +128,10 @@ export class Outbox {
   /** The next request to send, with as many records as are waiting and fit. They fail at `latest`, if not before. */
   next(bytesMax = Infinity, latest = Infinity): Request | undefined {
     const bytes = Math.min(bytesMax, this.#full.bytes);
+    const active = [...this.#unanswered.values()].filter(isActive);
     const request =
       this.#repeated.shift() ??
-      (this.#mayBegin() && !this.#waitsForMore(bytes) ? this.#gather(bytes, latest) : undefined);
+      (this.#mayBegin(active) && !this.#waitsForMore(active, bytes) ? this.#gather(bytes, latest) : undefined);
     if (request === undefined) return undefined;
     request.wasPerhapsApplied = request.perhapsApplied;
     request.perhapsApplied = true;
@@ -129,11 +140,11 @@ export class Outbox {
 
   /** Notes the results of a request. `requestId` names the call in the errors of its records. */
   answer(response: PutResponse, requestId: string | undefined): void {
-    const { number, results, advised } = response;
+    const { number, results, advised, stalled } = response;
     this.#full = advised ?? USUAL_SIZE;
     const request = this.#unanswered.get(number);
     if (request === undefined) return;
-    this.#unanswered.delete(number);
+    const open: Pending[] = [];
     for (const [place, pending] of request.pending.entries()) {
       const result = results[place];
       const dropped = droppedAttributes(pending.message, response);
@@ -143,6 +154,8 @@ export class Outbox {
         this.#reject(pending, new ThalwegError(message, { reason: "INTERNAL", perhapsApplied: true, requestId }));
       } else if (result.failure !== undefined) {
         this.#reject(pending, fromFailure(result.failure, requestId));
+      } else if (result.sequenceNumber === "" && stalled.length > 0) {
+        open.push(pending);
       } else if (dropped !== undefined) {
         const message =
           `the record was written as ${result.sequenceNumber} of shard ${result.shard}, but without its ${dropped}, ` +
@@ -153,7 +166,9 @@ export class Outbox {
         pending.resolve({ shard: result.shard, sequenceNumber: result.sequenceNumber });
       }
     }
-    this.#removeSettled();
+    if (open.length === 0) this.#forget(request);
+    else this.#stall(request, open, stalled);
+    this.#notify();
   }
 
   /** Notes that the newest attempt of a request has written nothing. */
@@ -172,14 +187,14 @@ export class Outbox {
     const requests = number === "all" ? [...this.#unanswered.values()] : [this.#unanswered.get(number)];
     for (const request of requests) {
       if (request === undefined) continue;
-      this.#unanswered.delete(request.number);
+      this.#forget(request);
       for (const pending of request.pending) this.#reject(pending, error(request.perhapsApplied));
     }
     if (number === "all") {
       this.#repeated.clear();
-      for (let next = this.#waiting.shift(); next; next = this.#waiting.shift()) this.#reject(next, error(false));
+      this.#rejectUnsent(Infinity, () => error(false));
     }
-    this.#removeSettled();
+    this.#notify();
   }
 
   /** Notes that a call has ended: the next one repeats all requests that have no answer. */
@@ -187,44 +202,51 @@ export class Outbox {
     this.#repeated.clear();
     for (const request of this.#unanswered.values()) {
       request.wasPerhapsApplied = request.perhapsApplied;
-      if (hasExpired(request)) this.#unanswered.delete(request.number);
+      if (hasExpired(request)) this.#forget(request);
       else this.#repeated.push(request);
     }
     this.#onSettled();
   }
 
-  /** Ends the records whose time is over. Returns whether a request is still unanswered after all its records. */
+  /** Ends the records whose time is over. Returns whether an active request is still unanswered after all its records. */
   expire(now: number, error: Expired): boolean {
     let wasLeft = false;
-    for (let next = this.#pending.peekFront(); next && next.deadline <= now; next = this.#pending.peekFront()) {
-      this.#reject(next, error(next.request));
-      this.#removeSettled();
-      wasLeft ||= next.request !== undefined && hasExpired(next.request);
+    for (const request of this.#unanswered.values()) {
+      for (let next = oldestOf(request); next && next.deadline <= now; next = oldestOf(request)) {
+        this.#reject(next, error(request));
+        request.expired += 1;
+        wasLeft ||= isActive(request) && hasExpired(request);
+      }
     }
-    while (this.#waiting.peekFront()?.isSettled) this.#waiting.shift();
+    this.#rejectUnsent(now, () => error(undefined));
+    this.#notify();
     return wasLeft;
   }
 
   /** Resolves when all records that were added before have their results. */
   flushed(): Promise<void> {
-    const last = this.#pending.peekBack();
-    if (last === undefined) return Promise.resolve();
-    return new Promise((resolve) => (last.whenFlushed ??= []).push(resolve));
+    if (this.count === 0) return Promise.resolve();
+    return new Promise((resolve) => this.#flushes.push({ order: this.#added, resolve }));
+  }
+
+  /** The oldest record without a result of each request, and the oldest unsent one. */
+  #firstRecords(): Pending[] {
+    const sent = [...this.#unanswered.values()].map(oldestOf);
+    return [...sent, this.#stalls.held.peekFront() ?? this.#waiting.peekFront()].filter((one) => one !== undefined);
   }
 
   /** Whether one more request may be unanswered. */
-  #mayBegin(): boolean {
-    const [oldest = this.#lastNumber + 1n] = this.#unanswered.keys();
-    return this.#unanswered.size < UNANSWERED_MAX && this.#lastNumber + 1n - oldest < NUMBERS_MAX;
+  #mayBegin(active: Request[]): boolean {
+    return active.length < UNANSWERED_MAX && active.every(({ number }) => this.#lastNumber + 1n - number < NUMBERS_MAX);
   }
 
   /**
    * Whether the node is busy and the next request is not full. It would wait for its turn at the node, and each request
    * costs the cluster a batch in each of its shards.
    */
-  #waitsForMore(bytesMax: number): boolean {
-    const sentRecords = [...this.#unanswered.values()].reduce((sum, request) => sum + request.pending.length, 0);
-    const isBusy = this.#unanswered.size >= BUSY.requests && sentRecords >= BUSY.records;
+  #waitsForMore(active: Request[], bytesMax: number): boolean {
+    const sentRecords = active.reduce((sum, request) => sum + request.pending.length, 0);
+    const isBusy = active.length >= BUSY.requests && sentRecords >= BUSY.records;
     return isBusy && this.#waiting.length < this.#full.records && this.#waitingBytes < bytesMax;
   }
 
@@ -233,20 +255,53 @@ export class Outbox {
     let bytes = 0;
     for (let next = this.#waiting.peekFront(); next; next = this.#waiting.peekFront()) {
       if (pending.length > 0 && (bytes + next.bytes > bytesMax || pending.length === this.#full.records)) break;
+      this.#waiting.shift();
+      this.#waitingBytes -= next.bytes;
+      if (this.#stalls.hold(next)) continue;
       bytes += next.bytes;
       next.deadline = Math.min(next.deadline, latest);
       pending.push(next);
-      this.#waiting.shift();
-      this.#waitingBytes -= next.bytes;
     }
+    // Holding records back may have made room.
+    if (this.#stalls.held.length > 0) this.#onSettled();
     const last = pending.at(-1);
     if (last === undefined) return undefined;
     this.#lastNumber += 1n;
-    const state = { wasSent: false, perhapsApplied: false, wasPerhapsApplied: false };
+    const state = { expired: 0, stalled: [], wasSent: false, perhapsApplied: false, wasPerhapsApplied: false };
     const request = { number: this.#lastNumber, pending, bytes, deadline: last.deadline, ...state };
-    for (const one of pending) one.request = request;
     this.#unanswered.set(request.number, request);
     return request;
+  }
+
+  /** Reduces a request to the records that a partial response has left open. */
+  #stall(request: Request, open: Pending[], stalled: StalledRange[]): void {
+    request.pending = open;
+    request.bytes = open.reduce((sum, pending) => sum + pending.bytes, 0);
+    request.expired = open.filter((pending) => pending.isSettled).length;
+    request.stalled = stalled;
+    this.#updateStalls();
+  }
+
+  #forget(request: Request): void {
+    this.#unanswered.delete(request.number);
+    if (!isActive(request)) this.#updateStalls();
+  }
+
+  #updateStalls(): void {
+    const stalled = [...this.#unanswered.values()].filter((request) => !isActive(request));
+    for (const released of this.#stalls.update(stalled).reverse()) {
+      this.#waiting.unshift(released);
+      this.#waitingBytes += released.bytes;
+    }
+  }
+
+  #rejectUnsent(deadline: number, error: () => ThalwegError): void {
+    for (const held of this.#stalls.release(deadline)) this.#reject(held, error());
+    for (let next = this.#waiting.peekFront(); next && next.deadline <= deadline; next = this.#waiting.peekFront()) {
+      this.#waiting.shift();
+      this.#waitingBytes -= next.bytes;
+      this.#reject(next, error());
+    }
   }
 
   #reject(pending: Pending, error: ThalwegError): void {
@@ -261,17 +316,23 @@ export class Outbox {
     pending.isSettled = true;
     this.settled += 1;
     this.#bytes -= pending.bytes;
-    if (pending.request === undefined) this.#waitingBytes -= pending.bytes;
   }
 
-  #removeSettled(): void {
-    while (this.#pending.peekFront()?.isSettled) {
-      for (const resolve of this.#pending.shift()?.whenFlushed ?? []) resolve();
-    }
+  #notify(): void {
+    const oldest = Math.min(...this.#firstRecords().map((pending) => pending.order));
+    while ((this.#flushes.peekFront()?.order ?? Infinity) < oldest) this.#flushes.shift()?.resolve();
     this.#onSettled();
   }
 }
 
 function hasExpired(request: Request): boolean {
-  return request.pending.every((pending) => pending.isSettled);
+  return oldestOf(request) === undefined;
+}
+
+function oldestOf(request: Request): Pending | undefined {
+  return request.pending[request.expired];
+}
+
+function isActive(request: Request): boolean {
+  return request.stalled.length === 0;
 }

@@ -172,7 +172,7 @@ export class Producer implements AsyncDisposable {
   }
 
   #hasRoom(): boolean {
-    return this.#outbox.bytes < Math.min(this.#bufferBytes, this.#admission.bufferBytes);
+    return this.#outbox.bytes < Math.min(this.#bufferBytes, this.#admission.bufferBytes + this.#outbox.stalledBytes);
   }
 
   #warnOfOverflow(): void {
@@ -207,8 +207,9 @@ export class Producer implements AsyncDisposable {
 
   /** Keeps a timer for the oldest record. Later ones fail later. */
   #scheduleExpiry(): void {
+    if (this.#hasExpiryTimer) return;
     const next = this.#outbox.nextDeadline;
-    if (this.#hasExpiryTimer || next === undefined) return;
+    if (next === undefined) return;
     this.#hasExpiryTimer = true;
     // Answers that have arrived while the program was busy are read before `setImmediate`.
     const expire = (): unknown => setImmediate(() => this.#expire());

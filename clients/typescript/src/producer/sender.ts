@@ -55,8 +55,8 @@ export class Sender {
   #client: Connection | undefined;
   /** The open call, once its node is connected. Before that, records cannot leave, and are not marked as sent. */
   #call: DuplexCall<PutRequest, PutResponse> | undefined;
-  /** Requests of this call without an answer. */
-  #onTheirWay = 0;
+  /** Requests of this call without an answer, not even a partial one. */
+  readonly #due = new Set<bigint>();
   /** Since when the node owes an answer that shows that it can write, if it owes one. */
   #silentSince: number | undefined;
   /** Whether the node takes requests. Until that is known only one is sent: later ones must not overtake a refused one. */
@@ -176,7 +176,7 @@ export class Sender {
         this.monitor.answered(client, response.heartbeat);
         if (response.heartbeat !== undefined) return;
         this.#admission.answered(response.number, performance.now());
-        this.#onTheirWay -= 1;
+        this.#due.delete(response.number);
         this.#receive(response);
         this.#pump();
         this.#watch();
@@ -186,21 +186,21 @@ export class Sender {
     clearTimeout(this.#timer);
     clearTimeout(this.#refusalTimer);
     this.#call = undefined;
-    this.#onTheirWay = 0;
+    this.#due.clear();
     this.#silentSince = undefined;
     return error;
   }
 
   #pump(): void {
-    while (this.#call?.isWritable && (this.#isNodeProven || this.#onTheirWay === 0)) {
+    while (this.#call?.isWritable && (this.#isNodeProven || this.#due.size === 0)) {
       const request = this.#outbox.next(this.#admission.requestBytes, performance.now() + REPEATS_MS);
       if (request === undefined) return;
       const message = this.#toMessage(request);
       this.#call.write(message, { mayCompress: this.#route.compresses && isCompressible(message) });
       request.wasSent = true;
       this.#admission.sent(request.number, request.bytes, performance.now());
-      this.#onTheirWay += 1;
-      if (this.#onTheirWay === 1) this.#watch();
+      this.#due.add(request.number);
+      if (this.#due.size === 1) this.#watch();
     }
   }
 
@@ -208,8 +208,8 @@ export class Sender {
   #watch(): void {
     clearTimeout(this.#timer);
     const call = this.#call;
-    if (this.#onTheirWay === 0) {
-      this.#timer = setTimeout(() => call?.end(), IDLE_MS);
+    if (this.#due.size === 0) {
+      if (this.#outbox.stalledBytes === 0) this.#timer = setTimeout(() => call?.end(), IDLE_MS);
     } else {
       const now = performance.now();
       this.#silentSince ??= now;
@@ -219,7 +219,7 @@ export class Sender {
       );
     }
     clearTimeout(this.#refusalTimer);
-    if (this.#isNodeProven || this.#onTheirWay === 0) return;
+    if (this.#isNodeProven || this.#due.size === 0) return;
     this.#refusalTimer = setTimeout(() => {
       this.#isNodeProven = true;
       this.#pump();

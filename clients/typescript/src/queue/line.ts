@@ -34,7 +34,6 @@ export class Line {
     else {
       this.attempts.hasReached = true;
       this.#monitor?.answered(node.client);
-      this.#monitor?.report(answer.problem);
     }
     return answer;
   }

@@ -170,6 +170,7 @@ export class QueueWork {
       this.#changes.notify();
       if ("response" in answer) {
         this.#receiving.attempts.worked();
+        this.#options.monitor.report(answer.response.problem || undefined);
         this.#arrive(answer.response);
         // Handlers that are done at once want more by then.
         await this.#changes.next();

@@ -112,6 +112,7 @@ export class FakeNode {
         refused: undefined,
         advised: undefined,
         heartbeat: undefined,
+        stalled: [],
         keepsHeaders: false,
         keepsKafkaFields: false,
       });
@@ -332,6 +333,7 @@ export function refusal(request: PutRequest, reason: keyof typeof Error_Reason, 
     refused,
     advised: undefined,
     heartbeat: undefined,
+    stalled: [],
     keepsHeaders: false,
     keepsKafkaFields: false,
   };

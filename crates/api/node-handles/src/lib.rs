@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use thalweg_catalog::{AccountPatch, Applied, Catalog, CatalogOperation, FeatureLevel, JobTerms};
+use thalweg_catalog::{AccountPatch, Applied, Catalog, CatalogOperation, FeatureLevel, JobTerms, Shard};
 use thalweg_client::Client;
 use thalweg_client::internal::CallsEnd;
 use thalweg_proto::errors::WireError;
@@ -49,6 +49,8 @@ pub struct NodeHandles {
     pub calls_end: watch::Receiver<Option<CallsEnd>>,
     /// Whether the node has lost contact with its cluster. It ends its calls only from time to time then.
     pub is_cut_off: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// Whether the controller has reported that a shard has no leader or no quorum.
+    pub is_unavailable: Arc<dyn Fn(&Shard) -> bool + Send + Sync>,
     /// Distinguishes the calls of this node from those of others.
     pub seed: u64,
     /// Counts the traffic with other zones.

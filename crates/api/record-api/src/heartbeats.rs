@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_client::internal::{HEARTBEAT_INTERVAL, HEARTBEATS_HEADER, Outages, summarize};
+use thalweg_client::internal::{Outages, summarize};
+use thalweg_proto::heartbeat::{HEARTBEAT_INTERVAL, HEARTBEATS_HEADER};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Request, Status};

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use futures::StreamExt;
 use thalweg_memory::Share;
 use thalweg_node_handles::CallerZone;
 use thalweg_proto::errors::{Reason, WireError};
@@ -12,7 +13,7 @@ use thalweg_proto::origin::Origin;
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::v1::{Heartbeat, PutRequest, PutResponse};
 use thalweg_quotas::Meter;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::{Request, Status, Streaming};
@@ -25,6 +26,18 @@ use crate::turns::Turns;
 
 /// Most requests of a call that are being written. Further ones wait.
 const REQUESTS_MAX: usize = 16;
+/// The same limit including the requests that wait for unavailable shards. Each such shard can stall a few requests.
+const UNFINISHED_MAX: usize = 1_024;
+/// Released clients would mistake a partial response for the last one, so a client opts in with this metadata.
+const PARTIAL_RESPONSES_HEADER: &str = "thalweg-partial-responses";
+
+/// What the requests of one call share.
+#[derive(Default)]
+pub(crate) struct Call {
+    pub(crate) turns: Turns,
+    pub(crate) waits: Waits,
+    pub(crate) accepts_partial: bool,
+}
 
 /// Serves a call in a task of its own, and returns its responses.
 pub(crate) fn serve(
@@ -37,7 +50,6 @@ pub(crate) fn serve(
     let (responses, receiver) = mpsc::channel(REQUESTS_MAX);
     let has_heartbeats = heartbeats::are_wanted(&call);
     let zone = CallerZone::of(&call);
-    let requests = call.into_inner();
     tokio::spawn(Origin::current().run(async move {
         let waits = Waits::default();
         let heartbeat = || PutResponse {
@@ -48,7 +60,7 @@ pub(crate) fn serve(
             ..PutResponse::default()
         };
         let ended = tokio::select! {
-            ended = run(&shared, &permit, &meter, &memory, &waits, requests, &responses) => ended,
+            ended = run(&shared, &permit, &meter, &memory, &waits, call, &responses) => ended,
             never = heartbeats::send(&responses, heartbeat), if has_heartbeats => match never {},
             () = responses.closed() => Ok(()),
             error = shared.node.calls_ended() => Err(error),
@@ -67,15 +79,20 @@ async fn run(
     meter: &Meter,
     memory: &Share,
     waits: &Waits,
-    mut requests: Streaming<PutRequest>,
+    call: Request<Streaming<PutRequest>>,
     responses: &mpsc::Sender<Result<PutResponse, Status>>,
 ) -> Result<(), WireError> {
+    let accepts_partial = call.metadata().contains_key(PARTIAL_RESPONSES_HEADER);
+    let mut requests = call.into_inner();
+    let slots = Arc::new(Semaphore::new(REQUESTS_MAX));
     let (mut pace, mut last_arrival) = (Pace::default(), Instant::now());
     let mut writes = JoinSet::new();
     // Declared last, so that it is dropped before the writes are cancelled.
-    let turns = Turns::default();
+    let call = Call { turns: Turns::default(), waits: waits.clone(), accepts_partial };
     loop {
-        while writes.len() >= REQUESTS_MAX {
+        let mut slot = slots.clone().acquire_owned().await.ok();
+        while writes.try_join_next().is_some() {}
+        while writes.len() >= UNFINISHED_MAX {
             writes.join_next().await;
         }
         // An error means that the connection broke.
@@ -84,13 +101,15 @@ async fn run(
         let (number, now) = (request.number, Instant::now());
         let is_fast = pace.is_fast_with(request.records.iter().map(bytes_of).sum(), now - last_arrival);
         last_arrival = now;
-        match shared.accept(permit, meter, memory, request, &turns, waits).await {
-            Ok(write) => {
+        match shared.accept(permit, meter, memory, request, &call).await {
+            Ok(mut write) => {
                 let (responses, origin) = (responses.clone(), Origin::current());
                 writes.spawn(origin.run(async move {
-                    let mut response = write.await;
-                    response.advised = response.advised.filter(|size| is_fast || is_reduced(size));
-                    let _ = responses.send(Ok(response)).await;
+                    while let Some(mut response) = write.next().await {
+                        response.advised = response.advised.filter(|size| is_fast || is_reduced(size));
+                        let _ = responses.send(Ok(response)).await;
+                        drop(slot.take());
+                    }
                 }));
             }
             // Clients repeat the requests of a call that has ended, but may treat a refusal as final. Earlier requests may

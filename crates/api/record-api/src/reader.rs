@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use thalweg_catalog::Stream;
-use thalweg_client::internal::{HEARTBEAT_INTERVAL, KeyProblem, read_problem, read_troubles};
+use thalweg_client::internal::{KeyProblem, read_problem, read_troubles};
 use thalweg_client::{
     BatchStart, Checkpoint, Client, ConsumeError, ConsumerBuilder, EndPosition, RoutingError, ShardProgress,
     StartPosition, UserRecord, UserRecordBatch, UserRecordConsumer,
@@ -15,6 +15,7 @@ use thalweg_node_handles::{CallerZone, NodeHandles};
 use thalweg_proto::attributes;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::heartbeat::HEARTBEAT_INTERVAL;
 use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::{
     FollowEnd, FollowPosition, FollowRequest, FollowResponse, GroupStart, Heartbeat, WorkRecord, follow_end,

@@ -4,8 +4,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::Stream;
-use futures::future::BoxFuture;
+use futures::stream::{BoxStream, once, unfold};
+use futures::{Stream, StreamExt};
 use thalweg_catalog::FeatureLevel;
 use thalweg_client::{ProduceError, Producers};
 use thalweg_memory::{Reservation, Share, Unsent};
@@ -23,11 +23,10 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::catalog::{find_stream, must_be_upgraded};
-use crate::heartbeats::{self, Waits};
+use crate::put_stream::Call;
 use crate::request::{Placed, Put, complete, failed};
-use crate::turns::Turns;
-use crate::writer::Writer;
-use crate::{put_stream, reader, seek, size};
+use crate::writer::{Progress, Writer};
+use crate::{heartbeats, put_stream, reader, seek, size};
 
 /// Largest message: 10 MiB of records and their frames.
 const MESSAGE_BYTES_MAX: usize = 12 * 1024 * 1024;
@@ -77,16 +76,16 @@ impl From<NotAccepted> for Status {
 }
 
 impl Shared {
-    /// Checks a request, and takes its turn after the earlier ones. The result writes the records.
+    /// Checks a request, and takes its turn after the earlier ones. The result writes the records, and yields
+    /// any partial responses and then the last one.
     pub(crate) async fn accept(
         self: &Arc<Self>,
         permit: &CallerPermit,
         meter: &Meter,
         memory: &Share,
         request: PutRequest,
-        turns: &Turns,
-        waits: &Waits,
-    ) -> Result<BoxFuture<'static, PutResponse>, NotAccepted> {
+        call: &Call,
+    ) -> Result<BoxStream<'static, PutResponse>, NotAccepted> {
         let number = request.number;
         let mut put = Put::of(request)?;
         let stream = find_stream(&self.node, &put.stream).await?;
@@ -111,13 +110,13 @@ impl Shared {
         // Client libraries treat a refusal as final, so the request waits, and its call reads no further request.
         let arrived = Instant::now();
         let quota = || meter.charge(Flow::Write, &stream.name, 0).map(|throttle| throttle.to_string());
-        let paying = waits.during(QUOTA_WAIT_USUAL, quota, meter.pay(Flow::Write, &stream.name, bytes));
+        let paying = call.waits.during(QUOTA_WAIT_USUAL, quota, meter.pay(Flow::Write, &stream.name, bytes));
         if tokio::time::timeout(put.timeout.mul_f64(QUOTA_WAIT_PART), paying).await.is_err() {
             meter.admit(Flow::Write, &stream.name, bytes).map_err(WireError::from)?;
         }
         put.timeout = put.timeout.saturating_sub(arrived.elapsed());
         let advised = meter.request_bytes(&stream.name).and_then(size::reduced).or_else(|| self.advice(&stream));
-        let response = move |results| PutResponse {
+        let response = move |Progress { results, stalled }| PutResponse {
             number,
             results,
             refused: None,
@@ -125,6 +124,7 @@ impl Shared {
             keeps_headers: true,
             keeps_kafka_fields: true,
             heartbeat: None,
+            stalled,
         };
         if let Some(tag) = put.tag.take() {
             let refund = |_: &WireError| meter.refund(Flow::Write, &stream.name, bytes);
@@ -132,12 +132,13 @@ impl Shared {
             let began = Instant::now();
             let room = Self::reserve(memory, bytes, put.timeout).await.inspect_err(refund)?;
             put.timeout = put.timeout.saturating_sub(began.elapsed());
-            let writer = Writer::new(&self.node, stream, put, tag, turns, waits.clone());
-            return Ok(Box::pin(async move {
-                let results = writer.run().await;
-                drop(room);
-                response(results)
-            }));
+            let writer = Writer::new(&self.node, stream, put, tag, call);
+            return Ok(Box::pin(unfold(Some((writer, room)), move |unfinished| async move {
+                let (mut writer, room) = unfinished?;
+                let progress = writer.advance().await;
+                let unfinished = (!progress.stalled.is_empty()).then_some((writer, room));
+                Some((response(progress), unfinished))
+            })));
         }
         // Without a tag, a refusal would let the next request of the call overtake this one.
         let room = memory.reserve(bytes).await;
@@ -146,7 +147,7 @@ impl Shared {
             records.into_iter().map(|Placed { place, record, attributes, .. }| (place, (record, attributes))).unzip();
         let deliveries =
             self.producers.of(&stream.name, stream.id).send_all_with(records).await.map_err(|error| to_wire(&error))?;
-        Ok(Box::pin(async move {
+        Ok(Box::pin(once(async move {
             let delivered = tokio::time::timeout(timeout, deliveries).await;
             drop(room);
             let late = || Err(ProduceError::OutcomeUnknown { last: format!("no response within {timeout:?}") });
@@ -161,8 +162,8 @@ impl Shared {
                     Err(error) => failed(&to_wire(&error), error.perhaps_applied()),
                 });
             }
-            response(complete(results))
-        }))
+            response(Progress { results: complete(results), stalled: Vec::new() })
+        })))
     }
 
     /// The view of the memory for the tenant that the port has found for a call.
@@ -207,9 +208,9 @@ impl PlainRecordService for PlainRecordApi {
         let memory = self.0.memory_of(&request);
         let meter = Meter::of(request.extensions());
         let (permit, request) = (CallerPermit::of(&request), request.into_inner());
-        Ok(Response::new(
-            self.0.accept(&permit, &meter, &memory, request, &Turns::default(), &Waits::default()).await?.await,
-        ))
+        let call = Call::default();
+        let mut responses = self.0.accept(&permit, &meter, &memory, request, &call).await?;
+        Ok(Response::new(responses.next().await.expect("every request has a response")))
     }
 
     async fn put_stream(
@@ -232,9 +233,9 @@ impl PlainRecordService for PlainRecordApi {
         let meter = Meter::of(request.extensions());
         let has_heartbeats = heartbeats::are_wanted(&request);
         let zone = CallerZone::of(&request);
+        let node = self.0.node.clone();
         let mut responses =
-            reader::serve(self.0.node.clone(), permit, meter, buffer_bytes, has_heartbeats, zone, request.into_inner())
-                .await?;
+            reader::serve(node, permit, meter, buffer_bytes, has_heartbeats, zone, request.into_inner()).await?;
         Ok(Response::new(Box::pin(futures::stream::poll_fn(move |context| responses.poll_recv(context)))))
     }
 

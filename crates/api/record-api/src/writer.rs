@@ -6,19 +6,22 @@
 //! Holds: a batch contains all records of the request in the range of its shard that no ancestor of the shard has.
 //! Ancestors are closed, so their answers are final, and every attempt makes the same batch. A request only counts as a
 //! repetition if the shard has these records: two processes may use one producer id, after a fork or a restored snapshot.
+//! A partial response reports only whole batches that a shard has, so a retry without them makes the same other batches.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use thalweg_catalog::{FeatureLevel, Shard, Stream};
 use thalweg_client::internal::{ClusterSource, OnLag, ReadPlan, ShardReader, Until};
 use thalweg_client::{CallError, NumberedAppendError, Position};
 use thalweg_node_handles::{CATALOG_DELAY_MAX, NodeHandles};
 use thalweg_proto::convert::{producer_tag, sequence_number};
 use thalweg_proto::errors::{Reason, WireError};
-use thalweg_proto::v1::{AppendResponse, ProducerTag, PutResult};
+use thalweg_proto::v1::{AppendResponse, ProducerTag, PutResult, StalledRange};
 use thalweg_types::{
     AttributeView, BatchBuilder, HashKey, HashRange, Header, RecordBatch, SequenceNumber, ShardId, TRACEPARENT,
     UnixMillis,
@@ -26,14 +29,18 @@ use thalweg_types::{
 use tokio::time::Instant;
 
 use crate::heartbeats::Waits;
+use crate::put_stream::Call;
 use crate::request::{Placed, Put, complete, failed};
-use crate::turns::{BatchId, Turn, Turns};
+use crate::turns::{BatchId, Turn};
 
 /// The pause before a leader is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// An append that takes longer is not just waiting for an election, and is reported to the client.
 const APPEND_USUAL: Duration = Duration::from_secs(2);
+
+/// How often a waiting request checks whether its remaining shards are unavailable.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long ago an earlier attempt of a request may have been sent.
 const RETRIES_WITHIN_MS: u64 = 15 * 60 * 1_000;
@@ -49,9 +56,25 @@ fn first_shard(stream: &Stream, key: HashKey, is_retry: bool, now: UnixMillis) -
 
 /// A request whose records have their shards and turns.
 pub(crate) struct Writer {
-    context: Context,
+    context: Arc<Context>,
+    accepts_partial: bool,
+    /// The parts that wait for an ancestor of their shard.
     parts: Vec<Part>,
+    writes: FuturesUnordered<BoxFuture<'static, (ShardId, PartEnd)>>,
+    /// The shards of `writes`.
+    writing: BTreeMap<ShardId, HashRange>,
+    /// The ranges of shards that have not decided, and the results of their records.
+    undecided: Vec<HashRange>,
+    failures: Vec<(usize, PutResult)>,
     results: Vec<Option<PutResult>>,
+    /// The places of the records whose results the client has not received.
+    pending: Vec<usize>,
+}
+
+/// The content of one response. It is the last one unless ranges are stalled.
+pub(crate) struct Progress {
+    pub(crate) results: Vec<PutResult>,
+    pub(crate) stalled: Vec<StalledRange>,
 }
 
 struct Context {
@@ -69,7 +92,7 @@ struct Part {
     range: HashRange,
     records: Vec<Placed>,
     /// Held until the records have their results.
-    turns: Vec<Arc<Turn>>,
+    turn: Turn,
 }
 
 /// What became of the records of a part.
@@ -83,63 +106,109 @@ enum PartEnd {
 
 impl Writer {
     /// Takes the next turns for a request of a producer.
-    pub(crate) fn new(
-        node: &NodeHandles,
-        stream: Arc<Stream>,
-        put: Put,
-        tag: ProducerTag,
-        turns: &Turns,
-        waits: Waits,
-    ) -> Writer {
+    pub(crate) fn new(node: &NodeHandles, stream: Arc<Stream>, put: Put, tag: ProducerTag, call: &Call) -> Writer {
         // A clock that is ahead would hide a closed shard that has the records, and its child would store them again.
         let now = (node.time_lower_bound)();
         let mut results = put.results;
         let mut by_shard = BTreeMap::<ShardId, Part>::new();
-        let request = turns.next_request();
+        let request = call.turns.next_request();
         for record in put.records {
             match first_shard(&stream, record.hash_key, tag.is_retry, now) {
                 Some(shard) => {
-                    let turn = || vec![Arc::new(turns.take(request, shard.range))];
+                    let turn = || call.turns.take(request, shard.id, shard.range);
                     by_shard.entry(shard.id).or_insert_with(|| Part::of(shard, turn())).records.push(record);
                 }
                 None => results[record.place] = Some(failed(&not_open(), tag.is_retry)),
             }
         }
+        let waits = call.waits.clone();
         let context = Context { node: node.clone(), stream, tag, began: Instant::now(), timeout: put.timeout, waits };
-        Writer { context, parts: by_shard.into_values().collect(), results }
+        Writer {
+            context: Arc::new(context),
+            accepts_partial: call.accepts_partial,
+            parts: by_shard.into_values().collect(),
+            writes: FuturesUnordered::new(),
+            writing: BTreeMap::new(),
+            undecided: Vec::new(),
+            failures: Vec::new(),
+            pending: (0..results.len()).collect(),
+            results,
+        }
     }
 
-    /// Writes the records, and returns their results.
-    pub(crate) async fn run(self) -> Vec<PutResult> {
-        let Writer { context, mut parts, mut results } = self;
-        let mut undecided = Vec::<HashRange>::new();
-        while !parts.is_empty() {
-            let (ready, later) = ready(parts);
-            parts = later;
-            for end in join_all(ready.into_iter().map(|part| context.write(part, &undecided))).await {
-                let decided = match end {
-                    PartEnd::Decided(decided) => decided,
-                    PartEnd::Failed(range, decided) => {
-                        undecided.push(range);
-                        decided
+    /// Writes until all records have results, or until only unavailable shards remain.
+    pub(crate) async fn advance(&mut self) -> Progress {
+        // After a partial response, there is nothing to report until one of its writes ends.
+        let mut has_news = self.writes.is_empty();
+        let interval = (self.context.timeout / 4).clamp(Duration::from_millis(1), STALL_CHECK_INTERVAL);
+        loop {
+            self.start_ready_parts();
+            tokio::select! {
+                biased;
+                end = self.writes.next() => {
+                    let Some((shard, end)) = end else { break };
+                    self.note(shard, end);
+                    has_news = true;
+                }
+                () = tokio::time::sleep(interval), if self.accepts_partial && has_news => {
+                    if self.writing.keys().all(|shard| self.context.is_unavailable(*shard)) {
+                        return self.partial();
                     }
-                    PartEnd::Closed(children) => {
-                        children.into_iter().for_each(|child| join(&mut parts, child));
-                        continue;
-                    }
-                };
-                for (place, result) in decided {
-                    results[place] = Some(result);
                 }
             }
         }
-        complete(results)
+        for (place, failure) in self.failures.drain(..) {
+            self.results[place] = Some(failure);
+        }
+        let results = self.pending.iter().map(|place| self.results[*place].take()).collect();
+        Progress { results: complete(results), stalled: Vec::new() }
+    }
+
+    fn start_ready_parts(&mut self) {
+        if self.parts.is_empty() {
+            return;
+        }
+        let (ready, later) = ready(std::mem::take(&mut self.parts), &self.writing);
+        self.parts = later;
+        for part in ready {
+            let context = self.context.clone();
+            let follows_undecided = self.undecided.iter().any(|range| range.overlaps(&part.range));
+            self.writing.insert(part.shard, part.range);
+            self.writes.push(async move { (part.shard, context.write(part, follows_undecided).await) }.boxed());
+        }
+    }
+
+    fn note(&mut self, shard: ShardId, end: PartEnd) {
+        self.writing.remove(&shard);
+        match end {
+            PartEnd::Decided(decided) => decided.into_iter().for_each(|(place, one)| self.results[place] = Some(one)),
+            PartEnd::Closed(children) => children.into_iter().for_each(|child| join(&mut self.parts, child)),
+            PartEnd::Failed(range, failures) => {
+                self.undecided.push(range);
+                self.failures.extend(failures);
+            }
+        }
+    }
+
+    fn partial(&mut self) -> Progress {
+        let mut results = Vec::with_capacity(self.pending.len());
+        self.pending.retain(|place| {
+            let result = self.results[*place].take();
+            let is_pending = result.is_none();
+            results.push(result.unwrap_or_default());
+            is_pending
+        });
+        let bytes = |key: HashKey| key.0.to_be_bytes().to_vec().into();
+        let ranges = self.writing.values().chain(self.parts.iter().map(|part| &part.range));
+        let stalled = ranges.map(|range| StalledRange { first: bytes(range.start()), last: bytes(range.end()) });
+        Progress { results, stalled: stalled.collect() }
     }
 }
 
 /// The parts that no other one has to precede, and the rest. An ancestor has a lower number than its descendants.
-fn ready(parts: Vec<Part>) -> (Vec<Part>, Vec<Part>) {
-    let shards: Vec<(ShardId, HashRange)> = parts.iter().map(|part| (part.shard, part.range)).collect();
+fn ready(parts: Vec<Part>, writing: &BTreeMap<ShardId, HashRange>) -> (Vec<Part>, Vec<Part>) {
+    let writing = writing.iter().map(|(shard, range)| (*shard, *range));
+    let shards: Vec<(ShardId, HashRange)> = parts.iter().map(|part| (part.shard, part.range)).chain(writing).collect();
     let precedes =
         |part: &Part, (shard, range): &(ShardId, HashRange)| *shard < part.shard && range.overlaps(&part.range);
     parts.into_iter().partition(|part| !shards.iter().any(|other| precedes(part, other)))
@@ -151,19 +220,14 @@ fn join(parts: &mut Vec<Part>, part: Part) {
         Some(other) => {
             other.records.extend(part.records);
             other.records.sort_by_key(|record| record.place);
-            other.turns.extend(part.turns);
         }
         None => parts.push(part),
     }
 }
 
 impl Part {
-    fn of(shard: &Shard, turns: Vec<Arc<Turn>>) -> Part {
-        Part { shard: shard.id, range: shard.range, records: Vec::new(), turns }
-    }
-
-    fn set_sent(&self, batch: Option<BatchId>) {
-        self.turns.iter().for_each(|turn| turn.set_sent(batch));
+    fn of(shard: &Shard, turn: Turn) -> Part {
+        Part { shard: shard.id, range: shard.range, records: Vec::new(), turn }
     }
 
     fn all(&self, error: &WireError, perhaps_applied: bool) -> Vec<(usize, PutResult)> {
@@ -184,9 +248,17 @@ impl Context {
         WireError::new(Reason::Timeout, format!("not written within {:?}: timed out waiting for {what}", self.timeout))
     }
 
-    /// Has a shard decide about a part. `undecided` are the ranges of ancestors that did not.
-    async fn write(&self, part: Part, undecided: &[HashRange]) -> PartEnd {
-        if undecided.iter().any(|range| range.overlaps(&part.range)) {
+    /// Whether no node can write to a shard. A shard that is merely slow must exert back-pressure, and if only this node
+    /// cannot reach it, the client must time out and try another node.
+    fn is_unavailable(&self, shard: ShardId) -> bool {
+        let catalog = self.node.catalog.borrow().clone();
+        let shard = catalog.stream_by_id(self.stream.id).and_then(|stream| stream.shards.get(shard));
+        !(self.node.is_cut_off)() && shard.is_some_and(|shard| (self.node.is_unavailable)(shard))
+    }
+
+    /// Has a shard decide about a part, unless one of its ancestors did not.
+    async fn write(&self, part: Part, follows_undecided: bool) -> PartEnd {
+        if follows_undecided {
             return part.failed(&self.too_late("an earlier shard with the same hash keys"), self.tag.is_retry);
         }
         let batch = pack(&part.records);
@@ -197,27 +269,27 @@ impl Context {
         let id = self.pipelined_id(shard);
         let mut tag = self.tag.clone();
         let mut may_follow = true;
-        // All turns of a part belong to one request, so they have the same predecessors.
-        let turn = &part.turns[0];
+        let turn = &part.turn;
+        // Records that a client has held back arrive with little time left.
+        let usual = APPEND_USUAL.min(self.timeout / 2);
         loop {
-            match tokio::time::timeout(self.left(), turn.begin(part.range, id.filter(|_| may_follow))).await {
+            match tokio::time::timeout(self.left(), turn.begin(id.filter(|_| may_follow))).await {
                 Ok(follows) => tag.follows = follows,
                 Err(_) => return part.failed(&self.too_late("earlier requests"), tag.is_retry),
             }
-            part.set_sent(id);
+            turn.set_sent(id);
             let append = self.node.client.append_numbered(&self.stream.name, shard, &batch, &tag, self.left());
-            let NumberedAppendError { error, perhaps_applied } =
-                match self.waits.during(APPEND_USUAL, cause, append).await {
-                    Ok(answer) => {
-                        // Otherwise later requests could push an unanswered one out of the shard's duplicate detection.
-                        if tag.follows.is_some() {
-                            let _ = tokio::time::timeout(self.left(), turn.begin(part.range, None)).await;
-                        }
-                        return self.decided(part, &answer).await;
+            let NumberedAppendError { error, perhaps_applied } = match self.waits.during(usual, cause, append).await {
+                Ok(answer) => {
+                    // Otherwise later requests could push an unanswered one out of the shard's duplicate detection.
+                    if tag.follows.is_some() {
+                        let _ = tokio::time::timeout(self.left(), turn.begin(None)).await;
                     }
-                    Err(error) => error,
-                };
-            part.set_sent(None);
+                    return self.decided(part, &answer).await;
+                }
+                Err(error) => error,
+            };
+            turn.set_sent(None);
             let error = to_wire(error);
             match error.reason {
                 // The shard lacks the predecessor, and has not decided about this batch.
@@ -305,12 +377,13 @@ impl Context {
             let text = format!("stream `{}` was deleted", self.stream.name);
             return part.failed(&WireError::new(Reason::StreamNotFound, text), false);
         };
-        let Part { shard: closed, records, turns, .. } = part;
+        let Part { shard: closed, records, turn, .. } = part;
         let mut children = BTreeMap::<ShardId, Part>::new();
         for record in records {
             // All children of a shard are opened together.
             let child = stream.child_for(closed, record.hash_key).expect("the children tile the range of the shard");
-            children.entry(child.id).or_insert_with(|| Part::of(child, turns.clone())).records.push(record);
+            let part = || Part::of(child, turn.for_child(child.id, child.range));
+            children.entry(child.id).or_insert_with(part).records.push(record);
         }
         PartEnd::Closed(children.into_values().collect())
     }
@@ -350,6 +423,7 @@ mod tests {
     use thalweg_types::{HashKey, Record};
 
     use super::*;
+    use crate::turns::Turns;
 
     fn part(shard: u32, range: HashRange, places: &[usize]) -> Part {
         let placed = |place: &usize| Placed {
@@ -358,7 +432,8 @@ mod tests {
             record: Record::new("k", "x"),
             hash_key: HashKey::MIN,
         };
-        Part { shard: ShardId(shard), range, records: places.iter().map(placed).collect(), turns: Vec::new() }
+        let turn = Turns::default().take(0, ShardId(shard), range);
+        Part { shard: ShardId(shard), range, records: places.iter().map(placed).collect(), turn }
     }
 
     fn shards(parts: &[Part]) -> Vec<u32> {
@@ -370,8 +445,10 @@ mod tests {
     fn what_comes_from_two_merged_shards_is_one_batch() {
         let (halves, whole) = (HashRange::tile(2), HashRange::tile(1)[0]);
         let parts = vec![part(2, whole, &[1, 4]), part(1, halves[1], &[0, 3])];
-        let (first, mut later) = ready(parts);
+        let (first, later) = ready(parts, &BTreeMap::new());
         assert_eq!((shards(&first), shards(&later)), (vec![1], vec![2]));
+        let (meanwhile, mut later) = ready(later, &[(ShardId(1), halves[1])].into());
+        assert!(meanwhile.is_empty());
         join(&mut later, part(2, whole, &[0, 3]));
         let places: Vec<usize> = later[0].records.iter().map(|record| record.place).collect();
         assert_eq!((later.len(), places), (1, vec![0, 1, 3, 4]));

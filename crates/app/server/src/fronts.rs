@@ -180,6 +180,7 @@ pub(crate) fn build(
 ) -> PublicServices {
     let calls_end = calls_end::watch(core);
     let isolation = core.checks().isolation();
+    let image = core.image();
     let sizes =
         Sizes::new(core, calling.client.clone(), calling.compaction.window, http.map(|http| http.access.clone()));
     let steady_clock = core.host().steady_clock();
@@ -194,6 +195,7 @@ pub(crate) fn build(
         time_lower_bound: Arc::new(move || steady_clock.lower_bound()),
         calls_end,
         is_cut_off: Arc::new(move || isolation.borrow().sends_clients_away()),
+        is_unavailable: Arc::new(move |shard| image.borrow().is_unavailable(shard)),
         seed: calling.seed,
         cross_zone: cross_zone.clone(),
     };

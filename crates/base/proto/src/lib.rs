@@ -15,6 +15,7 @@ pub mod encryption;
 pub mod errors;
 pub mod failure_log;
 pub mod grant;
+pub mod heartbeat;
 pub mod origin;
 pub mod permit;
 mod problems;

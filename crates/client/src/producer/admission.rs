@@ -24,6 +24,8 @@ const STALL: Duration = Duration::from_secs(3);
 pub(super) struct Admission {
     admitted: AtomicU64,
     settled: AtomicU64,
+    /// The part of the buffer that waits for shards without a quorum, and so puts no load on the network.
+    exempt: AtomicU64,
     window: AtomicU64,
     /// The limit during a stall; 0 for none.
     stall_window: AtomicU64,
@@ -42,7 +44,7 @@ impl Admission {
         let mut is_stalled = self.is_stalled.lock().await;
         loop {
             let changed = pin!(self.changed.notified());
-            let buffered = self.buffered_bytes();
+            let buffered = self.buffered_bytes().saturating_sub(self.exempt.load(Relaxed));
             if buffered < self.window.load(Relaxed).max(WINDOW_BYTES_MIN) {
                 *is_stalled = false;
                 break;
@@ -58,6 +60,12 @@ impl Admission {
     /// Counts bytes without waiting.
     pub(super) fn add(&self, bytes: usize) {
         self.admitted.fetch_add(bytes as u64, Relaxed);
+    }
+
+    pub(super) fn set_exempt(&self, bytes: usize) {
+        if self.exempt.swap(bytes as u64, Relaxed) < bytes as u64 {
+            self.changed.notify_waiters();
+        }
     }
 
     pub(super) fn settle(&self, bytes: usize) {
@@ -89,7 +97,7 @@ impl Gauge {
     /// Measures, and wakes the next caller if records have got their outcomes.
     pub(super) fn advance(&mut self, admission: &Admission, now: Instant) {
         let settled = admission.settled.load(Relaxed);
-        let admitted = admission.admitted.load(Relaxed);
+        let admitted = admission.admitted.load(Relaxed).saturating_sub(admission.exempt.load(Relaxed));
         if let Some(ended) = self.running.take_if(|running| settled >= running.admitted) {
             self.resize(admission, settled - ended.settled, now - ended.began);
         }
@@ -141,6 +149,15 @@ mod tests {
         assert!((240_000..260_000).contains(&window_at(250e3, Duration::from_millis(5))));
         assert!(window_at(100e6, Duration::from_millis(5)) > 90_000_000);
         assert!(window_at(100e6, Duration::from_millis(900)) > 90_000_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_records_of_a_shard_without_a_quorum_do_not_fill_the_window() {
+        let admission = Admission::default();
+        let began = Instant::now();
+        admission.add(1 << 20);
+        futures::future::join(admission.admit(1), async { admission.set_exempt(1 << 20) }).await;
+        assert_eq!(began.elapsed(), Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt};
+use thalweg_proto::heartbeat::HEARTBEATS_HEADER;
 use thalweg_proto::v1::{AppendStreamRequest, AppendStreamResponse};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Status, Streaming};
 
 use super::compression::LazyCompressed;
-use crate::internal::HEARTBEATS_HEADER;
 use crate::transport::pool::{Connection, Pool};
 use crate::transport::retry::is_broken_connection;
 use crate::transport::stub;

@@ -29,7 +29,6 @@ use thalweg_types::calls::BatchCalls;
 use thalweg_types::{HashRange, ProducerId, RecordBatch, SequenceNumber, ShardId, is_extended};
 use tokio::time::Instant;
 
-use super::ProduceError;
 use super::batch::{Batch, SendState, pack};
 use super::compression::{Compression, LazyCompressed};
 use super::failure_kind::AppendFailureKind;
@@ -37,6 +36,7 @@ use super::headers;
 use super::limits::{ATTRIBUTE_PATIENCE, ProducerLimits, SEALED_RETRY, TRACE_PAUSE};
 use super::ticket::Pending;
 use super::window::Window;
+use super::{ProduceError, RECORD_OVERHEAD_BYTES};
 use crate::transport::backoff::Backoff;
 
 /// Whether the shard takes records, as far as this producer knows.
@@ -119,6 +119,13 @@ impl ShardQueue {
 
     pub(super) fn is_empty(&self) -> bool {
         self.unacked.is_empty() && self.queue.is_empty()
+    }
+
+    /// At least what the records take in the buffer. The doubled overhead covers their traces.
+    pub(super) fn buffered_bytes_max(&self) -> usize {
+        let size = |bytes: usize, records: usize| bytes + 2 * RECORD_OVERHEAD_BYTES * records;
+        let packed = self.unacked.iter().map(|batch| size(batch.bytes.bytes().len(), batch.bytes.record_count()));
+        packed.sum::<usize>() + size(self.queued_bytes, self.queue.len())
     }
 
     fn in_flight(&self) -> usize {

@@ -120,6 +120,13 @@ impl ProducerState {
         self.unrouted.is_empty() && self.shard_queues.values().all(ShardQueue::is_empty)
     }
 
+    /// The size of the records that wait for shards without a quorum.
+    pub(super) fn stalled_bytes(&self) -> usize {
+        let lacks_quorum = |shard| self.image.as_ref().is_some_and(|image| image.lacks_quorum(shard));
+        let stalled = self.shard_queues.values().filter(|queue| queue.turn > 0 && lacks_quorum(queue.shard));
+        stalled.map(ShardQueue::buffered_bytes_max).sum()
+    }
+
     /// The effects since the last call.
     pub(super) fn take_effects(&mut self) -> Vec<ProducerEffect> {
         std::mem::take(&mut self.effects)

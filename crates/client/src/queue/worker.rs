@@ -127,15 +127,16 @@ impl Queue {
         run.error.map_or(Ok(()), |error| Err(WorkError::Refused(error)))
     }
 
-    fn count(&self, received: &Result<(Received, Option<String>), CallError>) {
+    fn count(&self, received: &Result<Received, CallError>) {
         let mut stats = self.control.0.stats.lock();
         stats.nodes.clear();
         match received {
-            Ok((received, problem)) => {
-                if problem.is_some() && *problem != stats.problem {
+            Ok(received) => {
+                let problem = Some(received.problem.clone()).filter(|problem| !problem.is_empty());
+                if problem.is_some() && problem != stats.problem {
                     tracing::warn!(problem, "the worker is waiting for a shard that cannot be read");
                 }
-                stats.problem.clone_from(problem);
+                stats.problem = problem;
                 stats.nodes.extend(self.client.pool().addresses().into_iter().next());
                 stats.records += received.records.iter().map(|one| one.records.len() as u64).sum::<u64>();
             }
@@ -147,9 +148,8 @@ impl Queue {
     }
 
     async fn receive_or_pause(&self, limit: usize) -> Result<Received, CallError> {
-        let received = self.receive_with_problem(limit, WAIT).await;
+        let received = self.receive(limit, WAIT).await;
         self.count(&received);
-        let received = received.map(|(received, _)| received);
         // A node that stops answers at once, and without records.
         if !received.as_ref().is_ok_and(|received| !received.records.is_empty()) {
             tokio::time::sleep(PAUSE).await;
@@ -281,7 +281,7 @@ impl<'q> Run<'q> {
     /// Keeps the records of a receive hidden from now on.
     fn hold(&mut self, received: Result<Received, CallError>) {
         let had_trouble = self.trouble.take().is_some();
-        let Received { records, visibility_ms, full, time_limit_ms } = match received {
+        let Received { records, visibility_ms, full, time_limit_ms, .. } = match received {
             Ok(received) => received,
             Err(error @ CallError::Unreachable { .. }) if !self.has_received => {
                 self.error = Some(WireError::new(Reason::Unavailable, error.to_string()));

@@ -166,6 +166,11 @@ impl Image {
         replicas.filter_map(|node| Some((self.address(*node)?, self.zones.get(node)?.as_str())))
     }
 
+    /// Whether at most half of the replicas of a shard are connected.
+    pub(crate) fn lacks_quorum(&self, shard: ShardId) -> bool {
+        self.shard(shard).is_some_and(|known| 2 * self.live_replicas(shard).count() <= known.replicas.len())
+    }
+
     /// The nodes to ask about a shard, in this order: its leader, its replicas, all others.
     pub fn candidates(&self, shard: ShardId) -> Vec<String> {
         let replicas = self.shards.get(&shard).map_or(&[][..], |shard| &shard.replicas);

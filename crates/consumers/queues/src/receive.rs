@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::VISIBILITY_MS_MAX;
-use thalweg_client::internal::{CallsEnd, KeyProblem, PROBLEM_HEADER};
+use thalweg_client::internal::{CallsEnd, KeyProblem};
 use thalweg_client::{CallError, UserRecord};
 use thalweg_proto::attributes;
 use thalweg_proto::errors::{Reason, WireError};
@@ -17,7 +17,6 @@ use thalweg_quotas::{Flow, Meter};
 use thalweg_types::{HashRange, ShardId};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tonic::Response;
 
 use crate::image::QueueImage;
 use crate::service::{QueueApi, in_range};
@@ -39,7 +38,7 @@ impl QueueApi {
         &self,
         meter: &Meter,
         request: ReceiveRequest,
-    ) -> Result<Response<ReceiveResponse>, WireError> {
+    ) -> Result<ReceiveResponse, WireError> {
         let limit = if request.limit == 0 { LIMIT_DEFAULT } else { request.limit };
         let wait_ms = if request.wait_ms == 0 { WAIT_MS_DEFAULT } else { request.wait_ms };
         in_range("limit", limit.into(), 1..=RECEIPTS_MAX as u64)?;
@@ -50,8 +49,8 @@ impl QueueApi {
         let response = self.wait_for_records(meter, &request, deadline).await?;
         if !request.dead_letters {
             self.counts.count(&request.queue, |served| {
-                served.received += response.get_ref().records.len() as u64;
-                served.empty_receives += u64::from(response.get_ref().records.is_empty());
+                served.received += response.records.len() as u64;
+                served.empty_receives += u64::from(response.records.is_empty());
             });
         }
         Ok(response)
@@ -62,7 +61,7 @@ impl QueueApi {
         meter: &Meter,
         request: &ReceiveRequest,
         mut deadline: Instant,
-    ) -> Result<Response<ReceiveResponse>, WireError> {
+    ) -> Result<ReceiveResponse, WireError> {
         let (mut catalog, mut calls_end) = (self.node.catalog.clone(), self.node.calls_end.clone());
         let mut is_late = false;
         let mut key_error = None;
@@ -74,7 +73,7 @@ impl QueueApi {
             let time_limit_ms = image.definition.time_limit_ms;
             let respond = |records| {
                 let full = watch.with(|supply| !supply.full().is_empty());
-                with_problem(ReceiveResponse { records, visibility_ms, time_limit_ms, full }, &watch.problem())
+                ReceiveResponse { records, visibility_ms, time_limit_ms, full, problem: watch.problem() }
             };
             // The wait comes before the records are taken, so that it does not use up their visibility timeout.
             let stream = image.stream.name.clone();
@@ -137,16 +136,6 @@ impl QueueApi {
             }
         }
     }
-}
-
-fn with_problem(message: ReceiveResponse, problem: &str) -> Response<ReceiveResponse> {
-    let mut response = Response::new(message);
-    if !problem.is_empty()
-        && let Ok(problem) = problem.parse()
-    {
-        response.metadata_mut().insert(PROBLEM_HEADER, problem);
-    }
-    response
 }
 
 /// The bytes that count towards a quota.

@@ -145,7 +145,7 @@ impl QueueService for QueueApi {
     }
 
     async fn receive(&self, request: Request<ReceiveRequest>) -> Answer<ReceiveResponse> {
-        Ok(self.receive_records(&Meter::of(request.extensions()), request.into_inner()).await?)
+        Ok(Response::new(self.receive_records(&Meter::of(request.extensions()), request.into_inner()).await?))
     }
 
     async fn ack(&self, request: Request<AckRequest>) -> Answer<ReceiptsResponse> {

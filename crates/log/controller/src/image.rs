@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use thalweg_catalog::{Catalog, Node, NodeKeyFiles, NodeKeys, NodeState, Stream};
+use thalweg_catalog::{Catalog, Node, NodeKeyFiles, NodeKeys, NodeState, Shard, Stream};
 use thalweg_types::{GroupId, NodeId};
 
 /// The leader of a group. Of two values, the greater is the newer.
@@ -75,6 +75,14 @@ impl ClusterImage {
     /// The node that leads a group, where known.
     pub fn leader(&self, group: GroupId) -> Option<NodeId> {
         self.leaders.get(&group).map(|leader| leader.node)
+    }
+
+    /// Whether the controller knows that a shard has no leader or no quorum.
+    pub fn is_unavailable(&self, shard: &Shard) -> bool {
+        let has_quorum =
+            |voters: &[NodeId]| 2 * voters.iter().filter(|node| self.connected.contains(node)).count() > voters.len();
+        let is_led = self.leader(shard.group).is_some_and(|leader| self.connected.contains(&leader));
+        self.controller_leader.is_some() && !(is_led && (has_quorum(&shard.replicas) || has_quorum(&shard.previous)))
     }
 
     /// Whether `leader` is newer than the known leader of the group.

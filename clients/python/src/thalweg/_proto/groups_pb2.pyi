@@ -628,16 +628,18 @@ class ReceiveRequest(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., limit: _Optional[int] = ..., wait_ms: _Optional[int] = ..., visibility_ms: _Optional[int] = ..., dead_letters: _Optional[bool] = ..., whole_records: _Optional[bool] = ..., accepts_large_headers: _Optional[bool] = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
-    __slots__ = ("records", "visibility_ms", "full", "time_limit_ms")
+    __slots__ = ("records", "visibility_ms", "full", "time_limit_ms", "problem")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     VISIBILITY_MS_FIELD_NUMBER: _ClassVar[int]
     FULL_FIELD_NUMBER: _ClassVar[int]
     TIME_LIMIT_MS_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[ReceivedRecord]
     visibility_ms: int
     full: bool
     time_limit_ms: int
-    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., visibility_ms: _Optional[int] = ..., full: _Optional[bool] = ..., time_limit_ms: _Optional[int] = ...) -> None: ...
+    problem: str
+    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., visibility_ms: _Optional[int] = ..., full: _Optional[bool] = ..., time_limit_ms: _Optional[int] = ..., problem: _Optional[str] = ...) -> None: ...
 
 class ReceivedRecord(_message.Message):
     __slots__ = ("receipt", "shard", "records", "receive_count", "first_received_ms", "reason", "alone")

@@ -26,7 +26,7 @@ from thalweg._proto import error_pb2 as thalweg_dot_v1_dot_error__pb2
 from thalweg._proto import groups_pb2 as thalweg_dot_v1_dot_groups__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16thalweg/v1/plain.proto\x12\nthalweg.v1\x1a\x16thalweg/v1/error.proto\x1a\x17thalweg/v1/groups.proto\"\x8d\x02\n\tPutRecord\x12\x15\n\rpartition_key\x18\x01 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\x19\n\x11\x65xplicit_hash_key\x18\x03 \x01(\t\x12#\n\x07headers\x18\x04 \x03(\x0b\x32\x12.thalweg.v1.Header\x12\x1d\n\x10producer_time_ms\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x13\n\x0btraceparent\x18\x06 \x01(\t\x12\x17\n\nbinary_key\x18\x07 \x01(\x0cH\x01\x88\x01\x01\x12\x14\n\x0cis_tombstone\x18\x08 \x01(\x08\x12\x14\n\x0chas_null_key\x18\t \x01(\x08\x42\x13\n\x11_producer_time_msB\r\n\x0b_binary_key\"\x94\x01\n\nPutRequest\x12\x13\n\x0bstream_name\x18\x01 \x01(\t\x12&\n\x07records\x18\x02 \x03(\x0b\x32\x15.thalweg.v1.PutRecord\x12\x13\n\x0bproducer_id\x18\x03 \x01(\x0c\x12\x0e\n\x06number\x18\x04 \x01(\x04\x12\x10\n\x08is_retry\x18\x05 \x01(\x08\x12\x12\n\ntimeout_ms\x18\x06 \x01(\r\"\xf1\x01\n\x0bPutResponse\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12&\n\x07results\x18\x02 \x03(\x0b\x32\x15.thalweg.v1.PutResult\x12\'\n\x07refused\x18\x03 \x01(\x0b\x32\x16.thalweg.v1.PutFailure\x12$\n\x07\x61\x64vised\x18\x04 \x01(\x0b\x32\x13.thalweg.v1.PutSize\x12\x15\n\rkeeps_headers\x18\x05 \x01(\x08\x12\x1a\n\x12keeps_kafka_fields\x18\x06 \x01(\x08\x12(\n\theartbeat\x18\x07 \x01(\x0b\x32\x15.thalweg.v1.Heartbeat\")\n\x07PutSize\x12\x0f\n\x07records\x18\x01 \x01(\r\x12\r\n\x05\x62ytes\x18\x02 \x01(\r\"\\\n\tPutResult\x12\r\n\x05shard\x18\x01 \x01(\r\x12\x17\n\x0fsequence_number\x18\x02 \x01(\t\x12\'\n\x07\x66\x61ilure\x18\x03 \x01(\x0b\x32\x16.thalweg.v1.PutFailure\"`\n\nPutFailure\x12(\n\x06reason\x18\x01 \x01(\x0e\x32\x18.thalweg.v1.Error.Reason\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x17\n\x0fperhaps_applied\x18\x03 \x01(\x08\"^\n\x0e\x46ollowPosition\x12\r\n\x05shard\x18\x01 \x01(\r\x12\x12\n\nnext_index\x18\x02 \x01(\x04\x12\x13\n\x0bis_finished\x18\x03 \x01(\x08\x12\x14\n\x0cskip_records\x18\x04 \x01(\r\"j\n\tFollowEnd\x12\r\n\x03now\x18\x01 \x01(\x08H\x00\x12\x19\n\x0f\x61t_timestamp_ms\x18\x02 \x01(\x04H\x00\x12-\n\tpositions\x18\x03 \x03(\x0b\x32\x1a.thalweg.v1.FollowPositionB\x04\n\x02\x61t\"\x99\x02\n\rFollowRequest\x12\x13\n\x0bstream_name\x18\x01 \x01(\t\x12%\n\x05start\x18\x02 \x01(\x0b\x32\x16.thalweg.v1.GroupStart\x12\x12\n\x05shard\x18\x03 \x01(\rH\x00\x88\x01\x01\x12-\n\tpositions\x18\x04 \x03(\x0b\x32\x1a.thalweg.v1.FollowPosition\x12\x11\n\tstream_id\x18\x05 \x01(\x04\x12\x15\n\rwhole_records\x18\x06 \x01(\x08\x12\x0c\n\x04last\x18\x07 \x01(\r\x12\"\n\x03\x65nd\x18\x08 \x01(\x0b\x32\x15.thalweg.v1.FollowEnd\x12\x0e\n\x06\x66ilter\x18\t \x01(\t\x12\x13\n\x0b\x65xact_start\x18\n \x01(\x08\x42\x08\n\x06_shard\"\xed\x01\n\x0e\x46ollowResponse\x12\'\n\x07records\x18\x01 \x03(\x0b\x32\x16.thalweg.v1.WorkRecord\x12-\n\tpositions\x18\x02 \x03(\x0b\x32\x1a.thalweg.v1.FollowPosition\x12\x1c\n\x14millis_behind_latest\x18\x03 \x01(\x04\x12\x11\n\tstream_id\x18\x04 \x01(\x04\x12(\n\x04\x65nds\x18\x05 \x03(\x0b\x32\x1a.thalweg.v1.FollowPosition\x12(\n\theartbeat\x18\x06 \x01(\x0b\x32\x15.thalweg.v1.Heartbeat\"f\n\x14SeekPartitionRequest\x12\x13\n\x0bstream_name\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x10\n\x06offset\x18\x03 \x01(\x04H\x00\x12\x0e\n\x04last\x18\x04 \x01(\x04H\x00\x42\x04\n\x02\x61t\"\xc1\x01\n\x15SeekPartitionResponse\x12\x11\n\tstream_id\x18\x01 \x01(\x04\x12\x14\n\x0c\x66irst_offset\x18\x02 \x01(\x04\x12\x12\n\nend_offset\x18\x03 \x01(\x04\x12\x0e\n\x06offset\x18\x04 \x01(\x04\x12\r\n\x05shard\x18\x05 \x01(\r\x12\x17\n\narrived_ms\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x12\n\nnext_index\x18\x07 \x01(\x04\x12\x10\n\x08hash_key\x18\x08 \x01(\tB\r\n\x0b_arrived_ms2\xa7\x02\n\x12PlainRecordService\x12\x36\n\x03Put\x12\x16.thalweg.v1.PutRequest\x1a\x17.thalweg.v1.PutResponse\x12@\n\tPutStream\x12\x16.thalweg.v1.PutRequest\x1a\x17.thalweg.v1.PutResponse(\x01\x30\x01\x12\x41\n\x06\x46ollow\x12\x19.thalweg.v1.FollowRequest\x1a\x1a.thalweg.v1.FollowResponse0\x01\x12T\n\rSeekPartition\x12 .thalweg.v1.SeekPartitionRequest\x1a!.thalweg.v1.SeekPartitionResponseB:\n\x10thalweg.proto.v1P\x01Z$thalweg/internal/thalwegv1;thalwegv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16thalweg/v1/plain.proto\x12\nthalweg.v1\x1a\x16thalweg/v1/error.proto\x1a\x17thalweg/v1/groups.proto\"\x8d\x02\n\tPutRecord\x12\x15\n\rpartition_key\x18\x01 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\x19\n\x11\x65xplicit_hash_key\x18\x03 \x01(\t\x12#\n\x07headers\x18\x04 \x03(\x0b\x32\x12.thalweg.v1.Header\x12\x1d\n\x10producer_time_ms\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x13\n\x0btraceparent\x18\x06 \x01(\t\x12\x17\n\nbinary_key\x18\x07 \x01(\x0cH\x01\x88\x01\x01\x12\x14\n\x0cis_tombstone\x18\x08 \x01(\x08\x12\x14\n\x0chas_null_key\x18\t \x01(\x08\x42\x13\n\x11_producer_time_msB\r\n\x0b_binary_key\"\x94\x01\n\nPutRequest\x12\x13\n\x0bstream_name\x18\x01 \x01(\t\x12&\n\x07records\x18\x02 \x03(\x0b\x32\x15.thalweg.v1.PutRecord\x12\x13\n\x0bproducer_id\x18\x03 \x01(\x0c\x12\x0e\n\x06number\x18\x04 \x01(\x04\x12\x10\n\x08is_retry\x18\x05 \x01(\x08\x12\x12\n\ntimeout_ms\x18\x06 \x01(\r\"\x9c\x02\n\x0bPutResponse\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12&\n\x07results\x18\x02 \x03(\x0b\x32\x15.thalweg.v1.PutResult\x12\'\n\x07refused\x18\x03 \x01(\x0b\x32\x16.thalweg.v1.PutFailure\x12$\n\x07\x61\x64vised\x18\x04 \x01(\x0b\x32\x13.thalweg.v1.PutSize\x12\x15\n\rkeeps_headers\x18\x05 \x01(\x08\x12\x1a\n\x12keeps_kafka_fields\x18\x06 \x01(\x08\x12(\n\theartbeat\x18\x07 \x01(\x0b\x32\x15.thalweg.v1.Heartbeat\x12)\n\x07stalled\x18\x08 \x03(\x0b\x32\x18.thalweg.v1.StalledRange\"+\n\x0cStalledRange\x12\r\n\x05\x66irst\x18\x01 \x01(\x0c\x12\x0c\n\x04last\x18\x02 \x01(\x0c\")\n\x07PutSize\x12\x0f\n\x07records\x18\x01 \x01(\r\x12\r\n\x05\x62ytes\x18\x02 \x01(\r\"\\\n\tPutResult\x12\r\n\x05shard\x18\x01 \x01(\r\x12\x17\n\x0fsequence_number\x18\x02 \x01(\t\x12\'\n\x07\x66\x61ilure\x18\x03 \x01(\x0b\x32\x16.thalweg.v1.PutFailure\"`\n\nPutFailure\x12(\n\x06reason\x18\x01 \x01(\x0e\x32\x18.thalweg.v1.Error.Reason\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x17\n\x0fperhaps_applied\x18\x03 \x01(\x08\"^\n\x0e\x46ollowPosition\x12\r\n\x05shard\x18\x01 \x01(\r\x12\x12\n\nnext_index\x18\x02 \x01(\x04\x12\x13\n\x0bis_finished\x18\x03 \x01(\x08\x12\x14\n\x0cskip_records\x18\x04 \x01(\r\"j\n\tFollowEnd\x12\r\n\x03now\x18\x01 \x01(\x08H\x00\x12\x19\n\x0f\x61t_timestamp_ms\x18\x02 \x01(\x04H\x00\x12-\n\tpositions\x18\x03 \x03(\x0b\x32\x1a.thalweg.v1.FollowPositionB\x04\n\x02\x61t\"\x99\x02\n\rFollowRequest\x12\x13\n\x0bstream_name\x18\x01 \x01(\t\x12%\n\x05start\x18\x02 \x01(\x0b\x32\x16.thalweg.v1.GroupStart\x12\x12\n\x05shard\x18\x03 \x01(\rH\x00\x88\x01\x01\x12-\n\tpositions\x18\x04 \x03(\x0b\x32\x1a.thalweg.v1.FollowPosition\x12\x11\n\tstream_id\x18\x05 \x01(\x04\x12\x15\n\rwhole_records\x18\x06 \x01(\x08\x12\x0c\n\x04last\x18\x07 \x01(\r\x12\"\n\x03\x65nd\x18\x08 \x01(\x0b\x32\x15.thalweg.v1.FollowEnd\x12\x0e\n\x06\x66ilter\x18\t \x01(\t\x12\x13\n\x0b\x65xact_start\x18\n \x01(\x08\x42\x08\n\x06_shard\"\xed\x01\n\x0e\x46ollowResponse\x12\'\n\x07records\x18\x01 \x03(\x0b\x32\x16.thalweg.v1.WorkRecord\x12-\n\tpositions\x18\x02 \x03(\x0b\x32\x1a.thalweg.v1.FollowPosition\x12\x1c\n\x14millis_behind_latest\x18\x03 \x01(\x04\x12\x11\n\tstream_id\x18\x04 \x01(\x04\x12(\n\x04\x65nds\x18\x05 \x03(\x0b\x32\x1a.thalweg.v1.FollowPosition\x12(\n\theartbeat\x18\x06 \x01(\x0b\x32\x15.thalweg.v1.Heartbeat\"f\n\x14SeekPartitionRequest\x12\x13\n\x0bstream_name\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x10\n\x06offset\x18\x03 \x01(\x04H\x00\x12\x0e\n\x04last\x18\x04 \x01(\x04H\x00\x42\x04\n\x02\x61t\"\xc1\x01\n\x15SeekPartitionResponse\x12\x11\n\tstream_id\x18\x01 \x01(\x04\x12\x14\n\x0c\x66irst_offset\x18\x02 \x01(\x04\x12\x12\n\nend_offset\x18\x03 \x01(\x04\x12\x0e\n\x06offset\x18\x04 \x01(\x04\x12\r\n\x05shard\x18\x05 \x01(\r\x12\x17\n\narrived_ms\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x12\n\nnext_index\x18\x07 \x01(\x04\x12\x10\n\x08hash_key\x18\x08 \x01(\tB\r\n\x0b_arrived_ms2\xa7\x02\n\x12PlainRecordService\x12\x36\n\x03Put\x12\x16.thalweg.v1.PutRequest\x1a\x17.thalweg.v1.PutResponse\x12@\n\tPutStream\x12\x16.thalweg.v1.PutRequest\x1a\x17.thalweg.v1.PutResponse(\x01\x30\x01\x12\x41\n\x06\x46ollow\x12\x19.thalweg.v1.FollowRequest\x1a\x1a.thalweg.v1.FollowResponse0\x01\x12T\n\rSeekPartition\x12 .thalweg.v1.SeekPartitionRequest\x1a!.thalweg.v1.SeekPartitionResponseB:\n\x10thalweg.proto.v1P\x01Z$thalweg/internal/thalwegv1;thalwegv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,25 +39,27 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PUTREQUEST']._serialized_start=360
   _globals['_PUTREQUEST']._serialized_end=508
   _globals['_PUTRESPONSE']._serialized_start=511
-  _globals['_PUTRESPONSE']._serialized_end=752
-  _globals['_PUTSIZE']._serialized_start=754
-  _globals['_PUTSIZE']._serialized_end=795
-  _globals['_PUTRESULT']._serialized_start=797
-  _globals['_PUTRESULT']._serialized_end=889
-  _globals['_PUTFAILURE']._serialized_start=891
-  _globals['_PUTFAILURE']._serialized_end=987
-  _globals['_FOLLOWPOSITION']._serialized_start=989
-  _globals['_FOLLOWPOSITION']._serialized_end=1083
-  _globals['_FOLLOWEND']._serialized_start=1085
-  _globals['_FOLLOWEND']._serialized_end=1191
-  _globals['_FOLLOWREQUEST']._serialized_start=1194
-  _globals['_FOLLOWREQUEST']._serialized_end=1475
-  _globals['_FOLLOWRESPONSE']._serialized_start=1478
-  _globals['_FOLLOWRESPONSE']._serialized_end=1715
-  _globals['_SEEKPARTITIONREQUEST']._serialized_start=1717
-  _globals['_SEEKPARTITIONREQUEST']._serialized_end=1819
-  _globals['_SEEKPARTITIONRESPONSE']._serialized_start=1822
-  _globals['_SEEKPARTITIONRESPONSE']._serialized_end=2015
-  _globals['_PLAINRECORDSERVICE']._serialized_start=2018
-  _globals['_PLAINRECORDSERVICE']._serialized_end=2313
+  _globals['_PUTRESPONSE']._serialized_end=795
+  _globals['_STALLEDRANGE']._serialized_start=797
+  _globals['_STALLEDRANGE']._serialized_end=840
+  _globals['_PUTSIZE']._serialized_start=842
+  _globals['_PUTSIZE']._serialized_end=883
+  _globals['_PUTRESULT']._serialized_start=885
+  _globals['_PUTRESULT']._serialized_end=977
+  _globals['_PUTFAILURE']._serialized_start=979
+  _globals['_PUTFAILURE']._serialized_end=1075
+  _globals['_FOLLOWPOSITION']._serialized_start=1077
+  _globals['_FOLLOWPOSITION']._serialized_end=1171
+  _globals['_FOLLOWEND']._serialized_start=1173
+  _globals['_FOLLOWEND']._serialized_end=1279
+  _globals['_FOLLOWREQUEST']._serialized_start=1282
+  _globals['_FOLLOWREQUEST']._serialized_end=1563
+  _globals['_FOLLOWRESPONSE']._serialized_start=1566
+  _globals['_FOLLOWRESPONSE']._serialized_end=1803
+  _globals['_SEEKPARTITIONREQUEST']._serialized_start=1805
+  _globals['_SEEKPARTITIONREQUEST']._serialized_end=1907
+  _globals['_SEEKPARTITIONRESPONSE']._serialized_start=1910
+  _globals['_SEEKPARTITIONRESPONSE']._serialized_end=2103
+  _globals['_PLAINRECORDSERVICE']._serialized_start=2106
+  _globals['_PLAINRECORDSERVICE']._serialized_end=2401
 # @@protoc_insertion_point(module_scope)

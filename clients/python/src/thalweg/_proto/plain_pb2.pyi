@@ -47,7 +47,7 @@ class PutRequest(_message.Message):
     def __init__(self, stream_name: _Optional[str] = ..., records: _Optional[_Iterable[_Union[PutRecord, _Mapping]]] = ..., producer_id: _Optional[bytes] = ..., number: _Optional[int] = ..., is_retry: _Optional[bool] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
 
 class PutResponse(_message.Message):
-    __slots__ = ("number", "results", "refused", "advised", "keeps_headers", "keeps_kafka_fields", "heartbeat")
+    __slots__ = ("number", "results", "refused", "advised", "keeps_headers", "keeps_kafka_fields", "heartbeat", "stalled")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
     REFUSED_FIELD_NUMBER: _ClassVar[int]
@@ -55,6 +55,7 @@ class PutResponse(_message.Message):
     KEEPS_HEADERS_FIELD_NUMBER: _ClassVar[int]
     KEEPS_KAFKA_FIELDS_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
+    STALLED_FIELD_NUMBER: _ClassVar[int]
     number: int
     results: _containers.RepeatedCompositeFieldContainer[PutResult]
     refused: PutFailure
@@ -62,7 +63,16 @@ class PutResponse(_message.Message):
     keeps_headers: bool
     keeps_kafka_fields: bool
     heartbeat: _groups_pb2.Heartbeat
-    def __init__(self, number: _Optional[int] = ..., results: _Optional[_Iterable[_Union[PutResult, _Mapping]]] = ..., refused: _Optional[_Union[PutFailure, _Mapping]] = ..., advised: _Optional[_Union[PutSize, _Mapping]] = ..., keeps_headers: _Optional[bool] = ..., keeps_kafka_fields: _Optional[bool] = ..., heartbeat: _Optional[_Union[_groups_pb2.Heartbeat, _Mapping]] = ...) -> None: ...
+    stalled: _containers.RepeatedCompositeFieldContainer[StalledRange]
+    def __init__(self, number: _Optional[int] = ..., results: _Optional[_Iterable[_Union[PutResult, _Mapping]]] = ..., refused: _Optional[_Union[PutFailure, _Mapping]] = ..., advised: _Optional[_Union[PutSize, _Mapping]] = ..., keeps_headers: _Optional[bool] = ..., keeps_kafka_fields: _Optional[bool] = ..., heartbeat: _Optional[_Union[_groups_pb2.Heartbeat, _Mapping]] = ..., stalled: _Optional[_Iterable[_Union[StalledRange, _Mapping]]] = ...) -> None: ...
+
+class StalledRange(_message.Message):
+    __slots__ = ("first", "last")
+    FIRST_FIELD_NUMBER: _ClassVar[int]
+    LAST_FIELD_NUMBER: _ClassVar[int]
+    first: bytes
+    last: bytes
+    def __init__(self, first: _Optional[bytes] = ..., last: _Optional[bytes] = ...) -> None: ...
 
 class PutSize(_message.Message):
     __slots__ = ("records", "bytes")

@@ -30,8 +30,6 @@ class Line:
         self._used_at = 0.0
         #: The address of the node that answered last.
         self.peer = ""
-        #: The unavailable shards, as the last response has named them.
-        self.problem = ""
         self._is_cancelled = False
 
     def call(self, name: str, request: Message, response: type[_Response], timeout: float) -> _Response:
@@ -45,7 +43,6 @@ class Line:
             raise
         self._used_at = time.monotonic()
         self.peer = connection.peer
-        self.problem = connection.headers.get("thalweg-problem", "")
         self.attempts.reached()
         return answer
 

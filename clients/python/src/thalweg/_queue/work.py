@@ -238,7 +238,7 @@ class QueueWork:
             else:
                 self._receiving.attempts.worked()
                 self.monitor.answered(self._receiving.peer)
-                self.monitor.heartbeat(proto.Heartbeat(problem=self._receiving.problem))
+                self.monitor.heartbeat(proto.Heartbeat(problem=response.problem))
                 self._arrive(response)
 
     def _create(self, began: float) -> ThalwegError | None:

@@ -9,13 +9,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use thalweg_client::internal::{
-    CallsEnd, HEARTBEAT_INTERVAL, KeyProblem, META_PLANNED, Outages, read_troubles, summarize,
-};
+use thalweg_client::internal::{CallsEnd, KeyProblem, META_PLANNED, Outages, read_troubles, summarize};
 use thalweg_client::{CallError, Client};
 use thalweg_node_handles::CallerZone;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::heartbeat::HEARTBEAT_INTERVAL;
 use thalweg_proto::permit::{CallerPermit, RecordUse};
 use thalweg_proto::v1::work_request;
 use thalweg_proto::v1::work_response::What;

@@ -10,11 +10,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use thalweg_proto::errors::WireError;
+use thalweg_proto::heartbeat::{HEARTBEAT_INTERVAL, HEARTBEATS_HEADER};
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::v1::append_stream_response::Outcome;
 use thalweg_proto::v1::{AppendFailure, AppendRequest, AppendResponse, AppendStreamRequest, AppendStreamResponse};
@@ -29,9 +29,6 @@ use super::record::RecordApi;
 pub(super) const BATCHES_MAX: usize = 64;
 /// Bytes on their way in one call; at least a largest batch.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
-/// With this metadata, a client requests empty responses as a sign of life, because its pings wait behind its batches.
-const HEARTBEATS_HEADER: &str = "thalweg-heartbeats";
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// One batch, and its share of the bounds until it is answered.
 struct QueuedAppend {

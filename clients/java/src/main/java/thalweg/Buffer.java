@@ -96,9 +96,10 @@ final class Buffer implements PutCall.Events {
                 checkOpen();
                 startSender();
                 record.accept();
-                outbox.add(record);
+                if (outbox.add(record)) {
+                    changed.signal();
+                }
                 lastAdded = System.nanoTime();
-                changed.signal();
                 isGuarded = guard.hold();
                 if (!isGuarded) {
                     awaitSettled(record.order, Long.MAX_VALUE);
@@ -219,7 +220,11 @@ final class Buffer implements PutCall.Events {
             while (call.error().isEmpty() && !isIdle()) {
                 long now = System.nanoTime();
                 expire(now);
+                long activeBefore = outbox.activeMemory();
                 Optional<PutBatch> batch = call.isReady() ? outbox.next(now) : Optional.empty();
+                if (outbox.activeMemory() < activeBefore) {
+                    settled.signalAll();
+                }
                 if (batch.isPresent()) {
                     return batch;
                 }
@@ -370,7 +375,7 @@ final class Buffer implements PutCall.Events {
     }
 
     private boolean hasRoom(PendingRecord record, boolean waits) {
-        if (waits && outbox.memory() > outbox.admission.bufferBytes()) {
+        if (waits && outbox.activeMemory() > outbox.admission.bufferBytes()) {
             return false;
         }
         return outbox.memory() == 0 || outbox.memory() + record.memory() <= memoryMax;

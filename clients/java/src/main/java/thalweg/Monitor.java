@@ -1,6 +1,5 @@
 package thalweg;
 
-import io.grpc.Metadata;
 import java.lang.System.Logger;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
@@ -21,8 +20,6 @@ final class Monitor {
 
     private record Carried(String problem, long records, long at) {}
 
-    private static final Metadata.Key<String> PROBLEM =
-            Metadata.Key.of("thalweg-problem", Metadata.ASCII_STRING_MARSHALLER);
     private static final Logger LOG = System.getLogger("thalweg");
 
     private final String subject;
@@ -57,13 +54,9 @@ final class Monitor {
         }
         if (message instanceof ReceiveResponse receive) {
             receive.getRecordsList().forEach(received -> records += received.getRecordsCount());
+            note(heartbeat.toBuilder().setProblem(receive.getProblem()).build());
         }
         return message instanceof PutResponse put && put.hasHeartbeat() && note(put.getHeartbeat());
-    }
-
-    /** Notes the start of a response. That of a queue names the unavailable shards. */
-    synchronized void receivedHeaders(Metadata headers) {
-        note(heartbeat.toBuilder().setProblem(Optional.ofNullable(headers.get(PROBLEM)).orElse("")).build());
     }
 
     private boolean note(Heartbeat next) {

@@ -183,14 +183,6 @@ final class NodeWatch implements ClientInterceptor {
                         }
 
                         @Override
-                        public void onHeaders(Metadata received) {
-                            if (probes) {
-                                monitor.receivedHeaders(received);
-                            }
-                            super.onHeaders(received);
-                        }
-
-                        @Override
                         public void onClose(Status status, Metadata trailers) {
                             ticks.cancel(false);
                             if (!probes || !status.isOk()) {

@@ -19,9 +19,9 @@ import thalweg.proto.v1.PutSize;
  * <p>Records gather while the allowed number of requests is unanswered, and leave together. When a call breaks, the
  * next one begins with all unanswered requests, in their order.
  *
- * <p>Holds: the records of a request are never divided or sent under another number, so the cluster recognises what it
- * has written already. Until a node has answered a request of a call, it gets no second one: a node that refuses the
- * first for a passing reason has not written later ones.
+ * <p>Holds: only a partial response divides the records of a request, and they are never sent under another number, so
+ * the cluster recognises what it has written already. Until a node has answered a request of a call, it gets no second
+ * one: a node that refuses the first for a passing reason has not written later ones.
  */
 final class Outbox {
     /** The cluster recognises a repeated request for this long after it was first sent. */
@@ -45,6 +45,7 @@ final class Outbox {
 
     private final Duration timeout;
     private final ArrayDeque<PendingRecord> gathering = new ArrayDeque<>();
+    private final Stalls stalls = new Stalls();
 
     /** Ordered by number. */
     private final ArrayDeque<PutBatch> unanswered = new ArrayDeque<>();
@@ -90,9 +91,15 @@ final class Outbox {
         return memory;
     }
 
+    /** The same without the records that wait for unavailable shards, and so put no load on the network. */
+    long activeMemory() {
+        return memory - stalls.memory();
+    }
+
     /** The number of records without a result. */
     long count() {
-        return gathering.size() + unanswered.stream().mapToLong(batch -> batch.records.size() - batch.expired).sum();
+        long sent = unanswered.stream().mapToLong(batch -> batch.records.size() - batch.expired).sum();
+        return sent + stalls.held.size() + gathering.size();
     }
 
     /** The order of the newest record. */
@@ -102,25 +109,42 @@ final class Outbox {
 
     /** The order of the oldest record without a result; {@link Long#MAX_VALUE} if there is none. */
     long oldest() {
-        Stream<PendingRecord> sent =
-                unanswered.stream().filter(batch -> !batch.hasExpired()).map(batch -> batch.records.get(batch.expired));
-        return Stream.concat(sent, gathering.stream().limit(1))
-                .mapToLong(record -> record.order)
-                .min()
-                .orElse(Long.MAX_VALUE);
+        long oldest = Long.MAX_VALUE;
+        for (PendingRecord record : firstRecords()) {
+            oldest = Math.min(oldest, record.order);
+        }
+        return oldest;
     }
 
-    void add(PendingRecord record) {
+    /** The oldest record without a result of each request, and the oldest unsent one. */
+    private List<PendingRecord> firstRecords() {
+        List<PendingRecord> first = new ArrayList<>();
+        for (PutBatch batch : unanswered) {
+            if (!batch.hasExpired()) {
+                first.add(batch.records.get(batch.expired));
+            }
+        }
+        Optional.ofNullable(stalls.held.isEmpty() ? gathering.peek() : stalls.held.peek()).ifPresent(first::add);
+        return first;
+    }
+
+    private Stream<PutBatch> active() {
+        return unanswered.stream().filter(PutBatch::isActive);
+    }
+
+    /** Returns whether the record begins or fills a request. Any other changes nothing for the sender. */
+    boolean add(PendingRecord record) {
+        boolean wasFull = hasFullRequest();
         record.order = ++newest;
         gathering.add(record);
         gatheringBytes += record.bytes;
         memory += record.memory();
+        return gathering.size() == 1 || hasFullRequest() != wasFull;
     }
 
     /** The next request for the present call, if one may be sent. */
     Optional<PutBatch> next(long now) {
-        long onCall = unanswered.stream().filter(batch -> batch.isOnCall).count();
-        if (onCall >= (hasAnswered ? UNANSWERED_MAX : 1)) {
+        if (answersDue() >= (hasAnswered ? UNANSWERED_MAX : 1)) {
             return Optional.empty();
         }
         Optional<PutBatch> again = unanswered.stream().filter(batch -> !batch.isOnCall).findFirst();
@@ -136,12 +160,17 @@ final class Outbox {
     }
 
     private Optional<PutBatch> gather(long now) {
-        if (!unanswered.isEmpty() && lastNumber - unanswered.peek().number >= LATER_MAX || waitsForMore()) {
+        List<PutBatch> active = active().toList();
+        if (!active.isEmpty() && lastNumber - active.get(0).number >= LATER_MAX || waitsForMore(active)) {
             return Optional.empty();
         }
         List<PendingRecord> records = new ArrayList<>(Math.min(gathering.size(), full.getRecords()));
         long bytes = 0;
         while (!gathering.isEmpty() && records.size() < full.getRecords()) {
+            if (stalls.hold(gathering.peek())) {
+                takeGathered();
+                continue;
+            }
             bytes += gathering.peek().bytes;
             if (isAboveFull(records.size() + 1, bytes) && !records.isEmpty()) {
                 break;
@@ -162,10 +191,14 @@ final class Outbox {
      * Whether the node is busy and the next request is not full. It would wait for its turn at the node, and each
      * request costs the cluster a batch in each of its shards.
      */
-    private boolean waitsForMore() {
-        int sentRecords = unanswered.stream().mapToInt(batch -> batch.records.size()).sum();
-        boolean isBusy = unanswered.size() >= BUSY_REQUESTS && sentRecords >= BUSY_RECORDS;
-        return isBusy && gathering.size() < full.getRecords() && !isAboveFull(gathering.size(), gatheringBytes + 1);
+    private boolean waitsForMore(List<PutBatch> active) {
+        int sentRecords = active.stream().mapToInt(batch -> batch.records.size()).sum();
+        boolean isBusy = active.size() >= BUSY_REQUESTS && sentRecords >= BUSY_RECORDS;
+        return isBusy && !hasFullRequest();
+    }
+
+    private boolean hasFullRequest() {
+        return gathering.size() >= full.getRecords() || isAboveFull(gathering.size(), gatheringBytes + 1);
     }
 
     private boolean isAboveFull(long records, long bytes) {
@@ -176,6 +209,13 @@ final class Outbox {
         PendingRecord record = gathering.remove();
         gatheringBytes -= record.bytes;
         return record;
+    }
+
+    private void putBack(List<PendingRecord> released) {
+        for (int i = released.size() - 1; i >= 0; i--) {
+            gathering.addFirst(released.get(i));
+            gatheringBytes += released.get(i).bytes;
+        }
     }
 
     /** Notes a response of the present call. */
@@ -193,7 +233,8 @@ final class Outbox {
                 batch.isRetry = true;
                 return new Answer(List.of(), Optional.of(refusal));
             }
-            finish(batch, !Errors.isTransient(refusal), now);
+            remove(batch);
+            answered(!Errors.isTransient(refusal), now);
             return new Answer(outcomes(batch, record -> record.failed(refusal)), Optional.empty());
         }
         if (response.getResultsCount() != batch.records.size()) {
@@ -202,7 +243,9 @@ final class Outbox {
                             .formatted(response.getResultsCount(), batch.records.size());
             return new Answer(List.of(), Optional.of(Errors.create("INTERNAL", message, true, requestId)));
         }
-        admission.answered(batch, now);
+        if (batch.isActive()) {
+            admission.answered(batch, now);
+        }
         full = response.hasAdvised() ? response.getAdvised() : USUAL_SIZE;
         boolean canWrite =
                 response.getResultsList().stream()
@@ -210,13 +253,25 @@ final class Outbox {
                                 result ->
                                         !result.hasFailure()
                                                 || !Errors.isTransient(failure(result.getFailure(), false, "")));
-        finish(batch, canWrite, now);
         List<Outcome> outcomes = new ArrayList<>(batch.records.size());
+        List<PendingRecord> pending = new ArrayList<>();
         for (int i = 0; i < batch.records.size(); i++) {
-            if (!batch.records.get(i).hasExpired) {
+            PutResult result = response.getResults(i);
+            if (response.getStalledCount() > 0 && !result.hasFailure() && result.getSequenceNumber().isEmpty()) {
+                pending.add(batch.records.get(i));
+            } else if (!batch.records.get(i).hasExpired) {
                 outcomes.add(outcome(batch, i, response, requestId));
             }
         }
+        if (pending.isEmpty()) {
+            remove(batch);
+        } else {
+            memory -= batch.memory;
+            batch.stall(pending, response.getStalledList());
+            memory += batch.memory;
+            putBack(stalls.update(unanswered));
+        }
+        answered(canWrite, now);
         return new Answer(outcomes, Optional.empty());
     }
 
@@ -273,6 +328,7 @@ final class Outbox {
         }
         // Those of the present call count as unanswered for the node until it answers or the call ends.
         unanswered.stream().filter(batch -> !batch.isOnCall && batch.hasExpired()).toList().forEach(this::remove);
+        putBack(stalls.release(record -> record.deadline - now <= 0));
         while (!gathering.isEmpty() && gathering.peek().deadline - now <= 0) {
             PendingRecord record = takeGathered();
             memory -= record.memory();
@@ -303,11 +359,12 @@ final class Outbox {
             ThalwegException own = Errors.copy(error, isPerhapsApplied);
             outcomes.addAll(outcomes(batch, record -> record.failed(own)));
         }
+        unanswered.clear();
+        putBack(stalls.update(unanswered));
         ThalwegException unsent = Errors.copy(error, false);
         gathering.forEach(record -> outcomes.add(record.failed(unsent)));
         gathering.clear();
         gatheringBytes = 0;
-        unanswered.clear();
         memory = 0;
         return outcomes;
     }
@@ -319,29 +376,28 @@ final class Outbox {
 
     /** When there is something to do without a response or another record. */
     long wakeAt(long now) {
-        Stream<Long> expiries =
-                unanswered.stream()
-                        .filter(batch -> !batch.hasExpired())
-                        .map(batch -> batch.records.get(batch.expired).deadline);
-        Stream<Long> gathered = gathering.stream().limit(1).map(record -> record.deadline);
-        return Stream.of(expiries, gathered, silenceEnds().stream())
-                .flatMap(times -> times)
-                .mapToLong(time -> time - now)
-                .min()
-                .orElse(Duration.ofMinutes(1).toNanos());
+        long left = silenceEnds().map(end -> end - now).orElse(Duration.ofMinutes(1).toNanos());
+        for (PendingRecord record : firstRecords()) {
+            left = Math.min(left, record.deadline - now);
+        }
+        return left;
     }
 
     /** Notes that a call was left because of {@link #isSilent}. */
     void stalled() {
-        admission.stalled(unanswered.stream().mapToLong(batch -> batch.memory).sum());
+        admission.stalled(active().mapToLong(batch -> batch.memory).sum());
     }
 
     private Optional<Long> silenceEnds() {
         return silentSince.filter(since -> isAnswerDue()).map(since -> since + admission.patienceNanos());
     }
 
+    private long answersDue() {
+        return (hasAnswered ? active() : unanswered.stream()).filter(batch -> batch.isOnCall).count();
+    }
+
     private boolean isAnswerDue() {
-        return unanswered.stream().anyMatch(batch -> batch.isOnCall);
+        return answersDue() > 0;
     }
 
     /**
@@ -350,9 +406,8 @@ final class Outbox {
      * @param canWrite whether it shows that the node can write. One that is cut off from the others answers too: it
      *     gives up on each record at its deadline
      */
-    private void finish(PutBatch batch, boolean canWrite, long now) {
+    private void answered(boolean canWrite, long now) {
         hasAnswered = true;
-        remove(batch);
         if (canWrite) {
             silentSince = isAnswerDue() ? Optional.of(now) : Optional.empty();
         }
@@ -361,6 +416,9 @@ final class Outbox {
     private void remove(PutBatch batch) {
         unanswered.remove(batch);
         memory -= batch.memory;
+        if (!batch.isActive()) {
+            putBack(stalls.update(unanswered));
+        }
     }
 
     private static List<Outcome> outcomes(PutBatch batch, Function<PendingRecord, Outcome> outcome) {

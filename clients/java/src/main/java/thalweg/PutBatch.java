@@ -3,14 +3,18 @@ package thalweg;
 import java.time.Duration;
 import java.util.List;
 import thalweg.proto.v1.PutRequest;
+import thalweg.proto.v1.StalledRange;
 
-/** The records of one request. They stay together, also when the request is sent again. */
+/** The records of one request. They stay together until the node reports their results. */
 final class PutBatch {
     private static final long ANSWER_MILLIS_MAX = 500;
 
     final long number;
-    final List<PendingRecord> records;
-    final long memory;
+    List<PendingRecord> records;
+    long memory;
+
+    /** The unavailable shards for which the request waits. */
+    List<StalledRange> stalled = List.of();
 
     /** The time and {@link Admission#delivered} of the latest attempt. */
     long sentAt;
@@ -33,6 +37,19 @@ final class PutBatch {
         this.number = number;
         this.records = records;
         this.memory = records.stream().mapToLong(PendingRecord::memory).sum();
+    }
+
+    /** Keeps only the records that a partial response has left open. */
+    void stall(List<PendingRecord> pending, List<StalledRange> ranges) {
+        records = pending;
+        memory = pending.stream().mapToLong(PendingRecord::memory).sum();
+        expired = (int) pending.stream().filter(record -> record.hasExpired).count();
+        stalled = ranges;
+    }
+
+    /** Whether the request counts towards the limits on requests, which a stalled one does not. */
+    boolean isActive() {
+        return stalled.isEmpty();
     }
 
     boolean hasExpired() {

@@ -42,7 +42,9 @@ final class PutCall extends ClientCall.Listener<PutResponse> {
     }
 
     void start() {
-        call.start(this, new Metadata());
+        Metadata headers = new Metadata();
+        headers.put(Metadata.Key.of("thalweg-partial-responses", Metadata.ASCII_STRING_MARSHALLER), "1");
+        call.start(this, headers);
         call.request(Outbox.UNANSWERED_MAX);
     }
 

@@ -18,6 +18,7 @@ import thalweg.proto.v1.PutRequest;
 import thalweg.proto.v1.PutResponse;
 import thalweg.proto.v1.PutResult;
 import thalweg.proto.v1.PutSize;
+import thalweg.proto.v1.StalledRange;
 
 /** How records become requests. */
 class OutboxTest {
@@ -54,6 +55,28 @@ class OutboxTest {
 
     OutboxTest() {
         outbox.admission.rate = 1 << 30;
+    }
+
+    @Test
+    void aStalledRequestKeepsOnlyItsOpenRecordsAndHoldsBackOnlyTheirRange() {
+        PutRecord stalled = PutRecord.newBuilder().setPartitionKey("k").setExplicitHashKey("0").build();
+        outbox.add(new PendingRecord(stalled, SECOND));
+        add(1, 10, 0);
+        ByteString zero = ByteString.copyFrom(new byte[16]);
+        PutResponse.Builder partial = PutResponse.newBuilder().setNumber(send(0).get(0));
+        partial.addResults(PutResult.newBuilder()).addResults(PutResult.newBuilder().setSequenceNumber("1"));
+        partial.addStalled(StalledRange.newBuilder().setFirst(zero).setLast(zero));
+        assertEquals(1, outbox.answer(partial.build(), "", 0).outcomes().size());
+        for (int i = 0; i < 20; i++) {
+            outbox.add(new PendingRecord(stalled, SECOND));
+            add(1, 10, 0);
+            assertEquals(1, answer(outbox.next(0).orElseThrow()).size());
+        }
+        assertEquals(List.of(21L, 0L), List.of(outbox.count(), outbox.activeMemory()));
+        outbox.onEnd(false);
+        assertEquals(1, answer(outbox.next(0).orElseThrow()).size());
+        assertEquals(20, answer(outbox.next(0).orElseThrow()).size());
+        assertEquals(0, outbox.memory());
     }
 
     @Test

@@ -370,6 +370,7 @@ export interface ReceiveResponse {
   visibilityMs: bigint;
   full: boolean;
   timeLimitMs: bigint;
+  problem: string;
 }
 
 export interface ReceivedRecord {
@@ -5036,7 +5037,7 @@ export const ReceiveRequest: MessageFns<ReceiveRequest> = {
 };
 
 function createBaseReceiveResponse(): ReceiveResponse {
-  return { records: [], visibilityMs: 0n, full: false, timeLimitMs: 0n };
+  return { records: [], visibilityMs: 0n, full: false, timeLimitMs: 0n, problem: "" };
 }
 
 export const ReceiveResponse: MessageFns<ReceiveResponse> = {
@@ -5058,6 +5059,9 @@ export const ReceiveResponse: MessageFns<ReceiveResponse> = {
         throw new globalThis.Error("value provided for field message.timeLimitMs of type uint64 too large");
       }
       writer.uint32(32).uint64(message.timeLimitMs);
+    }
+    if (message.problem !== "") {
+      writer.uint32(42).string(message.problem);
     }
     return writer;
   },
@@ -5107,6 +5111,14 @@ export const ReceiveResponse: MessageFns<ReceiveResponse> = {
             message.timeLimitMs = reader.uint64() as bigint;
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.problem = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5132,6 +5144,7 @@ export const ReceiveResponse: MessageFns<ReceiveResponse> = {
     message.timeLimitMs = (object.timeLimitMs !== undefined && object.timeLimitMs !== null)
       ? BigInt(object.timeLimitMs)
       : 0n;
+    message.problem = object.problem ?? "";
     return message;
   },
 };

@@ -55,6 +55,12 @@ export interface PutResponse {
   keepsHeaders: boolean;
   keepsKafkaFields: boolean;
   heartbeat: Heartbeat | undefined;
+  stalled: StalledRange[];
+}
+
+export interface StalledRange {
+  first: Buffer;
+  last: Buffer;
 }
 
 export interface PutSize {
@@ -401,6 +407,7 @@ function createBasePutResponse(): PutResponse {
     keepsHeaders: false,
     keepsKafkaFields: false,
     heartbeat: undefined,
+    stalled: [],
   };
 }
 
@@ -429,6 +436,9 @@ export const PutResponse: MessageFns<PutResponse> = {
     }
     if (message.heartbeat !== undefined) {
       Heartbeat.encode(message.heartbeat, writer.uint32(58).fork()).join();
+    }
+    for (const v of message.stalled) {
+      StalledRange.encode(v!, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -502,6 +512,14 @@ export const PutResponse: MessageFns<PutResponse> = {
             message.heartbeat = Heartbeat.decode(reader, reader.uint32());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.stalled.push(StalledRange.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -532,6 +550,74 @@ export const PutResponse: MessageFns<PutResponse> = {
     message.heartbeat = (object.heartbeat !== undefined && object.heartbeat !== null)
       ? Heartbeat.fromPartial(object.heartbeat)
       : undefined;
+    message.stalled = object.stalled?.map((e) => StalledRange.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseStalledRange(): StalledRange {
+  return { first: Buffer.alloc(0), last: Buffer.alloc(0) };
+}
+
+export const StalledRange: MessageFns<StalledRange> = {
+  encode(message: StalledRange, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.first.length !== 0) {
+      writer.uint32(10).bytes(message.first);
+    }
+    if (message.last.length !== 0) {
+      writer.uint32(18).bytes(message.last);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StalledRange {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStalledRange();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.first = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.last = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StalledRange>): StalledRange {
+    return StalledRange.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StalledRange>): StalledRange {
+    const message = createBaseStalledRange();
+    message.first = object.first ?? Buffer.alloc(0);
+    message.last = object.last ?? Buffer.alloc(0);
     return message;
   },
 };
