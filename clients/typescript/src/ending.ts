@@ -3,7 +3,7 @@
  *
  * A signal ends a program at once, unless the program listens for it. The listener here replaces this, so it ends the
  * program itself, by the same signal, when the workers have left their groups. If the program has a listener too, the
- * workers stop, and the program decides about its end.
+ * workers stop, and the program decides about its end. The same holds for a worker with `exitOnSignal: false`.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
@@ -18,6 +18,7 @@ const FLUSH_MAX_MS = 8_000;
 const SURVIVAL_MS = 1_000;
 
 export interface RunningWorker {
+  exitOnSignal: boolean;
   stop: () => void;
   /** Resolves when the worker has left its group. */
   leave: () => Promise<void>;
@@ -30,6 +31,8 @@ export interface BusyProducer {
 }
 
 const workers = new Set<RunningWorker>();
+/** The workers that a signal has stopped without ending the program. A second signal ends it. */
+const signalled = new WeakSet<RunningWorker>();
 /** Those with records that have no result. */
 const producers = new Set<BusyProducer>();
 /** Marks the listener: a program may have installed the package twice. */
@@ -78,8 +81,13 @@ function onSignal(signal: NodeJS.Signals): void {
     // Some listeners, such as that of `ts-node-dev`, only end the program if there is no other. They are called next.
     process.removeListener(signal, onSignal);
     setImmediate(() => process.prependListener(signal, onSignal));
-  } else if (ending !== undefined) {
+  } else if (ending !== undefined || [...workers].some((worker) => signalled.has(worker))) {
     endBy(signal);
+  } else if (!OTHER_PURPOSES.has(signal) && [...workers].some((worker) => !worker.exitOnSignal)) {
+    for (const worker of workers) {
+      signalled.add(worker);
+      worker.stop();
+    }
   } else {
     ending = endInOrder(signal);
   }

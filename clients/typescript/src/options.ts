@@ -97,6 +97,7 @@ const OPTIONS = {
     connectTimeoutMs: NUMBER,
     signal: SIGNAL,
     stopOnSignal: BOOLEAN,
+    exitOnSignal: BOOLEAN,
     queue: BOOLEAN,
     visibilityMs: NUMBER,
     maxReceives: NUMBER,

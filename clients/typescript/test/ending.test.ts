@@ -56,6 +56,24 @@ test("a signal ends a program that does not listen for it, after its worker has 
   }
 });
 
+test("with `exitOnSignal: false`, the code after the worker runs, and a second signal ends the program", async (t) => {
+  const { program, output, ended } = run(
+    group.endpoint,
+    `new thalweg.Worker("orders", "billing", { exitOnSignal: false })
+      .runBatches(() => undefined).then(() => setTimeout(() => console.log("cleaned up"), 100));`,
+  );
+  await eventually(() => group.joins.length === 1);
+  program.kill("SIGTERM");
+  assert.deepEqual([await ended, await output, group.left], [[0, null], "cleaned up\n", 1]);
+
+  const hanging = run(
+    (await FakeQueue.start(t, "a")).endpoint,
+    `new thalweg.Worker("orders", "mail", { queue: true, exitOnSignal: false })
+      .run(() => new Promise(() => setInterval(() => process.kill(process.pid, "SIGINT"), 100)));`,
+  );
+  assert.deepEqual(await hanging.ended, [null, "SIGINT"]);
+});
+
 test("a program that listens for a signal keeps it, and its worker leaves the group too", async () => {
   for (const register of ["once", "on"]) {
     const listener = `process.${register}("SIGTERM", () => console.log("listener"));`;

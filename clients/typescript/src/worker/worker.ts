@@ -85,6 +85,11 @@ export interface WorkerOptions {
    */
   stopOnSignal?: boolean | undefined;
   /**
+   * With `false`, the first SIGINT or SIGTERM only stops the workers, so that the code after `await worker.run(…)` runs.
+   * The program then has to close its producers and servers. Default: `true`.
+   */
+  exitOnSignal?: boolean | undefined;
+  /**
    * Whether `group` names a queue, where any worker gets any record. The worker creates it if it is missing. `member`,
    * `maxShards` and `order` have no meaning then. Default: `false`.
    */
@@ -167,6 +172,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
   /** A signal may live as long as the program. Its listener would keep the closed worker in memory. */
   readonly #ignoreSignal: () => void;
   readonly #stopOnSignal: boolean;
+  readonly #exitOnSignal: boolean;
   #ignoreEnd = (): void => undefined;
   /** Resolves when all handlers of `run` have returned, if it works. */
   #handled: Promise<void> | undefined;
@@ -223,6 +229,7 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
     }
     this.#autoAck = options.autoAck ?? true;
     this.#stopOnSignal = options.stopOnSignal ?? true;
+    this.#exitOnSignal = options.exitOnSignal ?? true;
     if (options.signal?.aborted) this.stop();
     const [signal, stop] = [options.signal, (): void => this.stop()];
     signal?.addEventListener("abort", stop, { once: true });
@@ -383,7 +390,11 @@ export class Worker implements AsyncIterable<StreamRecord>, AsyncDisposable {
           ? new Membership({ ...this.#options, lanes })
           : new QueueWork(this.#queueOptions, onArrival);
       if (this.#stopOnSignal) {
-        this.#ignoreEnd = watchWorker({ stop: () => this.stop(), leave: () => this.#leaveWhenHandled() });
+        this.#ignoreEnd = watchWorker({
+          exitOnSignal: this.#exitOnSignal,
+          stop: () => this.stop(),
+          leave: () => this.#leaveWhenHandled(),
+        });
       }
       this.#source.ended.catch((error: unknown) => {
         this.#failure ??= { error };
