@@ -88,8 +88,8 @@ async fn old_footage_between_newer_uploads_is_found_also_after_a_restore() {
     }
     let folder = tempfile::tempdir().unwrap();
     let location = folder.path().to_str().unwrap();
-    dev.ok(&["backup", "create", location, "--timeout", "120s"]);
-    dev.ok(&["backup", "restore", location, "--stream", "door", "--as", "copy", "--timeout", "120s"]);
+    dev.ok(&["backup", "create", location]);
+    dev.ok(&["backup", "restore", location, "--stream", "door", "--as", "copy"]);
     for (stream, from) in [("door", "oldest"), ("copy", "1970-01-02T00:00:00Z")] {
         let clip = format!("video clip {stream} --clock producer --from {from} --for 1m");
         assert_eq!(pictures(&run(dev, &clip, b"", 0, "wrote")), [0, 1, 2]);

@@ -169,7 +169,7 @@ async fn a_backup_starts_over_only_if_a_reader_has_processed_the_deleted_part_of
         let bucket = Bucket::in_memory().await;
         site.write(number..number + 1).await;
         let input = stored().await;
-        let kept = input.last().unwrap();
+        let kept = &input[input.len() - 4];
         save_lease(&input[0]).await;
         let bills = site.count("bills").await;
         let process_and_trim = async {
