@@ -7,6 +7,7 @@ use thalweg_proto::errors::WireError;
 use thalweg_tls::TlsFiles;
 use thalweg_types::StreamName;
 
+use crate::internal::ReadAhead;
 use crate::producer::append::Appenders;
 use crate::random::Random;
 use crate::routing::{Routing, RoutingCache};
@@ -26,6 +27,7 @@ pub struct Client {
     pub(crate) read_trouble: ReadTrouble,
     /// Whether readers prefer a follower in the same zone or process to the leader.
     pub(crate) reads_nearby: bool,
+    pub(crate) read_ahead: ReadAhead,
 }
 
 struct Inner {
@@ -86,7 +88,13 @@ impl Client {
             secure,
             options,
         };
-        Client { inner: Arc::new(inner), request_timeout, read_trouble: ReadTrouble::default(), reads_nearby }
+        Client {
+            inner: Arc::new(inner),
+            request_timeout,
+            read_trouble: ReadTrouble::default(),
+            reads_nearby,
+            read_ahead: ReadAhead::default(),
+        }
     }
 
     /// Another client of the same cluster, which shows other credentials. It shares neither connections nor caches with

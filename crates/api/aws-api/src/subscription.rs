@@ -22,7 +22,7 @@ use futures::stream::BoxStream;
 use thalweg_access::{Flow, Meter};
 use thalweg_aws_protocol::{ApiError, ErrorKind, Format, Struct, Value, codec, event, texts};
 use thalweg_catalog::{Catalog, ConsumerRef, FanOutConsumer, Stream};
-use thalweg_client::internal::PageAtRest;
+use thalweg_client::internal::{PageAtRest, while_delivering};
 use thalweg_client::{ReadPage, Tail, TailError};
 use thalweg_types::ShardId;
 use tokio::sync::{mpsc, watch};
@@ -57,7 +57,7 @@ pub(crate) struct Subscription {
     consumer: FanOutConsumer,
     standing: Registration,
     tail: Tail,
-    /// Holds the consumer's name at the leader, if `tail` reads from a nearby replica.
+    /// Holds the consumer's name at the leader. Below feature level 6, `tail` does that.
     claim: Option<Tail>,
     next: Next,
     pace: Pace,
@@ -216,19 +216,8 @@ impl Subscription {
                     // The consumer subscribes again, at another node.
                     true = long_polls.until_stopped() => None,
                 } {
-                    // If there is no room, the subscription ends, and the consumer subscribes again at
-                    // the same position.
-                    let Some(_room) = memory.reserve(frame.len()).await else { return };
-                    let since = Instant::now();
-                    let mut crowding_out = pin!(memory.crowding_out());
-                    for piece in frame.chunks(PIECE_BYTES) {
-                        // Copy the piece, so that it does not keep the whole frame in memory.
-                        let given = give(&memory, &pieces, Bytes::copy_from_slice(piece), since);
-                        tokio::select! {
-                            biased;
-                            is_taken = given => if !is_taken { return },
-                            () = &mut crowding_out => return,
-                        }
+                    if !while_delivering(&mut self.tail, send(&memory, &pieces, frame)).await {
+                        return;
                     }
                 }
             };
@@ -300,7 +289,7 @@ impl Subscription {
     /// The event for a page once its quotas allow it, or an empty event if one is due before.
     async fn event_when_paid(&mut self, mut page: BoxFuture<'static, PageAtRest>) -> Option<Bytes> {
         let until = (self.pace.told + PAUSED_EVERY).min(self.ends);
-        let paid = tokio::time::timeout_at(until, &mut page).await;
+        let paid = while_delivering(&mut self.tail, tokio::time::timeout_at(until, &mut page)).await;
         match (self.standing.check(), paid) {
             (Err(gone), _) => Some(self.end(&gone)),
             (Ok(()), Ok(page)) => self.event(page).await,
@@ -397,6 +386,24 @@ impl Subscription {
 async fn paid_page(meter: Meter, stream: Arc<Stream>, next: PageAtRest) -> PageAtRest {
     meter.pay(Flow::Read, &stream.name, read::bytes(&next.page.records)).await;
     next
+}
+
+/// Returns whether the whole frame was taken. If not, the subscription ends, and the consumer subscribes again at the same
+/// position.
+async fn send(memory: &EventMemory, pieces: &mpsc::Sender<Bytes>, frame: Bytes) -> bool {
+    let Some(_room) = memory.reserve(frame.len()).await else { return false };
+    let since = Instant::now();
+    let mut crowding_out = pin!(memory.crowding_out());
+    for piece in frame.chunks(PIECE_BYTES) {
+        // Copy the piece, so that it does not keep the whole frame in memory.
+        let given = give(memory, pieces, Bytes::copy_from_slice(piece), since);
+        tokio::select! {
+            biased;
+            is_taken = given => if !is_taken { return false },
+            () = &mut crowding_out => return false,
+        }
+    }
+    true
 }
 
 /// Sends a piece of a frame that has held its memory since `since`. There is no time limit, unless the node is full

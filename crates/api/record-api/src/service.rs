@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::stream::{BoxStream, once, unfold};
 use futures::{Stream, StreamExt};
 use thalweg_catalog::FeatureLevel;
+use thalweg_client::internal::ReadAhead;
 use thalweg_client::{ProduceError, Producers};
 use thalweg_memory::{Reservation, Share, Unsent};
 use thalweg_node_handles::{CallerZone, NodeHandles};
@@ -233,7 +234,8 @@ impl PlainRecordService for PlainRecordApi {
         let meter = Meter::of(request.extensions());
         let has_heartbeats = heartbeats::are_wanted(&request);
         let zone = CallerZone::of(&request);
-        let node = self.0.node.clone();
+        let mut node = self.0.node.clone();
+        ReadAhead::of(&request).apply_to(&mut node.client);
         let mut responses =
             reader::serve(node, permit, meter, buffer_bytes, has_heartbeats, zone, request.into_inner()).await?;
         Ok(Response::new(Box::pin(futures::stream::poll_fn(move |context| responses.poll_recv(context)))))

@@ -6,8 +6,8 @@
 //!           └─ the rest, in proportion to the sizes on the smallest node: storage, and a share for each purpose
 //! ```
 //! Video, tiering, backups and the partition index have no parts of their own, because most nodes use none of them. What they
-//! use is taken from the other shares. Compaction and the decoded batches of topics have no parts either, and their use
-//! shrinks these shares too.
+//! use is taken from the other shares. Compaction, read-ahead and the decoded batches of topics have no parts either, and
+//! their use shrinks these shares too.
 //!
 //! Holds: all parts, these uses and the replicated state together fit into the memory, until the shares have shrunk to their floors.
 
@@ -66,6 +66,8 @@ pub enum Purpose {
     Compaction,
     /// Decoded batches that the readers of different partitions share.
     PartitionBatches,
+    /// Pages that wait for a reader or worker of the client libraries.
+    ReadAhead,
 }
 
 /// The name and the sizes of a share.
@@ -82,7 +84,7 @@ struct Row {
 
 impl Purpose {
     /// All, in the order of their declaration.
-    pub const ALL: [Purpose; 20] = [
+    pub const ALL: [Purpose; 21] = [
         Purpose::Appends,
         Purpose::PlainRecords,
         Purpose::Requests,
@@ -103,6 +105,7 @@ impl Purpose {
         Purpose::PartitionIndex,
         Purpose::Compaction,
         Purpose::PartitionBatches,
+        Purpose::ReadAhead,
     ];
 
     /// Its label in metrics.
@@ -117,7 +120,7 @@ impl Purpose {
 
     /// Whether its use also shrinks the other shares without a part, as replicated state does.
     pub(crate) fn takes_first(self) -> bool {
-        matches!(self, Purpose::Compaction | Purpose::PartitionBatches)
+        matches!(self, Purpose::Compaction | Purpose::PartitionBatches | Purpose::ReadAhead)
     }
 
     fn row(self) -> Row {
@@ -150,6 +153,7 @@ impl Purpose {
             Purpose::PartitionIndex => Row { taken_percent: 1, ..row("partition_index", 0, 0, 64) },
             Purpose::Compaction => Row { taken_percent: 33, ..row("compaction", 0, 0, 1024) },
             Purpose::PartitionBatches => Row { taken_percent: 12, ..row("partition_batches", 0, 0, 1024) },
+            Purpose::ReadAhead => Row { taken_percent: 33, ..row("read_ahead", 0, 0, 4096) },
         }
     }
 }

@@ -1,19 +1,20 @@
 //! Reads one shard for a consumer, to its end or up to an index. The pages go into the common queue.
 //!
 //! Holds: a page waits for buffer space before the next one is requested. Shards take turns to request pages, so the
-//! pages that wait for space do not grow with the number of shards.
+//! pages that wait for space do not grow with the number of shards. In a node, they also have to fit into the
+//! [read-ahead memory](crate::internal::ReadAhead).
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_types::{HashRange, ShardId};
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc};
 
 use super::batches::{Queued, ShardBatch};
 use super::checkpoint::ShardProgress;
 use super::error::ConsumeError;
-use crate::internal::{ClusterSource, Page, Step, Until, while_delivering};
+use crate::internal::{ClusterSource, Page, Reread, Step, Until, while_delivering};
 use crate::shard::read::{Position, ReadPage};
 use crate::shard::tail::window::long_round_trip;
 use crate::shard::tail::{Tail, TailError, TailOptions};
@@ -37,6 +38,8 @@ pub(super) struct ReaderContext {
     pub(super) sender: mpsc::UnboundedSender<Result<Queued, ConsumeError>>,
 }
 
+type KeptSpace = Reread<OwnedSemaphorePermit>;
+
 /// How a reader ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReaderEnd {
@@ -54,15 +57,25 @@ pub(super) async fn follow(
     position: Position,
     has_end: bool,
 ) -> Result<ReaderEnd, ConsumeError> {
-    let mut tail = context.tail(shard, position).beginning_at_home();
-    tail.waits_for_key = !has_end;
+    let tail_from = |position| {
+        let mut tail = context.tail(shard, position).beginning_at_home();
+        tail.waits_for_key = !has_end;
+        tail
+    };
+    let mut tail = tail_from(position);
+    let mut kept = KeptSpace::default();
     loop {
         let (page, _turn) = match tail.is_paging() {
-            true => context.in_turn(tail.next_sized()).await,
-            false => (tail.next_sized().await, None),
+            true => context.in_turn(&mut kept, tail.next_sized()).await,
+            false => (kept.during(tail.next_sized()).await, None),
         };
         match page {
-            Some(Ok((page, bytes))) => while_delivering(&mut tail, context.deliver(page, range, bytes)).await,
+            Some(Ok((page, bytes))) => {
+                if let Some(dropped) = while_delivering(&mut tail, context.deliver(page, range, bytes, &mut kept)).await
+                {
+                    tail = tail_from(dropped);
+                }
+            }
             // The shard has ended, or retention has removed it with its records.
             None | Some(Err(TailError::ShardNotFound { .. })) => return Ok(ReaderEnd::Finished),
             Some(Err(error)) => return Err(error.into()),
@@ -83,14 +96,17 @@ pub(super) async fn read_up_to(
         None => position,
     };
     let mut reader = context.source.reader(shard, position, Until::Index(end));
+    let mut kept = KeptSpace::default();
     loop {
-        let (step, _turn) = context.in_turn(reader.next(context.page_bytes)).await;
+        let (step, _turn) = context.in_turn(&mut kept, reader.next(context.page_bytes)).await;
         let page = match step? {
             Step::Page(page) => page,
             Step::Expired => return Ok(ReaderEnd::Finished),
             _ => return Ok(ReaderEnd::Reached),
         };
-        context.deliver_up_to(page, range, end).await;
+        if let Some(dropped) = context.deliver_up_to(page, range, end, &mut kept).await {
+            reader = context.source.reader(shard, dropped, Until::Index(end));
+        }
     }
 }
 
@@ -112,7 +128,9 @@ async fn stream_up_to(
     {
         page.truncate(Until::Index(end));
         position = Position::Index(page.next_index);
-        context.deliver_up_to(page, range, end).await;
+        if let Some(dropped) = context.deliver_up_to(page, range, end, &mut KeptSpace::default()).await {
+            return dropped;
+        }
     }
     position
 }
@@ -124,16 +142,30 @@ impl ReaderContext {
         Tail::begin(client, routing, shard, position, options)
     }
 
-    async fn deliver_up_to(&self, mut page: ReadPage<UserRecord>, range: HashRange, end: u64) {
+    async fn deliver_up_to(
+        &self,
+        mut page: ReadPage<UserRecord>,
+        range: HashRange,
+        end: u64,
+        kept: &mut KeptSpace,
+    ) -> Option<Position> {
         // The checkpoint stays at the requested end, even if the shard has been closed since.
         if page.end.take().is_some() {
             page.next_index = end;
         }
         let bytes = page.records.iter().map(UserRecord::counted_bytes).sum();
-        self.deliver(page, range, bytes).await;
+        self.deliver(page, range, bytes, kept).await
     }
 
-    async fn in_turn<T>(&self, request: impl Future<Output = T>) -> (T, Option<SemaphorePermit<'_>>) {
+    async fn in_turn<T>(
+        &self,
+        kept: &mut KeptSpace,
+        request: impl Future<Output = T>,
+    ) -> (T, Option<SemaphorePermit<'_>>) {
+        // The holders of the turns may be waiting for this space.
+        if kept.has_space() {
+            return (kept.during(request).await, None);
+        }
         let turn = self.turns.acquire().await.expect("the semaphore is never closed");
         let mut request = pin!(request);
         if let Ok(answer) = tokio::time::timeout(TURN_TIMEOUT, &mut request).await {
@@ -143,19 +175,44 @@ impl ReaderContext {
         (request.await, None)
     }
 
-    /// Queues a page when there is buffer space.
-    async fn deliver(&self, page: ReadPage<UserRecord>, range: HashRange, bytes: usize) {
+    /// Queues a page when there is buffer space. If the page was dropped during the wait, returns where it began.
+    async fn deliver(
+        &self,
+        page: ReadPage<UserRecord>,
+        range: HashRange,
+        bytes: usize,
+        kept: &mut KeptSpace,
+    ) -> Option<Position> {
         let ended = page.end.is_some();
         if page.records.is_empty() && !ended {
-            return;
+            return None;
         }
+        let memory_bytes = bytes + size_of_val(page.records.as_slice());
+        let room = kept.take();
+        let room = match (room, page.records.first().map(|first| first.sequence_number)) {
+            (Some(room), _) => room,
+            (None, None) => self.space(bytes).await,
+            (None, Some(first)) => {
+                let Some(room) = self.source.client.read_ahead.unless_full(memory_bytes, self.space(bytes)).await
+                else {
+                    drop(page);
+                    // New records may fill the page up.
+                    kept.keep(self.space(bytes.max(self.page_bytes as usize)).await);
+                    return Some(Position::Index(first.raft_index()));
+                };
+                room
+            }
+        };
         let progress = if ended { ShardProgress::Finished } else { ShardProgress::ReadTo(page.next_index) };
         let ReadPage { shard, records, millis_behind_latest, shard_created, .. } = page;
         let batch = ShardBatch { shard, records, millis_behind_latest, progress };
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).clamp(1, self.room_bytes);
-        let room = self.room.clone().acquire_many_owned(bytes).await;
-        let room = room.expect("the semaphore is never closed");
         // The receiver is gone if the consumer was dropped. The coordinator then ends this task.
         let _ = self.sender.send(Ok(Queued { batch, range, shard_created, _room: room }));
+        None
+    }
+
+    async fn space(&self, bytes: usize) -> OwnedSemaphorePermit {
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).clamp(1, self.room_bytes);
+        self.room.clone().acquire_many_owned(bytes).await.expect("the semaphore is never closed")
     }
 }

@@ -23,11 +23,6 @@ pub fn with_nearby_reads(client: &Client, reads_nearby: bool) -> Client {
     client
 }
 
-/// Whether the readers of this client prefer a nearby follower.
-pub fn reads_nearby(client: &Client) -> bool {
-    client.reads_nearby
-}
-
 impl Routing {
     /// The address of the follower that `client` should read from, if any.
     pub(crate) fn nearby_follower(&self, client: &Client, shard: ShardId) -> Option<String> {

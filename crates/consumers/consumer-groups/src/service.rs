@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::Stream;
 use thalweg_catalog::{CatalogOperation, FeatureLevel, GroupStart, HandledRecords, Refusal, is_job_group};
+use thalweg_client::internal::ReadAhead;
 use thalweg_node_handles::CallerZone;
 use thalweg_node_handles::catalog_with;
 use thalweg_proto::convert::stream_name;
@@ -237,6 +238,7 @@ impl GroupService for ConsumerGroupApi {
             permit,
             Meter::of(request.extensions()),
             CallerZone::of(&request),
+            ReadAhead::of(&request),
             request.into_inner(),
         );
         let responses = futures::stream::poll_fn(move |context| responses.poll_recv(context));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use thalweg_access::{Flow, Throttle};
 use thalweg_aws_protocol::{ApiError, ErrorKind, Struct, texts};
 use thalweg_catalog::{FanOutConsumer, FeatureLevel, Shard, Stream};
-use thalweg_client::internal::{PageAtRest, failing_without_key, omitting_records, reads_nearby};
+use thalweg_client::internal::{PageAtRest, failing_without_key, omitting_records};
 use thalweg_client::{Position, Subscriber, Tail, TailError, TailOptions};
 use tokio::time::Instant;
 
@@ -47,13 +47,14 @@ pub(crate) async fn handle(gateway: &Gateway, call: &Call, input: Struct) -> Res
     let (incarnation, subscriber) = (Some(stream.id), Some(subscriber));
     let mut options = TailOptions { incarnation, subscriber, max_bytes, heartbeats: true };
     let open = |options| gateway.client().tail(&stream.name, shard.id, position, options);
-    let is_nearby = reads_nearby(gateway.client()) && gateway.catalog().feature_level() >= FeatureLevel::ZONE_READS;
-    let mut claim = is_nearby.then(|| omitting_records(open(options.clone())));
+    // A tail without the name can use any replica, and can close instead of reading ahead for a slow consumer.
+    let has_claim = gateway.catalog().feature_level() >= FeatureLevel::ZONE_READS;
+    let mut claim = has_claim.then(|| omitting_records(open(options.clone())));
     if let Some(claim) = &mut claim {
         accepted(call, &stream, shard, &consumer, claim).await?;
         options.subscriber = None;
     }
-    let mut tail = failing_without_key(open(options));
+    let mut tail = failing_without_key(open(options)).beginning_at_home();
     let first = accepted(call, &stream, shard, &consumer, &mut tail).await?;
     meter.admit(Flow::Read, &stream.name, read::bytes(&first.page.records)).map_err(over_quota)?;
     let subscription = Subscription::begin(gateway.clone(), &stream, shard.id, consumer, tail, first, Instant::now());

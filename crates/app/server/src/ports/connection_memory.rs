@@ -21,7 +21,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use thalweg_access::TenantConnection;
-use thalweg_memory::{Budget, Reservation, Share};
+use thalweg_memory::{Budget, Purpose, Reservation, Share};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -45,6 +45,7 @@ pub(crate) struct ConnectionMemory {
     pool: Share,
     limit_bytes: usize,
     grpc_answers: Share,
+    read_ahead: Share,
     open: Mutex<BTreeMap<u64, Weak<Connection>>>,
     /// Held while victims are selected, so that two tasks do not close connections for the same excess.
     evicting: Mutex<()>,
@@ -103,6 +104,7 @@ impl ConnectionMemory {
             pool: memory.pool("connections", limit_bytes),
             limit_bytes,
             grpc_answers: memory.pool("grpc_answers", memory_bytes / 8),
+            read_ahead: memory.share(Purpose::ReadAhead).clone(),
             open: Mutex::default(),
             evicting: Mutex::default(),
             ticks: AtomicU64::default(),

@@ -1,12 +1,14 @@
 //! Sends the records of a lease to its client: one by one, or in their record batches if the client opens those.
 //!
-//! Holds: what is sent and not acknowledged fits into the client's [room](super::credit), in either form.
+//! Holds: what is sent and not acknowledged fits into the client's [room](super::credit), in either form. A page
+//! that [cannot wait in memory](ReadAhead) is read again, and none of its records is sent or charged twice.
 
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::time::Duration;
 
-use thalweg_client::internal::{limit_paging, while_delivering};
+use futures::future::maybe_done;
+use thalweg_client::internal::{ReadAhead, Reread, limit_paging, while_delivering};
 use thalweg_client::{HashRange, Position, ReadPage, TailError, TailOptions, UnopenedBatch, UserRecord};
 use thalweg_proto::attributes;
 use thalweg_proto::v1::work_response::What;
@@ -18,7 +20,7 @@ use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
 use super::lease::Lease;
-use super::progress::{Delivery, Form};
+use super::progress::{Delivery, Form, Place};
 
 /// Bytes of the records in one message. Most gRPC clients accept 4 MiB. A larger record comes alone.
 const BATCH_BYTES: u32 = 1024 * 1024;
@@ -31,6 +33,28 @@ const FLUSH_AFTER: Duration = Duration::from_millis(10);
 
 /// A record and what the client gets of it.
 type Prepared = (Delivery, Option<WorkRecord>);
+
+/// What a lease remembers of a page that it has dropped.
+#[derive(Default)]
+struct Dropped<'l> {
+    /// The credit that was borrowed for the page, and the turn to read it.
+    reread: Reread<(Option<SemaphorePermit<'l>>, SemaphorePermit<'l>)>,
+    /// The last of its records that was delivered.
+    delivered: Option<Place>,
+    /// What the quota has already counted.
+    paid_bytes: usize,
+}
+
+/// One attempt to deliver the records of a page.
+#[derive(Default)]
+struct Attempt<'l> {
+    /// Records up to this one are skipped.
+    delivered: Option<Place>,
+    /// Credit for the first message.
+    borrowed: Option<SemaphorePermit<'l>>,
+    /// The size of the record that waits for credit, if it is known.
+    awaited_bytes: u32,
+}
 
 /// What waits for room at the client.
 trait Waiting {
@@ -74,12 +98,17 @@ impl Lease {
                 && (self.whole_records || !summary.may_have_packed)
                 && opened_bytes(summary) <= self.message_bytes_max()
         };
-        while let Some(page) = tail.next_unopened_with_headers(may_stay).await {
+        let mut dropped = Dropped::default();
+        loop {
+            let is_reread = dropped.reread.has_space() || dropped.delivered.is_some();
+            let read = tail.next_unopened_with_headers(|summary: &BatchSummary| !is_reread && may_stay(summary));
+            let Some(page) = dropped.reread.during(read).await else { break };
             let (page, unopened) = match page {
                 Ok(page) => page,
                 // A new lease would deliver the records before the damage again, and meet it too.
                 Err(error @ TailError::Damaged { .. }) => {
                     tracing::warn!(group = self.image.group.name, %error, "damaged data blocks a consumer group");
+                    drop(dropped.reread.take());
                     tokio::time::sleep(DAMAGE_PAUSE).await;
                     tail = tail_from(position);
                     continue;
@@ -88,10 +117,12 @@ impl Lease {
                 // count as finished: the catalog shows which is the case.
                 Err(error) => return error.to_string(),
             };
-            position = Position::Index(page.next_index);
+            let next = Position::Index(page.next_index);
             limit_paging(&mut tail, page_bytes());
-            if let Err(error) = while_delivering(&mut tail, self.deliver_page(page, unopened, filter.as_ref())).await {
-                return error.to_string();
+            match while_delivering(&mut tail, self.deliver_page(page, unopened, filter.as_ref(), &mut dropped)).await {
+                Ok(true) => position = next,
+                Ok(false) => tail = tail_from(position),
+                Err(error) => return error.to_string(),
             }
             if self.progress.lock().stopped().is_some() {
                 break;
@@ -100,41 +131,97 @@ impl Lease {
         std::future::pending().await
     }
 
-    /// Returns when the next page may be read.
-    async fn deliver_page(
-        &self,
+    /// Returns when the next page may be read, or `false` when this one has to be read again.
+    async fn deliver_page<'l>(
+        &'l self,
         page: ReadPage<UserRecord>,
         unopened: Vec<UnopenedBatch>,
         filter: Option<&Filter>,
-    ) -> Result<(), BatchError> {
-        self.progress.lock().page_lag_ms = page.millis_behind_latest;
-        if page.records.is_empty() && unopened.is_empty() && page.end.is_none() {
-            return Ok(());
+        dropped: &mut Dropped<'l>,
+    ) -> Result<bool, BatchError> {
+        let ReadPage { records, millis_behind_latest, end, .. } = page;
+        self.progress.lock().page_lag_ms = millis_behind_latest;
+        if records.is_empty() && unopened.is_empty() && end.is_none() {
+            return Ok(true);
         }
-        self.meter.pay(Flow::Read, &self.image.stream.name, counted_bytes(&page.records, &unopened)).await;
-        self.deliver(page.records, filter, page.millis_behind_latest).await;
-        self.deliver_unopened(unopened.into(), page.millis_behind_latest).await?;
+        let counted = counted_bytes(&records, &unopened);
+        let unpaid = counted.saturating_sub(dropped.paid_bytes);
+        let mut paying = pin!(maybe_done(self.meter.pay(Flow::Read, &self.image.stream.name, unpaid)));
+        let bytes = memory_bytes(&records, &unopened);
+        let last = records.last().map(|record| record.sequence_number);
+        let newest_before = self.progress.lock().newest;
+        // Otherwise every lease could add a page to the outbox of a stalled connection.
+        let awaits_outbox = bytes > ReadAhead::FREE_BYTES && !dropped.reread.has_space();
+        let borrowed = dropped.reread.take().and_then(|(borrowed, _)| borrowed);
+        let mut attempt = Attempt { delivered: dropped.delivered, borrowed, awaited_bytes: 0 };
+        let delivery = async {
+            paying.as_mut().await;
+            if awaits_outbox {
+                self.outbox.drained().await;
+            }
+            self.deliver(records, filter, millis_behind_latest, &mut attempt).await;
+            self.deliver_unopened(unopened.into(), millis_behind_latest).await
+        };
+        let outcome = self.outbox.read_ahead.unless_full(bytes, delivery).await;
+        drop(attempt.borrowed);
+        if outcome.transpose()?.is_none() {
+            paying.await;
+            dropped.paid_bytes += unpaid;
+            let newest = self.progress.lock().newest;
+            dropped.delivered = newest.filter(|_| newest != newest_before).or(dropped.delivered);
+            let borrowed = self.credit_to_reread(attempt.awaited_bytes, bytes).await;
+            dropped.reread.keep((borrowed, self.outbox.turn_to_reread().await));
+            return Ok(false);
+        }
+        // A page that is read again may be shorter than it was.
+        dropped.paid_bytes = dropped.paid_bytes.saturating_sub(counted);
+        dropped.delivered.take_if(|(number, _)| Some(*number) <= last);
         if self.progress.lock().stopped().is_some() {
-            return Ok(());
+            return Ok(true);
         }
-        if page.end.is_some() {
+        if end.is_some() {
             self.flush(true);
             self.progress.lock().end_of_shard();
             self.changed.notify_one();
         }
         self.outbox.drained().await;
-        Ok(())
+        Ok(true)
+    }
+
+    /// Waits for enough credit to be worth a read: that for a whole message or, if the common credit is stalled, half of the
+    /// shard's own. Returns what was borrowed.
+    async fn credit_to_reread(&self, first_bytes: u32, page_bytes: usize) -> Option<SemaphorePermit<'_>> {
+        let room = &self.outbox.room;
+        let wanted = first_bytes.max(page_bytes.min(self.message_bytes_max() as usize) as u32);
+        let least = || first_bytes.max(wanted.min(room.share_bytes() as u32 / 2)).max(1);
+        match room.unless_stalled(least(), room.borrow(wanted)).await {
+            Some(borrowed) => borrowed.ok(),
+            None => self.room_for(least, wanted).await?.0,
+        }
     }
 
     /// Sends records as soon as the client has room for them.
-    async fn deliver(&self, records: Vec<UserRecord>, filter: Option<&Filter>, millis_behind_latest: u64) {
+    async fn deliver<'l>(
+        &'l self,
+        records: Vec<UserRecord>,
+        filter: Option<&Filter>,
+        millis_behind_latest: u64,
+        attempt: &mut Attempt<'l>,
+    ) {
         let range = self.image.stream.visible_shard(self.shard).map_or(HashRange::FULL, |shard| shard.range);
         let newest = records.last().map_or(0, |record| record.arrived.0);
         let mut prepared = Vec::with_capacity(records.len());
         records.into_iter().for_each(|record| self.prepare(record, &range, filter, &mut prepared));
         let mut waiting = VecDeque::from(prepared);
-        while !waiting.is_empty() {
-            let Some((borrowed, bytes)) = self.next_room(&waiting).await else { return };
+        while waiting.pop_front_if(|(delivery, _)| Some(delivery.place) <= attempt.delivered).is_some() {}
+        while let Some(first) = waiting.front() {
+            attempt.awaited_bytes = first.bytes();
+            let kept = attempt.borrowed.take().and_then(|mut borrowed| {
+                let bytes = bytes_within(&waiting, self.message_bytes_max().min(borrowed.num_permits() as u32));
+                Some((Some(borrowed.split(bytes.min(self.outbox.room.common_bytes()) as usize)?), bytes))
+            });
+            let room = if kept.is_some() { kept } else { self.next_room(&waiting).await };
+            let Some((borrowed, bytes)) = room else { return };
             let count = count_within(&waiting, bytes);
             let (deliveries, records): (Vec<_>, Vec<_>) = waiting.drain(..count).unzip();
             let begins_unsent = records.first().is_some_and(Option::is_none);
@@ -168,7 +255,7 @@ impl Lease {
                 // Single records fit into the share of their shard even if another shard keeps all common room.
                 while let Some(batch) = waiting.pop_front() {
                     let behind = millis_behind_latest + millis_until(newest, batch.arrived.0, &waiting);
-                    self.deliver(batch.open_with_headers()?, None, behind).await;
+                    self.deliver(batch.open_with_headers()?, None, behind, &mut Attempt::default()).await;
                 }
                 break;
             };
@@ -219,10 +306,13 @@ impl Lease {
     /// Waits until the client has room for the next batch. Returns what was borrowed for it, and the bytes that it may
     /// have; `None` if the lease was stopped.
     async fn next_room(&self, waiting: &VecDeque<impl Waiting>) -> Option<(Option<SemaphorePermit<'_>>, u32)> {
-        let room = &self.outbox.room;
         let first = waiting.front().map_or(0, Waiting::bytes);
-        let count = count_within(waiting, self.message_bytes_max());
-        let wanted = waiting.iter().take(count).map(Waiting::bytes).sum();
+        self.room_for(|| first, bytes_within(waiting, self.message_bytes_max())).await
+    }
+
+    /// The same for `wanted` bytes of the common room, or at `least` so many of the shard's own.
+    async fn room_for(&self, least: impl Fn() -> u32, wanted: u32) -> Option<(Option<SemaphorePermit<'_>>, u32)> {
+        let room = &self.outbox.room;
         let mut flushing = pin!(async {
             tokio::time::sleep(FLUSH_AFTER).await;
             self.flush(false);
@@ -239,8 +329,9 @@ impl Lease {
                 }
                 let left = room.share_bytes().saturating_sub(progress.own_bytes());
                 // A record that is larger than the share needs common room.
-                if left >= first as usize {
-                    return Some((None, u32::try_from(left).unwrap_or(u32::MAX).min(BATCH_BYTES).max(first)));
+                let least = least();
+                if left >= least as usize {
+                    return Some((None, u32::try_from(left).unwrap_or(u32::MAX).min(BATCH_BYTES).max(least)));
                 }
             }
             tokio::select! {
@@ -296,6 +387,12 @@ fn counted_bytes(records: &[UserRecord], unopened: &[UnopenedBatch]) -> usize {
     records.iter().map(UserRecord::counted_bytes).chain(unopened).sum()
 }
 
+/// The memory of a page, whose batches may have to be opened while it waits.
+fn memory_bytes(records: &[UserRecord], unopened: &[UnopenedBatch]) -> usize {
+    let count = records.len() + unopened.iter().map(|batch| batch.summary.record_count as usize).sum::<usize>();
+    counted_bytes(records, unopened) + count * size_of::<Prepared>()
+}
+
 /// The room that the records of a batch take.
 fn opened_bytes(summary: &BatchSummary) -> u32 {
     let bytes = summary.uncompressed_len + summary.record_count as usize * UserRecord::OVERHEAD_BYTES;
@@ -315,4 +412,9 @@ fn count_within(waiting: &VecDeque<impl Waiting>, bytes_max: u32) -> usize {
         bytes <= bytes_max
     });
     fits.count().max(1)
+}
+
+/// The bytes of those.
+fn bytes_within(waiting: &VecDeque<impl Waiting>, bytes_max: u32) -> u32 {
+    waiting.iter().take(count_within(waiting, bytes_max)).map(Waiting::bytes).sum()
 }

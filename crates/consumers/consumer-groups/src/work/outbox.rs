@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use thalweg_client::internal::ReadAhead;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::work_response::What;
 use thalweg_proto::v1::{Heartbeat, WorkResponse};
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc};
 use tonic::Status;
 
 use super::credit::Credit;
@@ -18,6 +19,8 @@ const MESSAGES_MAX: usize = 16 * 1024;
 const BACKLOG_MAX: usize = 8;
 /// Higher, so that a client on a slow network also learns its lag and problems.
 const HEARTBEAT_BACKLOG_MAX: usize = 256;
+/// Dropped pages that are read again at the same time.
+const REREADS_MAX: usize = 4;
 
 /// The end of an outbox from which the connection takes the messages.
 pub(crate) struct Responses {
@@ -43,6 +46,9 @@ pub(crate) struct Outbox {
     drained: Arc<Notify>,
     /// For records that may be delivered before the client acknowledges others.
     pub(super) room: Credit,
+    /// For the pages that wait for credit or for the connection.
+    pub(super) read_ahead: ReadAhead,
+    rereads: Arc<Semaphore>,
 }
 
 impl Outbox {
@@ -51,7 +57,14 @@ impl Outbox {
         let (sender, receiver) = mpsc::channel(MESSAGES_MAX);
         let responses = Responses { receiver, drained: Arc::default() };
         (
-            Outbox { sender, overflow: Arc::default(), drained: responses.drained.clone(), room: Credit::new(0) },
+            Outbox {
+                sender,
+                overflow: Arc::default(),
+                drained: responses.drained.clone(),
+                room: Credit::new(0),
+                read_ahead: ReadAhead::default(),
+                rereads: Arc::new(Semaphore::new(REREADS_MAX)),
+            },
             responses,
         )
     }
@@ -65,6 +78,13 @@ impl Outbox {
             }
             drained.await;
         }
+    }
+
+    /// As [`Self::drained`], but admits only a few leases at a time.
+    pub(super) async fn turn_to_reread(&self) -> SemaphorePermit<'_> {
+        let turn = self.rereads.acquire().await.expect("the semaphore is never closed");
+        self.drained().await;
+        turn
     }
 
     /// Sets how many bytes of records may be unacknowledged. Earlier clones of the outbox are not affected.

@@ -101,7 +101,7 @@ pub(super) struct Progress {
     unacked_bytes: usize,
     /// Those of them that take room which all shards of the call share.
     borrowed_bytes: usize,
-    newest: Option<Place>,
+    pub(super) newest: Option<Place>,
     done: Option<SequenceNumber>,
     acknowledged: u64,
     /// That count when it was last seen to have risen, and the time.

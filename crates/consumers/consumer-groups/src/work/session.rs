@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use thalweg_client::internal::{CallsEnd, KeyProblem, META_PLANNED, Outages, read_troubles, summarize};
+use thalweg_client::internal::{CallsEnd, KeyProblem, META_PLANNED, Outages, ReadAhead, read_troubles, summarize};
 use thalweg_client::{CallError, Client};
 use thalweg_node_handles::CallerZone;
 use thalweg_proto::convert::stream_name;
@@ -67,9 +67,11 @@ pub(crate) fn serve(
     permit: CallerPermit,
     meter: Meter,
     zone: CallerZone,
+    read_ahead: ReadAhead,
     requests: Streaming<WorkRequest>,
 ) -> Responses {
-    let (outbox, responses) = Outbox::new();
+    let (mut outbox, responses) = Outbox::new();
+    outbox.read_ahead = read_ahead;
     tokio::spawn(async move {
         if let Err(error) = join(context, permit, meter, zone, requests, outbox.clone()).await {
             outbox.fail(error).await;

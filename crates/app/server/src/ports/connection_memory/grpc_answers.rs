@@ -12,6 +12,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::Request;
 use axum::response::Response;
+use thalweg_client::internal::ReadAhead;
 use thalweg_memory::{Reservation, Share, Unsent};
 use thalweg_proto::errors::{Reason, WireError};
 use tokio::time::{Instant, sleep, timeout};
@@ -28,7 +29,7 @@ const STALL_WHILE_WANTED: Duration = Duration::from_secs(5);
 const STALL_WHILE_EXCEEDED: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The method whose service reads ahead without a reservation. Each of its unsent bytes stands for several in the node.
+/// The method whose service fills a buffer without a reservation. Each of its unsent bytes stands for several in the node.
 const FOLLOW: &str = "/thalweg.v1.PlainRecordService/Follow";
 const FOLLOW_WEIGHT: usize = 4;
 const FOLLOW_READ_AHEAD_BYTES: usize = 3 * 1024 * 1024;
@@ -48,6 +49,8 @@ pub(crate) async fn serve(services: Router, mut request: Request, tenant: Option
         return Status::from(refusal).into_http();
     }
     request.extensions_mut().insert(unsent.clone());
+    let pages = connection.node.read_ahead.for_tenant_of(unsent.share());
+    request.extensions_mut().insert(ReadAhead::new(move |bytes| pages.try_reserve(bytes)));
     let Ok(response) = services.oneshot(request).await;
     hold_until_sent(response, move |bytes| {
         let read_ahead = if reads_ahead { (FOLLOW_WEIGHT * bytes).min(FOLLOW_READ_AHEAD_BYTES) } else { 0 };
