@@ -65,6 +65,21 @@ def test_partitions_without_a_commit_count_in_full(cluster):
     eventually(lambda: describe(topic, "billing")["records_behind"] == 0)
 
 
+def test_records_below_a_commit_beyond_the_end_are_no_lag_after_a_split_and_a_merge(cluster):
+    topic = Topic(cluster, partitions=2).create(shards=1)
+    fill(topic, 10)
+    commit(topic, "ahead", {0: 100, 1: 17})
+    topic.scale(2)
+    fill(topic, 5)
+    eventually(lambda: positions(describe(topic, "ahead")) == [(100, 15, 0), (17, 15, 0)])
+    eventually(lambda: cluster.run("group", "ls", topic.name)[0]["health"]["millis_behind"] == 0)
+    topic.scale(1)
+    fill(topic, 5)
+    eventually(lambda: positions(describe(topic, "ahead")) == [(100, 20, 0), (17, 20, 3)])
+    commit(topic, "ahead", {0: 2})
+    assert positions(describe(topic, "ahead")) == [(2, 20, 18), (17, 20, 3)]
+
+
 def test_a_partition_has_one_row_across_a_split_and_names_its_member(cluster):
     topic, group = Topic(cluster, partitions=2).create(shards=1), "eu/orders:billing 2"
     fill(topic, 10)

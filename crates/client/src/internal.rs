@@ -30,7 +30,7 @@ pub use at_rest::{EncryptedBatches, EncryptionNotice, PageAtRest, WrittenAtRest,
 pub use calls_end::CallsEnd;
 pub use cluster_source::ClusterSource;
 pub use cluster_view::ClusterView;
-pub use commit_search::{CommitSearch, PartitionStart, position_of};
+pub use commit_search::{CommitSearch, PartitionStart, find_commits, position_of};
 pub use home_port::HomePort;
 pub(crate) use key_problem::KeySearch;
 pub use key_problem::{KeyProblem, failing_without_key};

@@ -3,16 +3,12 @@
 //! Holds: before the release, the shard has a copy of every commit that Kafka's groups made in an ancestor, and the native
 //! readers have handled the ancestors' records.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
-
 use thalweg_catalog::{CatalogOperation, ConsumerGroup};
-use thalweg_client::internal::{CommitSearch, PartitionStart};
+use thalweg_client::internal::find_commits;
 use thalweg_client::sizes::LossSubject;
-use thalweg_proto::convert::to_shard_ref;
-use thalweg_proto::v1::{GroupRef, ListCommitsRequest, OffsetCommit};
+use thalweg_proto::v1::OffsetCommit;
 use thalweg_shard::cursor::Commit;
-use thalweg_types::{ShardId, UnixMillis};
+use thalweg_types::UnixMillis;
 
 use crate::error::{CALL_TIMEOUT, CompactionError, in_time};
 use crate::turn::{LedShard, Outcome};
@@ -70,39 +66,11 @@ impl LedShard {
     }
 
     async fn copy_commits(&self, group: &ConsumerGroup) -> Result<(), CompactionError> {
-        let own = self.log.spec().topic.as_ref().map(|topic| Vec::from_iter(topic.own.clone()));
-        let (own, partitions) = own.zip(self.stream.settings.partitions).ok_or(CompactionError::Overtaken)?;
-        let mut stored = BTreeMap::new();
-        let mut commits = BTreeMap::new();
-        for partition in own {
-            let mut search = CommitSearch::default();
-            let mut found = None;
-            let shards = Vec::from_iter(self.stream.shards_of_partition(partition));
-            for shard in shards {
-                if let Entry::Vacant(unknown) = stored.entry(shard.id) {
-                    unknown.insert(self.commits_in(shard.id, group).await?);
-                }
-                let commit = stored[&shard.id].get(&u32::from(partition)).cloned();
-                found = search.visit(PartitionStart::of(shard, partitions, partition), commit);
-                if found.is_some() {
-                    break;
-                }
-            }
-            if let Some(OffsetCommit { offset, metadata, .. }) = found.or(search.oldest_marker()) {
-                commits.insert(partition, Commit { offset, metadata });
-            }
-        }
-        in_time(self.replica.adopt_commits(group, commits)).await
-    }
-
-    async fn commits_in(
-        &self,
-        shard: ShardId,
-        group: &ConsumerGroup,
-    ) -> Result<BTreeMap<u32, OffsetCommit>, CompactionError> {
         let calls = self.compaction.node.client.partitions(&self.stream.name, CALL_TIMEOUT);
-        let group = Some(GroupRef { group: group.name.clone(), generation: group.generation_in(shard) });
-        let request = ListCommitsRequest { shard: Some(to_shard_ref(self.stream.id, shard)), group };
-        Ok(in_time(calls.commits(request)).await?.into_iter().map(|commit| (commit.partition, commit)).collect())
+        let found = in_time(find_commits(&calls, &self.stream, group, self.log.spec().shard)).await?.into_iter();
+        let commits = found
+            .map(|(partition, OffsetCommit { offset, metadata, .. })| (partition, Commit { offset, metadata }))
+            .collect();
+        in_time(self.replica.adopt_commits(group, commits)).await
     }
 }

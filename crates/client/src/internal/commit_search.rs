@@ -6,9 +6,49 @@
 //!
 //! Holds: without such a loss, the result is an offset that a client has committed. After one, the result skips no record.
 
-use thalweg_catalog::Shard;
-use thalweg_proto::v1::OffsetCommit;
-use thalweg_types::{Partition, Partitions};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use thalweg_catalog::{ConsumerGroup, Shard, Stream};
+use thalweg_proto::convert::to_shard_ref;
+use thalweg_proto::v1::{GroupRef, ListCommitsRequest, OffsetCommit};
+use thalweg_types::{Partition, Partitions, ShardId};
+
+use crate::CallError;
+use crate::partitions::PartitionCalls;
+
+/// The commits of a group in the partitions of a shard, from that shard and its ancestors.
+pub async fn find_commits(
+    calls: &PartitionCalls,
+    stream: &Stream,
+    group: &ConsumerGroup,
+    newest: ShardId,
+) -> Result<BTreeMap<Partition, OffsetCommit>, CallError> {
+    let mut commits = BTreeMap::new();
+    let own = stream.shards.get(newest).and_then(|shard| stream.partitions_of(shard));
+    let Some((own, partitions)) = own.zip(stream.settings.partitions) else { return Ok(commits) };
+    let mut stored = BTreeMap::new();
+    for partition in own {
+        let mut search = CommitSearch::default();
+        let mut found = None;
+        let shards = Vec::from_iter(stream.shards_of_partition(partition).skip_while(|shard| shard.id != newest));
+        for shard in shards {
+            if let Entry::Vacant(unknown) = stored.entry(shard.id) {
+                let group = Some(GroupRef { group: group.name.clone(), generation: group.generation_in(shard.id) });
+                let request = ListCommitsRequest { shard: Some(to_shard_ref(stream.id, shard.id)), group };
+                let listed = calls.commits(request).await?;
+                unknown.insert(BTreeMap::from_iter(listed.into_iter().map(|commit| (commit.partition, commit))));
+            }
+            let commit = stored[&shard.id].get(&u32::from(partition)).cloned();
+            found = search.visit(PartitionStart::of(shard, partitions, partition), commit);
+            if found.is_some() {
+                break;
+            }
+        }
+        commits.extend(found.or(search.oldest_marker()).map(|commit| (partition, commit)));
+    }
+    Ok(commits)
+}
 
 /// `None` for a negative offset.
 pub fn position_of(commit: &OffsetCommit) -> Option<u64> {

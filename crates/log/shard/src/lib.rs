@@ -46,4 +46,5 @@ pub use service::{
 pub use size::gate::{SizeGate, SizeGrant, SizeGrants};
 pub use size::{Amount, ShardBytes};
 pub use state::{Base, Bases, ClosedBase};
+pub use topic::inherited::FindCommits;
 pub use topic::starts::StartOffsets;

@@ -22,6 +22,7 @@ pub(crate) mod cache;
 pub(crate) mod commits;
 pub(crate) mod ends;
 pub(crate) mod index;
+pub(crate) mod inherited;
 pub(crate) mod read;
 pub(crate) mod readers;
 pub(crate) mod removed;

@@ -6,13 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_access::Access;
+use thalweg_client::Client;
+use thalweg_client::internal::find_commits;
 use thalweg_consumer_groups::KafkaCoordinator;
 use thalweg_controller::{ClusterImage, Problems, Topic};
 use thalweg_kafka::{ClusterView, FetchCompression, Kafka, KafkaMember, KafkaParts, NodeAddresses, TopicDefaults};
 use thalweg_node_handles::NodeHandles;
 use thalweg_proto::peer::TenantProblem;
 use thalweg_proto::v1::{GroupMember, MemberState, RefusedCommits};
-use thalweg_shard::partition_service;
+use thalweg_shard::{FindCommits, partition_service};
 use thalweg_types::{GroupId, NodeId, StreamName};
 use tokio::sync::watch;
 
@@ -22,10 +24,14 @@ use crate::health::isolation::Isolation;
 use crate::metrics::calls::CallMetrics;
 use crate::ports::grpc::ImageDirectory;
 
+const COMMITS_TIMEOUT: Duration = Duration::from_secs(5);
 const MISSING_TOPICS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A node whose front is switched off still leads shards of topics.
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
+    if parts.http.is_some() {
+        parts.core.host().find_commits_with(commit_finder(parts.calling.client.clone()));
+    }
     let directory = Arc::new(ImageDirectory { image: parts.core.image() });
     let front = Front::default().service(partition_service(parts.core.host().clone(), directory));
     let Some(kafka) = &parts.kafka else { return front };
@@ -36,6 +42,13 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
             .task(report_missing_topics(kafka.clone(), parts.core.controller().problems())),
         None => front,
     }
+}
+
+fn commit_finder(client: Client) -> FindCommits {
+    Box::new(move |stream, group, shard| {
+        let calls = client.partitions(&stream.name, COMMITS_TIMEOUT);
+        Box::pin(async move { find_commits(&calls, &stream, &group, shard).await.ok() })
+    })
 }
 
 /// They are warnings, because a consumer that waits for a topic sends the same requests as a producer.

@@ -60,6 +60,7 @@ pub(crate) struct NodeLimits {
     catalog: parking_lot::Mutex<Option<Arc<Catalog>>>,
     pub(crate) cold: OnceLock<Arc<dyn ColdRecords>>,
     pub(crate) ancestors: Ancestors,
+    pub(crate) find_commits: OnceLock<crate::FindCommits>,
     pub(crate) batches: BatchCache,
 }
 
@@ -80,6 +81,7 @@ impl NodeLimits {
             catalog: Default::default(),
             cold: OnceLock::new(),
             ancestors: Ancestors::new(),
+            find_commits: OnceLock::new(),
         })
     }
 

@@ -70,7 +70,7 @@ impl Commits {
         self.by_partition.iter()
     }
 
-    pub(super) fn insert(&mut self, partition: Partition, commit: Commit) {
+    pub(crate) fn insert(&mut self, partition: Partition, commit: Commit) {
         self.metadata_bytes += commit.metadata.len();
         let replaced = Arc::make_mut(&mut self.by_partition).insert(partition, commit);
         self.metadata_bytes -= replaced.map_or(0, |replaced| replaced.metadata.len());

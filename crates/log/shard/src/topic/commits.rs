@@ -110,7 +110,8 @@ impl Replica {
             return Ok(Unread::default());
         }
         self.with_topic(move |view| async move {
-            self.glance(!view.extent.cold().is_empty(), view.unread(&self.commits(reader), start)).await
+            let commits = view.effective_commits(reader).await;
+            self.glance(!view.extent.cold().is_empty(), view.unread(&commits, start)).await
         })
         .await
     }
@@ -122,7 +123,8 @@ impl Replica {
         }
         let (view, shard) = (self.topic().await?, self.spec().shard);
         let start = CursorStart { after: group.starts_after(shard), since: group.unread_since() };
-        let positions = view.positions(&self.commits(&ReaderKey::of(group, shard)), start).await?;
+        let commits = view.effective_commits(&ReaderKey::of(group, shard)).await;
+        let positions = view.positions(&commits, start).await?;
         if view.between(&positions, view.end_offsets()) == 0 {
             return Ok(0);
         }
@@ -136,6 +138,11 @@ impl TopicView<'_> {
         self.ends.iter().map(|end| end.offset).collect()
     }
 
+    /// No record that was appended to this shard has a lower offset.
+    pub(super) fn first_own_offset(&self, partition: Partition) -> u64 {
+        self.shard.inherited_offset(partition).max(self.shard.offset_floor(partition))
+    }
+
     /// How many records all partitions have between two offsets of each.
     fn between(&self, from: &[u64], to: Vec<u64>) -> u64 {
         let ranges = self.shard.own.clone().zip(from).zip(to);
@@ -145,7 +152,7 @@ impl TopicView<'_> {
     /// The same for one partition. Offsets of the parents, and those below the floor, have no record here, except in
     /// a base. The count for a base is an upper bound.
     fn records_between(&self, partition: Partition, from: u64, to: u64) -> u64 {
-        let first = self.shard.inherited_offset(partition).max(self.shard.offset_floor(partition)).max(from);
+        let first = self.first_own_offset(partition).max(from);
         match self.base() {
             Some(base) => base.records_between(partition, from, to) + to.saturating_sub(first.max(base.end(partition))),
             None => to.saturating_sub(first),

@@ -10,6 +10,7 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 use super::base::Summaries;
 use super::cache::LogId;
 use super::index::PartitionIndex;
+use super::inherited::InheritedCommits;
 use super::seek::Probes;
 use super::waiters::Waiters;
 
@@ -20,6 +21,7 @@ pub(crate) struct TopicReaders {
     pub(crate) probes: Probes,
     pub(crate) summaries: Summaries,
     pub(super) waiters: Waiters,
+    pub(super) inherited: Mutex<InheritedCommits>,
     /// Assigned by the first reader.
     pub(super) log: Mutex<Option<LogId>>,
     /// The scans that are running, by the log index near which they begin.
