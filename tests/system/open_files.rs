@@ -83,21 +83,23 @@ async fn idle_connections_do_not_stop_a_node_that_may_open_few_files() {
     eventually("a new client is served", Duration::from_secs(30), served).await.unwrap();
 }
 
-/// Idle clients of one node, and the files that it may open.
-const IDLE_CLIENTS: usize = 1_000;
 const FILES_OF_A_NODE: u64 = 1_024;
+/// More than the half that clients may use, and less than the five eighths for calls of other nodes.
+const FILES_IN_USE: usize = 560;
 /// More than a node needs to find the leaders of all shards.
 const PUT_TIMEOUT_MS: u32 = 60_000;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_full_of_idle_clients_still_takes_the_records_that_arrive_at_others() {
+async fn a_node_without_files_for_clients_still_takes_the_records_that_arrive_at_others() {
     let options = ClusterOptions::new(env!("CARGO_BIN_EXE_test-node"));
     let mut cluster =
         TestCluster::start(ClusterOptions { open_files_max: Some(FILES_OF_A_NODE), ..options }).await.unwrap();
     cluster.create_stream(&"orders".parse().unwrap(), 6).await.unwrap();
     let (full, other) = (cluster.nodes()[0].public_address(), cluster.nodes()[1].public_address());
-    let (clients, refused) = connect_idly(&full, REQUEST, IDLE_CLIENTS).await;
-    assert!(refused > IDLE_CLIENTS / 4, "{refused} of {} are closed", clients.len());
+    // The node would close idle clients to admit new ones, but it closes no connection of the peer port.
+    let node = &cluster.nodes()[0];
+    let files = std::fs::read_dir(format!("/proc/{}/fd", node.process_id().unwrap())).unwrap().count();
+    let (idle, _) = connect_idly(&node.peer_address(), GRPC, FILES_IN_USE - files).await;
     // Node 2 passes them on to the leaders, and has not called node 1 before.
     let mut node = PlainRecordServiceClient::connect(format!("http://{other}")).await.unwrap();
     let record = |key| PutRecord { partition_key: format!("key-{key}"), data: "text".into(), ..PutRecord::default() };
@@ -118,5 +120,5 @@ async fn a_node_full_of_idle_clients_still_takes_the_records_that_arrive_at_othe
     );
     let refusal = claiming.put(PutRequest::default()).await.unwrap_err();
     assert_eq!(refusal.code(), tonic::Code::Unavailable, "{refusal}");
-    drop(clients);
+    drop(idle);
 }

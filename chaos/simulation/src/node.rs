@@ -139,7 +139,7 @@ fn open_access(core: &Core) -> Arc<Access> {
 async fn serve_kafka(kafka: Arc<Kafka>, connections: impl Stream<Item = io::Result<Accepted>>) {
     let peer = Peer { ip: Ipv4Addr::LOCALHOST.into(), secure: false };
     let accepted = connections.filter_map(async |connection| connection.ok());
-    let serve = |connection| kafka.clone().serve(connection, peer, Listener::Public, None, pending());
+    let serve = |connection| kafka.clone().serve(connection, None, peer, Listener::Public, None, pending());
     accepted.for_each_concurrent(None, serve).await;
 }
 

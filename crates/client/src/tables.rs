@@ -38,6 +38,8 @@ use queue::WriteQueue;
 pub struct Tables {
     leader: Arc<Leader>,
     queue: Arc<WriteQueue>,
+    /// See [`crate::internal::charging_tables_to`].
+    pub(crate) creator: Option<String>,
 }
 
 /// Why an operation on lease tables has no answer.
@@ -69,7 +71,7 @@ impl TableError {
 impl Client {
     /// The lease tables of the Kinesis Client Library.
     pub fn tables(&self) -> Tables {
-        Tables { leader: Arc::new(Leader::new(self.clone())), queue: Arc::default() }
+        Tables { leader: Arc::new(Leader::new(self.clone())), queue: Arc::default(), creator: None }
     }
 }
 
@@ -155,7 +157,8 @@ impl Tables {
 
     async fn change(&self, call: TableCall) -> Result<TableAnswer, CallError> {
         let change = |shard, line| {
-            let request = WriteTablesRequest { shard: Some(shard), calls: vec![call.clone()] };
+            let request =
+                WriteTablesRequest { shard: Some(shard), calls: vec![call.clone()], creator: self.creator.clone() };
             async move { stub::tables(line).change_tables(request).await }
         };
         let patient = (call.operation == Operation::LoadTable.name()).then(|| self.leader.patient());

@@ -20,6 +20,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use thalweg_catalog::FeatureLevel;
+use thalweg_client::internal::charging_tables_to;
 use thalweg_client::tables::{Operation, Refusal, Request, limits};
 
 use crate::call::{Call, RegionScope};
@@ -86,6 +87,7 @@ impl Api for TableApi<'_> {
         let answers = gateway.answers(call);
         let calls = call.share_of(&gateway.config().memory.pool("table_calls", CALLS_MAX));
         let _slot = calls.reserve(1).await;
+        let tables = charging_tables_to(gateway.tables(), call.caller().map(|caller| caller.key.clone()));
         let call = TableCall { gateway, region: &call.region, caller: call.caller() };
         call.authorize(operation, &request).await?;
         call.check_policy(&request)?;
@@ -96,7 +98,7 @@ impl Api for TableApi<'_> {
             Operation::Scan | Operation::Query => Some(answers.room(PAGE).await?),
             _ => None,
         };
-        let outcome = gateway.tables().call_checked(operation, body, &request).await;
+        let outcome = tables.call_checked(operation, body, &request).await;
         if operation.changes_table() {
             gateway.table_policies().forget();
         }

@@ -19,7 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, ConsumerGroupHeartbeatResponse, DescribeConfigsRequest};
 use kafka_protocol::protocol::StrBytes;
-use thalweg_access::{Meter, Peer, cut_for_log, tenant_name};
+use thalweg_access::{Meter, Peer, TenantConnection, cut_for_log, tenant_name};
 use thalweg_catalog::{Catalog, Stream};
 use thalweg_memory::Reservation;
 use thalweg_node_handles::catalog_with;
@@ -76,6 +76,8 @@ pub(crate) struct Session {
     pub(crate) pause: Option<Pause>,
     pub(crate) held: Held,
     slot: Slot,
+    /// Its entry among the open files of the port.
+    file: Option<Arc<dyn TenantConnection>>,
     /// Whether its tenant is an access key rather than an address; `None` while it counts as new.
     has_key: Option<bool>,
     /// The memory of `producers` and `fetcher`.
@@ -113,6 +115,7 @@ impl Kafka {
     pub async fn serve(
         self: Arc<Self>,
         io: impl AsyncRead + AsyncWrite + Unpin,
+        file: Option<Arc<dyn TenantConnection>>,
         peer: Peer,
         listener: Listener,
         lacking: Option<&'static str>,
@@ -123,6 +126,7 @@ impl Kafka {
         let sent_away = self.clone().until_sent_away();
         let mut session = Session {
             slot: self.connections.new.occupy(&shares.tenant, displaced.clone()),
+            file,
             has_key: None,
             positions: shares.positions.empty(),
             shares,
@@ -259,6 +263,7 @@ impl Session {
         self.meter = self.front.parts.access.meter(key);
         self.shares = self.front.shares.for_tenant(&tenant);
         self.slot = self.front.connections.established.occupy(&tenant, self.slot.displaced.clone());
+        self.file.iter().for_each(|file| file.assign_to(&tenant));
         self.positions = self.shares.positions.empty();
         self.has_key = has_key;
         frames.share = self.shares.requests.clone();

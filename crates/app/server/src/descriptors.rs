@@ -10,7 +10,8 @@
 //!   ├─ log and record store ───────────────────────┤
 //! ```
 //! The kernel gives a new descriptor the lowest free number. If the number of a new connection is beyond
-//! its part, all lower descriptors are in use, and the connection is closed at once.
+//! its part, all lower descriptors are in use, and the connection is closed at once. Before clients get that far,
+//! their port is [running short](Port::running_short), and the tenant with the most connections loses some.
 //!
 //! Nodes call each other on the public port, for the records that clients send to the wrong node. When clients have used
 //! up their part, the port passes further connections on to the [`reserve`](Port::with_reserve), which serves
@@ -28,7 +29,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Mutex as AsyncMutex, mpsc};
+use tokio::sync::{Mutex as AsyncMutex, Notify, mpsc};
 use tokio::time::Instant;
 
 use crate::ports::public::Connections;
@@ -44,6 +45,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Number of clients' connections from which on the public port only takes those of nodes. It is below the number at
 /// which the port closes all further ones.
 const CLIENTS_MAX: usize = 16_000;
+/// With this number, the port is running short. Neither HTTP nor Kafka clients alone can reach it.
+const CLIENTS_SHORT: usize = 15_500;
 /// Connections that wait to be taken over by the reserve. It takes them at once, so more are not worth keeping.
 const RESERVE_QUEUE: usize = 64;
 
@@ -77,6 +80,11 @@ fn raised(limit: Rlimit) -> Option<Rlimit> {
 
 fn open_files_max() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+/// The most connections of clients, if the node had no other open file.
+pub(crate) fn clients_max() -> usize {
+    DescriptorShare::Clients.end(open_files_max()).min(CLIENTS_MAX as u64) as usize
 }
 
 /// Number of connections in the share of [`DescriptorShare::NodeCalls`] that may be open before a node has shown its
@@ -138,6 +146,7 @@ pub(crate) struct Port {
     source: Source,
     share: DescriptorShare,
     refusals: Refusals,
+    short: Notify,
 }
 
 /// Where the connections of a port come from.
@@ -160,7 +169,7 @@ struct Reserve {
 
 impl Port {
     pub(crate) fn new(listener: TcpListener, share: DescriptorShare, refusals: Refusals) -> Port {
-        Port { source: Source::Listener { listener, reserve: None }, share, refusals }
+        Port { source: Source::Listener { listener, reserve: None }, share, refusals, short: Notify::new() }
     }
 
     /// Passes the connections that are beyond the share of this port, or beyond the number of `clients`, on to a second
@@ -168,7 +177,7 @@ impl Port {
     pub(crate) fn with_reserve(self, clients: Connections) -> (Port, Port) {
         let (connections, passed) = mpsc::channel(RESERVE_QUEUE);
         let (share, refusals) = (DescriptorShare::NodeCalls, self.refusals.clone());
-        let reserved = Port { source: Source::Passed(AsyncMutex::new(passed)), share, refusals };
+        let reserved = Port { source: Source::Passed(AsyncMutex::new(passed)), share, refusals, short: Notify::new() };
         let source = match self.source {
             Source::Listener { listener, .. } => {
                 Source::Listener { listener, reserve: Some(Reserve { clients, connections }) }
@@ -198,7 +207,13 @@ impl Port {
                     continue;
                 }
             };
-            let is_beyond = socket.as_raw_fd() as u64 >= self.share.end(open_files_max());
+            let descriptor = socket.as_raw_fd() as u64;
+            let end = self.share.end(open_files_max());
+            let is_short = descriptor >= end / 8 * 7 || reserve.is_some_and(|it| it.clients.open() >= CLIENTS_SHORT);
+            if is_short && self.share == DescriptorShare::Clients {
+                self.short.notify_one();
+            }
+            let is_beyond = descriptor >= end;
             match reserve {
                 Some(reserve) if is_beyond || reserve.clients.open() >= CLIENTS_MAX => {
                     if reserve.connections.try_send((socket, from)).is_err() {
@@ -212,6 +227,11 @@ impl Port {
                 _ => return (socket, from),
             }
         }
+    }
+
+    /// Resolves when a client has connected while seven eighths of the clients' descriptors were in use.
+    pub(crate) async fn running_short(&self) {
+        self.short.notified().await;
     }
 
     /// The accepted connections, with `TCP_NODELAY` set.

@@ -447,6 +447,9 @@ pub enum Command {
         stream: StreamName,
         /// Its name.
         group: String,
+        /// The access key or role that is charged for it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        creator: Option<String>,
         /// The proposer's clock.
         now: UnixMillis,
     },

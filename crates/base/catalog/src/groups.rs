@@ -55,6 +55,9 @@ pub struct ConsumerGroup {
     /// Whether its members are Kafka's clients. It has an offset for each partition then, and no cursors.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_kafka: bool,
+    /// For a Kafka group, the access key or role whose commit has created it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub creator: Option<String>,
 }
 
 /// Where a consumer group starts in one shard, in place of its common start.
@@ -146,6 +149,7 @@ impl ConsumerGroup {
             filter: None,
             job: None,
             is_kafka: false,
+            creator: None,
         }
     }
 

@@ -73,7 +73,9 @@ pub use events::{
     Event, EventKind, EventLog, EventPage, Incident, IncidentKind, LossCause, Proposed, StreamNote, UnhandledRecords,
 };
 pub use findings::{FieldSightings, Finding, Findings};
-pub use groups::kafka::{KAFKA_GROUPS_MAX, check_kafka_group_name, is_job_group, kafka_group_level};
+pub use groups::kafka::{
+    KAFKA_GROUPS_MAX, KAFKA_GROUPS_PER_KEY_MAX, check_kafka_group_name, is_job_group, kafka_group_level,
+};
 pub use groups::{ConsumerGroup, GroupBacklog, GroupShardStart, GroupStart, GroupTrouble, HandledRecords};
 pub use invariants::Broken;
 pub use jobs::{

@@ -106,7 +106,12 @@ pub enum CatalogOperation {
         filter: Option<String>,
     },
     /// Creates a consumer group for Kafka's clients, unless it exists.
-    CreateKafkaGroup { stream: StreamName, group: String },
+    CreateKafkaGroup {
+        stream: StreamName,
+        group: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        creator: Option<String>,
+    },
     /// Moves a consumer group to another position.
     SeekGroup {
         stream: StreamName,
@@ -360,7 +365,10 @@ impl CatalogOperation {
                 Command::CreateGroup { stream, group, start, handled, filter, now }
             }
             CatalogOperation::ReleaseAncestors { stream, id, shard } => Command::ReleaseAncestors { stream, id, shard },
-            CatalogOperation::CreateKafkaGroup { stream, group } => Command::CreateKafkaGroup { stream, group, now },
+            CatalogOperation::CreateKafkaGroup { stream, group, creator } => {
+                let creator = creator.filter(|_| catalog.feature_level() >= crate::FeatureLevel::CREATORS);
+                Command::CreateKafkaGroup { stream, group, creator, now }
+            }
             CatalogOperation::SeekGroup { stream, group, start, handled } => {
                 Command::SeekGroup { stream, group, start, handled, now }
             }

@@ -52,3 +52,8 @@ pub(crate) const TAG_OVERHEAD_BYTES: usize = 16;
 pub const RECORDED_BYTES_MAX: usize = MIB;
 /// Most writes that share an entry of the log.
 pub const WRITES_PER_ENTRY_MAX: usize = 128;
+
+/// The part of a limit on all tables that the tables of one access key can use: seven eighths, as in a node's pools.
+pub const fn per_key(limit: usize) -> usize {
+    limit * 7 / 8
+}

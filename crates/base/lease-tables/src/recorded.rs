@@ -26,6 +26,9 @@ pub(crate) struct Recorded {
     /// Set by the leader, from feature level 6 on. Descriptions and saved tables omit it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) activity: Option<Activity>,
+    /// The access key or role that is charged for the table. It is set and omitted like `activity`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) creator: Option<String>,
 }
 
 /// The capacities of a table or of its index.
@@ -71,6 +74,7 @@ pub(crate) enum Setting {
     /// `None` removes the tag.
     Tag(String, Option<String>),
     Activity(Activity),
+    Creator(String),
 }
 
 impl Units {
@@ -117,6 +121,7 @@ impl Recorded {
                 Setting::Tag(key, Some(value)) => drop(self.tags.insert(key, value)),
                 Setting::Tag(key, None) => drop(self.tags.remove(&key)),
                 Setting::Activity(activity) => self.activity = Some(activity),
+                Setting::Creator(key) => self.creator = Some(key),
             }
         }
         if self.tags.len() > TAGS_MAX {

@@ -254,6 +254,13 @@ impl Change {
 }
 
 impl Write {
+    /// If this creates a table, charges the table to an access key. A replica below feature level 6 cannot read the result.
+    pub fn set_creator(&mut self, key: &str) {
+        if let Command::Create { settings, .. } = &mut self.0 {
+            settings.push(Setting::Creator(key.to_owned()));
+        }
+    }
+
     /// Whether a condition has `CONTAINS` or `NOT_CONTAINS`, which a replica below feature level 4 cannot read.
     pub fn uses_contains(&self) -> bool {
         let writes = match &self.0 {

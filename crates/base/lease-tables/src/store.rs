@@ -20,7 +20,7 @@ use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 use thalweg_types::UnixMillis;
 
-use crate::limits::{RECORDED_BYTES_MAX, TABLE_BYTES_MAX, TABLES_MAX, TOTAL_BYTES_MAX};
+use crate::limits::{RECORDED_BYTES_MAX, TABLE_BYTES_MAX, TABLES_MAX, TOTAL_BYTES_MAX, per_key};
 use crate::recorded::Setting;
 use crate::request::Command;
 use crate::{Index, Refusal, RefusalKind, Write};
@@ -126,6 +126,7 @@ impl Tables {
         if let Some(old) = old.filter(|_| settings.is_empty()) {
             table.recorded = old.recorded.clone();
         }
+        Arc::make_mut(&mut table.recorded).creator = old.and_then(|old| old.recorded.creator.clone());
         let bytes = self.bytes - old.map_or(0, Table::bytes) + table.bytes();
         check_room(name, table.bytes(), bytes, |limit| limit)?;
         let answer = describe::changed(name, self.put(name, table, settings)?, "ACTIVE");
@@ -144,8 +145,32 @@ impl Tables {
             );
             return Err(Refusal::new(RefusalKind::LimitExceeded, text));
         }
+        self.check_share(name, &table, TABLES_MAX, "tables", |_, _| 1)?;
+        self.check_share(name, &table, RECORDED_BYTES_MAX, "bytes of tags", |_, table| table.recorded.text_bytes())?;
         self.tables.insert(name.to_owned(), table);
         self.table(name)
+    }
+
+    /// Refuses to store `table` under `name` if the tables of its creator would exceed their share of `limit`.
+    fn check_share(
+        &self,
+        name: &str,
+        table: &Table,
+        limit: usize,
+        unit: &str,
+        size: impl Fn(&str, &Table) -> usize,
+    ) -> Result<(), Refusal> {
+        let Some(key) = &table.recorded.creator else { return Ok(()) };
+        let others =
+            self.tables.iter().filter(|(other, it)| *other != name && it.recorded.creator.as_ref() == Some(key));
+        let share = per_key(limit);
+        if others.map(|(other, it)| size(other, it)).sum::<usize>() + size(name, table) <= share {
+            return Ok(());
+        }
+        let text = format!(
+            "Access key {key} would exceed its maximum of {share} {unit}; delete unused tables that it has created"
+        );
+        Err(Refusal::new(RefusalKind::LimitExceeded, text))
     }
 
     fn altered(

@@ -336,6 +336,7 @@ pub fn group(message: v1::Group) -> ConsumerGroup {
         filter: Some(message.filter).filter(|filter| !filter.is_empty()),
         job: None,
         is_kafka: message.is_kafka,
+        creator: None,
     }
 }
 

@@ -68,7 +68,7 @@ impl WriteQueue {
             let Some(oldest) = batch.first() else { return };
             let calls: Vec<TableCall> = batch.iter().map(|write| write.call.clone()).collect();
             let send = |shard, line| {
-                let request = WriteTablesRequest { shard: Some(shard), calls: calls.clone() };
+                let request = WriteTablesRequest { shard: Some(shard), calls: calls.clone(), creator: None };
                 async move { stub::tables(line).write_tables(request).await }
             };
             let outcome = leader.ask(Idempotency::NotIdempotent, oldest.queued_at, send).await;

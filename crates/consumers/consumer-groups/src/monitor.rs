@@ -227,6 +227,7 @@ mod tests {
             filter: None,
             job: None,
             is_kafka: false,
+            creator: None,
         };
         let name = ConsumerGroupName { stream, group: created.name.clone() };
         let moved = created.moved_to((start, &HandledRecords::new()), 9, UnixMillis(300));

@@ -93,7 +93,9 @@ impl Session {
         if !topic.stream.groups.contains_key(name) {
             self.permit(Code::GroupDenied, &[&["CreateGroup"]], Some(&stream))?;
             self.check_level(name).await?;
-            let creation = CatalogOperation::CreateKafkaGroup { stream: stream.clone(), group: name.to_owned() };
+            let creator = self.caller().ok().flatten().map(|caller| caller.key.clone());
+            let creation =
+                CatalogOperation::CreateKafkaGroup { stream: stream.clone(), group: name.to_owned(), creator };
             self.audited(&stream, async { Ok((node.change)(creation).await?) }).await?;
             let has_it =
                 |catalog: &Catalog| catalog.stream(&stream).is_some_and(|stream| stream.groups.contains_key(name));

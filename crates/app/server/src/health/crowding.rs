@@ -16,6 +16,8 @@ use thalweg_shard::ShardHost;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::ports::connection_memory::OPEN_FILES;
+
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// A tenant is reported after so many samples in which it was held back.
 const SAMPLES_MIN: u32 = 3;
@@ -104,9 +106,10 @@ fn pool_problem(tenant: &str, pool: &str, is_warning: bool) -> TenantProblem {
         true => "so its own requests wait. That is normal for a bulk load; otherwise check",
         false => "and requests are refused or other clients are delayed. Check",
     };
+    let more = if pool == OPEN_FILES { "open files (`LimitNOFILE`)" } else { "memory (`memory_bytes`)" };
     let text = format!(
         "has used up its fair share of the pool `{pool}`, {effect} whether its clients are stalled or too many, or give \
-         the node more memory (`memory_bytes`)"
+         the node more {more}"
     );
     TenantProblem { tenant: tenant.to_owned(), text, is_warning }
 }

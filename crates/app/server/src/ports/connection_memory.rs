@@ -5,9 +5,10 @@
 //! ```
 //! A connection cannot wait for this memory, because its client decides what arrives. Refusing new connections would let
 //! one client lock all others out. So the node accepts every connection, and closes the ones that [`victims`] selects.
+//! The same rule divides the open files, of which every connection uses one.
 //!
 //! Holds: the counted memory exceeds its limit only until the call that added to it returns. The connections of other
-//! nodes are not counted, and the Kafka front counts its own.
+//! nodes are not counted, and the Kafka front counts its own memory.
 
 pub(crate) mod bodies;
 pub(crate) mod grpc_answers;
@@ -25,9 +26,12 @@ use thalweg_memory::{Budget, Purpose, Reservation, Share};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::descriptors;
 use crate::ports::grpc::{CONNECTION_WINDOW_BYTES, FRAME_BYTES};
 use victims::Candidate;
 
+/// The name of the pool that counts connections.
+pub(crate) const OPEN_FILES: &str = "open_files";
 const KIB: usize = 1024;
 /// The task and the buffers of an idle connection.
 const CONNECTION_BYTES: usize = 32 * KIB;
@@ -44,6 +48,7 @@ const BUFFER_BYTES_MAX: usize = 408 * KIB;
 pub(crate) struct ConnectionMemory {
     pool: Share,
     limit_bytes: usize,
+    files: Share,
     grpc_answers: Share,
     read_ahead: Share,
     open: Mutex<BTreeMap<u64, Weak<Connection>>>,
@@ -66,6 +71,7 @@ pub(crate) struct Connection {
 struct State {
     /// `None` once the connection is released.
     reserved: Option<Reservation>,
+    file: Option<Reservation>,
     tenant: Arc<str>,
     is_authenticated: bool,
     /// The tick of its last request, or of its opening.
@@ -103,6 +109,7 @@ impl ConnectionMemory {
         Arc::new(ConnectionMemory {
             pool: memory.pool("connections", limit_bytes),
             limit_bytes,
+            files: memory.pool(OPEN_FILES, descriptors::clients_max()),
             grpc_answers: memory.pool("grpc_answers", memory_bytes / 8),
             read_ahead: memory.share(Purpose::ReadAhead).clone(),
             open: Mutex::default(),
@@ -127,7 +134,9 @@ impl ConnectionMemory {
         let id = self.tick();
         let tenant: Arc<str> = ip.to_canonical().to_string().into();
         let reserved = Some(self.pool.for_tenant(&tenant).empty());
-        let state = Mutex::new(State { reserved, tenant, used_at: id, ..State::default() });
+        let mut file = self.files.for_tenant(&tenant).empty();
+        file.resize(1);
+        let state = Mutex::new(State { reserved, file: Some(file), tenant, used_at: id, ..State::default() });
         let connection = Arc::new(Connection { node: self.clone(), id, evicted: CancellationToken::new(), state });
         self.open.lock().insert(id, Arc::downgrade(&connection));
         connection.change(|_| ());
@@ -144,13 +153,27 @@ impl ConnectionMemory {
 
     fn evict_excess(&self) {
         let _evicting = self.evicting.lock();
-        if self.pool.used_bytes() <= self.limit_bytes {
-            return;
+        if self.pool.used_bytes() > self.limit_bytes {
+            self.evict_from(&self.pool, self.limit_bytes, |state| state.reserved.as_ref());
         }
+    }
+
+    /// Closes a sixteenth of the connections, unless they are too few to have caused a lack of descriptors. Returns how
+    /// many will close.
+    pub(crate) fn free_descriptors(&self) -> usize {
+        let _evicting = self.evicting.lock();
+        let open = self.files.used_bytes();
+        if open < self.files.limit_bytes() / 4 {
+            return 0;
+        }
+        self.evict_from(&self.files, open, |state| state.file.as_ref())
+    }
+
+    fn evict_from(&self, pool: &Share, limit: usize, held: fn(&State) -> Option<&Reservation>) -> usize {
         let candidates = self.connections().into_iter().filter_map(|connection| {
             let state = connection.state.lock();
             Some(Candidate {
-                bytes: state.reserved.as_ref()?.bytes(),
+                bytes: held(&state)?.bytes(),
                 tenant: state.tenant.clone(),
                 is_authenticated: state.is_authenticated,
                 is_idle: state.charged_bytes == 0,
@@ -158,10 +181,12 @@ impl ConnectionMemory {
                 connection: connection.clone(),
             })
         });
-        for victim in victims::select(candidates.collect(), self.limit_bytes) {
-            self.pool.for_tenant(&victim.tenant).note_held_back();
+        let victims = victims::select(candidates.collect(), limit);
+        for victim in &victims {
+            pool.for_tenant(&victim.tenant).note_held_back();
             victim.connection.evict();
         }
+        victims.len()
     }
 }
 
@@ -173,6 +198,12 @@ impl Connection {
 
     /// Stops counting the connection for good.
     pub(crate) fn release(&self) {
+        self.release_memory();
+        self.state.lock().file = None;
+    }
+
+    /// From now on, the connection counts only as an open file.
+    pub(crate) fn release_memory(&self) {
         self.state.lock().reserved = None;
     }
 
@@ -217,11 +248,13 @@ impl TenantConnection for Connection {
         state.is_authenticated = true;
         if *state.tenant != *tenant {
             state.tenant = tenant.into();
-            state.reserved = state.reserved.take().map(|before| {
-                let mut moved = self.node.pool.for_tenant(tenant).empty();
+            let moved = |before: Reservation| {
+                let mut moved = before.share().for_tenant(tenant).empty();
                 moved.merge(before);
                 moved
-            });
+            };
+            state.reserved = state.reserved.take().map(moved);
+            state.file = state.file.take().map(moved);
         }
     }
 

@@ -48,6 +48,8 @@ use crate::tls::{Lacking, TLS_HANDSHAKE, Tls};
 
 /// Maximum number of open connections.
 const CONNECTIONS_MAX: usize = 16_384;
+/// How long the port waits for evicted connections to close. Some of them may belong to another port.
+const CLOSING_TIMEOUT: Duration = Duration::from_millis(20);
 /// The most that a client can make the node buffer during a TLS handshake.
 const HANDSHAKE_BYTES: usize = 64 * 1024;
 /// Timeout for the first byte, for the TLS handshake, and for the bytes that distinguish HTTP/1.1 from HTTP/2.
@@ -136,8 +138,18 @@ pub(crate) async fn serve(
                 let memory = room.memory.clone();
                 connections.spawn(serving.clone().connection(socket, permit, memory, stop_connections.clone()));
             }
+            () = port.running_short() => {
+                // Until the descriptors are free, each further connection would close more of the others.
+                let closing = room.memory.free_descriptors();
+                let closed = async {
+                    for _ in 0..closing {
+                        connections.join_next().await;
+                    }
+                };
+                let _ = tokio::time::timeout(CLOSING_TIMEOUT, closed).await;
+            }
             Some(_) = connections.join_next() => {}
-            _ = stop.wait_for(|stop| *stop) => break,
+            _ = async { stop.wait_for(|stop| *stop).await.is_ok() } => break,
         }
     }
     drop(port);
@@ -196,7 +208,7 @@ impl Serving {
         let memory = memory.admit(peer.ip());
         tokio::select! {
             () = self.by_protocol(socket, peer.ip(), &memory, stop) => memory.release(),
-            () = memory.evicted() => tracing::debug!(%peer, "closing a connection to free its memory"),
+            () = memory.evicted() => tracing::debug!(%peer, "closing a connection to free its memory or descriptor"),
         }
     }
 
@@ -246,7 +258,7 @@ impl Serving {
         &self,
         io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         peer: Peer,
-        memory: &Connection,
+        memory: &Arc<Connection>,
         lacking: Option<Lacking>,
         judged_anew: impl Future<Output = ()> + Send,
         mut stop: watch::Receiver<bool>,
@@ -254,7 +266,7 @@ impl Serving {
         let Some((kafka, listener)) = self.kafka.clone() else {
             return tracing::debug!("a Kafka client connected, but the `kafka` setting is off");
         };
-        memory.release();
+        memory.release_memory();
         // The connection ends as soon as its request is answered.
         let _open = self.open.begin();
         let end = async {
@@ -264,7 +276,7 @@ impl Serving {
             }
         };
         // On the heap, so that other connections do not have its size.
-        Box::pin(kafka.serve(io, peer, listener, lacking.map(Lacking::for_kafka), end)).await;
+        Box::pin(kafka.serve(io, Some(memory.clone()), peer, listener, lacking.map(Lacking::for_kafka), end)).await;
     }
 
     async fn http_on(

@@ -164,6 +164,7 @@ impl Command {
             Command::PlanReshard { kind, .. } => (FIRST, CatalogGrowth::Shards(kind.child_count() as u32)),
             Command::SealParents { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::InheritOffsets { .. } => (FeatureLevel::MANAGED_JOBS, CatalogGrowth::Nothing),
+            Command::CreateKafkaGroup { creator: Some(_), .. } => (FeatureLevel::CREATORS, CatalogGrowth::Content),
             Command::CreateKafkaGroup { group, .. } => (crate::kafka_group_level(group), CatalogGrowth::Content),
             Command::FlipReshard { .. } => (FIRST, CatalogGrowth::Nothing),
             Command::AbortReshard { .. } => (FIRST, CatalogGrowth::Nothing),
@@ -384,7 +385,9 @@ impl Command {
 fn contents_level(definition: &StreamDefinition) -> FeatureLevel {
     let has_gap = definition.shards.iter().any(|shard| shard.offsets.gap.is_some() || !shard.offsets.floors.is_empty());
     let mut jobs = definition.groups.iter().filter_map(|group| group.job.as_ref());
-    if has_gap
+    if definition.groups.iter().any(|group| group.creator.is_some()) {
+        FeatureLevel::CREATORS
+    } else if has_gap
         || !definition.encryption.is_default()
         || definition.has_changed_partitions()
         || crate::groups::exceed_former_limits(&definition.groups)
@@ -444,7 +447,9 @@ impl Catalog {
             }
             Command::SealParents { reshard } => self.seal_parents(*reshard),
             Command::InheritOffsets { stream, id, inherited } => self.inherit_offsets(stream, *id, inherited),
-            Command::CreateKafkaGroup { stream, group, now } => self.create_kafka_group(stream, group, *now),
+            Command::CreateKafkaGroup { stream, group, creator, now } => {
+                self.create_kafka_group(stream, group, creator.clone(), *now)
+            }
             Command::FlipReshard { reshard, endings, now } => self.flip_reshard(*reshard, endings, *now),
             Command::AbortReshard { reshard } => self.abort_reshard(*reshard),
             Command::StartScaling { stream, target, rules, now } => self.start_scaling(stream, *target, *rules, *now),

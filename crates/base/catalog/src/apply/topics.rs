@@ -29,7 +29,13 @@ impl Catalog {
     }
 
     /// The start of the group has no effect until an operator moves it: clients decide where to begin without a commit.
-    pub(super) fn create_kafka_group(&mut self, stream: &StreamName, name: &str, now: UnixMillis) -> Outcome {
+    pub(super) fn create_kafka_group(
+        &mut self,
+        stream: &StreamName,
+        name: &str,
+        creator: Option<String>,
+        now: UnixMillis,
+    ) -> Outcome {
         check_kafka_group_name(name)?;
         let found = self.serving_stream(stream)?;
         match found.groups.get(name) {
@@ -37,8 +43,12 @@ impl Catalog {
             Some(_) => return Err(Refusal::GroupProtocol { stream: stream.clone(), group: name.to_owned() }),
             None => found.check_group_count(true, self.feature_level)?,
         }
+        // The coordinator checks this first, but concurrent commits all pass its check.
+        if creator.as_ref().is_some_and(|key| found.is_group_share_used(key, |_| false)) {
+            return Err(Refusal::GroupLimit { stream: stream.clone(), limit: crate::KAFKA_GROUPS_PER_KEY_MAX });
+        }
         let group = ConsumerGroup::created(name, (GroupStart::Latest, &HandledRecords::new()), self.revision + 1, now);
-        self.stream_mut(stream)?.groups.insert(name.to_owned(), ConsumerGroup { is_kafka: true, ..group });
+        self.stream_mut(stream)?.groups.insert(name.to_owned(), ConsumerGroup { is_kafka: true, creator, ..group });
         Ok(Applied::Changed)
     }
 }

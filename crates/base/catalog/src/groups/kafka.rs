@@ -10,6 +10,8 @@ use crate::{FeatureLevel, JobKind, Refusal, Stream, tags};
 
 /// Most groups of Kafka's clients in one stream: a new one every five minutes, until the first expires.
 pub const KAFKA_GROUPS_MAX: usize = 2_500;
+/// Most of them that one access key can create: seven eighths, as in a node's pools.
+pub const KAFKA_GROUPS_PER_KEY_MAX: usize = KAFKA_GROUPS_MAX * 7 / 8;
 /// Most bytes of the name of such a group. Shards store its length in one byte.
 pub(crate) const KAFKA_GROUP_NAME_BYTES_MAX: usize = 255;
 /// The default of Kafka's `offsets.retention.minutes`.
@@ -41,6 +43,15 @@ impl Stream {
         let limit = if is_kafka && !is_shared { KAFKA_GROUPS_MAX } else { GROUPS_MAX };
         let groups = self.groups.values().filter(|it| it.job.is_none() && (is_shared || it.is_kafka == is_kafka));
         if groups.count() < limit { Ok(()) } else { Err(Refusal::GroupLimit { stream: self.name.clone(), limit }) }
+    }
+
+    /// Whether an access key has used up its share of the Kafka groups. It is charged for those that it has created, and
+    /// for those without a known creator whose names it `claims`.
+    pub fn is_group_share_used(&self, key: &str, claims: impl Fn(&str) -> bool) -> bool {
+        let groups = self.groups.values().filter(|group| group.is_kafka);
+        let charged =
+            groups.filter(|group| group.creator.as_deref().map_or_else(|| claims(&group.name), |by| by == key));
+        self.groups.len() >= KAFKA_GROUPS_PER_KEY_MAX && charged.count() >= KAFKA_GROUPS_PER_KEY_MAX
     }
 
     /// How long a group of Kafka's clients stays without members and commits.

@@ -67,6 +67,9 @@ impl FeatureLevel {
     /// The plan of a delivery lists the schemas that it could not use.
     pub const PLANNED_SCHEMAS: FeatureLevel = FeatureLevel(6);
 
+    /// The notes of a delivery track the stored results of its function, and omit the secret parts of a service's address.
+    pub const TIDY_NOTES: FeatureLevel = FeatureLevel(6);
+
     /// Deleting the stream of a Firehose stream deletes its connections.
     pub const FIREHOSE_CLEANUP: FeatureLevel = FeatureLevel(6);
 
@@ -84,6 +87,9 @@ impl FeatureLevel {
 
     /// A standby remembers that a lower retention was hiding records while it loaded a stream.
     pub const HIDDEN_AT_LOAD: FeatureLevel = FeatureLevel(6);
+
+    /// Kafka groups and lease tables record the access key that has created them.
+    pub const CREATORS: FeatureLevel = FeatureLevel(6);
 
     /// A new `--delete-where` condition refuses values of another type.
     pub const TYPED_DELETES: FeatureLevel = FeatureLevel(6);

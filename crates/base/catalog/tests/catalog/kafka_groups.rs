@@ -2,8 +2,9 @@
 
 use proptest::prelude::*;
 use thalweg_catalog::{
-    Applied, Catalog, Command, FeatureLevel, GroupStart, JobKind, KAFKA_GROUPS_MAX, NewStream, Outcome, Refusal,
-    Stream, StreamSettings, check_kafka_group_name, is_job_group,
+    Applied, Catalog, CatalogOperation, Command, FeatureLevel, GroupStart, JobKind, KAFKA_GROUPS_MAX,
+    KAFKA_GROUPS_PER_KEY_MAX, NewStream, Outcome, Refusal, Stream, StreamSettings, check_kafka_group_name,
+    is_job_group,
 };
 use thalweg_types::Partitions;
 use thalweg_types::limits::RETENTION_HOURS_UNLIMITED;
@@ -19,7 +20,7 @@ fn cluster_at(to: FeatureLevel) -> Catalog {
 }
 
 fn of_kafka(group: &str) -> Command {
-    Command::CreateKafkaGroup { stream: name("s"), group: group.to_owned(), now: START }
+    Command::CreateKafkaGroup { stream: name("s"), group: group.to_owned(), creator: None, now: START }
 }
 
 fn create_native(catalog: &mut Catalog, group: &str) -> Outcome {
@@ -74,6 +75,29 @@ fn the_groups_of_kafka_have_their_own_limit_once_all_nodes_know_it() {
 
     let accepts_more = |count| with_groups(count).check_group_count(true, FeatureLevel::OWNERSHIP).is_ok();
     assert!(accepts_more(KAFKA_GROUPS_MAX - 1) && !accepts_more(KAFKA_GROUPS_MAX));
+}
+
+#[test]
+fn a_key_is_charged_for_the_groups_that_it_has_created_and_for_older_ones_that_it_claims() {
+    let mut topic = with_groups(KAFKA_GROUPS_PER_KEY_MAX);
+    assert!(topic.is_group_share_used("a", |_| true) && !topic.is_group_share_used("a", |_| false));
+    topic.groups.values_mut().for_each(|group| group.creator = Some("a".to_owned()));
+    assert!(topic.is_group_share_used("a", |_| false) && !topic.is_group_share_used("b", |_| true));
+    topic.groups.pop_first();
+    assert!(!topic.is_group_share_used("a", |_| true));
+}
+
+#[test]
+fn the_creator_of_a_group_is_recorded_once_all_nodes_know_the_field() {
+    for (level, recorded) in [(FeatureLevel::OWNERSHIP, None), (FeatureLevel::CREATORS, Some("a"))] {
+        let catalog = &mut cluster_at(level);
+        let creation =
+            CatalogOperation::CreateKafkaGroup { stream: name("s"), group: "g".into(), creator: Some("a".into()) };
+        let command = creation.command(catalog, START, 0).unwrap();
+        assert_eq!(command.feature_level() == FeatureLevel::CREATORS, recorded.is_some());
+        catalog.apply(&command).unwrap();
+        assert_eq!(stream(catalog).groups["g"].creator.as_deref(), recorded);
+    }
 }
 
 #[test]

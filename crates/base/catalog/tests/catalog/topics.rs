@@ -88,7 +88,8 @@ fn no_shard_has_less_than_a_partition() {
 #[test]
 fn a_group_has_members_of_one_protocol() {
     let catalog = &mut cluster_with_topic(1, 1);
-    let of_kafka = |group: &str| CatalogOperation::CreateKafkaGroup { stream: name("s"), group: group.to_owned() };
+    let of_kafka =
+        |group: &str| CatalogOperation::CreateKafkaGroup { stream: name("s"), creator: None, group: group.to_owned() };
     let own = |group: &str| CatalogOperation::CreateGroup {
         stream: name("s"),
         group: group.to_owned(),

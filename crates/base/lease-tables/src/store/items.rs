@@ -7,7 +7,7 @@ use thalweg_types::UnixMillis;
 
 use super::table::{Stored, Table};
 use super::{Answer, Tables, Token, check_room};
-use crate::limits::{RESERVED_PART, TOKEN_LIFE_MS, TOKENS_MAX};
+use crate::limits::{RESERVED_PART, TOKEN_LIFE_MS, TOKENS_MAX, TOTAL_BYTES_MAX, per_key};
 use crate::request::{Change, ItemWrite, Returned};
 use crate::value::to_json;
 use crate::{Item, Refusal, RefusalKind, update};
@@ -82,9 +82,17 @@ impl Tables {
         plans.iter().for_each(|plan| *growths.entry(plan.table).or_default() += plan.growth_bytes);
         let total_bytes = self.bytes.saturating_add_signed(growths.values().sum());
         let adds_item = plans.iter().any(|plan| plan.before.is_empty() && plan.stored.is_some());
-        let usable = if adds_item { |limit| limit - limit / RESERVED_PART } else { |limit| limit };
-        for (name, growth) in growths.into_iter().filter(|(_, growth)| *growth > 0) {
-            check_room(name, self.table(name)?.bytes().saturating_add_signed(growth), total_bytes, usable)?;
+        let for_new_items: fn(usize) -> usize = |limit| limit - limit / RESERVED_PART;
+        let usable = if adds_item { for_new_items } else { |limit| limit };
+        // Even when the leases of one access key have grown, other keys must be able to add items.
+        let shared_bytes = usable(for_new_items(TOTAL_BYTES_MAX));
+        let grown = |name: &str, table: &Table| table.bytes().saturating_add_signed(*growths.get(name).unwrap_or(&0));
+        for (name, _) in growths.iter().filter(|(_, growth)| **growth > 0) {
+            let table = self.table(name)?;
+            check_room(name, grown(name, table), total_bytes, usable)?;
+            if total_bytes > per_key(shared_bytes) {
+                self.check_share(name, table, shared_bytes, "bytes of items", grown)?;
+            }
         }
         for plan in plans {
             if let Some(table) = self.tables.get_mut(plan.table) {

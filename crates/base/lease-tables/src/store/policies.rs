@@ -15,6 +15,11 @@ impl Tables {
         let mut table = self.table(name)?.clone();
         self.check_policy_room(name, policy)?;
         let old = std::mem::replace(&mut table.policy, policy.map(Into::into));
+        if policy.is_some() {
+            self.check_share(name, &table, POLICIES_BYTES_MAX, "bytes of policies", |_, table| {
+                table.policy.as_deref().map_or(0, str::len)
+            })?;
+        }
         self.tables.insert(name.to_owned(), table);
         Ok(policy.or(old.as_deref()).map_or(json!({}), |text| json!({ "RevisionId": revision(text) })).to_string())
     }

@@ -1,8 +1,9 @@
 //! No request lets an item, a table or all tables exceed their limits.
 
 use serde_json::{Map, Value as Json, json};
+use thalweg_lease_tables::Tables;
 use thalweg_lease_tables::limits::{
-    POLICIES_BYTES_MAX, POLICY_BYTES_MAX, TABLE_BYTES_MAX, TABLES_MAX, TOTAL_BYTES_MAX,
+    POLICIES_BYTES_MAX, POLICY_BYTES_MAX, TABLE_BYTES_MAX, TABLES_MAX, TOTAL_BYTES_MAX, per_key,
 };
 
 use crate::support::{Node, about, create, s};
@@ -68,4 +69,38 @@ fn the_policies_of_all_tables_are_bounded() {
     assert!(!put(0, POLICY_BYTES_MAX + 1));
     assert_eq!((0..).find(|table| !put(*table, POLICY_BYTES_MAX)), Some(POLICIES_BYTES_MAX / POLICY_BYTES_MAX));
     assert!(put(0, POLICY_BYTES_MAX), "a policy takes the room of the one that it replaces");
+}
+
+#[test]
+fn one_key_leaves_tables_and_policies_for_the_others() {
+    let mut node = Node { key: Some("a"), ..Node::default() };
+    (0..per_key(TABLES_MAX)).for_each(|number| drop(node.ok("CreateTable", &create(&format!("t{number:04}"), "key"))));
+    let policy = |table: &str| json!({ "ResourceArn": table, "Policy": "x".repeat(POLICY_BYTES_MAX) });
+    let refusal = (0..).find_map(|number| node.call("PutResourcePolicy", &policy(&format!("t{number:04}"))).err());
+    assert!(refusal.unwrap().message.starts_with("Access key a would exceed its maximum of 917504 bytes of policies"));
+
+    // The creator outlasts a replacement of the table and a snapshot.
+    node.ok("LoadTable", &json!({ "TableName": "t0000", "Items": [large(0)], "Replace": true }));
+    let mut snapshot = Vec::new();
+    node.tables.encode(&mut snapshot);
+    node.tables = Tables::decode(&snapshot).unwrap();
+    assert!(node.refused("CreateTable", &create("more", "key")).contains("its maximum of 875 tables"));
+    node.key = Some("b");
+    node.ok("CreateTable", &create("more", "key"));
+    node.ok("PutResourcePolicy", &policy("more"));
+}
+
+#[test]
+fn one_key_leaves_space_for_new_items_even_when_its_own_have_grown() {
+    let mut node = Node { key: Some("a"), ..Node::default() };
+    let put = |key: usize, item: Json| json!({ "TableName": format!("app{}", key % 2), "Item": item });
+    for table in ["app0", "app1"] {
+        node.ok("CreateTable", &create(table, "leaseKey"));
+    }
+    (0..400).for_each(|key| drop(node.ok("PutItem", &put(key, json!({ "leaseKey": s(&key.to_string()) })))));
+    let refusal = (0..400).find_map(|key| node.call("PutItem", &put(key, large(key))).err());
+    assert!(refusal.unwrap().message.starts_with("Access key a would exceed its maximum of 18350080 bytes of items"));
+    node.key = Some("b");
+    node.ok("CreateTable", &create("app", "leaseKey"));
+    (0..40).for_each(|key| node.put(&large(key)));
 }

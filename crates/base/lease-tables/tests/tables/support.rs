@@ -10,6 +10,8 @@ pub(crate) const INDEX: &str = "LeaseOwnerToLeaseKeyIndex";
 pub(crate) struct Node {
     pub(crate) tables: Tables,
     pub(crate) now_ms: u64,
+    /// The caller's access key.
+    pub(crate) key: Option<&'static str>,
 }
 
 impl Node {
@@ -26,7 +28,8 @@ impl Node {
         let before = self.tables.clone();
         let answer = match Request::parse(Operation::by_name(operation)?, request.to_string().as_bytes())? {
             Request::Read(read) => self.tables.read(&read),
-            Request::Write(write) => {
+            Request::Write(mut write) => {
+                self.key.into_iter().for_each(|key| write.set_creator(key));
                 let logged = Write::decode_all(&Write::encode_all(std::slice::from_ref(&write))).unwrap();
                 assert_eq!(logged, [write]);
                 self.tables.apply(&logged[0], UnixMillis(self.now_ms))

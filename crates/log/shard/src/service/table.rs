@@ -80,6 +80,9 @@ impl TableApi {
         let is_load = request.calls.iter().any(|call| call.operation == Operation::LoadTable.name());
         let limit = if is_load { LOAD_TIMEOUT } else { COMMIT_TIMEOUT };
         let mut writes: Vec<_> = decoding(bytes, || request.calls.into_iter().map(write).collect::<Result<_, _>>())?;
+        if let Some(key) = request.creator.filter(|_| replica.node().feature_level() >= FeatureLevel::CREATORS) {
+            writes.iter_mut().for_each(|write| write.set_creator(&key));
+        }
         let activity = self.activity.lock().note(&writes, &replica.tables(), replica.node().clock.now());
         if replica.node().feature_level() >= FeatureLevel::LEASE_ACTIVITY {
             writes.extend(activity);

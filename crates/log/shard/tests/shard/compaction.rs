@@ -403,7 +403,9 @@ fn catalog_with_groups() -> Catalog {
     catalog.apply(&wanted.command(&catalog, START, 7).unwrap()).unwrap();
     let id = catalog.stream(&stream).unwrap().id;
     catalog.apply(&Command::ShardsOpened { stream: stream.clone(), id }).unwrap();
-    catalog.apply(&Command::CreateKafkaGroup { stream: stream.clone(), group: "kafka".into(), now: START }).unwrap();
+    catalog
+        .apply(&Command::CreateKafkaGroup { stream: stream.clone(), group: "kafka".into(), creator: None, now: START })
+        .unwrap();
     let start = GroupStart::TrimHorizon;
     catalog
         .apply(&Command::CreateGroup {
