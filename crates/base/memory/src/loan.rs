@@ -9,6 +9,9 @@
 //! A loan that does not fit into its next tier stays until another one waits for its memory. Then it is recalled: its call
 //! is cancelled. From the second time on, that borrower reserves the next tier before its call begins.
 //!
+//! Work that cannot be divided may outgrow its loan. It [reserves the excess](Loan::cover) from a small pool of its own,
+//! so that it delays no ordinary loan. Only one loan at a time can exceed that pool.
+//!
 //! Holds: destinations that hang leave a third of the share to slow ones, and both leave a third to quick ones. A loan
 //! in the last tier is never recalled, so a destination makes progress however slow it is.
 
@@ -32,6 +35,9 @@ const STUCK_AFTER: Duration = Duration::from_secs(8);
 const OVERDUE_INTERVAL: Duration = Duration::from_millis(50);
 /// A borrower that has waited so long for its tier tries the first one, because its destination may have recovered.
 const PROBE_AFTER: Duration = Duration::from_secs(30);
+/// The pool for the excess of loans, and the steps in which it is reserved. The budget counts it as short-lived copies.
+const EXCESS_BYTES: usize = 8 * 1024 * 1024;
+const EXCESS_STEP_BYTES: usize = 512 * 1024;
 
 /// Why a call was cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,7 +49,10 @@ pub struct Recalled;
 
 /// Lends one share. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Lender([Share; TIERS]);
+pub struct Lender {
+    tiers: [Share; TIERS],
+    excess: Share,
+}
 
 /// Borrows for the calls to one destination. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -79,6 +88,7 @@ struct Lent {
     borrower: Borrower,
     /// The same bytes in tier 0 and in each further tier that it has.
     held: Vec<Reservation>,
+    excess: Reservation,
     /// How long it has waited for the destination before the present call; `None` before the first one.
     waited: Option<Duration>,
     call_began: Option<Instant>,
@@ -89,7 +99,7 @@ struct Lent {
 impl Lender {
     /// A share must have only one lender.
     pub fn new(share: Share) -> Lender {
-        Lender([share, Share::new(0), Share::new(0)])
+        Lender { tiers: [share, Share::new(0), Share::new(0)], excess: Share::new(EXCESS_BYTES) }
     }
 
     /// A borrower whose destination counts as quick.
@@ -99,15 +109,15 @@ impl Lender {
 
     /// The largest loan. A call that cannot be made smaller, such as that of one huge record, counts for this much.
     pub fn loan_bytes_max(&self) -> usize {
-        self.0[0].limit_bytes() / TIERS
+        self.tiers[0].limit_bytes() / TIERS
     }
 
     /// A tier, with the limit that follows from the present size of the share.
     fn tier(&self, tier: usize) -> &Share {
         if tier > 0 {
-            self.0[tier].set_limit(self.loan_bytes_max() * (TIERS - tier));
+            self.tiers[tier].set_limit(self.loan_bytes_max() * (TIERS - tier));
         }
-        &self.0[tier]
+        &self.tiers[tier]
     }
 
     /// Begins with the last tier, so that a loan that waits for it holds no memory of quicker ones.
@@ -135,7 +145,15 @@ impl Borrower {
             }
         };
         let patience = self.history.lock().patience();
-        let lent = Lent { borrower: self.clone(), held, patience, waited: None, call_began: None, is_recalled: false };
+        let lent = Lent {
+            borrower: self.clone(),
+            held,
+            excess: self.lender.excess.empty(),
+            patience,
+            waited: None,
+            call_began: None,
+            is_recalled: false,
+        };
         Loan(Some(Arc::new(Mutex::new(lent))))
     }
 
@@ -155,10 +173,31 @@ impl Loan {
         bytes <= lent.borrower.lender.loan_bytes_max() && lent.held.iter_mut().rev().all(|held| held.try_grow(bytes))
     }
 
+    /// As [`try_grow`](Self::try_grow), but also counts the excess that the loan has reserved.
+    pub fn try_cover(&self, bytes: usize) -> bool {
+        self.try_grow(bytes)
+            || with(&self.weak(), |lent| bytes <= lent.held[0].bytes() + lent.excess.bytes()) == Some(true)
+    }
+
+    /// Waits until the loan and its excess cover so many bytes. The caller has to bound them.
+    pub async fn cover(&self, bytes: usize) -> Result<(), Recalled> {
+        let take = |lent: &mut Lent| {
+            (lent.held[0].bytes(), std::mem::replace(&mut lent.excess, lent.borrower.lender.excess.empty()))
+        };
+        let Some((held_bytes, mut excess)) = with(&self.weak(), take) else { return Ok(()) };
+        // An empty pool would admit a first reservation of any size, in addition to the one that grows beyond the limit.
+        excess.resize(excess.bytes().max(1));
+        self.during(excess.grow(bytes.saturating_sub(held_bytes).next_multiple_of(EXCESS_STEP_BYTES))).await?;
+        with(&self.weak(), |lent| lent.excess = excess);
+        Ok(())
+    }
+
     /// Corrects the estimate to what is in memory. The loan leaves the tiers into which it no longer fits.
     pub fn resize(&self, bytes: usize) {
         let Some(mut lent) = self.0.as_ref().map(|lent| lent.lock()) else { return };
-        let bytes = bytes.min(lent.borrower.lender.loan_bytes_max());
+        let excess_bytes = bytes.saturating_sub(lent.held[0].bytes()).min(lent.excess.bytes());
+        lent.excess.resize(excess_bytes);
+        let bytes = (bytes - excess_bytes).min(lent.borrower.lender.loan_bytes_max());
         if let Some(fitting) = lent.held[1..].iter_mut().position(|held| !held.try_grow(bytes)) {
             lent.held.truncate(1 + fitting);
         }

@@ -78,7 +78,7 @@ async fn very_slow_destinations_all_make_progress() {
     let lender = Lender::new(Share::new(SHARE_BYTES));
     let calls = (0..10).map(|_| async { complete(&lender.borrower(), HANGING).await });
     assert!(join_all(calls).await.iter().all(|(late, _)| *late < 10 * HANGING));
-    assert_eq!(lender.0.each_ref().map(Share::used_bytes), [0; TIERS]);
+    assert_eq!(lender.tiers.each_ref().map(Share::used_bytes), [0; TIERS]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -106,4 +106,20 @@ async fn a_loan_grows_only_into_free_memory_and_to_a_third_of_the_share() {
     assert!(loan.try_grow(50) && !loan.try_grow(51));
     drop(others);
     assert!(loan.try_grow(100) && !loan.try_grow(101));
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_loan_at_a_time_has_a_large_excess_and_it_delays_no_ordinary_loan() {
+    let lender = Lender::new(Share::new(SHARE_BYTES));
+    let large = 2 * EXCESS_BYTES;
+    let first = lender.borrower().borrow(1).await;
+    let second = lender.borrower().borrow(1).await;
+    first.cover(large).await.unwrap();
+    assert!(first.try_cover(large) && !second.try_cover(large));
+    let mut waiting = std::pin::pin!(second.cover(large));
+    assert!(tokio::time::timeout(HANGING, &mut waiting).await.is_err());
+    assert_eq!(complete(&lender.borrower(), QUICK).await, (Duration::ZERO, 0));
+    first.resize(1);
+    waiting.await.unwrap();
+    assert!(second.try_cover(large) && !first.try_cover(large));
 }
