@@ -318,6 +318,16 @@ impl DeliveryStreams for ClusterStore<'_> {
         Ok(())
     }
 
+    fn may_configure(&self, stream: &DeliveryStream) -> bool {
+        let Some(caller) = self.call.caller() else { return true };
+        let Some(found) = self.lookup(&self.gateway.catalog(), &stream.name) else { return false };
+        let access = self.gateway.access();
+        let resources = access.resources(Some(&found.stream.name), None);
+        ["CreateDelivery", "UpdateDelivery"]
+            .into_iter()
+            .any(|action| access.authorize(&caller, &[&[action]], &resources).is_ok())
+    }
+
     fn encryption_status(&self, stream: &DeliveryStream) -> Option<&'static str> {
         let DeliverySource::DirectPut { .. } = stream.source else { return None };
         let own = self.gateway.catalog().stream(&self.own_stream(&stream.name).ok()?)?.clone();

@@ -24,9 +24,10 @@ pub(super) async fn delete(store: &impl DeliveryStreams, call: &Call, input: &St
 
 pub(super) async fn describe(store: &impl DeliveryStreams, call: &Call, input: &Struct) -> Result<Struct, ApiError> {
     let mut stream = named(store, call, input).await?;
-    // Terraform compares the address with its own, so one without a password stays as it was given.
+    // Terraform compares the address with its own, so a caller that may set it sees one without a password in full.
     let has_login = |address: &&str| address.split(['/', '?']).nth(2).is_some_and(|authority| authority.contains('@'));
-    if let Some(masked) = stream.destination.address().filter(has_login).map(thalweg_types::secrets::masked_address) {
+    let is_hidden = |address: &&str| has_login(address) || !store.may_configure(&stream);
+    if let Some(masked) = stream.destination.address().filter(is_hidden).map(thalweg_types::secrets::masked_address) {
         stream.destination.set_address(&masked);
     }
     let mut description = stream.describe(arn(call, &stream.name));

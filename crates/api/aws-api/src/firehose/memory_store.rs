@@ -57,6 +57,10 @@ impl DeliveryStreams for MemoryStore {
         Ok(())
     }
 
+    fn may_configure(&self, _: &DeliveryStream) -> bool {
+        true
+    }
+
     fn encryption_status(&self, _: &DeliveryStream) -> Option<&'static str> {
         None
     }

@@ -29,6 +29,9 @@ pub(super) trait DeliveryStreams: Sync {
     /// Deletes a delivery stream, with the stream that clients write to.
     fn delete(&self, stream: &DeliveryStream) -> impl Future<Output = Result<(), ApiError>> + Send;
 
+    /// Whether the caller may set the destination of a delivery stream, and not only describe it.
+    fn may_configure(&self, stream: &DeliveryStream) -> bool;
+
     /// The real status of its encryption; `None` if the description only echoes what the client has requested.
     fn encryption_status(&self, stream: &DeliveryStream) -> Option<&'static str>;
 
