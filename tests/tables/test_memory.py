@@ -14,7 +14,7 @@ import pytest
 
 from aws import Account
 from cluster import KEY, eventually
-from database import Shop
+from database import Shop, succeed
 from destinations import create, delivered
 from registry import Registry
 from test_decoding import avro_schema, connect, put
@@ -95,3 +95,20 @@ def test_a_schema_and_new_field_names_for_every_record(table, registry):
         records += encoded(registry, schema, [dict.fromkeys(["id", *names], number)])
     deliver_within_budget(table, records)
     assert len(eventually(lambda: table.describe()["health"]["unmapped_fields"])) <= 64
+
+
+def test_deliveries_that_each_outgrow_their_loan_all_complete(cluster, shop):
+    shop.sql("CREATE TABLE orders (id int)")
+    copies = [option for number in range(100) for option in ("--map", f"copy{number}=a")]
+    names = [f"{shop.name}-{number}" for number in range(4)]
+    for name in names:
+        succeed(cluster, "deliver", "create", name, *shop.options(), *copies)
+
+    def has_all_rows():
+        assert cluster.used_mib() < BUDGET_MIB
+        return shop.ids() == [1] * len(names)
+
+    with ThreadPoolExecutor() as pool:
+        pool.submit(shop.sql, "LOCK orders IN SHARE MODE; SELECT pg_sleep(3)")
+        shop.put([{"id": 1, "a": "x" * 150_000}])
+        eventually(has_all_rows)

@@ -97,3 +97,24 @@ def test_retried_rows_without_a_copy_are_not_given_up_in_silence(shop):
 
 def test_a_change_of_the_error_output_names_what_it_leaves_behind(shop):
     assert f"no longer reads `file:///{shop.name}/`" in shop.deliver("change", "--errors", "file:///elsewhere/")
+
+
+@pytest.mark.parametrize("is_recreated", [False, True])
+def test_a_record_that_an_earlier_table_refused_twice_is_retried_once(shop, is_recreated):
+    shop.put_ids([1, 3])
+    shop.flush()
+    shop.deliver("seek", "--to", "oldest", "--yes")
+    shop.flush()
+    shop.sql("CREATE TABLE other (id int CONSTRAINT small CHECK (id < 3))")
+    if is_recreated:
+        shop.close()
+        shop.create("--from", "latest", table=f"{shop.name}.other")
+    else:
+        shop.deliver("change", "--to", f"{shop.url}/postgres/{shop.name}.other")
+    shop.flush()
+    shop.cluster.attempt("deliver", "retry", shop.name)
+    # Two records of the stream have the id 1.
+    assert (shop.ids("other"), shop.refused_ids()) == ([1, 1], [3])
+    shop.sql("ALTER TABLE other DROP CONSTRAINT small")
+    shop.deliver("retry")
+    assert (shop.ids("other"), shop.refused()) == ([1, 1, 3], {})

@@ -12,7 +12,8 @@
 //! object of a plan: it reads the same records, writes the same object under the same name, and goes on with step 4. If it
 //! finds a part, it first takes the home shard from its owner. After that, either the plan stands there, or it can never
 //! be written, and the part is void. The answers of a [function](crate::function) are stored before step 1, and deleted after
-//! step 5. This file gathers the facts and acts; [`completion`] decides.
+//! step 5. At both times the home shard has a [`Note::Staged`], so that a successor deletes them after a failure.
+//! This file gathers the facts and acts; [`completion`] decides.
 //!
 //! Holds: a shard moves past records only when their object is written. If one shard has moved, the object is complete.
 
@@ -23,7 +24,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use thalweg_catalog::Stream;
+use thalweg_catalog::{FeatureLevel, Stream};
 use thalweg_client::Client;
 use thalweg_consumer_groups::{HeldShard, MemberError, NodeMember, Progress};
 use thalweg_lambda::Dispatcher;
@@ -66,6 +67,7 @@ pub(crate) struct Committer<'a> {
     pub(crate) functions: &'a Dispatcher,
     /// Whether the destination has failed for so long that a plan no longer insists on its settings and its first object.
     pub(crate) gives_up: bool,
+    pub(crate) level: FeatureLevel,
 }
 
 impl Committer<'_> {
@@ -83,37 +85,64 @@ impl Committer<'_> {
         let noted = |note: Bytes| {
             move |_: &Part, held: &HeldShard| Progress { done: held.done, note: note.clone(), ..Progress::default() }
         };
+        let home = std::slice::from_ref(home);
+        let staged = self.staged_note(&plan, target);
+        let staging = if staged.is_some() { home } else { &[] };
+        let staged = staged.unwrap_or_default();
+        self.save_each(held, staging, noted(staged.clone())).await?;
         if !plan.definition.function.is_empty() {
             let kept = KeptVerdicts::of(target, &plan.delivery, plan.id);
             target.lending(&contents.loan(), kept.put(contents.take_verdicts(), Existing::Replace)).await??;
         }
-        if let Err(error) = self.save_each(held, others, noted(part.encode())).await {
+        // If a successor has taken the home shard meanwhile, it may have deleted the verdicts before they arrived.
+        let confirmed = self.save_each(held, staging, noted(staged)).await;
+        let saved =
+            if confirmed.is_ok() { self.save_each(held, others, noted(part.encode())).await } else { confirmed };
+        if let Err(error) = saved {
             // The plan is never noted.
             delete_verdicts(&plan, target).await;
             return Err(error.into());
         }
-        self.save_each(held, std::slice::from_ref(home), noted(Note::Object(Box::new(plan.clone())).encode())).await?;
+        let public = if self.level >= FeatureLevel::TIDY_NOTES { plan.clone().without_secrets() } else { plan.clone() };
+        self.save_each(held, home, noted(Note::Object(Box::new(public)).encode())).await?;
         let written = self.put(held, &plan, parsed, contents, target).await?;
-        self.move_past(held, &plan, written).await?;
-        delete_verdicts(&plan, target).await;
-        Ok(())
+        self.move_past(held, &plan, written, Some(target)).await
     }
 
-    /// Completes what the note of a shard tells. `open` opens the destination that a plan names.
+    /// `None` if the plan stores no verdicts, or if some node cannot read such a note.
+    fn staged_note(&self, plan: &ObjectPlan, target: &Target) -> Option<Bytes> {
+        let has_verdicts = !plan.definition.function.is_empty() && KeptVerdicts::storage(target).is_some();
+        (has_verdicts && self.level >= FeatureLevel::TIDY_NOTES)
+            .then(|| Note::Staged(Box::new(ObjectPlan { parts: Vec::new(), ..plan.clone() })).encode())
+    }
+
+    /// Completes what the note of a shard tells. `open` opens the destination that a plan names. Returns `false`
+    /// if it has only cleaned up, which does not show that the destination works.
     pub(crate) async fn complete(
         &self,
         shard: ShardId,
         note: Note,
         open: impl Fn(&Parsed) -> Result<Target, TargetError>,
-    ) -> Result<(), CommitError> {
+    ) -> Result<bool, CommitError> {
         let object = note.object();
+        let void = |_: &Part, held: &HeldShard| Progress { done: held.done, ..Progress::default() };
+        if let Note::Staged(plan) = &note {
+            let held = self.member.held();
+            let target = open(&plan.definition.parse(&plan.delivery)?);
+            if let Ok(target) = target {
+                delete_verdicts(plan, &target).await;
+            }
+            self.save_each(&held, &[Part::of(shard)], void).await?;
+            return Ok(false);
+        }
         let Some(mut plan) = self.gather_plan(note).await? else {
-            let void = |_: &Part, held: &HeldShard| Progress { done: held.done, ..Progress::default() };
-            return Ok(self.save_each(&self.member.held(), &[Part::of(shard)], void).await?);
+            self.save_each(&self.member.held(), &[Part::of(shard)], void).await?;
+            return Ok(true);
         };
         let completion = completion::decide(&self.gather_parts(&plan).await?);
         tracing::info!(delivery = plan.delivery, object, ?completion, "completing an interrupted object");
         let (version, definition) = self.newest;
+        plan.restore_address(version, definition);
         if self.gives_up && version > plan.version {
             // The place may be gone for good, and the settings were changed because of that.
             (plan.version, plan.definition) = (version, definition.clone());
@@ -125,16 +154,16 @@ impl Committer<'_> {
         let written = match completion {
             Completion::Write => {
                 let target = open(&parsed)?;
-                self.put(&held, &plan, &parsed, self.make_again(&held, &plan, &parsed, &target).await?, &target).await?
+                let contents = self.make_again(&held, &plan, &parsed, &target).await?;
+                contents.loan().resize(contents.memory_bytes() as usize);
+                self.put(&held, &plan, &parsed, contents, &target).await?
             }
             // Only the attempt that wrote the object knew what was refused, so it is not counted.
             Completion::Move => Written::default(),
         };
-        self.move_past(&held, &plan, written).await?;
-        if let Ok(target) = open(&parsed) {
-            delete_verdicts(&plan, &target).await;
-        }
-        Ok(())
+        let target = open(&parsed).ok();
+        self.move_past(&held, &plan, written, target.as_ref()).await?;
+        Ok(true)
     }
 
     /// Fails for a shard that is newer than this node's image. It would otherwise count as expired.
@@ -151,6 +180,7 @@ impl Committer<'_> {
     async fn gather_plan(&self, note: Note) -> Result<Option<Box<ObjectPlan>>, CommitError> {
         let (object, home) = match note {
             Note::Object(plan) => return Ok(Some(plan)),
+            Note::Staged(_) => return Ok(None),
             Note::Part { object, home } => (object, ShardId(home)),
         };
         self.must_know(home)?;
@@ -181,7 +211,7 @@ impl Committer<'_> {
         match self.member.held().get(&shard).and_then(|held| Note::decode(&held.note)) {
             Some(Note::Object(plan)) => Noted::Plan(plan.id, plan),
             Some(Note::Part { object, .. }) => Noted::Part(object),
-            None => Noted::Nothing,
+            Some(Note::Staged(_)) | None => Noted::Nothing,
         }
     }
 
@@ -279,8 +309,15 @@ impl Committer<'_> {
         Ok(written)
     }
 
-    /// The object is written: moves the home shard last, because its note is the only one that says so.
-    pub(crate) async fn move_past(&self, held: &Held, plan: &ObjectPlan, written: Written) -> Result<(), CommitError> {
+    /// The object is written: moves the home shard last, because its note is the only one that says so. Then deletes
+    /// the verdicts from `target`.
+    pub(crate) async fn move_past(
+        &self,
+        held: &Held,
+        plan: &ObjectPlan,
+        written: Written,
+        target: Option<&Target>,
+    ) -> Result<(), CommitError> {
         let Some((home, others)) = plan.parts.split_first() else { return Ok(()) };
         let destination = Some(written.destination);
         let past = |part: &Part, held: &HeldShard| {
@@ -298,7 +335,21 @@ impl Committer<'_> {
         if let Some(held) = held.get(&home.shard()) {
             self.member.count(home.shard(), held, |now| written.into_counts(now));
         }
-        Ok(self.save_each(held, std::slice::from_ref(home), past).await?)
+        let home = std::slice::from_ref(home);
+        let staged = target.and_then(|target| self.staged_note(plan, target));
+        let moved = |part: &Part, held: &HeldShard| match staged.clone() {
+            // No successor claims a finished shard.
+            Some(note) => Progress { note, is_finished: false, ..past(part, held) },
+            None => past(part, held),
+        };
+        self.save_each(held, home, moved).await?;
+        if let Some(target) = target {
+            delete_verdicts(plan, target).await;
+        }
+        if staged.is_some() {
+            self.save_each(held, home, past).await?;
+        }
+        Ok(())
     }
 
     /// Saves the progress of these shards, all at the same time. Fails if one of them does.

@@ -14,11 +14,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_client::{ConsumedRecord, HashRange, Position, ReadOptions, UserRecord};
+use thalweg_catalog::Stream;
+use thalweg_client::{Client, ConsumedRecord, HashRange, Position, ReadOptions, UserRecord};
 use thalweg_consumer_groups::MemberError;
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1::{ListStartOffsetsRequest, ReadResponse, ShardBase};
-use thalweg_sink::compute;
+use thalweg_sink::positions::Offset;
+use thalweg_sink::{Coverage, compute};
 use thalweg_types::limits::BATCH_RECORDS_MAX;
 use thalweg_types::{BaseSummary, SequenceNumber, ShardId, TopicBatch, TopicRecord, UnixMillis, is_base};
 
@@ -34,6 +36,9 @@ const PARTS_PER_BATCH: u32 = 15;
 /// The places of the first part and of the end of a base in the batch at the cut.
 const FIRST_PLACE: u32 = 1 << 19;
 const END_PLACE: u32 = BATCH_RECORDS_MAX as u32;
+/// The bits of an [`Offset`] that contain the place.
+const PLACE_MASK: u64 = (1 << 20) - 1;
+const SAMPLE_RECORDS_MAX: usize = 100;
 const PAGE_BYTES: u32 = 1024 * 1024;
 const TRANSACTION_BYTES: u64 = 8 * 1024 * 1024;
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,6 +76,46 @@ pub(crate) fn is_loaded(number: SequenceNumber) -> bool {
     number.record() >= FIRST_PLACE
 }
 
+/// The passes that have loaded a whole base of a shard, each with the offset below which that base replaces all records.
+pub(crate) fn complete_loads(coverage: &Coverage) -> impl Iterator<Item = (u64, Offset)> {
+    coverage.0.iter().filter_map(|&[pass, first, last]| {
+        let cut = first & !PLACE_MASK;
+        let start = cut + u64::from(FIRST_PLACE);
+        (first >= start && last >= cut + u64::from(END_PLACE)).then_some((pass, Offset(start)))
+    })
+}
+
+/// Adds the first compacted records of a shard to the sample of a preview.
+pub(crate) async fn sample(
+    client: &Client,
+    stream: &Stream,
+    shard: ShardId,
+    contents: Contents,
+) -> Result<Contents, CommitError> {
+    let Some(base) = read(client, stream, shard, Position::Latest).await?.base else { return Ok(contents) };
+    let page = read(client, stream, shard, Position::Index(base.cut_index + 1)).await?;
+    let first = page.batches.into_iter().find(|it| it.index < base.closing_index && is_base(&it.batch));
+    let number =
+        SequenceNumber::new(stream.created_at, shard, base.cut_index, FIRST_PLACE, UnixMillis(base.cut_arrived_ms));
+    let adding = compute(move || {
+        let Some(Ok(batch)) = first.map(|stored| TopicBatch::parse(stored.batch, UnixMillis(0))) else {
+            return contents;
+        };
+        with_part(contents, batch.records().take(SAMPLE_RECORDS_MAX).map(|record| user_record(number, record)))
+    });
+    Ok(adding.await.decoded().await?)
+}
+
+async fn read(
+    client: &Client,
+    stream: &Stream,
+    shard: ShardId,
+    position: Position,
+) -> Result<ReadResponse, CommitError> {
+    let options = ReadOptions { incarnation: Some(stream.id), max_bytes: PAGE_BYTES, ..ReadOptions::default() };
+    Ok(client.backups().read_decrypted(&stream.name, shard, position, options).await?)
+}
+
 fn place(batch: u32, part: u32) -> u32 {
     FIRST_PLACE + batch * PARTS_PER_BATCH + part
 }
@@ -88,7 +133,7 @@ impl Load<'_> {
         let empty = || self.target.contents(self.parsed).within(loan.clone());
         if progress.next_index > base.closing_index {
             let plan = self.write(self.number(&base, END_PLACE), empty()).await?;
-            self.committer.move_past(self.held, &plan, Default::default()).await?;
+            self.committer.move_past(self.held, &plan, Default::default(), None).await?;
             return Ok(LoadStep::Advanced);
         }
         let page = self.read(Position::Index(progress.next_index)).await?;
@@ -128,9 +173,7 @@ impl Load<'_> {
     }
 
     async fn read(&self, position: Position) -> Result<ReadResponse, CommitError> {
-        let Committer { client, stream, .. } = self.committer;
-        let options = ReadOptions { incarnation: Some(stream.id), max_bytes: PAGE_BYTES, ..ReadOptions::default() };
-        Ok(client.backups().read_decrypted(&stream.name, self.shard, position, options).await?)
+        read(self.committer.client, self.committer.stream, self.shard, position).await
     }
 
     /// The records below these offsets were deleted, although the base still contains them.
@@ -190,6 +233,15 @@ mod tests {
     use thalweg_types::limits::BASE_BATCHES_MAX;
 
     use super::*;
+
+    #[test]
+    fn only_a_range_from_a_base_to_its_end_is_a_complete_load() {
+        let at =
+            |index, place| Offset::from(SequenceNumber::new(UnixMillis(0), ShardId(0), index, place, UnixMillis(0))).0;
+        let start = at(7, FIRST_PLACE);
+        let coverage = Coverage(vec![[1, at(1, 0), at(9, 0)], [2, start, start + 1], [3, start + 2, at(7, END_PLACE)]]);
+        assert_eq!(Vec::from_iter(complete_loads(&coverage)), [(3, Offset(start))]);
+    }
 
     #[test]
     fn the_parts_of_the_largest_base_precede_its_end() {

@@ -175,7 +175,7 @@ impl Contents {
 
     /// Whether the next record belongs to the next plan. The first one always fits.
     pub(crate) fn is_full(&mut self, bytes_max: u64) -> bool {
-        let has_room = self.loan.try_grow(self.memory_bytes as usize);
+        let has_room = self.loan.try_grow(self.needed_bytes());
         let objects = self.folders.as_ref().map_or(0, |folders| folders.count);
         let is_at_limit = objects >= OBJECTS_MAX || self.decoding.as_ref().is_some_and(Decoding::is_full);
         self.oldest.is_some() && (self.bytes >= bytes_max || is_at_limit || !has_room)
@@ -183,7 +183,7 @@ impl Contents {
 
     /// Adds records of the shard that has, or had, this range, and returns the last one that it has added. With `bytes_max`,
     /// it stops when the contents are [full](Self::is_full). It also stops after a record that
-    /// [awaits its schema](Self::awaits_schema). Records that are packed in others are taken apart.
+    /// [awaits decoding](Self::awaits_decoding). Records that are packed in others are taken apart.
     pub(crate) fn add(
         &mut self,
         records: impl IntoIterator<Item = UserRecord>,
@@ -207,7 +207,7 @@ impl Contents {
                 Some(packed) => packed.records.into_iter().for_each(|record| self.add_one(record)),
                 None => self.add_one(record),
             }
-            if self.awaits_schema() {
+            if self.awaits_decoding() {
                 break;
             }
         }
@@ -230,6 +230,11 @@ impl Contents {
         self.oldest = self.oldest.into_iter().chain(read.oldest).min();
         self.add_failed(read.failed);
         read.unsorted
+    }
+
+    /// Leaves the later records that could not be unpacked to the next plan.
+    pub(crate) fn forget_failed_after(&mut self, last: SequenceNumber) {
+        self.failed.retain(|failed| failed.record.sequence_number <= last);
     }
 
     fn add_failed(&mut self, failed: Vec<Failed>) {
@@ -332,13 +337,13 @@ impl Contents {
 
     /// The records, if they are for a service.
     pub(crate) fn take_records(&mut self) -> Option<Vec<UserRecord>> {
-        assert!(!self.awaits_schema(), "all records are decoded before they are written");
+        assert!(!self.awaits_decoding(), "all records are decoded before they are written");
         self.folders.is_none().then(|| std::mem::take(&mut self.unsorted))
     }
 
     /// The finished objects, the records that belong into none, and the fields that have no column.
     pub(crate) fn into_objects(self, naming: &Naming) -> (Vec<Object>, Vec<Failed>, Unmapped) {
-        assert!(!self.awaits_schema(), "all records are decoded before they are written");
+        assert!(!self.awaits_decoding(), "all records are decoded before they are written");
         let mut unmapped = Unmapped::default();
         let (definition, mut objects, mut failed) = (self.definition, Vec::new(), self.failed);
         for (period, fillings) in self.folders.map(|folders| folders.objects).unwrap_or_default() {

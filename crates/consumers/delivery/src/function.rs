@@ -17,7 +17,6 @@ use futures::future::BoxFuture;
 use thalweg_client::functions::Outcome;
 use thalweg_client::{Position, UserRecord};
 use thalweg_lambda::{Dispatcher, error_text};
-use thalweg_sink::compute;
 use thalweg_types::{ShardId, StreamName};
 
 use crate::contents::Contents;
@@ -84,10 +83,18 @@ impl Transformer {
             let piece = bytes_max.saturating_sub(contents.bytes()).clamp(1, piece_max);
             let (mut read, part) = reader.read(shard, position, Until::Full(piece), contents.for_function()).await?;
             let has_more = read.is_full(piece) && !part.is_end;
-            let records = contents.take_for_function(read);
+            let records = read.take_records().unwrap_or_default();
             let mut verdicts = Verdicts::new();
             contents.loan().during(self.judge(&records, &mut verdicts)).await??;
-            contents = compute(move || contents.with_judged(records, &verdicts)).await.decoded().await?;
+            let (judged, early_end) = contents.with_judged_prefix(records.into(), verdicts).await?;
+            contents = judged;
+            if let Some(end) = early_end {
+                read.forget_failed_after(end);
+            }
+            contents.take_for_function(read);
+            if early_end.is_some() {
+                return Ok((contents, ReadPart { last: early_end, is_end: false }));
+            }
             last = part.last.or(last);
             match part.last.filter(|_| has_more && !contents.is_full(bytes_max)) {
                 Some(last) => position = Position::After(last),

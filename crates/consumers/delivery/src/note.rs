@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use thalweg_catalog::Stream;
+use thalweg_catalog::{DestinationKind, Stream};
+use thalweg_types::secrets::{MASK, is_masked, masked_address};
 use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
-use crate::definition::Definition;
+use crate::definition::{Definition, Destination};
 
 /// The maximum number of shards that share an object. The note lists them all, and must fit into a cursor even with ten-digit
 /// shard ids and the largest definition.
@@ -19,6 +20,9 @@ pub(crate) enum Note {
     /// An object is being written. All of it stands here, in the note of its home shard.
     #[serde(rename = "o")]
     Object(Box<ObjectPlan>),
+    /// The function's verdicts for this plan may be in the storage, but the plan is either not begun or complete.
+    #[serde(rename = "s")]
+    Staged(Box<ObjectPlan>),
     /// Records of this shard are to be in an object of another one, if that one has its plan.
     #[serde(rename = "p")]
     Part {
@@ -62,6 +66,41 @@ pub(crate) struct ObjectPlan {
     /// already contain.
     #[serde(rename = "s", default, skip_serializing_if = "Option::is_none")]
     pub(crate) schemas: Option<UsableSchemas>,
+}
+
+impl ObjectPlan {
+    /// The plan for the log of a shard, which is not sealed as the catalog is.
+    pub(crate) fn without_secrets(mut self) -> ObjectPlan {
+        self.definition.to = public_address(&self.definition.to);
+        self
+    }
+
+    /// Completes a plan [without secrets](Self::without_secrets) from the newest settings. If those name another
+    /// destination, the former address is lost, so they replace the plan's settings.
+    pub(crate) fn restore_address(&mut self, version: u64, newest: &Definition) {
+        if DestinationKind::of(&self.definition.to) != DestinationKind::Service || !is_masked(&self.definition.to) {
+            return;
+        }
+        if public_address(&newest.to) == self.definition.to {
+            self.definition.to = newest.to.clone();
+            self.definition.place = newest.place.clone();
+        } else {
+            self.version = version;
+            self.definition = newest.clone();
+        }
+    }
+}
+
+/// Any part of an endpoint's path or query may be a token.
+fn public_address(address: &str) -> String {
+    match Destination::parse(address) {
+        Ok(Destination::Endpoint { url }) => {
+            let path = url.match_indices(['/', '?', '#']).nth(2).map_or(url.len(), |(at, _)| at);
+            format!("{}/{MASK}", masked_address(&url[..path]))
+        }
+        Ok(Destination::Search { .. }) => masked_address(address),
+        _ => address.to_owned(),
+    }
 }
 
 /// The ids of the schemas with which a plan decodes records, as the shorter of two lists.
@@ -110,7 +149,7 @@ impl Note {
     /// The object that it is about.
     pub(crate) fn object(&self) -> u64 {
         match self {
-            Note::Object(plan) => plan.id,
+            Note::Object(plan) | Note::Staged(plan) => plan.id,
             Note::Part { object, .. } => *object,
         }
     }
@@ -133,6 +172,25 @@ impl Note {
 mod tests {
     use super::*;
     use crate::definition::TEXT_BYTES_MAX;
+
+    #[test]
+    fn a_note_has_no_token_and_its_plan_gets_the_address_from_the_settings() {
+        for address in ["https://logs/hush", "https://a:hush@logs?t=hush", "opensearch+https://a:hush@logs/orders"] {
+            let plan =
+                serde_json::json!({"i": 7, "n": "d", "v": 1, "d": {"to": address}, "t": 0, "r": 0, "m": 0, "p": []});
+            let plan: ObjectPlan = serde_json::from_value(plan).unwrap();
+            let noted = plan.clone().without_secrets();
+            assert!(!serde_json::to_string(&noted).unwrap().contains("hush"), "{noted:?}");
+            let restored = |newest: &Definition| {
+                let mut restored = noted.clone();
+                restored.restore_address(2, newest);
+                restored
+            };
+            assert_eq!(restored(&Definition { every_ms: 1, ..plan.definition.clone() }), plan);
+            let other = Definition { to: "https://other/in".to_owned(), ..Definition::default() };
+            assert_eq!(restored(&other), ObjectPlan { version: 2, definition: other.clone(), ..plan });
+        }
+    }
 
     /// The cursor of a shard has room for 16 KiB.
     #[test]

@@ -86,7 +86,7 @@ async fn next_page(
     }
 }
 
-/// [Adds](Contents::add) the records of one page, and fetches the schemas that they need.
+/// [Adds](Contents::add) the records of one page, and decodes them.
 async fn add_page(
     mut contents: Contents,
     records: Vec<UserRecord>,
@@ -98,7 +98,7 @@ async fn add_page(
     loop {
         (last, records, contents) =
             compute(move || (contents.add(&mut records, &range, bytes_max).or(last), records, contents)).await;
-        if !contents.awaits_schema() {
+        if !contents.awaits_decoding() {
             return Ok((last, contents));
         }
         contents = contents.decoded().await?;

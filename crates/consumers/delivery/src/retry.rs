@@ -6,6 +6,8 @@
 
 pub(crate) mod listing;
 mod source;
+mod staging;
+mod twins;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,9 +16,11 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use thalweg_client::{SequenceNumber, UserRecord};
 use thalweg_formats::FailedRecord;
+use thalweg_memory::Borrower;
 use thalweg_sink::compute;
 use thalweg_types::{HashKey, UnixMillis};
 
+use crate::contents::COMPRESSOR_BYTES;
 use crate::definition::Parsed;
 use crate::error::TargetError;
 use crate::error_object::{failed_records, number_of, record};
@@ -30,6 +34,7 @@ use crate::table::retry::{Fate, Standing};
 use crate::target::Target;
 use crate::verdict::Verdicts;
 pub(crate) use source::Source;
+use twins::{Entry, Twins};
 
 /// Objects of the error output that one call reads, and the bytes after which it reads no further one.
 const OBJECTS_MAX: usize = 50;
@@ -59,6 +64,7 @@ pub(crate) struct Retry<'a> {
     pub(crate) parsed: &'a Parsed,
     pub(crate) function: Option<&'a Transformer>,
     pub(crate) target: &'a Target,
+    pub(crate) memory: &'a Borrower,
     /// If set, objects that may have the records of another stream are left alone.
     pub(crate) only: Option<&'a Source<'a>>,
     /// Set for a table, together with the stream that its positions refer to.
@@ -70,6 +76,9 @@ impl Retry<'_> {
     pub(crate) async fn run(&self, after: &str) -> Result<Retried, TargetError> {
         let mut retried = Retried::default();
         let (Some(errors), Some(output)) = (&self.target.errors, &self.parsed.errors) else { return Ok(retried) };
+        if self.function.is_some() {
+            self.delete_abandoned(&**errors).await?;
+        }
         let mut names = first_names(&**errors, output.template(), self.delivery, after).await?;
         let mut bytes = 0;
         for _ in 0..OBJECTS_MAX {
@@ -100,11 +109,42 @@ impl Retry<'_> {
     async fn read(&self, name: String, lines: Bytes) -> Result<ErrorObject, TargetError> {
         let (all, name, lines) = compute(move || (failed_records(&name, &lines), name, lines)).await;
         let all = all?;
-        let fates = match &self.standing {
+        let mut fates = match &self.standing {
             Some((standing, source)) => fates(&all, standing, source).await?,
             None => vec![Fate::Write; all.len()],
         };
-        Ok(compute(move || error_object(name, lines, all, &fates)).await)
+        let mut doubtful = Vec::new();
+        if let (Some((standing, _)), Some(twins)) = (&self.standing, self.twins()) {
+            for (index, failed) in all.iter().enumerate() {
+                if fates[index] == Fate::Write && standing.may_have_twin(failed) {
+                    doubtful.extend(Entry::of(index, failed));
+                }
+            }
+            for index in twins.written(&doubtful).await? {
+                fates[index] = Fate::Superseded;
+            }
+            doubtful.retain(|entry| fates[entry.index] == Fate::Write);
+        }
+        Ok(compute(move || error_object(name, lines, all, &fates, doubtful)).await)
+    }
+
+    fn twins(&self) -> Option<Twins<'_>> {
+        let prefix = format!("{}/twins/{}", self.target.table()?.retried_folder(), self.standing.as_ref()?.0.pass);
+        Some(Twins { storage: self.target.errors.as_deref()?, prefix })
+    }
+
+    /// Lists those of the `doubtful` entries of which the table has refused no part.
+    async fn note_accepted(&self, mut doubtful: Vec<Entry>, refused: &[Failed]) -> Result<(), TargetError> {
+        let Some(twins) = self.twins() else { return Ok(()) };
+        // Unpacking gives the parts of a record new numbers.
+        let keeps_parts = self.parsed.definition.unpack.is_none();
+        let id = |number: SequenceNumber, part: Option<u32>| (number, part.filter(|_| keeps_parts));
+        let refused: BTreeSet<_> = refused
+            .iter()
+            .map(|Failed { record, .. }| id(record.sequence_number, record.sub_sequence_number))
+            .collect();
+        doubtful.retain(|entry| !refused.contains(&id(entry.number, entry.part)));
+        twins.add(&doubtful).await
     }
 
     async fn deliver(
@@ -113,18 +153,21 @@ impl Retry<'_> {
         object: ErrorObject,
         retried: &mut Retried,
     ) -> Result<(), TargetError> {
-        let ErrorObject { name, lines, records, causes, number, time, pass, superseded, .. } = object;
+        let ErrorObject { name, lines, records, causes, number, time, pass, superseded, doubtful, .. } = object;
         retried.superseded += superseded;
         if records.is_empty() {
             return Ok(errors.delete(&name).await?);
         }
         let number = if self.parsed.definition.unpack.is_none() { number } else { number ^ hash_of_ids(&records) };
-        let mut contents = self.target.contents(self.parsed).indivisible();
+        let loan = self.memory.borrow(2 * lines.len() + COMPRESSOR_BYTES as usize).await;
+        let mut contents = self.target.contents(self.parsed).indivisible().within(loan);
         let (records, mut contents) = compute(move || (contents.unpack_retried(records, causes), contents)).await;
-        let kept = KeptVerdicts::of(self.target, self.delivery, number);
         let contents = match self.function {
             Some(function) => {
-                let verdicts = first_verdicts(function, &records, &kept).await?;
+                let kept = KeptVerdicts::of(self.target, self.delivery, number);
+                let loan = contents.loan();
+                loan.during(self.mark_staged(&name, &lines, number)).await??;
+                let verdicts = loan.during(first_verdicts(function, &records, &kept)).await??;
                 // Another call may have delivered the records and deleted its verdicts meanwhile.
                 if errors.get(&name).await? != Some(lines) {
                     return Err(TargetError::Service(format!(
@@ -142,6 +185,7 @@ impl Retry<'_> {
             }
         };
         let contents = contents.decoded().await?;
+        contents.loan().resize(contents.memory_bytes() as usize);
         retried.skipped_records += contents.skipped();
         let count = contents.records();
         let (refused, outdated) = match self.target.table() {
@@ -155,9 +199,10 @@ impl Retry<'_> {
         retried.records += count - outdated;
         retried.superseded += outdated;
         retried.refused += refused.len() as u64;
+        self.note_accepted(doubtful, &refused).await?;
         keep_only(errors, name, &refused, pass).await?;
         if self.function.is_some() {
-            kept.delete().await;
+            self.delete_staged(number).await;
         }
         Ok(())
     }
@@ -226,6 +271,8 @@ struct ErrorObject {
     pass: Option<u64>,
     superseded: u64,
     must_wait: bool,
+    /// Those of the records that may have a twin.
+    doubtful: Vec<Entry>,
 }
 
 /// What to do with each record. The table knows only offsets, which a shard reuses after a rollback. So a record that the
@@ -238,7 +285,13 @@ async fn fates(all: &[FailedRecord], standing: &Standing, source: &Source<'_>) -
     Ok(fates.into_iter().map(|(number, fate)| if is_lost(number) { Fate::Write } else { fate }).collect())
 }
 
-fn error_object(name: String, lines: Bytes, mut all: Vec<FailedRecord>, fates: &[Fate]) -> ErrorObject {
+fn error_object(
+    name: String,
+    lines: Bytes,
+    mut all: Vec<FailedRecord>,
+    fates: &[Fate],
+    doubtful: Vec<Entry>,
+) -> ErrorObject {
     let mut next_fate = fates.iter();
     let superseded = all.extract_if(.., |_| next_fate.next() == Some(&Fate::Superseded)).count() as u64;
     ErrorObject {
@@ -250,6 +303,7 @@ fn error_object(name: String, lines: Bytes, mut all: Vec<FailedRecord>, fates: &
         causes: all.iter().map(|failed| Cause::of_code(&failed.error_code)).collect(),
         records: all.into_iter().map(record).collect(),
         superseded,
+        doubtful,
         name,
         lines,
     }

@@ -18,6 +18,7 @@ use thalweg_catalog::{Catalog, CatalogOperation, Distribution, FeatureLevel, Job
 use thalweg_client::Client;
 use thalweg_jobs::JobAdmin;
 use thalweg_lambda::Dispatcher;
+use thalweg_memory::{Borrower, Lender};
 use thalweg_node_handles::{ChangeCatalog, NodeHandles};
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
@@ -46,8 +47,9 @@ pub struct DeliveryApi {
     outside: Outside,
     functions: Dispatcher,
     clock: Arc<dyn Clock>,
+    memory: Lender,
     /// One object of an error output is in memory at a time.
-    retries: Arc<tokio::sync::Mutex<()>>,
+    retries: Arc<tokio::sync::Mutex<Borrower>>,
     random: Arc<parking_lot::Mutex<StdRng>>,
 }
 
@@ -56,6 +58,7 @@ pub fn delivery_service(
     parts: thalweg_consumer_groups::Parts,
     outside: Outside,
     functions: Dispatcher,
+    memory: Lender,
     seed: u64,
 ) -> DeliveryServiceServer<DeliveryApi> {
     let (catalog, change, clock) = (parts.node.catalog.clone(), parts.node.change.clone(), parts.node.clock.clone());
@@ -71,7 +74,8 @@ pub fn delivery_service(
         outside,
         functions,
         clock,
-        retries: Arc::default(),
+        retries: Arc::new(memory.borrower().into()),
+        memory,
         random: Arc::new(StdRng::seed_from_u64(seed).into()),
     })
 }

@@ -15,7 +15,7 @@ use thalweg_client::Client;
 use thalweg_consumer_groups::{HeldShard, NodeMember, Progress, WaitingRecords};
 use thalweg_jobs::Work;
 use thalweg_lambda::Dispatcher;
-use thalweg_memory::{Borrower, Lender, Share};
+use thalweg_memory::{Borrower, Lender};
 use thalweg_node_handles::ChangeCatalog;
 use thalweg_types::{Backoff, Clock, ShardId, UnixMillis};
 use tokio::sync::watch;
@@ -79,11 +79,10 @@ impl Deliver {
         change: ChangeCatalog,
         clock: Arc<dyn Clock>,
         (outside, functions): (Outside, Dispatcher),
-        memory: Share,
+        memory: Lender,
         seed: u64,
     ) -> Deliver {
         let random = Mutex::new(StdRng::seed_from_u64(seed));
-        let memory = Lender::new(memory);
         let columns = ColumnStore { catalog: catalog.clone(), change };
         Deliver(Arc::new(Parts {
             client,
@@ -453,6 +452,7 @@ impl Delivering {
             memory: &self.memory,
             functions: &self.parts.functions,
             gives_up,
+            level: self.parts.catalog.borrow().feature_level(),
         }
     }
 
@@ -466,7 +466,7 @@ impl Delivering {
             let Some(note) = outcome.note(note).filter(|note| !failed.contains(&note.object())) else { continue };
             let (object, open) = (note.object(), |parsed: &Parsed| self.target_of(parsed));
             match outcome.note(self.committer(round).complete(shard, note, open).await) {
-                Some(()) => outcome.has_written = true,
+                Some(has_written) => outcome.has_written |= has_written,
                 None => drop(failed.insert(object)),
             }
             if outcome.ends_round() {
@@ -526,7 +526,7 @@ impl Delivering {
         let Some(oldest) = contents.oldest() else { return Ok(false) };
         contents.loan().resize(contents.memory_bytes() as usize);
         let (records, bytes) = (contents.records(), contents.bytes());
-        let notes_schemas = self.parts.catalog.borrow().feature_level() >= FeatureLevel::PLANNED_SCHEMAS;
+        let notes_schemas = committer.level >= FeatureLevel::PLANNED_SCHEMAS;
         let plan = ObjectPlan {
             id: self.parts.random.lock().random(),
             delivery: round.name.clone(),

@@ -21,6 +21,7 @@ pub use self::proto_schema::ProtoFile;
 pub(crate) use self::protobuf::Unknown;
 pub(crate) use self::registry::split_prefix;
 pub use self::registry::{SCHEMA_BYTES_MAX, Schema, SchemaFetch, Schemas};
+use crate::Allowance;
 use crate::value::types::{Purpose, TypeId, Types};
 
 /// Avro's single-object encoding begins with this marker and a fingerprint of the schema.
@@ -66,11 +67,15 @@ impl Decoder {
 
     /// The record as JSON. A schema registry's prefix is skipped without looking at its id.
     pub fn decode(&self, record: &[u8]) -> Result<String, String> {
-        self.decode_with_unknown(record).map(|(json, _)| json)
+        self.decode_with_unknown(record, &Allowance::default()).map(|(json, _)| json)
     }
 
     /// Also returns the fields that were dropped because the Protobuf schema lacks them.
-    pub(crate) fn decode_with_unknown(&self, record: &[u8]) -> Result<(String, Unknown), String> {
+    pub(crate) fn decode_with_unknown(
+        &self,
+        record: &[u8],
+        allowance: &Allowance,
+    ) -> Result<(String, Unknown), String> {
         let unprefixed = split_prefix(record).map(|(_, rest)| rest);
         if let Format::Protobuf(message) = &self.format {
             // No message begins with a zero, because no field has that number.
@@ -81,24 +86,30 @@ impl Decoder {
                     other.name(),
                     message.name()
                 )),
-                _ => self.decode_bare(bare),
+                _ => self.decode_bare(bare, allowance),
             };
         }
         // A bare Avro datum may begin like a prefix, so use the reading that consumes the whole record.
         let unprefixed = unprefixed.or_else(|| record.strip_prefix(&SINGLE_OBJECT_MARKER)?.get(FINGERPRINT_BYTES..));
-        unprefixed.and_then(|rest| self.decode_bare(rest).ok()).map_or_else(|| self.decode_bare(record), Ok)
+        let Some(rest) = unprefixed else { return self.decode_bare(record, allowance) };
+        self.decode_bare(rest, allowance).or_else(|with_prefix| {
+            self.decode_bare(record, allowance)
+                .map_err(|bare| if record.starts_with(&[0, 0]) { with_prefix } else { bare })
+        })
     }
 
-    pub(crate) fn decode_bare(&self, bytes: &[u8]) -> Result<(String, Unknown), String> {
+    pub(crate) fn decode_bare(&self, bytes: &[u8], allowance: &Allowance) -> Result<(String, Unknown), String> {
         let complete = |json| (json, Unknown::new());
         match &self.format {
-            Format::Avro => avro::decode(&self.types, self.root, bytes)
+            Format::Avro => avro::decode(&self.types, self.root, bytes, allowance)
                 .map(complete)
                 .map_err(|why| format!("the record does not match the Avro schema: {why}")),
-            Format::Protobuf(message) => protobuf::decode(message, bytes)
-                .and_then(|(json, unknown)| Ok((typed_json::decode(&self.types, self.root, &json)?, unknown)))
+            Format::Protobuf(message) => protobuf::decode(message, bytes, allowance)
+                .and_then(|(json, unknown)| {
+                    Ok((typed_json::decode(&self.types, self.root, &json, allowance)?, unknown))
+                })
                 .map_err(|why| format!("the record is not a valid `{}` message: {why}", message.name())),
-            Format::ConnectJson => typed_json::decode(&self.types, self.root, bytes)
+            Format::ConnectJson => typed_json::decode(&self.types, self.root, bytes, allowance)
                 .map(complete)
                 .map_err(|why| format!("the record's payload does not match its schema: {why}")),
         }

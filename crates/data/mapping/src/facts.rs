@@ -92,10 +92,15 @@ impl RowFacts {
         if self.encoding == Encoding::Json { Ok(Literal::Unchanged) } else { literal::of(value, self.encoding, target) }
     }
 
+    /// Whether [`conform`](Self::conform) makes a copy of the row.
+    pub fn needs_conforming(&self) -> bool {
+        matches!(self.encoding, Encoding::Schemaless { .. } | Encoding::Dms)
+    }
+
     /// Converts the values of a change event without a schema to the types of a table's columns. `None` if `data` needs no
     /// conversion.
     pub fn conform(&self, data: &[u8], table: &[Column]) -> Result<Option<Bytes>, String> {
-        if !matches!(self.encoding, Encoding::Schemaless { .. } | Encoding::Dms) {
+        if !self.needs_conforming() {
             return Ok(None);
         }
         let Some(fields) = serde_json::from_slice(data).ok().and_then(Json::members) else { return Ok(None) };

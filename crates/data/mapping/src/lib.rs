@@ -17,6 +17,7 @@
 //! Holds: the same record, options and schemas give the same result on every node. A value is converted exactly, or its
 //! record is refused.
 
+mod allowance;
 mod cache;
 mod decode;
 mod facts;
@@ -24,6 +25,7 @@ mod options;
 mod stage;
 mod value;
 
+pub use allowance::Allowance;
 pub use decode::{Decoder, ProtoFile, ROW_BYTES_MAX, SCHEMA_BYTES_MAX, Schema, SchemaFetch, Schemas};
 pub use facts::{Encoding, Literal, Operation, RowFacts, Target};
 pub use options::{Options, OptionsError};

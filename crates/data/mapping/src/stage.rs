@@ -30,7 +30,7 @@ pub(crate) use self::row::OP;
 use self::rule::{Rule, Source};
 pub use self::used_rules::UsedRules;
 use crate::cache::Cache;
-use crate::{Options, OptionsError, RowFacts, Schemas};
+use crate::{Allowance, Options, OptionsError, ROW_BYTES_MAX, RowFacts, Schemas};
 
 const PROTOBUF_EVENTS: &str = "change events in Protobuf are not supported: use a JSON or Avro converter";
 
@@ -114,6 +114,7 @@ impl Stage {
         &self,
         record: RecordView<'_>,
         schemas: &Schemas,
+        allowance: &Allowance,
         used: &mut UsedRules,
     ) -> Result<Option<Mapped>, String> {
         // Debezium Server writes a tombstone to Kinesis as an empty record.
@@ -125,23 +126,24 @@ impl Stage {
             let passes = self.filter.as_ref().is_none_or(|filter| filter.passes(record));
             return Ok(passes.then(Mapped::default));
         }
-        let key = self.key_to_decode(record).map(|key| self.reader.key(key, schemas));
+        allowance.check(record.data.len().min(ROW_BYTES_MAX))?;
+        let key = self.key_to_decode(record).map(|key| self.reader.key(key, schemas, allowance));
         let (key, key_decoder) = match &key {
             Some(Ok(key)) => (Json::parse(&key.json).map_err(|_| "the key is not valid JSON"), key.decoder.as_ref()),
             Some(Err(why)) => (Err(why.as_str()), None),
             None => (Ok(Json::NULL), None),
         };
-        let context = Context { record, key, has_fillers: false };
+        let context = Context { record, key, has_fillers: false, allowance };
         let (effect, decoder, unknown) = if is_tombstone {
             (self.effect(&Event::tombstone(key.ok()), context, used)?, key_decoder.cloned(), BTreeSet::new())
         } else {
-            let value = self.reader.value(record.data, schemas)?;
+            let value = self.reader.value(record.data, schemas, allowance)?;
             (self.effect_of_value(&value, context, used)?, value.decoder, value.unknown)
         };
         let Some(Effect { json, operation, unchanged, is_logged_removal, delete_matches }) = effect else {
             return Ok(None);
         };
-        row::check_size(json.len())?;
+        row::check_size(json.len(), allowance)?;
         let facts = RowFacts {
             operation,
             unchanged,
@@ -176,7 +178,9 @@ impl Stage {
         }
         let mut all = Effect::default();
         for object in serde_json::Deserializer::from_str(&value.json).into_iter() {
-            let Some(effect) = self.effect(&upsert(object.map_err(not_json)?), context, used)? else { continue };
+            let object = object.ok().filter(|object: &Json<'_>| object.is_object());
+            let object = object.ok_or_else(|| Unfit::of_record(value.json.as_bytes()).to_string())?;
+            let Some(effect) = self.effect(&upsert(object), context, used)? else { continue };
             if !effect.unchanged.is_empty() {
                 return Err(
                     "a row with Debezium's placeholder for an unchanged value must be the only row in its record"
@@ -185,7 +189,7 @@ impl Stage {
             }
             all.json.push_str(&effect.json);
             all.delete_matches.extend(effect.delete_matches);
-            row::check_size(all.json.len())?;
+            row::check_size(all.json.len(), context.allowance)?;
         }
         Ok((!all.json.is_empty()).then_some(all))
     }

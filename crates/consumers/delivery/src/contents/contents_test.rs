@@ -164,3 +164,28 @@ fn an_error_object_that_outgrows_the_memory_is_retried_in_parts() {
     assert_eq!(contents.take_records().unwrap().len(), 3);
     assert_eq!(Vec::from_iter(contents.into_failed().into_iter().map(|failed| failed.record)), records[3..]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_large_record_is_decoded_only_when_its_memory_is_reserved() {
+    let lender = Lender::new(Share::new(3 << 20));
+    let decode = async |field_bytes: usize| {
+        let mut contents = inflating().within(lender.borrower().borrow(0).await);
+        contents.add_one(record(1, 0, &json(&"x".repeat(field_bytes), "")));
+        tokio::time::timeout(std::time::Duration::from_secs(60), contents.decoded()).await.ok().map(Result::unwrap)
+    };
+    let first = decode(30_000).await.unwrap();
+    assert!(decode(30_000).await.is_none());
+    assert!(decode(10).await.is_some());
+    drop(first);
+    assert!(decode(30_000).await.unwrap().take_records().unwrap()[0].data.len() > 3_000_000);
+}
+
+#[tokio::test]
+async fn results_of_a_function_that_expand_too_much_are_left_to_the_next_plan() {
+    let records: Vec<_> = (0..5).map(|index| record(index, 0, "{}")).collect();
+    let verdict = Verdict::Ok { data: json(&"x".repeat(60_000), "").into(), keys: Values::new() };
+    let verdicts = records.iter().map(|record| (record_id(record), verdict.clone())).collect();
+    let third = records[2].sequence_number;
+    let (mut contents, end) = inflating().with_judged_prefix(records.into(), verdicts).await.unwrap();
+    assert_eq!((end, contents.take_records().unwrap().len(), contents.failed.len()), (Some(third), 3, 0));
+}

@@ -3,14 +3,18 @@
 //! Decoding is synchronous, but fetching a schema is not. So a record with an unknown schema id waits in a queue, together
 //! with all records after it, until [`Contents::decoded`] has fetched the schema.
 //!
-//! Holds: records keep their order, and the result does not depend on which schemas were cached.
+//! A record waits for memory in the same way. Its decoded size is unknown, so it is decoded within an [`Allowance`] that the
+//! loan covers, and again within a larger one if that was too small.
+//!
+//! Holds: records keep their order, and the result does not depend on which schemas were cached or how much memory was free.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use thalweg_catalog::DestinationKind;
 use thalweg_client::{SequenceNumber, UserRecord};
 use thalweg_formats::{Column, Unmapped};
-use thalweg_mapping::{Mapped, RowFacts, Schemas, UsedRules};
+use thalweg_mapping::{Allowance, Mapped, RowFacts, Schemas, UsedRules};
 use thalweg_sink::compute;
 use thalweg_types::RecordView;
 
@@ -22,10 +26,15 @@ use crate::mapping::Mapping;
 use crate::naming::Values;
 use crate::note::{SCHEMA_IDS_MAX, UsableSchemas};
 use crate::record_id::record_id;
+use crate::verdict::Verdicts;
 
 /// How much decoding may add to records that cannot be divided among plans: the parts of one stream record, or the records
 /// of one error object. The remaining ones are left for a retry.
 const GROWTH_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The first allowance of a plan.
+const ROW_BYTES_MIN: usize = 32 * 1024;
+/// How often a row is in memory while it is decoded and mapped.
+const ROW_COPIES: usize = 4;
 /// A record's declared columns are compared with so many earlier lists. A duplicate costs only memory.
 const COMPARED_MAX: usize = 16;
 const NO_MEMORY: &str = "the preceding records used up the memory for decoding: run `thalweg deliver retry`";
@@ -40,6 +49,8 @@ pub(super) struct Decoding {
     is_indivisible: bool,
     last: Option<SequenceNumber>,
     growth_bytes: usize,
+    /// The allowance, which has sufficed for all records of the plan so far.
+    row_bytes: usize,
     used: UsedRules,
     unknown: Unmapped,
     /// How many of the `schemas` are errors.
@@ -59,14 +70,19 @@ impl Decoding {
         self.mapping.stage.schema_ids(view(&self.queue.front()?.0)).find(|id| !self.schemas.contains_key(id))
     }
 
-    fn apply(&mut self, record: &UserRecord, columns: &TableColumns) -> Result<Option<Mapped>, String> {
+    fn apply(
+        &mut self,
+        record: &UserRecord,
+        columns: &TableColumns,
+        allowance: &Allowance,
+    ) -> Result<Option<Mapped>, String> {
         if self.last.replace(record.sequence_number) != Some(record.sequence_number) && !self.is_indivisible {
             self.growth_bytes = 0;
         }
         if self.growth_bytes >= GROWTH_BYTES_MAX {
             return Err(NO_MEMORY.to_owned());
         }
-        let Some(mut mapped) = self.mapping.stage.apply(view(record), &self.schemas, &mut self.used)? else {
+        let Some(mut mapped) = self.mapping.stage.apply(view(record), &self.schemas, allowance, &mut self.used)? else {
             return Ok(None);
         };
         if let TableColumns::Same(schema) = columns
@@ -74,7 +90,6 @@ impl Decoding {
         {
             mapped.data = data;
         }
-        self.growth_bytes += mapped.data.len().saturating_sub(record.data.len());
         Ok(Some(mapped))
     }
 }
@@ -99,6 +114,7 @@ impl Contents {
             is_indivisible: false,
             last: None,
             growth_bytes: 0,
+            row_bytes: ROW_BYTES_MIN,
             used: UsedRules::default(),
             unknown: Unmapped::default(),
             unusable: 0,
@@ -148,12 +164,57 @@ impl Contents {
     }
 
     /// Whether [`Contents::decoded`] has work to do.
-    pub(crate) fn awaits_schema(&self) -> bool {
+    pub(crate) fn awaits_decoding(&self) -> bool {
         self.decoding.as_ref().is_some_and(|decoding| !decoding.queue.is_empty())
     }
 
-    /// Fetches the schemas that records are waiting for, and decodes those records.
+    /// The memory of the contents while they decode one more record.
+    pub(super) fn needed_bytes(&self) -> usize {
+        self.memory_bytes as usize + self.decoding.as_ref().map_or(0, |decoding| ROW_COPIES * decoding.row_bytes)
+    }
+
+    /// Adds and decodes records as the function has them. If they expand too much for one plan, it stops early, and
+    /// also returns the last record that it has added.
+    pub(crate) async fn with_judged_prefix(
+        mut self,
+        mut records: VecDeque<UserRecord>,
+        mut verdicts: Verdicts,
+    ) -> Result<(Contents, Option<SequenceNumber>), TargetError> {
+        let memory_max = if self.is_mapped() { self.memory_bytes + 2 * GROWTH_BYTES_MAX as u64 } else { u64::MAX };
+        let mut last = None;
+        while !records.is_empty() && self.memory_bytes < memory_max {
+            (self, records, verdicts, last) = compute(move || {
+                while !records.is_empty() && self.memory_bytes < memory_max && !self.awaits_decoding() {
+                    last = Some(records[0].sequence_number);
+                    let parts = records.iter().take_while(|record| Some(record.sequence_number) == last).count();
+                    self = self.with_judged(records.drain(..parts).collect(), &verdicts);
+                }
+                (self, records, verdicts, last)
+            })
+            .await;
+            self = self.decoded().await?;
+        }
+        Ok((self, last.filter(|_| !records.is_empty())))
+    }
+
+    /// Obtains the schemas and the memory that records are waiting for, and decodes those records.
     pub(crate) async fn decoded(mut self) -> Result<Contents, TargetError> {
+        while self.awaits_decoding() {
+            self.fetch_schemas().await?;
+            let needed_bytes = self.needed_bytes();
+            if !self.loan.try_cover(needed_bytes) {
+                self.loan.cover(needed_bytes).await?;
+            }
+            self = compute(move || {
+                self.decode_queue();
+                self
+            })
+            .await;
+        }
+        Ok(self)
+    }
+
+    async fn fetch_schemas(&mut self) -> Result<(), TargetError> {
         while let Some(decoding) = &mut self.decoding
             && let Some(id) = decoding.missing_schema()
         {
@@ -166,13 +227,8 @@ impl Contents {
             decoding.unusable += usize::from(schema.is_err());
             self.memory_bytes += schema.as_ref().map_or(RECORD_BYTES, |schema| schema.bytes() as u64);
             decoding.schemas.insert(id, schema);
-            self = compute(move || {
-                self.decode_queue();
-                self
-            })
-            .await;
         }
-        Ok(self)
+        Ok(())
     }
 
     /// Maps a record, and sorts the result in. `keys` are the partition keys that a function has given.
@@ -183,15 +239,28 @@ impl Contents {
     }
 
     fn decode_queue(&mut self) {
-        while let Some(decoding) = self.decoding.as_mut().filter(|decoding| decoding.missing_schema().is_none())
+        while self.awaits_decoding()
+            && self.loan.try_cover(self.needed_bytes())
+            && let Some(decoding) = self.decoding.as_mut().filter(|decoding| decoding.missing_schema().is_none())
             && let Some((mut record, keys)) = decoding.queue.pop_front()
         {
-            match decoding.apply(&record, &self.columns) {
+            let allowance = Allowance::new(decoding.row_bytes);
+            match decoding.apply(&record, &self.columns, &allowance) {
+                _ if allowance.is_exceeded() => {
+                    decoding.row_bytes *= 2;
+                    decoding.queue.push_front((record, keys));
+                }
                 Ok(None) => self.dropped += 1,
                 Ok(Some(Mapped { data, facts, mut unknown })) => {
                     unknown.retain(|field| !self.definition.mapping.ignore_fields.contains(field));
                     decoding.unknown.add_record(unknown.iter().map(String::as_str));
-                    self.bytes += data.len().saturating_sub(record.data.len()) as u64;
+                    let growth_bytes = data.len().saturating_sub(record.data.len());
+                    decoding.growth_bytes += growth_bytes;
+                    self.bytes += growth_bytes as u64;
+                    if facts.needs_conforming() && DestinationKind::of(&self.definition.to) == DestinationKind::Iceberg
+                    {
+                        self.memory_bytes += data.len() as u64;
+                    }
                     self.memory_bytes += RECORD_BYTES + record.data.len() as u64;
                     let original = std::mem::replace(&mut record.data, data);
                     self.originals.entry(record_id(&record)).or_insert(original);

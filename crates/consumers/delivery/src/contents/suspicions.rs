@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use thalweg_client::UserRecord;
-use thalweg_mapping::{Stage, UsedRules};
+use thalweg_mapping::{Allowance, Stage, UsedRules};
 use thalweg_types::{RecordView, visible};
 
 use super::Contents;
@@ -59,7 +59,9 @@ impl Contents {
         let log = Stage::new(&self.definition.stage_options(), &[]).ok()?;
         let table = |record: &UserRecord| {
             let data = self.originals.get(&record_id(record))?;
-            let mapped = log.apply(RecordView { data, ..view(record) }, schemas, &mut UsedRules::default()).ok()??;
+            let mapped = log
+                .apply(RecordView { data, ..view(record) }, schemas, &Allowance::default(), &mut UsedRules::default())
+                .ok()??;
             Some(visible(serde_json::from_slice::<Value>(&mapped.data).ok()?["_source_table"].as_str()?).to_string())
         };
         let mut tables = self.unsorted.iter().filter_map(table);

@@ -54,7 +54,7 @@ impl Destination {
         }
     }
 
-    pub(super) fn parse(given: &str) -> Result<Destination, DefinitionError> {
+    pub(crate) fn parse(given: &str) -> Result<Destination, DefinitionError> {
         let text = trim_invisible(given);
         match DestinationKind::of(text) {
             DestinationKind::Postgres => {

@@ -20,8 +20,14 @@ pub(crate) struct KeptVerdicts {
 
 impl KeptVerdicts {
     pub(crate) fn of(target: &Target, delivery: &str, plan: u64) -> KeptVerdicts {
-        let storage = if target.table().is_some() { &target.errors } else { &target.storage };
-        KeptVerdicts { storage: storage.clone(), name: format!("_thalweg/{delivery}-{plan:016x}.answers") }
+        KeptVerdicts {
+            storage: KeptVerdicts::storage(target),
+            name: format!("_thalweg/{delivery}-{plan:016x}.answers"),
+        }
+    }
+
+    pub(crate) fn storage(target: &Target) -> Option<Arc<dyn Storage>> {
+        if target.table().is_some() { target.errors.clone() } else { target.storage.clone() }
     }
 
     pub(crate) async fn put(&self, verdicts: Verdicts, existing: Existing) -> Result<(), TargetError> {

@@ -15,6 +15,7 @@ use thalweg_catalog::Place;
 use thalweg_egress::{CallLimits, Caller, Outgoing, Reply, Request, SentSecrets};
 use thalweg_mapping::{SCHEMA_BYTES_MAX, Schema, SchemaFetch};
 use thalweg_sink::compute;
+use thalweg_types::secrets::masked_address;
 
 use crate::error::TargetError;
 
@@ -91,7 +92,8 @@ impl Registry {
     }
 
     async fn fetch(&self, id: u32) -> Result<Fetched, String> {
-        let subject = format!("the schema registry at {}", self.caller.origin());
+        let url = masked_address(self.connection.endpoint.as_deref().unwrap_or_default());
+        let subject = format!("the schema registry at {url}");
         let unknown = || Ok(Err(format!("the schema registry has no schema with id {id}")));
         // A registry responds to such an id as it does to a wrong path.
         if i32::try_from(id).is_err() {

@@ -2,6 +2,7 @@
 
 use thalweg_catalog::Catalog;
 use thalweg_client::HashRange;
+use thalweg_memory::{Lender, Share};
 
 use super::*;
 use crate::contents::Contents;
@@ -12,6 +13,7 @@ use crate::testing::{naming, parsed, record};
 struct Lake {
     _folder: tempfile::TempDir,
     target: Target,
+    memory: Borrower,
 }
 
 /// Errors share the folder of the records, as with the defaults of Amazon Data Firehose.
@@ -28,7 +30,11 @@ impl Lake {
     fn new() -> Lake {
         let folder = tempfile::tempdir().unwrap();
         let outside = Outside { folder: Some(folder.path().to_owned()), ..Outside::default() };
-        Lake { target: Target::of(&parsed(&by(".a")), &Catalog::default(), &outside, None).unwrap(), _folder: folder }
+        Lake {
+            target: Target::of(&parsed(&by(".a")), &Catalog::default(), &outside, None).unwrap(),
+            memory: Lender::new(Share::new(24 << 20)).borrower(),
+            _folder: folder,
+        }
     }
 
     async fn deliver(&self, delivery: &str, number: u64, texts: &[&str]) {
@@ -39,17 +45,20 @@ impl Lake {
     }
 
     async fn call(&self, definition: &Definition, after: &str) -> Retried {
-        let parsed = &parsed(definition);
-        let retry = Retry {
+        self.retry_with(&parsed(definition)).run(after).await.unwrap()
+    }
+
+    fn retry_with<'a>(&'a self, parsed: &'a Parsed) -> Retry<'a> {
+        Retry {
             delivery: "archive",
             version: 1,
             parsed,
             function: None,
             target: &self.target,
+            memory: &self.memory,
             only: None,
             standing: None,
-        };
-        retry.run(after).await.unwrap()
+        }
     }
 
     /// Reads the whole error output, as the command does. Returns how many records it had, and how many it still has.
@@ -120,4 +129,20 @@ async fn a_record_that_leaves_a_part_behind_loses_none_in_the_next_retry() {
         lake.call(&splitting, "").await;
     }
     assert_eq!(lake.lines("orders").await, [r#"{"b":"x"}"#, r#"{"c":"x"}"#]);
+}
+
+#[tokio::test]
+async fn the_verdicts_of_an_interrupted_retry_are_deleted_once_their_error_object_is_gone() {
+    let lake = Lake::new();
+    let parsed = parsed(&by(".a"));
+    let retry = lake.retry_with(&parsed);
+    let errors = lake.target.errors.as_deref().unwrap();
+    errors.put(Object::plain("failed".to_owned(), "line"), Existing::Replace).await.unwrap();
+    retry.mark_staged("failed", b"line", 7).await.unwrap();
+    KeptVerdicts::of(&lake.target, "archive", 7).put(Verdicts::new(), Existing::Keep).await.unwrap();
+    retry.delete_abandoned(errors).await.unwrap();
+    assert_eq!(lake.lines("_thalweg").await.len(), 2);
+    errors.delete("failed").await.unwrap();
+    retry.delete_abandoned(errors).await.unwrap();
+    assert!(lake.lines("_thalweg").await.is_empty());
 }

@@ -85,9 +85,11 @@ impl DeliveryApi {
         table.sink.attach(&writer).await.map_err(unreadable)
     }
 
-    /// A warning if the delivery with this name, which need not exist yet, may duplicate the rows of its table.
-    pub(super) async fn existing_rows(&self, name: &str, sink: &dyn Sink) -> Result<Option<String>, SinkError> {
+    /// A warning if the delivery with this name, which need not exist yet, may duplicate the rows of its table. Also
+    /// returns whether the delivery is new although the table has rows.
+    pub(super) async fn existing_rows(&self, name: &str, sink: &dyn Sink) -> Result<(Option<String>, bool), SinkError> {
         let (own, others) = self.writers(name);
-        Ok(predecessor::warning(&sink.survey().await?, own.as_deref(), &others))
+        let survey = sink.survey().await?;
+        Ok((predecessor::warning(&survey, own.as_deref(), &others), own.is_none() && survey.has_rows))
     }
 }

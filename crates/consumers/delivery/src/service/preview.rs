@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use thalweg_catalog::Stream;
 use thalweg_client::Position;
+use thalweg_memory::Loan;
 use thalweg_proto::convert::stream_name;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{MappingSettings, PreviewDeliveryRequest, PreviewDeliveryResponse};
@@ -12,6 +13,7 @@ use thalweg_types::secrets::masked_address;
 use tokio::time::timeout;
 
 use super::{DeliveryApi, invalid};
+use crate::compacted;
 use crate::contents::Contents;
 use crate::definition::{Destination, Parsed};
 use crate::error::CommitError;
@@ -24,6 +26,8 @@ use crate::target::Target;
 const PREVIEWED_MS: u64 = 600_000;
 const PREVIEWED_SHARDS: usize = 4;
 const PREVIEWED_BYTES: u64 = 256 * 1024;
+/// The memory that a sample reserves at first.
+const SAMPLE_MEMORY_BYTES: usize = 4 * 1024 * 1024;
 /// Most reasons in a preview.
 const PROBLEMS_MAX: usize = 10;
 /// A sample has the records of the shortest of these times in which there are enough.
@@ -37,6 +41,9 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(7);
 /// How long the sample for a table may take, because the schema registry may hang.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(8);
 
+const STALE_ROWS: &str = "the table keeps the rows of deleted keys whose tombstones have expired: if it is more than \
+                          `delete.retention.ms` behind the topic, empty it and run `thalweg deliver seek --to oldest`";
+
 impl DeliveryApi {
     pub(super) async fn preview(&self, request: PreviewDeliveryRequest) -> Result<PreviewDeliveryResponse, WireError> {
         let (definition, name) = (self.definition(request.settings).await?, stream_name(&request.stream_name)?);
@@ -49,15 +56,24 @@ impl DeliveryApi {
             return previewed.map_err(|error| WireError::new(Reason::Unavailable, error.to_string()));
         };
         self.jobs.must_not_be_held()?;
-        let (problems, existing_rows) = tokio::join!(
+        let (mut problems, existing_rows) = tokio::join!(
             self.check_table(&parsed, &target, &table, &stream),
             timeout(CHECK_TIMEOUT, self.existing_rows(&request.name, table.sink)),
         );
         let existing_rows = match existing_rows {
-            Ok(Ok(warning)) => warning.unwrap_or_default(),
+            Ok(Ok((warning, inherits_rows))) => {
+                if inherits_rows && stream.settings.kafka.is_compacted() && !definition.rows.key.is_empty() {
+                    problems.push(STALE_ROWS.to_owned());
+                }
+                warning.unwrap_or_default()
+            }
             Ok(Err(_)) | Err(_) => PreviewDeliveryResponse::ROWS_UNKNOWN.to_owned(),
         };
         Ok(PreviewDeliveryResponse { objects: vec![masked_address(&definition.to)], problems, existing_rows })
+    }
+
+    async fn sample_loan(&self) -> Loan {
+        self.memory.borrower().borrow(SAMPLE_MEMORY_BYTES).await
     }
 
     async fn preview_objects(
@@ -68,7 +84,8 @@ impl DeliveryApi {
         stream: &Stream,
     ) -> Result<PreviewDeliveryResponse, CommitError> {
         let (reader, now) = (Reader { client: &self.client, stream }, self.clock.now());
-        let mut contents = target.contents(&parsed);
+        let loan = self.sample_loan().await;
+        let mut contents = target.contents(&parsed).within(loan);
         for position in [Position::AtTime(now.minus_ms(PREVIEWED_MS)), Position::TrimHorizon] {
             for shard in stream.visible_shards().filter(|shard| shard.is_open()).take(PREVIEWED_SHARDS) {
                 let read =
@@ -119,8 +136,12 @@ impl DeliveryApi {
         });
         let (suspicions, sample) = compute(move || (sample.suspicions(), sample)).await;
         problems.extend(suspicions);
-        match timeout(CHECK_TIMEOUT, table.check(sample)).await {
-            Ok(found) => problems.extend(found),
+        let loan = sample.loan();
+        match timeout(CHECK_TIMEOUT, loan.during(table.check(sample))).await {
+            Ok(Ok(found)) => problems.extend(found),
+            Ok(Err(_)) => {
+                problems.push("the table was not checked: it is slow, and the node is short of memory".to_owned())
+            }
             Err(_) => problems.push(format!("the table was not checked: it did not respond within {CHECK_TIMEOUT:?}")),
         }
         problems
@@ -135,15 +156,23 @@ impl DeliveryApi {
         let reader = Reader { client: &self.client, stream };
         let shards: Vec<_> = stream.visible_shards().map(|shard| shard.id).collect();
         let bytes_max = PREVIEWED_BYTES * PREVIEWED_SHARDS as u64;
+        let loan = self.sample_loan().await;
         for age_ms in SAMPLE_AGES_MS {
             let position = Position::AtTime(self.clock.now().minus_ms(age_ms));
-            contents = target.contents(parsed);
+            contents = target.contents(parsed).within(loan.clone());
             for shard in shards.iter().rev().take(SAMPLE_SHARDS) {
                 let until = Until::Full(bytes_max.min(contents.bytes() + PREVIEWED_BYTES));
                 contents = reader.read(*shard, position, until, contents).await?.0;
             }
             if contents.kept() >= SAMPLE_RECORDS {
                 break;
+            }
+        }
+        if contents.records() == 0 && stream.settings.kafka.is_compacted() {
+            for shard in shards.iter().rev().take(SAMPLE_SHARDS) {
+                if contents.records() < SAMPLE_RECORDS && !contents.is_full(bytes_max) {
+                    contents = compacted::sample(&self.client, stream, *shard, contents).await?;
+                }
             }
         }
         Ok(contents)

@@ -59,7 +59,7 @@ impl DeliveryApi {
         after: &str,
         permit: &CallerPermit,
     ) -> Result<RetryDeliveryResponse, WireError> {
-        let _turn = self.retries.lock().await;
+        let memory = self.retries.lock().await;
         let found = self.jobs.find(name).await?;
         let (parsed, target) = self.open(&found)?;
         let function = Transformer::of(&parsed.definition, (name, &found.stream.name), &self.functions);
@@ -72,6 +72,7 @@ impl DeliveryApi {
             parsed: &parsed,
             function: function.as_ref(),
             target: &target,
+            memory: &memory,
             only: (is_of_team || !permit.covers(Shown::AnyRecords)).then_some(&source),
             standing: match target.table() {
                 Some(table) => Some((self.standing(name, &found, &table, permit).await?, &source)),

@@ -102,6 +102,8 @@ impl DeliveryApi {
             is_replaying: is_unknown || described.oldest_waiting_ms.is_some_and(|oldest| oldest <= pass + SKEW_MS),
             shards: stream.shards.iter().map(|shard| (shard.id, shard.created_at)).collect(),
             expired_until: retained_since.max(stream.trimmed_until).max(stream.dropped_until.unwrap_or_default()),
+            compacted_since: stream.settings.compaction().filter(|policy| !policy.deletes).map(|_| stream.created_at),
+            only_missing: history.settled(found.group.generation).only_missing,
             table: table.state_with(history.receipts).await?,
         })
     }

@@ -8,10 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_formats::FailedRecord;
+use thalweg_sink::positions::Offset;
 use thalweg_sink::{Refusal, Retried, Retry, WriterState, compute};
-use thalweg_types::{ShardId, UnixMillis};
+use thalweg_types::{SequenceNumber, ShardId, UnixMillis};
 
 use super::{Attempt, Rows, Table};
+use crate::compacted::complete_loads;
 use crate::contents::Contents;
 use crate::error::TargetError;
 use crate::error_object::{failed_records, number_of, record};
@@ -34,6 +36,10 @@ pub(crate) struct Standing {
     pub(crate) shards: BTreeMap<ShardId, UnixMillis>,
     /// Records that arrived by this time may have expired or been trimmed.
     pub(crate) expired_until: UnixMillis,
+    /// When the stream was created, if it is a compacted topic that keeps the last record of each key forever.
+    pub(crate) compacted_since: Option<UnixMillis>,
+    /// Whether the present pass has skipped what the table had.
+    pub(crate) only_missing: bool,
 }
 
 /// What a retry does with a record.
@@ -47,10 +53,38 @@ pub(crate) enum Fate {
 }
 
 impl Standing {
+    /// `None` unless the record is from a shard that the stream still has.
+    fn number_in_stream(&self, failed: &FailedRecord) -> Option<SequenceNumber> {
+        number_of(failed)
+            .filter(|number| self.shards.get(&number.shard()).map(|at| at.secs()) == Some(number.created_secs()))
+    }
+
+    /// Whether the error output may have another entry for this record that the coverage does not supersede.
+    pub(crate) fn may_have_twin(&self, failed: &FailedRecord) -> bool {
+        failed.pass != Some(self.pass) || self.number_in_stream(failed).is_none()
+    }
+
+    /// Whether a later pass has loaded the state of the record's key. If the key was deleted, no trace of that may be left.
+    fn is_reloaded(&self, failed: &FailedRecord) -> bool {
+        let (Some(since), Some(number), Some(pass)) = (self.compacted_since, number_of(failed), failed.pass) else {
+            return false;
+        };
+        if self.number_in_stream(failed).is_some() {
+            let mut loads = self.table.coverage.get(&number.shard()).into_iter().flat_map(complete_loads);
+            return loads.any(|(loaded_in, start)| loaded_in > pass && Offset::from(number) < start);
+        }
+        // Any shard may have absorbed the record's shard, so the present pass must have read them all.
+        let is_absorbed = !self.shards.contains_key(&number.shard()) && number.created_secs() >= since.secs();
+        let has_loaded =
+            self.table.coverage.values().flat_map(complete_loads).any(|(loaded_in, _)| loaded_in == self.pass);
+        is_absorbed && pass < self.pass && has_loaded && !self.only_missing && !self.is_replaying
+    }
+
     pub(crate) fn fate(&self, failed: &FailedRecord) -> Fate {
-        let number = number_of(failed)
-            .filter(|number| self.shards.get(&number.shard()).map(|at| at.secs()) == Some(number.created_secs()));
-        let Some((number, pass)) = number.zip(failed.pass) else { return Fate::Write };
+        if self.is_reloaded(failed) {
+            return Fate::Superseded;
+        }
+        let Some((number, pass)) = self.number_in_stream(failed).zip(failed.pass) else { return Fate::Write };
         let committed = self.table.coverage.get(&number.shard()).and_then(|ranges| ranges.pass_of(number.into()));
         if committed > Some(pass) {
             Fate::Superseded
@@ -87,11 +121,12 @@ impl Table<'_> {
         pass: Option<u64>,
         contents: Contents,
     ) -> Result<(Vec<Failed>, u64), TargetError> {
+        let loan = contents.loan();
         let rows = Rows::of(contents);
         let Attempt { writer, now, random, .. } = self.attempt.clone();
         let retry = Retry { writer, id, records: rows.records.clone(), now, random: random ^ id };
         let Retried { receipt, refused, outdated } =
-            self.sink.retry(&retry).await.map_err(|error| self.with_remedy(error))?;
+            loan.during(self.sink.retry(&retry)).await?.map_err(|error| self.with_remedy(error))?;
         let (taken, failed) = compute(move || {
             let indexes: BTreeSet<usize> = refused.iter().map(|refusal| refusal.index).collect();
             let taken = (0..rows.records.len()).filter(|index| !indexes.contains(index));
@@ -132,6 +167,11 @@ impl Table<'_> {
     }
 
     fn copy_name(&self, receipt: u64) -> String {
-        format!("_thalweg/retried/{}/{receipt}", self.attempt.writer)
+        format!("{}/{receipt}", self.retried_folder())
+    }
+
+    /// Where the error output's storage keeps what retries have written.
+    pub(crate) fn retried_folder(&self) -> String {
+        format!("_thalweg/retried/{}", self.attempt.writer)
     }
 }

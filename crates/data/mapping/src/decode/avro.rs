@@ -3,13 +3,14 @@
 use thalweg_formats::data_text;
 
 use super::output::{Output, in_field};
+use crate::Allowance;
 use crate::value::spelling;
 use crate::value::types::{Purpose, Type, TypeId, Types};
 
 const TRUNCATED: &str = "it ends too early";
 
-pub(super) fn decode(types: &Types, root: TypeId, bytes: &[u8]) -> Result<String, String> {
-    let mut reader = Reader { types, input: Input(bytes), output: Output::new(bytes.len(), types.purpose) };
+pub(super) fn decode(types: &Types, root: TypeId, bytes: &[u8], allowance: &Allowance) -> Result<String, String> {
+    let mut reader = Reader { types, input: Input(bytes), output: Output::new(bytes.len(), types.purpose, allowance) };
     reader.value(root)?;
     match reader.input.0.len() {
         0 => Ok(reader.output.text),
@@ -52,7 +53,7 @@ impl<'b> Input<'b> {
 struct Reader<'r> {
     types: &'r Types,
     input: Input<'r>,
-    output: Output,
+    output: Output<'r>,
 }
 
 impl Reader<'_> {

@@ -174,7 +174,7 @@ proptest! {
         let bytes = GenericDatumWriter::builder(&schema).build().unwrap().write_value_to_vec(datum).unwrap();
         let (a, b, c) = (json!(numbers), json!(note), json!({key: flag}));
         let expected = format!(r#"{{"a":{a},"b":{b},"c":{c},"d":{double:?},"e":{unscaled}}}"#);
-        prop_assert_eq!(avro(types).decode_bare(&bytes).map(|(json, _)| json), Ok(expected));
+        prop_assert_eq!(avro(types).decode_bare(&bytes, &Allowance::default()).map(|(json, _)| json), Ok(expected));
     }
 
     #[test]
@@ -188,4 +188,11 @@ proptest! {
             prop_assert!(Json::parse(&json).is_ok(), "{}", json);
         }
     }
+}
+
+#[test]
+fn a_truncated_record_with_a_prefix_is_reported_as_truncated() {
+    let schema = r#"{"type": "record", "name": "r", "fields": [{"name": "a", "type": "string"}]}"#;
+    let error = Decoder::avro(schema, Purpose::Delivery).unwrap().decode(b"\0\0\0\0\x01\x08ab").unwrap_err();
+    assert!(error.contains("ends too early"), "{error}");
 }

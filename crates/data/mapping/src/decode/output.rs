@@ -2,6 +2,7 @@
 
 use thalweg_formats::Json;
 
+use crate::Allowance;
 use crate::value::logical::Logical;
 use crate::value::spelling::{self, shown};
 use crate::value::types::Purpose;
@@ -14,10 +15,11 @@ const EXPANSION_MAX: usize = 512;
 /// Below the 128 levels that `serde_json` parses.
 pub(super) const DEPTH_MAX: usize = 100;
 
-pub(super) struct Output {
+pub(super) struct Output<'a> {
     pub(super) text: String,
     purpose: Purpose,
     bytes_max: usize,
+    allowance: &'a Allowance,
     depth: usize,
 }
 
@@ -39,15 +41,16 @@ pub(super) fn in_field(name: &str, why: String) -> String {
     if why.starts_with("in field ") { why } else { format!("in field `{}`, {why}", shown(name)) }
 }
 
-impl Output {
-    pub(super) fn new(record_bytes: usize, purpose: Purpose) -> Output {
-        Output { text: String::new(), purpose, bytes_max: bytes_max(record_bytes), depth: 0 }
+impl<'a> Output<'a> {
+    pub(super) fn new(record_bytes: usize, purpose: Purpose, allowance: &'a Allowance) -> Output<'a> {
+        Output { text: String::new(), purpose, bytes_max: bytes_max(record_bytes), allowance, depth: 0 }
     }
 
     pub(super) fn push(&mut self, json: &str) -> Result<(), String> {
         if self.text.len() + json.len() > self.bytes_max {
             return Err(too_large(self.bytes_max));
         }
+        self.allowance.check(self.text.len() + json.len())?;
         self.text.push_str(json);
         Ok(())
     }

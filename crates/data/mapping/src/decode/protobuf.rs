@@ -10,6 +10,7 @@ use thalweg_formats::TimeUnit::Nanoseconds;
 use super::avro::Input;
 use super::output::{self, DEPTH_MAX, ROW_BYTES_MAX, too_deep, too_large};
 use super::{Decoder, Format};
+use crate::Allowance;
 use crate::value::logical::Logical;
 use crate::value::types::{Purpose, Type, TypeId, Types};
 
@@ -36,13 +37,20 @@ pub(super) fn decoder(message: MessageDescriptor, purpose: Purpose) -> Decoder {
 }
 
 /// The message in Protobuf's own JSON mapping, and the fields that it drops.
-pub(super) fn decode(message: &MessageDescriptor, bytes: &[u8]) -> Result<(Vec<u8>, Unknown), String> {
+pub(super) fn decode(
+    message: &MessageDescriptor,
+    bytes: &[u8],
+    allowance: &Allowance,
+) -> Result<(Vec<u8>, Unknown), String> {
     let mut unknown = Unknown::new();
-    if tree_bytes(Some(message), &mut &*bytes, 0, &mut unknown)? > TREE_BYTES_MAX {
+    let message_bytes = tree_bytes(Some(message), &mut &*bytes, 0, &mut unknown)?;
+    if message_bytes > TREE_BYTES_MAX {
         return Err(too_large(TREE_BYTES_MAX));
     }
+    allowance.check(message_bytes / (TREE_BYTES_MAX / ROW_BYTES_MAX))?;
     let decoded = DynamicMessage::decode(message.clone(), bytes).map_err(|error| error.to_string())?;
-    let mut json = serde_json::Serializer::new(Limited { bytes: Vec::new(), max: output::bytes_max(bytes.len()) });
+    let mut json =
+        serde_json::Serializer::new(Limited { bytes: Vec::new(), max: output::bytes_max(bytes.len()), allowance });
     decoded.serialize_with_options(&mut json, &AS_JSON).map_err(|error| error.to_string())?;
     Ok((json.into_inner().bytes, unknown))
 }
@@ -133,16 +141,18 @@ fn any_bytes(
     tree_bytes(Some(&message), &mut packed, depth + 1, unknown)
 }
 
-struct Limited {
+struct Limited<'a> {
     bytes: Vec<u8>,
     max: usize,
+    allowance: &'a Allowance,
 }
 
-impl io::Write for Limited {
+impl io::Write for Limited<'_> {
     fn write(&mut self, more: &[u8]) -> io::Result<usize> {
         if self.bytes.len() + more.len() > self.max {
             return Err(io::Error::other(too_large(self.max)));
         }
+        self.allowance.check(self.bytes.len() + more.len()).map_err(io::Error::other)?;
         self.bytes.write(more)
     }
 

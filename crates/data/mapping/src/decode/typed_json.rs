@@ -7,21 +7,22 @@ use std::str::FromStr;
 use thalweg_formats::Json;
 
 use super::output::{Output, in_field};
+use crate::Allowance;
 use crate::value::logical::Logical;
 use crate::value::spelling::{self, shown};
 use crate::value::types::{Purpose, Type, TypeId, Types};
 
-pub(super) fn decode(types: &Types, root: TypeId, json: &[u8]) -> Result<String, String> {
+pub(super) fn decode(types: &Types, root: TypeId, json: &[u8], allowance: &Allowance) -> Result<String, String> {
     let value: Json<'_> = serde_json::from_slice(json).map_err(|error| error.to_string())?;
     if types.purpose == Purpose::Query {
         return Ok(value.as_written().to_owned());
     }
-    let mut output = Output::new(json.len(), types.purpose);
+    let mut output = Output::new(json.len(), types.purpose, allowance);
     write(types, root, value, &mut output)?;
     Ok(output.text)
 }
 
-fn write(types: &Types, id: TypeId, value: Json<'_>, output: &mut Output) -> Result<(), String> {
+fn write(types: &Types, id: TypeId, value: Json<'_>, output: &mut Output<'_>) -> Result<(), String> {
     let expected = |what: &str| format!("{} is not {what}", shown(value.as_written()));
     match &types[id] {
         _ if value.is_null() => output.push("null"),

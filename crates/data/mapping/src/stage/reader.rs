@@ -9,10 +9,11 @@ use crate::cache::Cache;
 use crate::decode::connect::{self, Envelope};
 use crate::decode::{Unknown, split_prefix};
 use crate::value::spelling;
-use crate::{Decoder, Options, OptionsError, ProtoFile, Purpose, Schemas};
+use crate::{Allowance, Decoder, Options, OptionsError, ProtoFile, Purpose, Schemas};
 
 const FILE_NAME: &str = "schema.proto";
 const NOT_JSON: &str = "the record is not JSON: for Avro or Protobuf, set --registry or --input-schema";
+const NO_PREFIX: &str = "the record is not JSON, and does not begin with a schema registry's five-byte prefix";
 
 /// A decoded value or key.
 pub(super) struct Document<'r> {
@@ -75,49 +76,65 @@ impl Reader {
         split_prefix(bytes).filter(|_| self.has_registry)
     }
 
-    pub(super) fn value<'r>(&self, data: &'r [u8], schemas: &Schemas) -> Result<Document<'r>, String> {
+    pub(super) fn value<'r>(
+        &self,
+        data: &'r [u8],
+        schemas: &Schemas,
+        allowance: &Allowance,
+    ) -> Result<Document<'r>, String> {
         // A bare Avro datum can begin with any bytes, so the framing only explains a failure.
-        self.decode_value(data, schemas).map_err(|why| match unsupported_framing(data) {
+        self.decode_value(data, schemas, allowance).map_err(|why| match unsupported_framing(data) {
             Some(framing) => format!("the record appears to have {framing}, which is not supported; {why}"),
             None => why,
         })
     }
 
-    fn decode_value<'r>(&self, data: &'r [u8], schemas: &Schemas) -> Result<Document<'r>, String> {
+    fn decode_value<'r>(
+        &self,
+        data: &'r [u8],
+        schemas: &Schemas,
+        allowance: &Allowance,
+    ) -> Result<Document<'r>, String> {
         if let Some(decoder) = &self.stored {
-            let (json, unknown) = decoder.decode_with_unknown(data)?;
+            let (json, unknown) = decoder.decode_with_unknown(data, allowance)?;
             return Ok(Document { unknown, ..Document::new(json.into(), Some(decoder.clone())) });
         }
         if let Some((id, rest)) = self.registered(data) {
-            return decode_registered(id, rest, schemas);
+            return decode_registered(id, rest, schemas, allowance);
         }
         if !self.accepts_json {
             return Err("the record does not begin with a schema registry's five-byte prefix".to_owned());
         }
+        let not_json = if self.has_registry { NO_PREFIX } else { NOT_JSON };
         let json = match split_prefix(data) {
             Some((_, rest)) if rest.trim_ascii_start().starts_with(b"{") => rest,
-            Some(_) => return Err(NOT_JSON.to_owned()),
-            None if unsupported_framing(data).is_some() => return Err(NOT_JSON.to_owned()),
+            Some(_) => return Err(not_json.to_owned()),
+            None if unsupported_framing(data).is_some() => return Err(not_json.to_owned()),
             None => data,
         };
-        let json = str::from_utf8(json).map_err(|_| NOT_JSON)?.trim_start_matches('\u{feff}');
-        if self.unwraps_connect { self.unwrap(json) } else { Ok(Document::new(json.into(), None)) }
+        let json = str::from_utf8(json).map_err(|_| not_json)?.trim_start_matches('\u{feff}');
+        if self.unwraps_connect { self.unwrap(json, allowance) } else { Ok(Document::new(json.into(), None)) }
     }
 
     /// A key that is neither registered nor a JSON object or string becomes a string.
-    pub(super) fn key<'r>(&self, key: &'r [u8], schemas: &Schemas) -> Result<Document<'r>, String> {
+    pub(super) fn key<'r>(
+        &self,
+        key: &'r [u8],
+        schemas: &Schemas,
+        allowance: &Allowance,
+    ) -> Result<Document<'r>, String> {
         if let Some((id, rest)) = self.registered(key) {
-            return decode_registered(id, rest, schemas).map_err(|why| {
+            return decode_registered(id, rest, schemas, allowance).map_err(|why| {
                 format!("cannot decode the key (for a binary number, use --map COLUMN=_key::int64be): {why}")
             });
         }
         match serde_json::from_slice::<Json<'_>>(split_prefix(key).map_or(key, |(_, rest)| rest)) {
-            Ok(json) if json.is_object() || json.text().is_some() => self.unwrap(json.as_written()),
+            Ok(json) if json.is_object() || json.text().is_some() => self.unwrap(json.as_written(), allowance),
             _ => Ok(Document::new(spelling::string(&data_text(key)).into(), None)),
         }
     }
 
-    fn unwrap<'r>(&self, json: &'r str) -> Result<Document<'r>, String> {
+    fn unwrap<'r>(&self, json: &'r str, allowance: &Allowance) -> Result<Document<'r>, String> {
         let Some(envelope) = Envelope::of(json) else { return Ok(Document::new(json.into(), None)) };
         let (schema, payload) = (envelope.schema.as_written(), envelope.payload.as_written());
         if envelope.schema.is_null() {
@@ -127,7 +144,7 @@ impl Reader {
             Some(decoder) => decoder,
             None => self.connect_schemas.insert(schema.to_owned(), connect::decoder(schema)?, 2 * schema.len()),
         };
-        Ok(Document::new(decoder.decode_bare(payload.as_bytes())?.0.into(), Some(decoder)))
+        Ok(Document::new(decoder.decode_bare(payload.as_bytes(), allowance)?.0.into(), Some(decoder)))
     }
 }
 
@@ -141,11 +158,16 @@ fn unsupported_framing(data: &[u8]) -> Option<&'static str> {
     }
 }
 
-fn decode_registered<'r>(id: u32, mut bytes: &'r [u8], schemas: &Schemas) -> Result<Document<'r>, String> {
+fn decode_registered<'r>(
+    id: u32,
+    mut bytes: &'r [u8],
+    schemas: &Schemas,
+    allowance: &Allowance,
+) -> Result<Document<'r>, String> {
     let schema = schemas.get(&id).ok_or_else(|| format!("schema {id} has not been fetched from the registry"))?;
     let decoder = schema.as_ref().map_err(String::clone)?.decoder(&mut bytes)?;
     let json = match &decoder {
-        Some(decoder) => decoder.decode_bare(bytes)?.0.into(),
+        Some(decoder) => decoder.decode_bare(bytes, allowance)?.0.into(),
         None => str::from_utf8(bytes).map_err(|_| "the record has a JSON schema, but is not valid UTF-8")?.into(),
     };
     Ok(Document::new(json, decoder))
@@ -167,8 +189,9 @@ mod tests {
         let record = [&[3, 0][..], &[7; 16], b"{}"].concat();
         for decode in ["", "avro"] {
             let options = Options { decode: decode.to_owned(), registry: "r".to_owned(), ..Options::default() };
-            let reason = Reader::new(&options).unwrap().value(&record, &Schemas::new()).err().unwrap();
-            assert!(reason.contains("AWS Glue"), "{reason}");
+            let reason =
+                Reader::new(&options).unwrap().value(&record, &Schemas::new(), &Allowance::default()).err().unwrap();
+            assert!(reason.contains("AWS Glue") && !reason.contains("set --registry"), "{reason}");
         }
     }
 }

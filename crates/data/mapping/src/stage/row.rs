@@ -8,9 +8,9 @@ use thalweg_types::RecordView;
 use super::conversion::Conversion;
 use super::event::is_unavailable;
 use super::rule::{Rule, Source, is_same_name};
-use crate::ROW_BYTES_MAX;
 use crate::value::spelling::{self, shown};
 use crate::value::time;
+use crate::{Allowance, ROW_BYTES_MAX};
 
 pub(crate) const OP: &str = "_op";
 pub(super) const SOURCE_SCHEMA: &str = "_source_schema";
@@ -63,6 +63,7 @@ pub(super) struct Context<'r> {
     pub(super) key: Result<Json<'r>, &'r str>,
     /// Whether an empty string may stand for a value that the source did not send, as in Debezium's deletes.
     pub(super) has_fillers: bool,
+    pub(super) allowance: &'r Allowance,
 }
 
 pub(super) struct Row<'r>(pub(super) Vec<Field<'r>>);
@@ -110,7 +111,7 @@ impl<'r> Row<'r> {
         for rule in rules {
             let field = self.evaluate(rule, rules, context).or_else(|| self.lost_source(rule, rules));
             bytes += field.as_ref().and_then(Field::json).map_or(0, str::len);
-            check_size(bytes)?;
+            check_size(bytes, context.allowance)?;
             // If the source is missing, a field that already has the column's name still fills it.
             if field.is_some() || rule.source == Source::Nothing {
                 replaced.extend((0..self.0.len()).filter(|at| is_same_name(&self.0[*at].name, &rule.column)));
@@ -142,7 +143,7 @@ impl<'r> Row<'r> {
         &self,
         rule: &'r Rule,
         rules: &[Rule],
-        Context { record, key, has_fillers }: Context<'r>,
+        Context { record, key, has_fillers, .. }: Context<'r>,
     ) -> Option<Field<'r>> {
         let raw = |bytes: &[u8]| match rule.conversion.is_some_and(Conversion::reads_bytes) {
             true => Value::from(spelling::bytes(bytes)),
@@ -211,11 +212,11 @@ impl<'r> Row<'r> {
     }
 }
 
-pub(super) fn check_size(bytes: usize) -> Result<(), String> {
+pub(super) fn check_size(bytes: usize, allowance: &Allowance) -> Result<(), String> {
     if bytes > ROW_BYTES_MAX {
         return Err(format!("the record exceeds the maximum of {ROW_BYTES_MAX} bytes after mapping"));
     }
-    Ok(())
+    allowance.check(bytes)
 }
 
 /// The JSON at a path. The path continues into a string that contains JSON, as a `jsonb` column from Debezium does.

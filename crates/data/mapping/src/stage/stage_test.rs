@@ -21,7 +21,12 @@ pub(crate) fn apply(stage: &Stage, key: Option<&[u8]>, value: Option<&[u8]>, reg
     let (attributes, data) = (attributes.view(), value.unwrap_or_default());
     let record = RecordView { shard: ShardId(0), arrived: UnixMillis(0), partition_key: "p0", attributes, data };
     let schemas = stage.schema_ids(record).filter_map(|id| Some((id, registry.get(&id)?.clone()))).collect();
-    stage.apply(record, &schemas, &mut UsedRules::default())
+    // Every test thereby also shows that the first sufficient allowance gives the right result.
+    let attempt = |allowance: Allowance| {
+        let outcome = stage.apply(record, &schemas, &allowance, &mut UsedRules::default());
+        (!allowance.is_exceeded()).then_some(outcome)
+    };
+    [16, 64, 256, ROW_BYTES_MAX].map(Allowance::new).into_iter().find_map(attempt).unwrap()
 }
 
 pub(crate) fn run(stage: &Stage, value: impl ToString) -> Outcome {
@@ -235,7 +240,7 @@ fn a_rejected_row_counts_against_rules_only_if_the_filter_reads_a_mapped_column(
     for (filter, is_reported) in [("kind = 'order'", false), ("total > 0", true)] {
         let stage = stage(serde_json::json!({"filter": filter, "map": ["total=amount"]}), &[]);
         let mut used = UsedRules::default();
-        assert_eq!(text(stage.apply(record, &Schemas::new(), &mut used)), "skipped");
+        assert_eq!(text(stage.apply(record, &Schemas::new(), &Allowance::default(), &mut used)), "skipped");
         assert_eq!(used.flags().contains(&false), is_reported, "{filter}");
     }
 }
