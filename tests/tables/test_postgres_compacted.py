@@ -9,7 +9,7 @@ import pytest
 from brokers import Brokers
 from cluster import eventually
 from compacted import EAGER, NODE_SETTINGS
-from database import Shop
+from database import Shop, succeed
 
 INVALID = 2
 MIRRORING = ["--key", "id", "--tombstones", "delete", "--map", "id=_key"]
@@ -120,3 +120,36 @@ def test_tombstones_stay_until_a_stalled_load_is_complete(cluster, server, mirro
     mirror.sql("ALTER TABLE orders DROP CONSTRAINT stall")
     mirror.assert_equal()
     eventually(lambda: not has_tombstone(mirror.topic))
+
+
+@pytest.mark.parametrize("is_split", [False, True])
+def test_a_retry_after_a_reload_does_not_bring_back_a_deleted_key(cluster, mirror, is_split):
+    mirror.sql("ALTER TABLE orders ADD CONSTRAINT picky CHECK (id NOT IN (5, 6, 7, 8))")
+    mirror.create(*MIRRORING)
+    mirror.flush()
+    cluster.run("stream", "change", mirror.topic, "--kafka-setting=delete.retention.ms=1")
+    if is_split:
+        for shard in ("0", "1"):
+            cluster.run("stream", "split", mirror.topic, shard)
+    mirror.write({5: None} | dict.fromkeys(range(100, 200), "later"))
+    eventually(lambda: all(record["partition_key"] != "5" for record in cluster.records(mirror.topic)))
+    assert mirror.describe()["health"]["partial_counts"] == is_split
+    mirror.sql("TRUNCATE orders, thalweg_positions_orders")
+    mirror.problem("missing records")
+    assert "missing records" in mirror.deliver("flush")
+    assert "tombstones have expired" in mirror.deliver("seek", "--to", "oldest", "--yes")
+    mirror.flush()
+    mirror.sql("ALTER TABLE orders DROP CONSTRAINT picky")
+    assert cluster.run("deliver", "retry", mirror.name)[0]["delivered"] == 3
+    mirror.assert_equal()
+
+
+def test_create_apply_and_change_warn_of_what_the_table_will_lack(cluster, mirror):
+    mirror.sql("ALTER TABLE orders ALTER v TYPE varchar(3); INSERT INTO orders VALUES (999)")
+    said = mirror.create(*MIRRORING)
+    assert "recent records" in said and "tombstones have expired" in said
+    assert "only later changes" in mirror.deliver("change", "--to", f"{mirror.url}/postgres/{mirror.name}.other")
+    mirror.close()
+    settings = {"stream": mirror.topic, "to": mirror.options()[3], "connection": mirror.name, "key": ["id"]}
+    definitions = json.dumps({"deliveries": {mirror.name: settings}})
+    assert "tombstones have expired" in succeed(cluster, "apply", "-", given=definitions)

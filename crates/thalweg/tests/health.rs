@@ -18,6 +18,7 @@ fn a_delivery_that_sends_all_to_its_error_output_is_nowhere_called_well() {
     let flushed = dev.run(&["deliver", "flush", "lake", "--timeout", "120s"]);
     let said = text(&flushed.stderr);
     assert!(flushed.status.success() && said.contains("refused 3 records") && !said.contains("everything"), "{said}");
+    assert_eq!(serde_json::from_slice::<Value>(&flushed.stdout).unwrap()["health"]["records_refused"], 3);
     let health = &object(&["deliver", "describe", "lake"])["health"];
     assert!(health["state"] == "refusing" && health["records_refused"] == 3 && health["records_done"] == 0, "{health}");
     assert!(health["last_error"].as_str().unwrap().contains("no partition key `r`"), "{health}");

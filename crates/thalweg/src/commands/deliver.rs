@@ -336,15 +336,19 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
         DeliverCommand::Flush(args) => {
             let cluster = args.connect.open()?;
             flush(&cluster, &args.name, args.connect.timeout, "").await?;
-            tell(&show::flushed(&args.name, cluster.health_of(ReaderKind::Delivery, &args.name).await.as_ref()));
-            Ok(())
+            let health = cluster.health_of(ReaderKind::Delivery, &args.name).await;
+            show::flushed(&args.name, health.as_ref(), args.output.format())
         }
         DeliverCommand::Ls(args) => job::list::<Delivery>(args).await,
         DeliverCommand::Describe(args) => job::describe::<Delivery>(args).await,
         DeliverCommand::Pause(args) => job::pause::<Delivery>(args, true).await,
         DeliverCommand::Resume(args) => job::pause::<Delivery>(args, false).await,
-        DeliverCommand::Seek { only_missing: false, args, .. } => job::seek::<Delivery>(args).await,
-        DeliverCommand::Seek { only_missing: true, keep_positions, args } => seek_missing(args, keep_positions).await,
+        DeliverCommand::Seek { only_missing, keep_positions, args } => {
+            let warning = "a seek does not remove the rows of deleted keys whose tombstones have expired: if the table is \
+                more than `delete.retention.ms` behind the topic, empty it and seek without --only-missing";
+            table::warn_if_mirror(&args.confirmed.job.connect.open()?, &args.confirmed.job.name, warning).await;
+            if only_missing { seek_missing(args, keep_positions).await } else { job::seek::<Delivery>(args).await }
+        }
         DeliverCommand::Delete(DeleteArgs { now: true, confirmed }) => {
             job::delete::<Delivery>(&confirmed, async |_| Ok(())).await
         }
@@ -422,9 +426,15 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
     if args.trial.check || !table::is_checked(&settings) {
         args.trial.try_settings(&cluster, &present, settings.clone()).await?;
     }
+    let moves_rows = before.to != settings.to && settings.rows.is_some();
     let moves_errors = !before.errors.is_empty() && before.errors != settings.errors;
     let changing = deliveries.update(&args.job.name, settings, present.version);
     let changed = cluster.change(format!("changing `{}`", args.job.name), LOOK, changing).await?;
+    if moves_rows {
+        let warning =
+            "the new table receives only later changes: to load all keys, run `thalweg deliver seek --to oldest`";
+        table::warn_if_mirror(&cluster, &args.job.name, warning).await;
+    }
     if moves_errors {
         let old = before.errors;
         table::tell_problems(&[format!("`retry` no longer reads `{old}`: move its objects to the new error output")]);
@@ -507,8 +517,10 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
              `thalweg deliver flush`, then `thalweg deliver retry`"
         ));
     }
+    let delivered = records - refused - skipped_records;
     let object = serde_json::json!({
         "delivery": args.name,
+        "delivered": delivered,
         "records": records,
         "refused": refused,
         "skipped_objects": skipped,
@@ -516,10 +528,7 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
         "superseded": superseded,
         "waiting": waiting,
     });
-    let facts = [
-        ("delivered again", (records - refused - skipped_records).to_string()),
-        ("refused again", refused.to_string()),
-    ];
+    let facts = [("delivered again", delivered.to_string()), ("refused again", refused.to_string())];
     Ok(print_facts(args.output.format(), &facts, &object)?)
 }
 
@@ -544,10 +553,14 @@ async fn flush(cluster: &Connection, name: &str, timeout: Option<Duration>, hint
         }
         // A shard whose leader does not answer may have records.
         let is_known = described.shards.iter().all(|shard| shard.state() != GroupShardState::Unknown);
+        let problem = described.nodes.into_iter().map(|node| node.problem).find(|problem| !problem.is_empty());
         if is_known && described.oldest_waiting_ms.is_none_or(|oldest| oldest > until.0) {
+            // A problem for which this flush has waited is over, even if its node has not reported that yet.
+            if let Some(problem) = problem.filter(|_| last_problem.is_none()) {
+                table::tell_problems(&[format!("no records are waiting, but `{name}` reports: {problem}")]);
+            }
             return Ok(());
         }
-        let problem = described.nodes.into_iter().map(|node| node.problem).find(|problem| !problem.is_empty());
         if tokio::time::Instant::now() >= deadline {
             return Err(unfinished(name, problem.as_deref().unwrap_or("it is still working")));
         }

@@ -22,7 +22,7 @@ impl Replica {
     pub(crate) async fn unhandled_until(
         &self,
         last: EntryFacts,
-        is_counted: fn(&ConsumerGroup) -> bool,
+        is_counted: impl Fn(&ConsumerGroup) -> bool,
     ) -> Vec<(ReaderKey, u64)> {
         let spec = self.spec();
         let stream = self.node().catalog().and_then(|catalog| catalog.stream_by_id(spec.stream_id).cloned());

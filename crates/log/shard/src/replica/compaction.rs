@@ -96,7 +96,8 @@ impl Replica {
         // Kafka's groups read the base, so they lose only what has expired.
         let mut unhandled = self.topic().await?.unread_below(&bounds);
         if let Some(last) = last_batch(cut) {
-            unhandled.extend(self.unhandled_until(last, |group| !group.is_kafka).await);
+            // A delivery that has yet to load the base reads the survivors too.
+            unhandled.extend(self.unhandled_until(last, |group| !group.is_kafka && !self.is_loading_base(group)).await);
         }
         let first_at = self.bases().current.map_or(at, |current| current.closing.first_at);
         let closing = BaseClosing { at, first_at, mark, bounds }.to_batch(cut, number);

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_catalog::{
-    Catalog, CatalogOperation, Command, CompactionPolicy, FeatureLevel, GroupStart, NewStream, NodeRegistration,
-    ReplicaSpec, ReshardId, StreamSettings,
+    Catalog, CatalogOperation, Command, CompactionPolicy, FeatureLevel, GroupStart, JobChange, JobKind, NewStream,
+    NodeRegistration, ReplicaSpec, ReshardId, StreamSettings,
 };
 use thalweg_proto::convert::to_shard_ref;
 use thalweg_proto::v1::position::At;
@@ -407,6 +407,18 @@ fn catalog_with_groups() -> Catalog {
         .apply(&Command::CreateKafkaGroup { stream: stream.clone(), group: "kafka".into(), creator: None, now: START })
         .unwrap();
     let start = GroupStart::TrimHorizon;
+    let change = Box::new(JobChange::Create {
+        kind: JobKind::Deliver,
+        definition: r#"{"to": "postgres://db/shop/orders", "rows": {"key": ["id"]}}"#.to_owned(),
+        hold_ms: 0,
+        start,
+        handled: Default::default(),
+        created_by: None,
+        is_paused: true,
+    });
+    catalog
+        .apply(&Command::ChangeJob { stream: stream.clone(), group: "deliver:mirror".into(), change, now: START })
+        .unwrap();
     catalog
         .apply(&Command::CreateGroup {
             stream,
@@ -445,6 +457,7 @@ async fn a_native_group_loses_what_is_compacted_and_a_kafka_group_only_what_expi
     model.write(&cluster, &shard, 12..14).await;
     assert_eq!(waiting_and_lost("kafka").await, (8, 0));
     assert_eq!(waiting_and_lost("native").await, (2, 12));
+    assert_eq!(waiting_and_lost("deliver:mirror").await.1, 0, "it will load the base");
 
     model.plan(&cluster, &shard, |time| time > 0).await.finish(&shard, &[(0, INHERITED + 1)]).await.unwrap();
     model.compact(&cluster, &shard, |_| true).await;

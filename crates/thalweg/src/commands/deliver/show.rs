@@ -157,24 +157,33 @@ pub(super) fn delivery(
 }
 
 /// What to say when no record waits any more.
-pub(super) fn flushed(name: &str, health: Option<&ReaderHealth>) -> String {
+pub(super) fn flushed(name: &str, measured: Option<&ReaderHealth>, format: Format) -> anyhow::Result<()> {
+    tell(&flush_summary(name, measured));
+    Ok(print_facts(format, &[], &json!({"delivery": name, "health": measured.map(health::member)}))?)
+}
+
+fn flush_summary(name: &str, health: Option<&ReaderHealth>) -> String {
     let is_counted = |health: &&ReaderHealth| health.conditions.iter().all(|one| one.state() != ReaderState::Unknown);
     let Some(health) = health.filter(is_counted) else {
         return format!("`{name}` has processed all pending records, but it is unknown whether any were refused");
     };
     let records = |count: u64| format!("{count} record{}", if count == 1 { "" } else { "s" });
+    let at_least = if health.partial_counts { "at least " } else { "" };
     match (health.records_refused.saturating_sub(health.records_retried), health.records_expired) {
+        (0, 0) if health.conditions.iter().any(|one| one.state() == ReaderState::Failing) => format!(
+            "`{name}` has no pending records, but is failing: `thalweg deliver describe {name}` shows the reason"
+        ),
         (0, 0) if health.partial_counts => format!(
             "`{name}` has processed all pending records. Its error output may have records from before a seek, a \
-             restore or an upgrade: `thalweg deliver retry {name}` finds them"
+             restore, a reshard or an upgrade: `thalweg deliver retry {name}` finds them"
         ),
         (0, 0) => format!("`{name}` has delivered everything that had arrived"),
         (0, expired) => {
             format!("`{name}` has delivered the remaining records; {} expired before delivery", records(expired))
         }
         (refused, _) => format!(
-            "`{name}` has delivered {} and refused {} so far. The refused records are in its error output: \
-             `thalweg deliver describe {name}` shows the reason",
+            "`{name}` has delivered {at_least}{} and refused {at_least}{} so far. The refused records are in its \
+             error output: `thalweg deliver describe {name}` shows the reason",
             records(health.records_done + health.records_retried),
             records(refused),
         ),

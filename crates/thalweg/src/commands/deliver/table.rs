@@ -3,6 +3,7 @@
 use clap::Args;
 use thalweg_client::StreamName;
 use thalweg_client::deliveries::{Delivery, DeliveryPreview, DeliverySettings, DestinationKind, RowSettings};
+use thalweg_definitions::delivery_check;
 use thalweg_types::visible;
 
 use crate::connection::Connection;
@@ -87,26 +88,15 @@ pub(super) async fn check(
     stream: &StreamName,
     settings: &DeliverySettings,
 ) -> DeliveryPreview {
-    let is_table = DestinationKind::of(&settings.to).is_table();
-    if !is_checked(settings) {
+    if !delivery_check::is_needed(settings) {
         return DeliveryPreview::default();
     }
     let deliveries = cluster.advisory_client().deliveries();
-    let checked = cluster.wait("checking the table", deliveries.preview(name, stream, settings.clone())).await;
-    let mut preview = checked.unwrap_or_else(|error| DeliveryPreview {
-        problems: vec![format!("the table was not checked: {error}")],
-        existing_rows: if is_table { DeliveryPreview::ROWS_UNKNOWN } else { "" }.to_owned(),
-        ..DeliveryPreview::default()
-    });
-    if is_table && settings.errors.is_empty() {
-        preview
-            .problems
-            .insert(0, "without --errors, the delivery stops at the first record that the table refuses".to_owned());
-    }
-    preview
+    let previewed = cluster.wait("checking the settings", deliveries.preview(name, stream, settings.clone())).await;
+    delivery_check::warnings(settings, previewed)
 }
 
-/// Whether [`check`] examines a delivery with these settings.
+/// Whether [`check_delivery`] examines a delivery with these settings. For the others, a change reports only new problems.
 pub(super) fn is_checked(settings: &DeliverySettings) -> bool {
     DestinationKind::of(&settings.to).is_table() || settings.mapping.is_some()
 }
@@ -114,6 +104,9 @@ pub(super) fn is_checked(settings: &DeliverySettings) -> bool {
 /// As [`check`], for a delivery that exists.
 pub(super) async fn check_delivery(cluster: &Connection, delivery: &Delivery) -> anyhow::Result<DeliveryPreview> {
     let settings = delivery.settings.clone().unwrap_or_default();
+    if !is_checked(&settings) {
+        return Ok(DeliveryPreview::default());
+    }
     Ok(check(cluster, &delivery.name, &delivery.stream_name.parse()?, &settings).await)
 }
 
@@ -121,6 +114,20 @@ pub(super) async fn check_delivery(cluster: &Connection, delivery: &Delivery) ->
 pub(super) fn tell_existing_rows(preview: &DeliveryPreview) {
     if !preview.existing_rows.is_empty() {
         tell_problems(std::slice::from_ref(&preview.existing_rows));
+    }
+}
+
+/// Shows the warning if the delivery mirrors a compacted topic, and the access key may see that.
+pub(super) async fn warn_if_mirror(cluster: &Connection, name: &str, warning: &str) {
+    let client = cluster.advisory_client();
+    let is_mirror = async {
+        let delivery = client.deliveries().describe(name).await.ok()?.delivery?;
+        delivery.settings?.rows.filter(|rows| !rows.key.is_empty())?;
+        let stream: StreamName = delivery.stream_name.parse().ok()?;
+        Some(client.streams().describe(&stream).await.ok()?.settings.kafka.is_compacted())
+    };
+    if is_mirror.await == Some(true) {
+        tell_problems(&[warning.to_owned()]);
     }
 }
 
