@@ -418,15 +418,18 @@ def a_shard_without_a_quorum_delays_only_its_own_records(agent, cluster, togethe
         return {one["n"] for one in agent.seen("patient", "written")}
 
     cluster.command(f"stream create {agent.stream} --shards 3 --replication 1")
+    # On a busy machine, a JVM needs longer for its first connection than the short timeout.
+    agent.do("produce", "first", records=1)
     together(lambda: cluster.kill(3))
-    # This producer outlasts its timeout, and the other exceeds what a new producer admits.
-    agent.send("produce", "hasty", records=300, keys=50, pause_ms=40, timeout_ms=GAP_SECONDS_MAX * 1000)
-    agent.send("produce", "patient", records=1000, keys=50, bytes=8000, pause_ms=2, timeout_ms=120_000)
-    agent.wait("hasty", "done")
+    # This producer outlasts its timeout.
+    agent.do("produce", "hasty", records=300, keys=50, pause_ms=40, timeout_ms=GAP_SECONDS_MAX * 1000)
     lost = {shard_of("hasty", one["n"]): one for one in agent.seen("hasty", "failed")}
     assert len(lost) == 1, lost
+    together(lambda: None)
+    # The waiting records of this one exceed what a new producer admits.
+    agent.send("produce", "patient", records=1000, keys=50, bytes=8000, pause_ms=2, timeout_ms=120_000)
     healthy = {number for number in range(1000) if shard_of("patient", number) not in lost}
-    eventually("the other shards confirm", lambda: written() == healthy, seconds=20)
+    eventually("the other shards confirm", lambda: written() == healthy)
     assert agent.stats("patient")["problem"]
     # A new call repeats the stalled requests, long after the other shards have forgotten them.
     together(lambda: [cluster.links[AGENTS, node].is_up.clear() for node in ADDRESSES])
