@@ -21,7 +21,13 @@ KEYS = 400
 ROUNDS = 25
 # Without a bound, the node would have read ahead in all shards long before.
 STALL_SECONDS = 10
-ECHO_TO_STDERR = "import sys\nfor line in sys.stdin: sys.stderr.write(line); print(flush=True)"
+# The command writes its own messages to the same pipe. Only a short line is atomic.
+ECHO_TO_STDERR = r"""import json, os, sys
+for line in sys.stdin:
+    record = json.loads(json.loads(line)["data"])
+    os.write(2, f"\n{json.dumps(record | {'pad': record['pad'][:4000]})}\n".encode())
+    print(flush=True)
+"""
 
 
 def write(node, rounds):
@@ -39,7 +45,7 @@ def follower(node, _):
 
 def worker(node, number):
     output = node.piped("work", "wide", "--group", f"group-{number}", "--", "python3", "-c", ECHO_TO_STDERR).stderr
-    return (json.loads(json.loads(line)["data"]) for line in output if line.startswith(b"{"))
+    return (json.loads(line) for line in output if line.startswith(b"{"))
 
 
 @pytest.mark.parametrize(("reader", "backlog"), [(follower, ROUNDS), (follower, 1), (worker, 1)])
