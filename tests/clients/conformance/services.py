@@ -264,7 +264,8 @@ def survive(agent, cluster, together, seconds, *, agents_too):
     agent.do("produce", "first", records=1)
     for name in ("worker", "queue", "reader"):
         agent.wait(name, clients[name])
-    together(lambda: None)
+    # A stream that was created just after a restart may still lack a replica, and would then lose its quorum.
+    together(lambda: len(cluster.numbers) == 1 or cluster.command("stream check --wait 50s"))
     agent.send("produce", "producer", records=records, pause_ms=333, timeout_ms=30_000)
     agent.wait("producer", "written", 5)
     for node in ADDRESSES:
