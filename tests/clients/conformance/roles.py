@@ -129,7 +129,10 @@ def work_continues_across_expiries_and_an_outage(agent):
     for event, name in [("handled", "group"), ("handled", "queue"), ("read", "reader")]:
         agent.wait(event, name)
     eventually("a session has expired", lambda: len(agent.seen("written", "before")) >= RECORDS // 2)
-    agent.wait_for_log("worker", "about to expire")
+    # The worker hands its shard over before the expiry, so it repeats nothing.
+    eventually("the worker continues", lambda: len(agent.seen("handled", "group")) >= RECORDS // 2)
+    handled = [one["data"] for one in agent.seen("handled", "group")]
+    assert handled == [f"before {number}" for number in range(len(handled))], handled
 
     # While an issuer is down, the token in the file expires.
     agent.issue("exp=1000")
