@@ -171,6 +171,8 @@ type Outgoing = (Record, Option<Box<Extras>>);
 
 /// Buffer space that each record takes besides its own bytes.
 const RECORD_OVERHEAD_BYTES: usize = 128;
+/// An unanswered request counts as a problem after this time, even if `request_timeout` is longer.
+const OVERDUE_AFTER: Duration = Duration::from_secs(10);
 
 impl Producer {
     /// A builder of a producer.
@@ -308,12 +310,13 @@ impl Producer {
     pub fn stats(&self) -> Stats {
         let CloseReport { delivered, failed, unknown } = self.report();
         let buffered_bytes = self.counters.admission.buffered_bytes();
-        Stats {
-            records: delivered,
-            failures: failed + unknown,
-            buffered_bytes,
-            ..self.counters.attempts.lock().clone()
-        }
+        let attempts = self.counters.attempts.lock().clone();
+        let overdue = self.counters.oldest_request.lock().filter(|(_, sent)| sent.elapsed() >= OVERDUE_AFTER);
+        let overdue = overdue.filter(|_| buffered_bytes > 0).map(|(shard, _)| {
+            format!("{shard} is not confirming writes: it has no quorum, or is overloaded; see `thalweg status`")
+        });
+        let problem = attempts.problem.or(overdue);
+        Stats { records: delivered, failures: failed + unknown, buffered_bytes, problem, ..attempts }
     }
 
     /// As [`Producer::close`], but the records that have no outcome after `timeout` fail: with

@@ -78,7 +78,7 @@ pub(super) struct ProducerState {
     /// Closed shards that still have records here.
     retired: BTreeSet<ShardId>,
     unrouted: VecDeque<Pending>,
-    requests: HashMap<u64, SentRequest>,
+    requests: BTreeMap<u64, SentRequest>,
     next_request: u64,
     suspects: HashMap<String, Instant>,
     /// Shards with an event since the last `advance`.
@@ -106,7 +106,7 @@ impl ProducerState {
             shard_queues: BTreeMap::new(),
             retired: BTreeSet::new(),
             unrouted: VecDeque::new(),
-            requests: HashMap::new(),
+            requests: BTreeMap::new(),
             next_request: 1,
             suspects: HashMap::new(),
             touched: BTreeSet::new(),
@@ -125,6 +125,11 @@ impl ProducerState {
         let lacks_quorum = |shard| self.image.as_ref().is_some_and(|image| image.lacks_quorum(shard));
         let stalled = self.shard_queues.values().filter(|queue| queue.turn > 0 && lacks_quorum(queue.shard));
         stalled.map(ShardQueue::buffered_bytes_max).sum()
+    }
+
+    /// The shard of the oldest request without a response, and when that request was sent.
+    pub(super) fn oldest_request(&self) -> Option<(ShardId, Instant)> {
+        self.requests.values().find_map(|sent| Some((sent.shard, self.shard_queues.get(&sent.shard)?.oldest_sent()?.1)))
     }
 
     /// The effects since the last call.
@@ -318,8 +323,7 @@ impl ProducerState {
         self.suspects.insert(address.to_owned(), now + SUSPECT_FOR);
         self.effects.push(ProducerEffect::NoteStale);
         let gone = self.requests.iter().filter(|(_, asked)| asked.address == address);
-        let mut requests: Vec<_> = gone.map(|(id, asked)| (*id, asked.shard)).collect();
-        requests.sort_unstable();
+        let requests: Vec<_> = gone.map(|(id, asked)| (*id, asked.shard)).collect();
         for (request, shard) in requests {
             self.requests.remove(&request);
             self.lost(request, shard, sent, why, now);

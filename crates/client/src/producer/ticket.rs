@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use thalweg_proto::origin::{Origin, RequestId};
 use thalweg_types::calls::CallAttempt;
-use thalweg_types::{AttributeView, HashKey, Record, RecordRef};
+use thalweg_types::{AttributeView, HashKey, Record, RecordRef, ShardId};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
@@ -206,6 +206,7 @@ pub(super) struct Counters {
     pub(super) admission: Admission,
     /// The part of the statistics that the producer's task maintains.
     pub(super) attempts: Mutex<Stats>,
+    pub(super) oldest_request: Mutex<Option<(ShardId, Instant)>>,
 }
 
 impl Counters {

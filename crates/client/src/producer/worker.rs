@@ -107,6 +107,7 @@ impl ProducerTask {
             taken.drain(..).for_each(|offer| self.offer(offer, now));
             self.state.advance(now);
             self.perform();
+            *self.counters.oldest_request.lock() = self.state.oldest_request();
             // A healthy producer does not scan its shards.
             let has_failed = now < self.failed_at + PROBLEM_LINGER;
             self.counters.admission.set_exempt(if has_failed { self.state.stalled_bytes() } else { 0 });
