@@ -52,7 +52,7 @@ pub struct Stage {
 /// A record after the stage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mapped {
-    /// One JSON object per row, together at most [`ROW_BYTES_MAX`](crate::ROW_BYTES_MAX).
+    /// One JSON object per row, together at most [`ROW_BYTES_MAX`].
     pub data: Bytes,
     /// What the JSON cannot express.
     pub facts: RowFacts,
