@@ -59,6 +59,19 @@ def test_create_and_apply_warn_and_a_definitions_file_can_continue(cluster, shop
     assert WARNING in shop.create()
 
 
+def test_a_dry_run_warns_of_a_predecessor_that_still_exists_or_is_misspelt(cluster, shop):
+    def warns(predecessor):
+        settings = {"stream": shop.name, "to": shop.options()[3], "connection": shop.name, "continue_from": predecessor}
+        file = json.dumps({"deliveries": {"next": settings}})
+        return "could not be confirmed" in succeed(cluster, "apply", "--dry-run", "-", given=file)
+
+    start(shop)
+    assert warns(shop.name)
+    shop.deliver("delete", "--yes")
+    assert warns("typo")
+    assert not warns(shop.name)
+
+
 def test_a_copy_of_the_table_can_keep_its_positions(shop):
     start(shop)
     shop.sql("CREATE TABLE copy AS TABLE orders; DROP TABLE orders; ALTER TABLE copy RENAME TO orders")

@@ -2,7 +2,7 @@
 //!
 //! [`places`] and [`schemas`] keep what deliveries refer to, and [`messages`] converts their settings.
 
-mod continuing;
+pub(crate) mod continuing;
 mod messages;
 mod places;
 mod preview;

@@ -12,6 +12,7 @@ use thalweg_client::deliveries::{
 use thalweg_client::internal::rows_json;
 use thalweg_client::{CallError, Client, GroupStart, Reason, StreamName, wire};
 use thalweg_formats::{Split, TimeUnit};
+use thalweg_input::time::{self, Moment};
 use thalweg_types::secrets::masked_address;
 use thalweg_types::visible;
 
@@ -94,9 +95,7 @@ const SETTINGS: &[Setting] = &[
 pub(super) const TABLE: Table = Table {
     defaults,
     settle,
-    check: |step| {
-        thalweg_delivery::check_settings(DeliverySettings { aws: step.after["aws"].text(), ..settings(step) })
-    },
+    check: validate,
     implied,
     lost_with_it: "its positions; pending records will not be delivered",
     ..Table::new("delivery", "deliveries", SETTINGS)
@@ -124,6 +123,15 @@ fn settle(_: &Values, after: &mut Values) -> Settled {
         (!after["to"].text().contains("://"), "to", "`to` must be a URL, such as s3://BUCKET/PREFIX"),
         (!after["columns"].is_null() && !after["schema"].is_null(), "schema", "give either `columns` or `schema`"),
     ])
+}
+
+fn validate(step @ Step { after, .. }: &Step) -> Settled {
+    thalweg_delivery::check_settings(DeliverySettings { aws: after["aws"].text(), ..settings(step) })?;
+    if after["continue_from"].is_null() {
+        return Ok(());
+    }
+    let starts_at_latest = matches!(time::parse(&after["from"].text()), Ok(Moment::Newest));
+    thalweg_delivery::check_continuation(&after["to"].text(), starts_at_latest).map_err(|text| ("continue_from", text))
 }
 
 fn implied(_: &str, values: &Values) -> Needed {
@@ -280,10 +288,12 @@ pub(crate) async fn preview(cluster: &Cluster, step: &Step, stream: &StreamName)
 /// Shows the warnings that follow from a [`preview`].
 pub(crate) fn warn(cluster: &Cluster, step: &Step, previewed: Result<DeliveryPreview, CallError>) {
     let preview = delivery_check::warnings(&settings(step), previewed);
-    let may_duplicate = step.action == Action::Create
-        && step.after["continue_from"].is_null()
-        && forms::start(cluster, step) != GroupStart::Latest;
-    let warnings = preview.problems.iter().chain(may_duplicate.then_some(&preview.existing_rows));
+    let may_duplicate = step.action == Action::Create && forms::start(cluster, step) != GroupStart::Latest;
+    let existing_rows = match step.after["continue_from"].as_str() {
+        Some(predecessor) => delivery_check::predecessor_warning(&preview, predecessor),
+        None => may_duplicate.then(|| preview.existing_rows.clone()),
+    };
+    let warnings = preview.problems.iter().chain(&existing_rows);
     for line in warnings.flat_map(|warning| warning.lines()) {
         (cluster.warn)(&format!("delivery `{}`: {}", step.name, visible(line)));
     }

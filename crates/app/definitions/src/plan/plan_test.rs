@@ -274,6 +274,8 @@ fn a_job_that_the_nodes_would_refuse_is_refused_by_the_plan() {
         ("queues", "delay: 13h", "delay"),
         ("deliveries", "to: 'file:///a', every: 2d", "every"),
         ("deliveries", "to: 'file:///a', key: [id]", "`key` has no effect"),
+        ("deliveries", "to: 'file:///a', continue_from: old", "requires a PostgreSQL or Iceberg table"),
+        ("deliveries", "to: 'file:///a', continue_from: old, from: latest", "omit `from`"),
     ] {
         let text = refusal("", &format!("streams: {{a: , b: }}\n{section}: {{j: {{stream: a, {settings}}}}}"), false);
         assert!(text.contains(reason), "{text}");

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_catalog::{FeatureLevel, GroupStart, JobKind};
+use thalweg_catalog::{DestinationKind, FeatureLevel, GroupStart, JobKind};
 use thalweg_jobs::FoundJob;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_sink::{Sink, SinkError};
@@ -12,6 +12,16 @@ use super::{DeliveryApi, invalid, stored};
 use crate::definition::Definition;
 use crate::epoch::TableHistory;
 use crate::predecessor;
+
+const NOT_A_TABLE: &str = "`continue_from` requires a PostgreSQL or Iceberg table";
+
+/// Checks whether a delivery to this address can have a predecessor, as far as that needs no cluster.
+pub fn check_continuation(to: &str, starts_at_latest: bool) -> Result<(), String> {
+    if starts_at_latest {
+        return Err("`continue_from` cannot start at the newest record: omit `from`".to_owned());
+    }
+    if DestinationKind::of(to).is_table() { Ok(()) } else { Err(NOT_A_TABLE.to_owned()) }
+}
 
 fn unreadable(error: SinkError) -> WireError {
     WireError::new(Reason::Unavailable, format!("cannot read the positions in the table: {error}"))
@@ -41,9 +51,7 @@ impl DeliveryApi {
         from: &str,
         start: GroupStart,
     ) -> Result<Definition, WireError> {
-        if start == GroupStart::Latest {
-            return Err(invalid("`continue_from` cannot start at the newest record: omit `from`".to_owned()));
-        }
+        check_continuation(&definition.to, start == GroupStart::Latest).map_err(invalid)?;
         if !self.node.has_level(FeatureLevel::OWNERSHIP).await {
             return Err(not_upgraded(Reason::InUse, "deliveries that continue from earlier positions"));
         }
@@ -54,8 +62,7 @@ impl DeliveryApi {
         }
         self.jobs.must_not_be_held()?;
         let target = self.target(&definition.parse(name).map_err(|error| invalid(error.to_string()))?)?;
-        let not_a_table = || invalid("`continue_from` requires a PostgreSQL or Iceberg table".to_owned());
-        let sink = target.table().ok_or_else(not_a_table)?.sink;
+        let sink = target.table().ok_or_else(|| invalid(NOT_A_TABLE.to_owned()))?.sink;
         let survey = sink.survey().await.map_err(unreadable)?;
         let Some(writer) = predecessor::find(&survey, from, &self.writers(name).1).map_err(invalid)? else {
             return Ok(definition);
