@@ -9,14 +9,20 @@ const NO_ERROR_OUTPUT: &str = "without --errors, the delivery stops at the first
 
 /// Whether the delivery converts its records, so that a preview can show whether they fit.
 pub fn is_needed(settings: &DeliverySettings) -> bool {
-    DestinationKind::of(&settings.to).is_table() || settings.format == "parquet" || is_mapped(settings)
+    is_table_or_mapped(settings) || settings.format == "parquet"
+}
+
+/// Whether a preview reports problems of a table or a mapping, and not only the reasons for refusing single records.
+pub fn is_table_or_mapped(settings: &DeliverySettings) -> bool {
+    let is_mapped = settings.mapping.as_ref().is_some_and(|mapping| *mapping != MappingSettings::default());
+    is_mapped || DestinationKind::of(&settings.to).is_table()
 }
 
 /// The outcome of a preview, with problems that can be shown as warnings.
 pub fn warnings(settings: &DeliverySettings, previewed: Result<DeliveryPreview, CallError>) -> DeliveryPreview {
     let is_table = DestinationKind::of(&settings.to).is_table();
     let mut preview = match previewed {
-        Ok(preview) if is_table || is_mapped(settings) => preview,
+        Ok(preview) if is_table_or_mapped(settings) => preview,
         Ok(preview) => DeliveryPreview {
             problems: preview.problems.iter().map(|reason| format!("a record would be refused: {reason}")).collect(),
             ..preview
@@ -43,8 +49,4 @@ pub(crate) fn predecessor_warning(preview: &DeliveryPreview, predecessor: &str) 
              deleted, and the table is reachable and stores its positions"
         )
     })
-}
-
-fn is_mapped(settings: &DeliverySettings) -> bool {
-    settings.mapping.as_ref().is_some_and(|mapping| *mapping != MappingSettings::default())
 }

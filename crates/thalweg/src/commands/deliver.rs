@@ -17,6 +17,7 @@ use thalweg_client::deliveries::{Delivery, DeliveryDescription, DeliverySettings
 use thalweg_client::readers::ReaderKind;
 use thalweg_client::sizes::LossSubject;
 use thalweg_client::{CallError, Client, GroupStart, StreamName};
+use thalweg_definitions::delivery_check;
 use thalweg_input::duration;
 
 use super::group::group_start;
@@ -343,12 +344,7 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
         DeliverCommand::Describe(args) => job::describe::<Delivery>(args).await,
         DeliverCommand::Pause(args) => job::pause::<Delivery>(args, true).await,
         DeliverCommand::Resume(args) => job::pause::<Delivery>(args, false).await,
-        DeliverCommand::Seek { only_missing, keep_positions, args } => {
-            let warning = "a seek does not remove the rows of deleted keys whose tombstones have expired: if the table is \
-                more than `delete.retention.ms` behind the topic, empty it and seek without --only-missing";
-            table::warn_if_mirror(&args.confirmed.job.connect.open()?, &args.confirmed.job.name, warning).await;
-            if only_missing { seek_missing(args, keep_positions).await } else { job::seek::<Delivery>(args).await }
-        }
+        DeliverCommand::Seek { only_missing, keep_positions, args } => seek(args, only_missing, keep_positions).await,
         DeliverCommand::Delete(DeleteArgs { now: true, confirmed }) => {
             job::delete::<Delivery>(&confirmed, async |_| Ok(())).await
         }
@@ -423,7 +419,7 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
         settings.partition_by.clear();
     }
     args.settings.warn_of_unused(&settings);
-    if args.trial.check || !table::is_checked(&settings) {
+    if args.trial.check || !delivery_check::is_table_or_mapped(&settings) {
         args.trial.try_settings(&cluster, &present, settings.clone()).await?;
     }
     let moves_rows = before.to != settings.to && settings.rows.is_some();
@@ -443,31 +439,43 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
     show::deliveries(&[changed], None, args.job.output.format())
 }
 
-async fn seek_missing(args: SeekArgs, keep_positions: bool) -> anyhow::Result<()> {
+async fn seek(args: SeekArgs, only_missing: bool, keep_positions: bool) -> anyhow::Result<()> {
     let SeekArgs { to, confirmed: ConfirmedArgs { yes, job } } = args;
     let to = group_start(to);
     let cluster = job.connect.open()?;
+    let warning = "a seek does not remove the rows of deleted keys whose tombstones have expired: if the table is more \
+        than `delete.retention.ms` behind the topic, empty it and seek without --only-missing";
+    table::warn_if_mirror(&cluster, &job.name, warning).await;
     // A key that may seek but not describe gets no warning.
-    if !keep_positions && let Ok(described) = job::description::<Delivery>(&cluster, &job.name).await {
+    if only_missing
+        && !keep_positions
+        && let Ok(described) = job::description::<Delivery>(&cluster, &job.name).await
+    {
         table::tell_existing_rows(&table::check_delivery(&cluster, &described.delivery.unwrap_or_default()).await?);
     }
-    let effect = "it skips only the records that are already delivered according to the positions stored in the table";
+    let effect = match only_missing {
+        true => "it skips only the records that are already delivered according to the positions stored in the table",
+        false => Delivery::SEEK_EFFECT,
+    };
     confirm::by_typing("move the delivery", &job.name, effect, yes)?;
     // The time that the user takes to confirm does not count towards --timeout.
     let cluster = if yes { cluster } else { job.connect.open()? };
     let deliveries = cluster.client().deliveries();
     let seeking = async {
-        match keep_positions {
-            true => deliveries.seek_keeping_positions(&job.name, to).await,
-            false => deliveries.seek_with(&job.name, to, true).await,
+        match (only_missing, keep_positions) {
+            (true, true) => deliveries.seek_keeping_positions(&job.name, to).await,
+            (true, false) => deliveries.seek_with(&job.name, to, true).await,
+            (false, _) => Delivery::seek(cluster.client(), &job.name, to).await,
         }
     };
     let moved = cluster.change(format!("moving `{}`", job.name), LOOK, seeking).await?;
-    tell(
-        "the delivery skips only the records that are already delivered according to the positions stored in the \
-         table, if any; earlier gaps are not filled. If the table has lost rows that `retry` wrote, their records \
-         are back in the error output: run `thalweg deliver flush`, then `thalweg deliver retry`",
-    );
+    if only_missing {
+        tell(
+            "the delivery skips only the records that are already delivered according to the positions stored in the \
+             table, if any; earlier gaps are not filled. If the table has lost rows that `retry` wrote, their records \
+             are back in the error output: run `thalweg deliver flush`, then `thalweg deliver retry`",
+        );
+    }
     show::deliveries(&[moved], None, job.output.format())
 }
 

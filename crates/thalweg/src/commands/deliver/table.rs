@@ -2,7 +2,7 @@
 
 use clap::Args;
 use thalweg_client::StreamName;
-use thalweg_client::deliveries::{Delivery, DeliveryPreview, DeliverySettings, DestinationKind, RowSettings};
+use thalweg_client::deliveries::{Delivery, DeliveryPreview, DeliverySettings, RowSettings};
 use thalweg_definitions::delivery_check;
 use thalweg_types::visible;
 
@@ -96,15 +96,10 @@ pub(super) async fn check(
     delivery_check::warnings(settings, previewed)
 }
 
-/// Whether [`check_delivery`] examines a delivery with these settings. For the others, a change reports only new problems.
-pub(super) fn is_checked(settings: &DeliverySettings) -> bool {
-    DestinationKind::of(&settings.to).is_table() || settings.mapping.is_some()
-}
-
-/// As [`check`], for a delivery that exists.
+/// As [`check`], for a delivery that exists. Without a table or a mapping, a change reports only new problems instead.
 pub(super) async fn check_delivery(cluster: &Connection, delivery: &Delivery) -> anyhow::Result<DeliveryPreview> {
     let settings = delivery.settings.clone().unwrap_or_default();
-    if !is_checked(&settings) {
+    if !delivery_check::is_table_or_mapped(&settings) {
         return Ok(DeliveryPreview::default());
     }
     Ok(check(cluster, &delivery.name, &delivery.stream_name.parse()?, &settings).await)
