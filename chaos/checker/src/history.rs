@@ -14,6 +14,13 @@ use thalweg_types::{HashKey, HashRange, SequenceNumber, ShardId};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Position(pub u128);
 
+impl Position {
+    /// The log index of the record, if the position was made from a sequence number.
+    pub fn log_index(self) -> u64 {
+        (self.0 as u64) >> 20
+    }
+}
+
 /// A sequence number without the fields that do not affect the order.
 impl From<SequenceNumber> for Position {
     fn from(number: SequenceNumber) -> Position {

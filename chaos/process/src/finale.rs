@@ -132,11 +132,13 @@ async fn read_replica(
     recorder: &Recorder,
     deadline: Instant,
 ) -> anyhow::Result<()> {
+    // A follower learns of a commit some milliseconds after the writer does, and reports no lag until then.
+    let min_applied_index = recorder.last_acked().get(&shard).map_or(0, |position| position.log_index());
     let mut channel = None;
     let (mut next, mut start) = (None, Start::Horizon);
     loop {
         let call = recorder.now();
-        let page = match page(&mut channel, stream, shard, node, next).await {
+        let page = match page(&mut channel, stream, shard, node, next, min_applied_index).await {
             Ok(page) => page,
             Err(error) if Instant::now() >= deadline => return Err(error),
             Err(_) => {
@@ -169,6 +171,7 @@ async fn page(
     shard: ShardId,
     node: NodeId,
     next: Option<u64>,
+    min_applied_index: u64,
 ) -> anyhow::Result<ReadResponse> {
     if channel.is_none() {
         let endpoint = Endpoint::new(format!("http://{}", public_address(node)))?;
@@ -178,7 +181,14 @@ async fn page(
     let at = next.map_or(position::At::TrimHorizon(true), position::At::AtIndex);
     let position = Some(thalweg_proto::v1::Position { at: Some(at) });
     let shard = Some(to_shard_ref(stream, shard));
-    let request = ReadRequest { shard, position, max_bytes: 4 << 20, accepts_compressed: true, ..Default::default() };
+    let request = ReadRequest {
+        shard,
+        position,
+        max_bytes: 4 << 20,
+        accepts_compressed: true,
+        min_applied_index,
+        ..Default::default()
+    };
     let mut service = RecordServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let answer = tokio::time::timeout(PAGE_TIMEOUT, service.read(request)).await.context("no page in time")?;
     Ok(answer.map_err(|status| anyhow::anyhow!("{}: {}", status.code(), status.message()))?.into_inner())

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_checker::{History, Image, Outcome, Read, Reshard, RetentionChange, Write};
+use thalweg_checker::{History, Image, Outcome, Position, Read, Reshard, RetentionChange, Write};
 use thalweg_client::ShardId;
 use tokio::time::Instant;
 
@@ -103,8 +103,8 @@ impl Recorder {
         self.kept.lock().history.retention.push(change);
     }
 
-    /// The readers that have not received the last acknowledged record of a shard, with that shard.
-    pub(crate) fn behind(&self, readers: &[u32]) -> Vec<(u32, ShardId)> {
+    /// The position of the last acknowledged record of each shard.
+    pub(crate) fn last_acked(&self) -> BTreeMap<ShardId, Position> {
         let kept = self.kept.lock();
         let mut written = BTreeMap::new();
         for write in &kept.history.writes {
@@ -113,6 +113,13 @@ impl Recorder {
                 *last = place.position.max(*last);
             }
         }
+        written
+    }
+
+    /// The readers that have not received the last acknowledged record of a shard, with that shard.
+    pub(crate) fn behind(&self, readers: &[u32]) -> Vec<(u32, ShardId)> {
+        let written = self.last_acked();
+        let kept = self.kept.lock();
         let mut seen = BTreeMap::new();
         for read in kept.history.reads.iter().filter(|read| readers.contains(&read.reader)) {
             let last = seen.entry((read.reader, read.shard)).or_default();
