@@ -23,9 +23,8 @@ pub(super) const POSTGRES_SOCKET: &str = ".s.PGSQL.5432";
 pub(super) const CATALOG_SOCKET: &str = "catalog.socket";
 /// The superuser of PostgreSQL.
 pub(super) const POSTGRES_USER: &str = "drill";
-/// The script that starts the catalog for the tests of tables. The path is relative because checkouts share one build
-/// directory, so this program may have been compiled in a checkout that no longer exists.
-const CATALOG: &str = "tests/tables/iceberg_catalog/run";
+/// The script that starts the catalog for the tests of tables.
+const CATALOG: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/tables/iceberg_catalog/run");
 /// The user and group `nobody`. PostgreSQL does not run as root.
 const NOBODY: u32 = 65_534;
 /// Maximum time until both servers answer. At its first start Maven downloads the catalog.
@@ -76,8 +75,7 @@ async fn start_catalog(dir: &Path) -> anyhow::Result<Child> {
     let mut command = Command::new(CATALOG);
     command.args(["0", "file:///nowhere"]).stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);
     let log = dir.join("catalog.log");
-    let advice = || format!("cannot start `{CATALOG}`; run the drill in the root of the checkout");
-    let mut server = command.stderr(std::fs::File::create(&log)?).spawn().with_context(advice)?;
+    let mut server = command.stderr(std::fs::File::create(&log)?).spawn().context(CATALOG)?;
     let why = || format!("the Iceberg catalog did not start: {}", std::fs::read_to_string(&log).unwrap_or_default());
     let mut lines = BufReader::new(server.stdout.as_mut().expect("it is piped")).lines();
     // The JVM may print warnings before the port, for example if a JVM in another sandbox has the same process id.
