@@ -260,7 +260,9 @@ def report_as_the_kcl(node: Pod) -> None:
 
 def fail_as_a_client_of_kafka(node: Pod) -> None:
     """Sends a heartbeat of version 0 for a member that has not joined."""
-    request = struct.pack(">hhih h1s i h1s", 12, 0, 1, -1, 1, b"g", 1, 1, b"m")
+    # With a positive generation, a new coordinator would adopt the member as one of its predecessor's.
+    generation = 0
+    request = struct.pack(">hhih h1s i h1s", 12, 0, 1, -1, 1, b"g", generation, 1, b"m")
     with socket.create_connection((node.address, 4567), timeout=60) as connection:
         connection.sendall(struct.pack(">i", len(request)) + request)
         _, _, code = struct.unpack(">iih", connection.recv(10, socket.MSG_WAITALL))
