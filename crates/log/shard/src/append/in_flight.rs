@@ -25,7 +25,7 @@ pub(crate) enum BatchDecision {
     Propose,
     /// An earlier attempt is in flight: wait for its outcome.
     Attach(OutcomeReceiver),
-    /// The batch, or a later one of its producer, is in flight in a merged entry. The caller has to try again.
+    /// A later batch of its producer is in flight, or the batch itself in a merged entry. The caller has to try again.
     Defer,
     /// The applied state has the answer; never `Done`.
     Answer(ApplyOutcome),
@@ -81,14 +81,17 @@ impl InFlight {
             outcome => BatchDecision::Answer(outcome),
         };
         let written = applied.producers().last_sequence(tag.producer);
-        if let Numbering::After { previous } = tag.numbering
-            && written < Some(previous)
-            && self.has_reached(tag.producer, previous, applied)
-        {
-            return BatchDecision::Propose;
-        }
         if tag.is_rising() {
-            return by_applied();
+            let has_reached = |sequence| self.has_reached(tag.producer, sequence, applied);
+            let decision = match tag.numbering {
+                Numbering::After { previous } if written < Some(previous) && has_reached(previous) => {
+                    BatchDecision::Propose
+                }
+                _ => by_applied(),
+            };
+            // After a batch has timed out, its successors are sent without it, and may arrive first.
+            let is_overtaken = matches!(decision, BatchDecision::Propose) && has_reached(tag.sequence);
+            return if is_overtaken { BatchDecision::Defer } else { decision };
         }
         let refused = self.refused_first.get(&tag.producer).filter(|first| written.is_none() && tag.sequence > **first);
         if let Some(first) = refused {
@@ -233,6 +236,20 @@ mod tests {
         ));
         in_flight.insert(tag(5), watch::channel(None).1);
         assert!(matches!(in_flight.decide(pipelined, &state), BatchDecision::Propose));
+    }
+
+    #[test]
+    fn a_batch_is_not_proposed_behind_a_later_one() {
+        let state = applied(1..=2);
+        let mut in_flight = InFlight::default();
+        let rising = Numbering::Rising { is_retry: true };
+        in_flight.insert(ProducerTag { numbering: rising, ..tag(9) }, watch::channel(None).1);
+        let decide = |sequence, numbering| in_flight.decide(ProducerTag { numbering, ..tag(sequence) }, &state);
+        for numbering in [rising, Numbering::After { previous: 2 }, Numbering::After { previous: 4 }] {
+            assert!(matches!(decide(5, numbering), BatchDecision::Defer), "{numbering:?}");
+            assert!(matches!(decide(10, numbering), BatchDecision::Propose), "{numbering:?}");
+        }
+        assert!(matches!(decide(2, rising), BatchDecision::Answer(ApplyOutcome::Duplicate { .. })));
     }
 
     #[test]
