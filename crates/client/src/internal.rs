@@ -56,6 +56,11 @@ pub use crate::transport::read_trouble::{read_problem, read_troubles, summarize}
 /// The key in the metadata of an error that only asks a client to reconnect. Clients report no problem for it.
 pub const META_PLANNED: &str = "planned";
 
+/// The problem that a producer reports while a shard leaves its writes unanswered.
+pub fn unconfirmed_writes(shard: thalweg_types::ShardId) -> String {
+    format!("{shard} is not confirming writes: it has no quorum, or is overloaded; see `thalweg status`")
+}
+
 /// The same lease tables, where each new table is charged to this access key.
 pub fn charging_tables_to(tables: &crate::tables::Tables, key: Option<String>) -> crate::tables::Tables {
     let mut tables = tables.clone();

@@ -43,8 +43,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError, mpsc, onesho
 use tokio::time::Instant;
 
 use crate::Stats;
-use crate::internal::WrittenAtRest;
 use crate::internal::calls::SentCall;
+use crate::internal::{WrittenAtRest, unconfirmed_writes};
 pub use builder::ProducerBuilder;
 use headers::{Extras, TraceHook};
 use ticket::{Counters, DeliveryGroup, DeliveryResult, Pending, Ticket};
@@ -312,9 +312,7 @@ impl Producer {
         let buffered_bytes = self.counters.admission.buffered_bytes();
         let attempts = self.counters.attempts.lock().clone();
         let overdue = self.counters.oldest_request.lock().filter(|(_, sent)| sent.elapsed() >= OVERDUE_AFTER);
-        let overdue = overdue.filter(|_| buffered_bytes > 0).map(|(shard, _)| {
-            format!("{shard} is not confirming writes: it has no quorum, or is overloaded; see `thalweg status`")
-        });
+        let overdue = overdue.filter(|_| buffered_bytes > 0).map(|(shard, _)| unconfirmed_writes(shard));
         let problem = attempts.problem.or(overdue);
         Stats { records: delivered, failures: failed + unknown, buffered_bytes, problem, ..attempts }
     }

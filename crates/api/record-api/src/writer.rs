@@ -16,7 +16,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use thalweg_catalog::{FeatureLevel, Shard, Stream};
-use thalweg_client::internal::{ClusterSource, OnLag, ReadPlan, ShardReader, Until};
+use thalweg_client::internal::{ClusterSource, OnLag, ReadPlan, ShardReader, Until, unconfirmed_writes};
 use thalweg_client::{CallError, NumberedAppendError, Position};
 use thalweg_node_handles::{CATALOG_DELAY_MAX, NodeHandles};
 use thalweg_proto::convert::{producer_tag, sequence_number};
@@ -263,9 +263,7 @@ impl Context {
         }
         let batch = pack(&part.records);
         let shard = part.shard;
-        let cause = || {
-            Some(format!("{shard} is not confirming writes: it has no quorum, or is overloaded; see `thalweg status`"))
-        };
+        let cause = || Some(unconfirmed_writes(shard));
         let id = self.pipelined_id(shard);
         let mut tag = self.tag.clone();
         let mut may_follow = true;
