@@ -294,6 +294,23 @@ async fn a_node_that_is_cut_off_sends_its_clients_away() {
     assert!(error.message.contains("cut off"), "{error}");
 }
 
+/// The stream may have been created while the node was away, and "not found" would stop a producer for good.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_node_that_follows_the_controller_says_that_a_stream_is_missing() {
+    let (mut cluster, _) = cluster_with(1).await;
+    let service = connect(&cluster.node(NodeId(1)).public_address()).await.unwrap();
+    let fails_with = async |reason: Reason| {
+        let request = PutRequest { stream_name: "newer".to_owned(), ..request(4, 1, LAST) };
+        let error = WireError::from_status(&service.clone().put(request).await.unwrap_err());
+        (error.reason == reason && error.message.contains("`newer` does not exist")).then_some(())
+    };
+    eventually("the error is final", PATIENCE, async || fails_with(Reason::StreamNotFound).await).await.unwrap();
+    for other in [2, 3] {
+        cluster.node(NodeId(other)).kill().unwrap();
+    }
+    eventually("the error is temporary", PATIENCE, async || fails_with(Reason::Unavailable).await).await.unwrap();
+}
+
 /// The records of a call that has an end. It continues at another node after each response.
 async fn read_to_end(nodes: &[String], mut request: FollowRequest) -> Vec<String> {
     let (mut positions, mut texts) = (BTreeMap::<u32, FollowPosition>::new(), Vec::new());

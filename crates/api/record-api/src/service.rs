@@ -60,7 +60,7 @@ pub fn plain_record_service(node: NodeHandles, memory: Share) -> PlainRecordServ
 pub(crate) enum NotAccepted {
     /// Later requests of the same call may be written.
     Request(WireError),
-    /// The credentials of the call have expired or were replaced. The request can succeed in a new call.
+    /// The credentials of the call or the catalog of this node are outdated. The request can succeed in a new call.
     Call(WireError),
 }
 
@@ -89,11 +89,12 @@ impl Shared {
     ) -> Result<BoxStream<'static, PutResponse>, NotAccepted> {
         let number = request.number;
         let mut put = Put::of(request)?;
-        let stream = find_stream(&self.node, &put.stream).await?;
-        permit.check(stream.id, RecordUse::Append).map_err(|error| match error.reason {
+        let not_accepted = |error: WireError| match error.reason {
             Reason::Unavailable => NotAccepted::Call(error),
             _ => NotAccepted::Request(error),
-        })?;
+        };
+        let stream = find_stream(&self.node, &put.stream).await.map_err(not_accepted)?;
+        permit.check(stream.id, RecordUse::Append).map_err(not_accepted)?;
         put.refuse_above(stream.record_bytes_max as usize);
         // A trace alone is not worth waiting for the feature level.
         let knows_headers = match put.needs(BatchFormat::Extended) {

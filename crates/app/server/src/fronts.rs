@@ -195,6 +195,10 @@ pub(crate) fn build(
         time_lower_bound: Arc::new(move || steady_clock.lower_bound()),
         calls_end,
         is_cut_off: Arc::new(move || isolation.borrow().sends_clients_away()),
+        follows_controller: {
+            let image = image.clone();
+            Arc::new(move || image.borrow().controller_leader.is_some())
+        },
         is_unavailable: Arc::new(move |shard| image.borrow().is_unavailable(shard)),
         seed: calling.seed,
         cross_zone: cross_zone.clone(),

@@ -91,7 +91,7 @@ impl Context {
     pub(crate) async fn find_soon(&self, stream: &StreamName, group: &str) -> Result<ConsumerGroupImage, WireError> {
         let has_it = |catalog: &Catalog| ConsumerGroupImage::of(catalog, stream, group).is_ok();
         let catalog = catalog_with(&self.parts.node.catalog, has_it).await;
-        ConsumerGroupImage::of(&catalog, stream, group)
+        ConsumerGroupImage::of(&catalog, stream, group).map_err(|error| self.parts.node.missing(error))
     }
 }
 

@@ -82,7 +82,7 @@ impl JobAdmin {
                 ),
                 None => format!("there is no {noun} `{name}`; create it first"),
             };
-            WireError::new(Reason::JobNotFound, text)
+            self.node.missing(WireError::new(Reason::JobNotFound, text))
         })
     }
 
@@ -90,7 +90,7 @@ impl JobAdmin {
     pub async fn stream(&self, name: &StreamName) -> Result<Arc<Stream>, WireError> {
         let catalog = self.catalog_soon(|catalog| catalog.stream(name).is_some()).await;
         let unknown = || WireError::new(Reason::StreamNotFound, format!("stream `{name}` does not exist"));
-        catalog.stream(name).cloned().ok_or_else(unknown)
+        catalog.stream(name).cloned().ok_or_else(|| self.node.missing(unknown()))
     }
 
     /// The jobs of a stream by name, or those of all streams that the permit covers if its name is empty.
