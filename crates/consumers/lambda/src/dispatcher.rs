@@ -266,7 +266,7 @@ impl Dispatcher {
             .borrow()
             .candidates(&Vec::from_iter(up), |settings| url.is_none_or(|url| Outgoing::lists(&settings.hosts, url)));
         // Earlier releases ignore fitness, and all nodes must apply the same rule.
-        let is_fit = |node| catalog.feature_level() < FeatureLevel::BALANCING || (parts.is_fit)(node);
+        let is_fit = |node| catalog.feature_level() < FeatureLevel::FIT_FUNCTION_NODES || (parts.is_fit)(node);
         let node = choose(name, able.into_iter(), is_fit).filter(|node| *node != parts.node && !is_forwarded)?;
         Some((node, self.client_of(node)?))
     }

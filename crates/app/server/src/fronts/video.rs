@@ -14,9 +14,6 @@ use tonic::{Request, Response, Status};
 
 use super::{Front, FrontParts};
 
-/// The level from which video streams have index records.
-const INDEX_LEVEL: FeatureLevel = FeatureLevel(6);
-
 pub(super) fn front(parts: &FrontParts<'_>) -> Front {
     Front::default().service(VideoServiceServer::new(Indexer { node: parts.node.clone(), updating: Arc::default() }))
 }
@@ -44,7 +41,7 @@ impl VideoService for Indexer {
         let name = request.get_ref().stream_name.parse::<StreamName>().ok();
         let stream = name.and_then(|name| catalog.stream(&name)).filter(|stream| stream.settings.video.is_some());
         let stream = stream.ok_or_else(|| WireError::new(Reason::StreamNotFound, "no video stream has this name"))?;
-        if self.node.has_level(INDEX_LEVEL).await && self.updating.lock().insert(stream.id) {
+        if self.node.has_level(FeatureLevel::VIDEO_INDEX).await && self.updating.lock().insert(stream.id) {
             // The task completes a slow update even if the uploader stops waiting.
             let _ = tokio::spawn(self.clone().update(stream.name.clone(), stream.id)).await;
         }

@@ -88,7 +88,7 @@ impl Follower<'_> {
             tables.extend(self.standby()?.tables);
         }
         let warning = backup.position_warning();
-        if catalog.feature_level() >= FeatureLevel::BALANCING && warning != self.standby()?.position_warning {
+        if catalog.feature_level() >= FeatureLevel::POSITION_WARNINGS && warning != self.standby()?.position_warning {
             self.site.change_standby(StandbyChange::NotePositions { backup: created_at, warning }).await?;
         }
         let backup = BackupMark { id: backup.id.clone(), created_at };
@@ -197,7 +197,7 @@ impl Follower<'_> {
             let current = known.fallback(self.loaded_at()?).unwrap_or(&known);
             let positions = saved.positions_after(|id| loaded(id).unwrap_or_default());
             let mut positions = positions.with_fallback(current, backup);
-            if catalog.feature_level() >= FeatureLevel::BALANCING {
+            if catalog.feature_level() >= FeatureLevel::POSITION_WARNINGS {
                 positions.note_deleted_input(current);
             }
             let positions = positions.encode();

@@ -88,6 +88,15 @@ impl FeatureLevel {
     /// A standby remembers that a lower retention was hiding records while it loaded a stream.
     pub const HIDDEN_AT_LOAD: FeatureLevel = FeatureLevel(6);
 
+    /// A standby records which of its consumer positions are unreliable.
+    pub const POSITION_WARNINGS: FeatureLevel = FeatureLevel(6);
+
+    /// The calls of a function avoid unfit nodes.
+    pub const FIT_FUNCTION_NODES: FeatureLevel = FeatureLevel(6);
+
+    /// Video streams have index records.
+    pub const VIDEO_INDEX: FeatureLevel = FeatureLevel(6);
+
     /// Kafka groups and lease tables record the access key that has created them.
     pub const CREATORS: FeatureLevel = FeatureLevel(6);
 

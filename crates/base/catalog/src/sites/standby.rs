@@ -180,7 +180,7 @@ impl StandbyChange {
             StandbyChange::SetOffsetGap { .. } | StandbyChange::NoteStale { .. } | StandbyChange::NoteWriter { .. } => {
                 FeatureLevel::OWNERSHIP
             }
-            StandbyChange::NotePositions { .. } => FeatureLevel::BALANCING,
+            StandbyChange::NotePositions { .. } => FeatureLevel::POSITION_WARNINGS,
             _ => FeatureLevel::MANAGED_JOBS,
         }
     }
