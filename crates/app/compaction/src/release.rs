@@ -67,7 +67,8 @@ impl LedShard {
 
     async fn copy_commits(&self, group: &ConsumerGroup) -> Result<(), CompactionError> {
         let calls = self.compaction.node.client.partitions(&self.stream.name, CALL_TIMEOUT);
-        let found = in_time(find_commits(&calls, &self.stream, group, self.log.spec().shard)).await?.into_iter();
+        // Each call has its own timeout, because a shard can have any number of ancestors.
+        let found = find_commits(&calls, &self.stream, group, self.log.spec().shard).await?.into_iter();
         let commits = found
             .map(|(partition, OffsetCommit { offset, metadata, .. })| (partition, Commit { offset, metadata }))
             .collect();
