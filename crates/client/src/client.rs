@@ -151,6 +151,12 @@ impl Client {
         self.inner.routing_cache.get(stream, follow)
     }
 
+    /// Drops what is cached for a deleted stream. Its watch may report the deletion only after the name is in use again.
+    pub(crate) fn forget_stream(&self, stream: &StreamName) {
+        self.inner.routing_cache.forget(stream);
+        self.inner.appenders.forget(stream);
+    }
+
     /// How long one call may take, with its retries.
     pub fn request_timeout(&self) -> Duration {
         self.request_timeout

@@ -166,7 +166,9 @@ impl Streams {
 
     async fn delete_stream(&self, name: &StreamName, with_consumers: bool) -> Result<(), CallError> {
         let request = v1::DeleteStreamRequest { name: name.to_string(), with_consumers, stream_id: self.stream_id() };
-        call!(self, NotIdempotent, delete_stream, request).map(drop)
+        call!(self, NotIdempotent, delete_stream, request)?;
+        self.client.forget_stream(name);
+        Ok(())
     }
 
     /// Changes settings. Settings that the patch does not name stay as they are.

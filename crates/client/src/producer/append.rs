@@ -15,6 +15,13 @@ use crate::producer::{ProduceError, Producer, RecordPosition};
 #[derive(Default)]
 pub(crate) struct Appenders(Mutex<HashMap<StreamName, Arc<Producer>>>);
 
+impl Appenders {
+    /// Makes the next append start a new producer.
+    pub(crate) fn forget(&self, stream: &StreamName) {
+        self.0.lock().remove(stream);
+    }
+}
+
 /// Why some records of an append are not known to be written.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(

@@ -56,6 +56,11 @@ impl RoutingCache {
         inner.by_stream.insert(stream.clone(), entry);
         routing
     }
+
+    /// Makes the next look-up start a new routing.
+    pub(crate) fn forget(&self, stream: &StreamName) {
+        self.0.lock().by_stream.remove(stream);
+    }
 }
 
 impl Inner {

@@ -273,3 +273,14 @@ async fn a_stream_that_was_created_again_takes_records_at_once() {
     producer.send(record(1)).await.unwrap().await.unwrap();
     assert_eq!(fake.look().records().len(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_append_does_not_address_a_stream_that_its_client_has_deleted() {
+    let fake = Fake::start(1);
+    let client = fake.client();
+    client.append(&stream(), vec![record(0)]).await.unwrap();
+    client.streams().delete(&stream()).await.unwrap();
+    fake.change(|world| world.create_again());
+    client.append(&stream(), vec![record(1)]).await.unwrap();
+    assert_eq!(fake.look().records().len(), 1);
+}

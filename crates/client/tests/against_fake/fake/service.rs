@@ -394,7 +394,7 @@ impl StreamService for Node {
         &self,
         _: Request<v1::DeleteStreamRequest>,
     ) -> Result<Response<v1::DeleteStreamResponse>, Status> {
-        unimplemented()
+        Ok(Response::new(v1::DeleteStreamResponse::default()))
     }
 
     async fn list_streams(
