@@ -52,6 +52,7 @@ SELECT to_timestamp('2026-12-28 13:05', 'YYYY-MM-DD HH24:MI'), to_timestamp('202
 SELECT to_date('2026-02-30', 'YYYY-MM-DD'); -- refused
 SELECT to_timestamp(ms / 1000), to_timestamp(ms / 1000)::date FROM sales;
 SELECT date_trunc('day', at), date_trunc('week', at), date_trunc('month', at), date_trunc('quarter', at) FROM sales;
+SELECT date_trunc('hour', t), date_trunc('day', t), date_trunc('week', t), date_trunc('month', t), date_trunc('quarter', t), date_trunc('year', t) FROM (SELECT at::timestamptz(6) AS t FROM sales) s;
 SELECT date_trunc('month', day)::date, count(*) FROM sales GROUP BY 1;
 SELECT date_trunc('day', at, 'Asia/Tokyo') FROM sales;
 SELECT date_bin('6 hours', at, TIMESTAMPTZ '2025-01-01 00:00:00Z') FROM sales;

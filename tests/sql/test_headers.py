@@ -56,3 +56,19 @@ def test_a_member_with_the_name_of_the_column_does_not_forge_headers(cluster):
         {"id": 1, "t": "a"}
     ]
     assert cluster.run("sql", "SELECT _headers FROM forged WHERE id = 2") == [{"_headers": forged}]
+
+
+def test_producer_times_of_any_year_are_compared_and_truncated(cluster):
+    def ask(expression):
+        return [row["it"] for row in cluster.run("sql", f"SELECT {expression} AS it FROM ages ORDER BY _seq")]
+
+    cluster.run("stream", "create", "ages", "--shards", "1")
+    times = (-62_135_596_800_000, 1_600_000_000_000, 253_402_300_799_999)
+    put(cluster, "ages", [{"partition_key": "k", "data": '{"n": 1}', "producer_time_ms": at} for at in times])
+    for bound in ("now()", "_time", "current_date", "'2021-01-01'", "'3000-01-01'", "timestamp '2021-01-01 00:00:00'"):
+        assert ask(f"_producer_time < {bound}") == [True, True, False], bound
+    assert ask("_producer_time BETWEEN '2020-01-01' AND now()") == [False, True, False]
+    assert ask("date_part('day', now() - _producer_time) > 0") == [True, True, False]
+    for unit, start in (("hour", "12-31T23"), ("week", "12-27T00"), ("quarter", "10-01T00"), ("year", "01-01T00")):
+        first, _, last = ask(f"date_trunc('{unit}', _producer_time)")
+        assert (first[:19], last[:19]) == ("0001-01-01T00:00:00", f"9999-{start}:00:00")

@@ -17,6 +17,7 @@ mod headers;
 mod joins;
 pub(crate) mod literals;
 mod meaning;
+mod micros;
 mod names;
 mod numbers;
 mod operands;

@@ -21,7 +21,7 @@ use datafusion::optimizer::AnalyzerRule;
 
 use super::function::{Function, constant_text};
 use super::times::{self, Moment, is_instant, is_local, is_span};
-use super::{SessionZone, Zone, conditions, epochs, numbers, operands, order, patterns, texts};
+use super::{SessionZone, Zone, conditions, epochs, micros, numbers, operands, order, patterns, texts};
 
 /// The functions that take the calendar from the zone in the type of their argument.
 const CALENDAR_FUNCTIONS: [&str; 7] =
@@ -201,7 +201,13 @@ impl Scope<'_> {
             return Ok(None);
         }
         let kind = self.kind(&Expr::ScalarFunction(call.clone()))?;
-        if let [_, second] = &mut call.args[..] {
+        if let [first, second] = &mut call.args[..] {
+            if name == "date_trunc"
+                && micros::may_exceed_nanos(second, &kind)
+                && let Some(truncate) = constant_text(first).and_then(|unit| micros::truncation(unit, &kind, self.zone))
+            {
+                return Ok(Some(truncate.call(take(&mut call.args))));
+            }
             if (is_parser || name == "to_date") && constant_text(second).is_some_and(|pattern| !pattern.contains('%')) {
                 return Ok(Some(patterns::parser(kind, self.zone.clone()).call(take(&mut call.args))));
             }

@@ -1,6 +1,6 @@
 //! Gives operands their types before DataFusion would choose ones that lose something.
 
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, ScalarValue};
@@ -13,7 +13,7 @@ use datafusion::sql::sqlparser::ast::BinaryOperator;
 
 use super::function::Function;
 use super::times::{self, is_instant, is_local, is_span};
-use super::{SessionZone, literals};
+use super::{SessionZone, literals, micros};
 
 /// The operators whose result has another type than DataFusion would give it.
 #[derive(Debug)]
@@ -59,6 +59,9 @@ fn operand(value: Expr, kind: &DataType, other: &Expr, other_kind: &DataType) ->
         DataType::Date32 if is_span(other_kind) && !is_whole_days => cast(value, times::LOCAL),
         _ if kind.is_string() && value.any_column_refs() && (is_span(other_kind) || is_instant(other_kind)) => {
             cast(value, times::instant_type())
+        }
+        DataType::Timestamp(TimeUnit::Nanosecond, zone) if micros::may_exceed_nanos(other, other_kind) => {
+            cast(value, DataType::Timestamp(TimeUnit::Microsecond, zone.clone()))
         }
         _ => value,
     }
@@ -106,6 +109,8 @@ impl FunctionRewrite for Comparisons {
         let needs_digits = kinds.iter().any(|kind| matches!(kind, DataType::Decimal128(..)))
             || (kinds.iter().any(DataType::is_integer) && values.iter().any(|value| is_large_integer(value)));
         let has_instant = kinds.iter().any(is_instant);
+        let in_micros =
+            values.iter().zip(&kinds).find_map(|(value, kind)| micros::may_exceed_nanos(value, kind).then_some(kind));
         let mut is_changed = false;
         for (value, kind) in values.into_iter().zip(&kinds) {
             let wanted = match (&*value, kind) {
@@ -116,7 +121,7 @@ impl FunctionRewrite for Comparisons {
                 }
                 // If `_time` were converted instead, the condition would spare no reading.
                 _ if has_instant && is_local(kind) && !self.0.get().is_utc() => Some(times::instant_type()),
-                _ => None,
+                _ => in_micros.and_then(|other| micros::operand_type(kind, other)),
             };
             if let Some(wanted) = wanted {
                 *value = cast(std::mem::take(value), wanted);
