@@ -59,7 +59,7 @@ def test_a_wrong_value_is_refused_by_its_name(typed: str, named: str) -> None:
 
 
 def test_config_takes_the_settings_of_the_server() -> None:
-    """The schema has each setting of docs/reference/settings.md, with the same choices."""
+    """The schema has each setting of docs/reference/settings.md, with the same choices and range."""
     page = (ROOT / "docs" / "reference" / "settings.md").read_text()
     rows = re.findall(r"^\| `([a-z_.]+)` \| ([^|]*) \| ([^|]*) \|", page, re.MULTILINE)
     schema: dict[str, Any] = yaml.safe_load((CHART / "values.schema.json").read_text())
@@ -71,7 +71,9 @@ def test_config_takes_the_settings_of_the_server() -> None:
         text = default.strip("` ")
         value = json.loads(text) if settings[key].get("type") in ("integer", "boolean") else text
         render({"config": {key: value}})
-        choices = set(re.findall(r"`([a-z]+)`", bound)) - {"true", "false"}
+        if "maximum" in settings[key]:
+            assert bound == f"{settings[key]['minimum']} to {settings[key]['maximum']}", key
+        choices = set(re.findall(r"`([a-z][a-z0-9]*)`", bound)) - {"true", "false"}
         assert choices <= set(settings[key].get("enum", choices)), key
         if "enum" in settings[key]:
             assert set(settings[key]["enum"]) - {False} == choices, key
