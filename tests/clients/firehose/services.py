@@ -113,7 +113,7 @@ def a_service_that_hangs_is_reported_and_its_late_answer_counts(service):
 def events_that_vector_rejects_are_given_up_and_a_retry_outlasts_throttling(service):
     service.answer = lambda numbers: 406 if {0, 49} & set(numbers) else 200
     service.deliver(50)
-    assert (service.given_up(), service.taken) == ([0, 49], list(range(1, 49)))
+    assert (service.given_up(), service.taken) == ([0, 49], list(range(1, 49))), service.taken
     statuses = iter([429, 200])
     service.answer = lambda _: next(statuses)
     thalweg("deliver", "retry", service.name, "--timeout", "2min")
@@ -148,7 +148,7 @@ def a_data_stream_gets_create_with_an_api_key_and_a_conflict_is_done(service):
     service.answer = lambda action, number: refusals.get(number) if action == "create" else wrong_action
     thalweg("admin", "place", "put", service.name, "--url", service.url, text="aWQ6a2V5\n")
     service.deliver(4, "--place", service.name, to=f"elasticsearch+{service.url}/logs-app-default")
-    assert (service.given_up(), service.taken) == ([2], [0, 3])
+    assert (service.given_up(), service.taken) == ([2], [0, 3]), service.taken
     assert [request.headers["Authorization"] for request in service.requests] == ["ApiKey aWQ6a2V5"] * 2
 
 
