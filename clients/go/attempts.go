@@ -26,7 +26,7 @@ type attempts struct {
 	retryAfter time.Duration
 	// When the present attempt began, or was last of use.
 	began time.Time
-	// When the first of the latest attempts that were refused began.
+	// When the first refusal arrived since an attempt last worked.
 	refusedSince time.Time
 	// The nodes whose latest attempts have failed because a certificate does not fit.
 	misfits map[string]bool
@@ -56,10 +56,11 @@ func (a *attempts) isFinal(err *Error) bool {
 	if err.isTransient || err.isMisfit {
 		return false
 	}
+	now := time.Now()
 	if a.refusedSince.IsZero() {
-		a.refusedSince = a.began
+		a.refusedSince = now
 	}
-	return !err.mayBeOutdated || time.Since(a.refusedSince) >= missingGrace
+	return !err.mayBeOutdated || now.Sub(a.refusedSince) >= missingGrace
 }
 
 // next goes to another node, after a pause that grows and is random, so that clients do not return together. The end of

@@ -51,11 +51,11 @@ export class Calls {
     options: CallOptions = {},
     { wasDone, isIdempotent = true }: Repetition<Response> = {},
   ): Promise<Response> {
-    const began = performance.now();
-    const deadline = began + this.#timeoutMs;
+    const deadline = performance.now() + this.#timeoutMs;
     const backoff = new Backoff();
     const misfits = new errors.Misfits(new Set(this.#addresses).size);
     let perhapsApplied = false;
+    let refusedSince: number | undefined;
     let cause: errors.ThalwegError | undefined;
     for (;;) {
       options.signal?.throwIfAborted();
@@ -74,7 +74,8 @@ export class Calls {
       const isOver = now + pause >= deadline;
       if (misfits.add(address, error)) throw perhapsApplied ? errors.copy(error, true) : error;
       if (!errors.isTransient(error)) {
-        const mayPass = errors.mayBeOutdated(error) && now - began < errors.MISSING_GRACE_MS;
+        refusedSince ??= now;
+        const mayPass = errors.mayBeOutdated(error) && now - refusedSince < errors.MISSING_GRACE_MS;
         // An earlier attempt may have made the change, whatever this node says.
         if (isOver || !mayPass) throw perhapsApplied ? errors.copy(error, true) : error;
       }

@@ -71,3 +71,10 @@ test("a call that a node does not know yet is made at another one, and reported 
   const all = withCluster(scale, Array<string>(99).fill(OLD_NODE));
   await assert.rejects(all, { name: "InvalidRequestError", message: /upgrade it/ });
 });
+
+test("earlier attempts do not use up the grace for outdated nodes", async () => {
+  // The pauses after five attempts add up to more than the grace.
+  const reasons = [...Array<string>(5).fill("UNAVAILABLE"), "STREAM_NOT_FOUND", "IN_USE"];
+  const scaled = change((streams) => streams.scale("orders", 2), ...reasons);
+  await assert.rejects(scaled, InUseError);
+});

@@ -59,8 +59,7 @@ final class NodeCalls {
         long began = System.nanoTime();
         Backoff backoff = new Backoff();
         boolean isPerhapsApplied = false;
-        // However long the first node takes, its answer alone may be outdated.
-        boolean isFirst = true;
+        Optional<Long> refusedSince = Optional.empty();
         int unfit = 0;
         Optional<ThalwegException> cause = Optional.empty();
         while (true) {
@@ -81,11 +80,14 @@ final class NodeCalls {
                 }
                 long pause = backoff.nextMillis(error.retryAfterMillis);
                 boolean isOver = left(began).toMillis() <= pause || Thread.currentThread().isInterrupted();
-                boolean isNew = isFirst || timeout.minus(left(began)).compareTo(Errors.MISSING_GRACE) < 0;
-                isFirst = false;
-                if (!Errors.isTransient(error) && (isOver || !isNew || !Errors.mayBeOutdated(error))) {
-                    // An earlier attempt may have made the change, whatever this node says.
-                    throw isPerhapsApplied ? Errors.copy(error, true) : error;
+                if (!Errors.isTransient(error)) {
+                    long now = System.nanoTime();
+                    refusedSince = refusedSince.or(() -> Optional.of(now));
+                    boolean isNew = now - refusedSince.get() < Errors.MISSING_GRACE.toNanos();
+                    if (isOver || !isNew || !Errors.mayBeOutdated(error)) {
+                        // An earlier attempt may have made the change, whatever this node says.
+                        throw isPerhapsApplied ? Errors.copy(error, true) : error;
+                    }
                 }
                 unfit = error.isOfTls ? unfit + 1 : 0;
                 if (unfit == nodes.size()) {

@@ -258,12 +258,12 @@ final class Reading implements Iterator<StreamRecord> {
         monitor.failed(error);
         unfit = error.isOfTls ? unfit + 1 : 0;
         boolean mayPass = Errors.isTransient(error) || error.isOfTls;
+        long now = System.nanoTime();
         if (!mayPass) {
-            refusedSince = refusedSince.or(() -> Optional.of(callBegan));
+            refusedSince = refusedSince.or(() -> Optional.of(now));
         }
         boolean isOutdated =
-                Errors.mayBeOutdated(error)
-                        && System.nanoTime() - refusedSince.orElse(callBegan) < Errors.MISSING_GRACE.toNanos();
+                Errors.mayBeOutdated(error) && now - refusedSince.orElse(now) < Errors.MISSING_GRACE.toNanos();
         if ((!mayPass && !isOutdated) || (!hasBegun() && unfit == nodes.size())) {
             throw Errors.copy(error, false);
         }
@@ -274,6 +274,9 @@ final class Reading implements Iterator<StreamRecord> {
         long pause = backoff.nextMillis(error.retryAfterMillis);
         closing.await(isLimited() ? Math.min(pause, left().toMillis()) : pause, TimeUnit.MILLISECONDS);
         if (isLimited() && left().toMillis() <= 0 && !isClosed()) {
+            if (Errors.mayBeOutdated(cause.get())) {
+                throw Errors.copy(cause.get(), false);
+            }
             throw Errors.unavailable(cluster, cause.get(), timeout, false);
         }
     }

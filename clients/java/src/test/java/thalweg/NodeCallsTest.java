@@ -64,6 +64,11 @@ class NodeCallsTest {
     }
 
     @Test
+    void earlierAttemptsDoNotUseUpTheGraceForOutdatedNodes() {
+        assertThrows(InUseException.class, () -> setShards("THROTTLED for 1000", "STREAM_NOT_FOUND", "IN_USE"));
+    }
+
+    @Test
     void aSeekIsNotRepeatedAfterAnUnknownOutcome() throws IOException {
         ThalwegException lost = assertThrows(UnavailableException.class, () -> seek("", "IN_USE"));
         assertTrue(lost.perhapsApplied());

@@ -27,7 +27,7 @@ class ProducerAtExitTest {
             String said = said(program);
             assertEquals(status, program.waitFor(), said);
             List<String> expected = IntStream.range(0, records).mapToObj(number -> "key:" + number).toList();
-            assertEquals(expected, log.records().subList(0, records));
+            assertEquals(expected, log.records().stream().limit(records).toList(), said);
         }
     }
 
