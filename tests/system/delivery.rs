@@ -131,6 +131,21 @@ async fn each_record_is_in_one_object_while_nodes_die_and_the_storage_fails() {
     check(&storage, &history).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_arrival_of_the_oldest_waiting_record_does_not_depend_on_how_long_a_description_takes() {
+    let (_cluster, client, stream) = cluster().await;
+    let deliveries = client.deliveries();
+    deliver(&client, &stream, "http://127.0.0.1:1".to_owned()).await;
+    deliveries.pause("archive", true).await.unwrap();
+    let producer = client.producer(&stream).build();
+    producer.send(Record::new("key".to_owned(), "waits".to_owned())).await.unwrap().await.unwrap();
+    let mut arrivals = BTreeSet::new();
+    for _ in 0..300 {
+        arrivals.extend(deliveries.describe("archive").await.unwrap().oldest_waiting_ms);
+    }
+    assert_eq!(arrivals.len(), 1, "{arrivals:?}");
+}
+
 /// The lines of all files below a folder, by the name of the file without its own part.
 fn files(folder: &Path) -> BTreeMap<String, Vec<String>> {
     let (mut folders, mut files) = (vec![folder.to_owned()], BTreeMap::<String, Vec<String>>::new());

@@ -18,18 +18,20 @@ use crate::kafka::partitions::Reports;
 /// Shards that are asked at the same time.
 const READS_MAX: usize = 32;
 
-/// The members of a group, and its shards and partitions as they are in `moved`, which may be the group itself.
+/// The members of a group, and its shards and partitions as they are in `moved`, which may be the group itself. The ages
+/// of records are measured at `now`.
 pub(crate) async fn group(
     context: &Context,
     image: &ConsumerGroupImage,
     moved: &ConsumerGroupImage,
+    now: UnixMillis,
 ) -> DescribeGroupResponse {
     let group = Some(wire::to_group(&image.stream.name, &image.group));
     if !image.group.is_kafka {
-        let (members, (shards, _)) = join(members(context, image), shards(context, moved)).await;
+        let (members, (shards, _)) = join(members(context, image), shards(context, moved, now)).await;
         return DescribeGroupResponse { group, members, shards, ..DescribeGroupResponse::default() };
     }
-    let (members, (mut shards, reports)) = join(kafka::members_of(context, image), shards(context, moved)).await;
+    let (members, (mut shards, reports)) = join(kafka::members_of(context, image), shards(context, moved, now)).await;
     shards.iter_mut().for_each(|shard| kafka::describe(&image.stream, members.as_deref(), shard));
     let partitions = reports.by_partition(&image.stream, moved.group.first_start.is_some());
     DescribeGroupResponse {
@@ -49,7 +51,7 @@ async fn members(context: &Context, image: &ConsumerGroupImage) -> Vec<GroupMemb
 }
 
 /// The position of a group in each shard, and for a group of Kafka in their partitions.
-async fn shards(context: &Context, image: &ConsumerGroupImage) -> (Vec<GroupShard>, Reports) {
+async fn shards(context: &Context, image: &ConsumerGroupImage, now: UnixMillis) -> (Vec<GroupShard>, Reports) {
     let shards: Vec<ShardId> = image.stream.visible_shards().map(|shard| shard.id).collect();
     let reads = shards.into_iter().map(|shard| async move {
         let start_ms = image.group.unread_since().map_or(0, |time| time.0);
@@ -62,7 +64,6 @@ async fn shards(context: &Context, image: &ConsumerGroupImage) -> (Vec<GroupShar
     };
     let finished: BTreeSet<ShardId> =
         answers.iter().filter(|(_, answer)| is_finished(answer)).map(|(shard, _)| *shard).collect();
-    let now = context.parts.node.clock.now();
     let mut reports = Reports::default();
     for (shard, answer) in &answers {
         if let Some(answer) = answer {

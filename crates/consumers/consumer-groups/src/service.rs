@@ -20,7 +20,7 @@ use thalweg_proto::v1::{
 use thalweg_proto::wire;
 use thalweg_quotas::Meter;
 use thalweg_sql_filter::Filter;
-use thalweg_types::{ReaderCounts, StreamName, visible};
+use thalweg_types::{ReaderCounts, StreamName, UnixMillis, visible};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::context::{Context, Parts, find_stream};
@@ -48,10 +48,15 @@ impl ConsumerGroupApi {
         Ok(wire::to_group(stream, &image.group))
     }
 
-    /// The state of a group: its members, and its position in each shard.
-    pub async fn describe_image(&self, stream: &StreamName, group: &str) -> Result<DescribeGroupResponse, WireError> {
+    /// The state of a group: its members, and its position in each shard, with the ages of records at `now`.
+    pub async fn describe_image(
+        &self,
+        stream: &StreamName,
+        group: &str,
+        now: UnixMillis,
+    ) -> Result<DescribeGroupResponse, WireError> {
         let image = self.0.find_soon(stream, group).await?;
-        Ok(describe::group(&self.0, &image, &image).await)
+        Ok(describe::group(&self.0, &image, &image, now).await)
     }
 
     /// Adds to the counts of a group what no owner of a shard has done.
@@ -182,7 +187,7 @@ impl ConsumerGroupApi {
             }
             None => request.if_moved_to.map(|start| image.after_move_to(wire::group_start(Some(start)), now)),
         };
-        Ok(describe::group(&self.0, &image, moved.as_ref().unwrap_or(&image)).await)
+        Ok(describe::group(&self.0, &image, moved.as_ref().unwrap_or(&image), now).await)
     }
 }
 

@@ -160,7 +160,9 @@ impl DeliveryApi {
 
     async fn describe(&self, name: &str, permit: &CallerPermit) -> Result<DescribeDeliveryResponse, WireError> {
         let found = self.jobs.find(name).await?;
-        let described = self.jobs.describe(&found, permit).await?;
+        // A second reading of the clock would make the oldest record look newer, and a flush could end before it is written.
+        let now = self.clock.now();
+        let described = self.jobs.describe(&found, permit, now).await?;
         let node = |member: GroupMember| DeliveryNode {
             name: member.name,
             address: member.node_address,
@@ -170,7 +172,7 @@ impl DeliveryApi {
         let nodes = described.members.into_iter().map(node).collect();
         let waits =
             described.shards.iter().filter(|shard| shard.records_behind > 0).map(|shard| shard.millis_behind).max();
-        let oldest_waiting_ms = waits.map(|millis| self.clock.now().0.saturating_sub(millis));
+        let oldest_waiting_ms = waits.map(|millis| now.0.saturating_sub(millis));
         let delivery = Some(to_message(&found));
         Ok(DescribeDeliveryResponse { delivery, nodes, shards: described.shards, oldest_waiting_ms })
     }

@@ -15,7 +15,7 @@ use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::origin::{Origin, is_access_key};
 use thalweg_proto::permit::{CallerPermit, PROBLEM_HIDDEN, Shown};
 use thalweg_proto::v1::DescribeGroupResponse;
-use thalweg_types::{ReaderCounts, StreamName, visible};
+use thalweg_types::{ReaderCounts, StreamName, UnixMillis, visible};
 use tokio::sync::watch;
 
 /// The jobs of one kind.
@@ -177,9 +177,14 @@ impl JobAdmin {
         self.find(name).await
     }
 
-    /// The nodes that work on a job, and its position in each shard.
-    pub async fn describe(&self, found: &FoundJob, permit: &CallerPermit) -> Result<DescribeGroupResponse, WireError> {
-        let mut described = self.groups.describe_image(&found.stream.name, &found.group.name).await?;
+    /// The nodes that work on a job, and its position in each shard, with the ages of records at `now`.
+    pub async fn describe(
+        &self,
+        found: &FoundJob,
+        permit: &CallerPermit,
+        now: UnixMillis,
+    ) -> Result<DescribeGroupResponse, WireError> {
+        let mut described = self.groups.describe_image(&found.stream.name, &found.group.name, now).await?;
         if !permit.covers(Shown::Action("GetRecords", Some(found.stream.id))) {
             for member in described.members.iter_mut().filter(|member| !member.problem.is_empty()) {
                 member.problem = PROBLEM_HIDDEN.to_owned();

@@ -253,7 +253,7 @@ impl TriggerService for TriggerApi {
     async fn describe_trigger(&self, request: Request<DescribeTriggerRequest>) -> Answer<DescribeTriggerResponse> {
         let found = self.jobs.find(&request.get_ref().name).await?;
         let DescribeGroupResponse { members, shards, .. } =
-            self.jobs.describe(&found, &CallerPermit::of(&request)).await?;
+            self.jobs.describe(&found, &CallerPermit::of(&request), self.parts.node.clock.now()).await?;
         Ok(Response::new(DescribeTriggerResponse { trigger: Some(to_message(&found)), nodes: members, shards }))
     }
 
