@@ -57,7 +57,12 @@ async fn greet(socket: TcpStream, tls: &Tls) -> io::Result<PeerSocket> {
 
 fn refuse(refusals: &Refusals, error: &io::Error) {
     tracing::debug!(%error, "a connection to the peer port failed its TLS handshake");
-    refusals.note("a client of the peer port did not present a node certificate (`tls.authority`)");
+    // rustls reports every protocol and certificate error as `InvalidData`.
+    refusals.note(if error.kind() == io::ErrorKind::InvalidData {
+        "a client of the peer port did not present a node certificate (`tls.authority`)"
+    } else {
+        "a client of the peer port did not finish its TLS handshake: check the network and the CPU load of both sides"
+    });
 }
 
 impl Connected for PeerSocket {
