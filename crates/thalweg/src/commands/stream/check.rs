@@ -59,7 +59,10 @@ pub(super) async fn run(args: CheckArgs) -> anyhow::Result<()> {
     };
     let missing = connection.wait("waiting for all replicas", waiting).await?;
     if missing.is_empty() {
-        tell("all nodes are running, and no replicas are missing");
+        tell(match args.nodes.is_empty() {
+            true => "all nodes are running, and no replicas are missing",
+            false => "the named nodes are running, and no running node lacks replicas",
+        });
         return Ok(());
     }
     let hint = args.hint.map(|hint| format!("; {hint}")).unwrap_or_default();
@@ -70,8 +73,19 @@ pub(super) async fn run(args: CheckArgs) -> anyhow::Result<()> {
 async fn look(connection: &Connection, nodes: &[NodeArg]) -> anyhow::Result<Vec<String>> {
     let view = ClusterView::read(&connection.client()).await?;
     let missing = missing(nodes, &view.cluster.nodes, &connection.streams().list().await?);
+    let stopped = if nodes.is_empty() { stopped(&view.cluster.nodes) } else { Vec::new() };
     // The replicas at both ends of a broken link are up to date, but could not form a quorum with each other.
-    Ok([missing, view.link_problems(), view.keys_in_memory()].concat())
+    Ok([stopped, missing, view.link_problems(), view.keys_in_memory()].concat())
+}
+
+/// The nodes that are not running although a quorum still counts them.
+fn stopped(nodes: &[NodeDescription]) -> Vec<String> {
+    let is_counted = |node: &NodeDescription| node.replica_count > 0 || node.controller_voter;
+    nodes
+        .iter()
+        .filter(|node| !node.connected && node.state != NodeState::Removed && is_counted(node))
+        .map(|node| format!("node {} at {} is not running", node.id, node.public_address))
+        .collect()
 }
 
 /// What is missing: nodes of those `expected`, and replicas for which there are nodes.
@@ -159,6 +173,17 @@ mod tests {
             let told = missing(&wanted, &nodes, &[stream(present)]).join("; ");
             assert!(told.contains(expected) && told.is_empty() == expected.is_empty(), "{state}: {told}");
         }
+    }
+
+    #[test]
+    fn a_stopped_node_is_missing_until_others_have_taken_over() {
+        let dead =
+            NodeDescription { state: NodeState::Dead, controller_voter: false, replica_count: 4, ..node(3, false) };
+        for away in [node(3, false), dead.clone()] {
+            assert_eq!(stopped(&[node(1, true), away]), ["node 3 at pod-3.nodes:4567 is not running"]);
+        }
+        let removed = NodeDescription { state: NodeState::Removed, ..node(2, false) };
+        assert_eq!(stopped(&[node(1, true), removed, NodeDescription { replica_count: 0, ..dead }]), [""; 0]);
     }
 
     #[test]
