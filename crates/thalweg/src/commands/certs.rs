@@ -1,5 +1,6 @@
 //! `thalweg certs`: an authority, and certificates for nodes and clients, for clusters without an authority of their own.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
@@ -7,11 +8,11 @@ use serde_json::json;
 use thalweg_input::time;
 use thalweg_tls::directory::{self, DirectoryError, Wanted, Written};
 use thalweg_tls::issue::{IssueError, Role};
-use thalweg_types::{Clock, SystemClock, trim_invisible};
+use thalweg_types::{Clock, SystemClock, trim_invisible, visible};
 
 use crate::cli::OutputArgs;
 use crate::exit::Failure;
-use crate::output::Listing;
+use crate::output::{Listing, tell};
 
 /// The commands below `thalweg certs`.
 #[derive(Debug, Subcommand)]
@@ -68,6 +69,12 @@ pub(crate) fn run(command: CertsCommand) -> anyhow::Result<()> {
         CertsCommand::Create(args) => {
             let nodes = args.node.iter().map(|hosts| node(hosts));
             let wanted: Vec<Wanted> = nodes.chain(args.client.iter().map(|name| client(name))).collect();
+            for name in repeated_names(&wanted) {
+                tell(&format!(
+                    "warning: several certificates are named `{}`, so only the last is kept: begin each with its own name",
+                    visible(name)
+                ));
+            }
             (directory::create(&args.directory.dir, &wanted, now), args.output)
         }
         CertsCommand::Renew(args) => (directory::renew(&args.directory.dir, now), args.output),
@@ -85,6 +92,11 @@ fn node(given: &str) -> Wanted {
 
 fn client(name: &str) -> Wanted {
     Wanted { role: Role::Client, name: trim_invisible(name).to_owned(), hosts: Vec::new() }
+}
+
+fn repeated_names(wanted: &[Wanted]) -> BTreeSet<&str> {
+    let mut seen = BTreeSet::new();
+    wanted.iter().map(|one| one.name.as_str()).filter(|name| !seen.insert(*name)).collect()
 }
 
 fn failure(error: DirectoryError) -> anyhow::Error {
@@ -110,6 +122,11 @@ fn list(made: &[Written], output: OutputArgs) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn certificates_that_would_overwrite_each_other_are_found() {
+        assert_eq!(repeated_names(&[node("a,b"), node("b,a"), client("a")]), ["a"].into());
+    }
 
     #[test]
     fn the_first_host_names_the_files_of_a_node() {
