@@ -168,6 +168,7 @@ pub(super) async fn run(args: RestoreArgs) -> anyhow::Result<()> {
     tables?;
     match existing {
         0 => jobs,
+        1 => Err(Failure::new(Exit::Conflict, "1 stream already exists and was not changed".to_owned()).into()),
         count => {
             Err(Failure::new(Exit::Conflict, format!("{count} streams already exist and were not changed")).into())
         }
