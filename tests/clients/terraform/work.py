@@ -8,6 +8,20 @@ import tempfile
 from pathlib import Path
 
 TERRAFORM = os.environ.get("TERRAFORM") or shutil.which("tofu") or "terraform"
+PROVIDER = "registry.terraform.io/hashicorp/aws"
+
+
+def installation(mirror):
+    """Settings that use the provider in place, without `init`. Each command would otherwise hash its 1.3 GB.
+
+    The mirror is the only installation method, so nothing is looked up in a registry.
+    """
+    [program] = mirror.glob(f"{PROVIDER}/*/*/terraform-provider-aws*")
+    return f"""provider_installation {{
+      dev_overrides {{ "{PROVIDER}" = {json.dumps(str(program.parent))} }}
+      filesystem_mirror {{ path = {json.dumps(str(mirror))} }}
+    }}
+    """
 
 
 class Work:
@@ -16,9 +30,8 @@ class Work:
         self.path = Path(self.folder.name)
         for copied in (file, "provider.tf"):
             shutil.copy(copied, self.path)
-        # With a mirror and no other method, nothing is looked up in a registry.
-        mirror, config = json.dumps(os.environ["TERRAFORM_PROVIDERS"]), self.path / "cli.tfrc"
-        config.write_text(f"provider_installation {{\n  filesystem_mirror {{\n    path = {mirror}\n  }}\n}}\n")
+        config = self.path / "cli.tfrc"
+        config.write_text(installation(Path(os.environ["TERRAFORM_PROVIDERS"])))
         os.environ.update(
             TF_CLI_CONFIG_FILE=str(config),
             CHECKPOINT_DISABLE="1",
@@ -29,7 +42,6 @@ class Work:
             TF_VAR_name=os.environ["STREAM"],
             **environment,
         )
-        self.run("init")
 
     def run(self, command, *arguments):
         print("terraform", command, *arguments, flush=True)
