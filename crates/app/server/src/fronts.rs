@@ -197,7 +197,9 @@ pub(crate) fn build(
         is_cut_off: Arc::new(move || isolation.borrow().sends_clients_away()),
         follows_controller: {
             let image = image.clone();
-            Arc::new(move || image.borrow().controller_leader.is_some())
+            let isolation = core.checks().isolation();
+            // A leader that has lost its majority still names itself.
+            Arc::new(move || image.borrow().controller_leader.is_some() && !isolation.borrow().sends_clients_away())
         },
         is_unavailable: Arc::new(move |shard| image.borrow().is_unavailable(shard)),
         seed: calling.seed,
