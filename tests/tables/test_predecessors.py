@@ -59,17 +59,20 @@ def test_create_and_apply_warn_and_a_definitions_file_can_continue(cluster, shop
     assert WARNING in shop.create()
 
 
-def test_a_dry_run_warns_of_a_predecessor_that_still_exists_or_is_misspelt(cluster, shop):
-    def warns(predecessor):
+def test_a_dry_run_refuses_a_predecessor_that_still_exists_or_is_misspelt(cluster, shop):
+    def dry_run(predecessor, exit_code):
         settings = {"stream": shop.name, "to": shop.options()[3], "connection": shop.name, "continue_from": predecessor}
-        file = json.dumps({"deliveries": {"next": settings}})
-        return "could not be confirmed" in succeed(cluster, "apply", "--dry-run", "-", given=file)
+        ended = cluster.attempt("apply", "--dry-run", "-", given=json.dumps({"deliveries": {"next": settings}}))
+        assert ended.returncode == exit_code, ended.stderr
+        return ended.stderr
 
     start(shop)
-    assert warns(shop.name)
+    assert "still uses" in dry_run(shop.name, 2)
     shop.deliver("delete", "--yes")
-    assert warns("typo")
-    assert not warns(shop.name)
+    assert "no positions" in dry_run("typo", 2)
+    succeed(cluster, "deliver", "create", "newer", *shop.options())
+    succeed(cluster, "deliver", "delete", "newer", "--yes")
+    assert WARNING not in dry_run(shop.name, 0), "any deleted delivery is valid, not only the newest"
 
 
 def test_a_copy_of_the_table_can_keep_its_positions(shop):

@@ -38,15 +38,3 @@ pub fn warnings(settings: &DeliverySettings, previewed: Result<DeliveryPreview, 
     }
     preview
 }
-
-/// A warning unless the table is empty, or the preview itself advises continuing from this predecessor. It is not a
-/// refusal, because the preview names only the newest deleted delivery, and an older one is also valid.
-pub(crate) fn predecessor_warning(preview: &DeliveryPreview, predecessor: &str) -> Option<String> {
-    let advice = &preview.existing_rows;
-    (!advice.is_empty() && !advice.ends_with(&format!("--continue-from {predecessor}"))).then(|| {
-        format!(
-            "`continue_from` could not be confirmed: the delivery can be created only if `{predecessor}` is already \
-             deleted, and the table is reachable and stores its positions"
-        )
-    })
-}

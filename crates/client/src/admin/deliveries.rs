@@ -184,9 +184,24 @@ impl Deliveries {
         stream: &StreamName,
         settings: DeliverySettings,
     ) -> Result<DeliveryPreview, CallError> {
-        let (stream_name, name) = (stream.to_string(), name.to_owned());
+        self.preview_continuing(name, stream, settings, "").await
+    }
+
+    /// As [`Deliveries::preview`], but fails if [`Deliveries::create_continuing`] would refuse the predecessor.
+    pub async fn preview_continuing(
+        &self,
+        name: &str,
+        stream: &StreamName,
+        settings: DeliverySettings,
+        predecessor: &str,
+    ) -> Result<DeliveryPreview, CallError> {
         let needs = needs_of(&settings);
-        let request = v1::PreviewDeliveryRequest { stream_name, name, settings: Some(settings) };
+        let request = v1::PreviewDeliveryRequest {
+            stream_name: stream.to_string(),
+            name: name.to_owned(),
+            settings: Some(settings),
+            continue_from: predecessor.to_owned(),
+        };
         call!(self, IdempotentAndSlow, preview_delivery, request, needs)
     }
 

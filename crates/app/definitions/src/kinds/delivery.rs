@@ -127,7 +127,7 @@ fn settle(_: &Values, after: &mut Values) -> Settled {
 
 fn validate(step @ Step { after, .. }: &Step) -> Settled {
     thalweg_delivery::check_settings(DeliverySettings { aws: after["aws"].text(), ..settings(step) })?;
-    if after["continue_from"].is_null() {
+    if step.action != Action::Create || after["continue_from"].is_null() {
         return Ok(());
     }
     let starts_at_latest = matches!(time::parse(&after["from"].text()), Ok(Moment::Newest));
@@ -282,18 +282,17 @@ fn settings(step @ Step { after: values, .. }: &Step) -> DeliverySettings {
 /// Has the cluster validate the settings, and try them on recent records.
 pub(crate) async fn preview(cluster: &Cluster, step: &Step, stream: &StreamName) -> Result<DeliveryPreview, CallError> {
     let client = cluster.client.with_request_timeout(CHECK_TIMEOUT.min(cluster.client.request_timeout()));
-    client.deliveries().preview(&step.name, stream, settings(step)).await
+    client
+        .deliveries()
+        .preview_continuing(&step.name, stream, settings(step), &step.after["continue_from"].text())
+        .await
 }
 
 /// Shows the warnings that follow from a [`preview`].
 pub(crate) fn warn(cluster: &Cluster, step: &Step, previewed: Result<DeliveryPreview, CallError>) {
     let preview = delivery_check::warnings(&settings(step), previewed);
     let may_duplicate = step.action == Action::Create && forms::start(cluster, step) != GroupStart::Latest;
-    let existing_rows = match step.after["continue_from"].as_str() {
-        Some(predecessor) => delivery_check::predecessor_warning(&preview, predecessor),
-        None => may_duplicate.then(|| preview.existing_rows.clone()),
-    };
-    let warnings = preview.problems.iter().chain(&existing_rows);
+    let warnings = preview.problems.iter().chain(may_duplicate.then_some(&preview.existing_rows));
     for line in warnings.flat_map(|warning| warning.lines()) {
         (cluster.warn)(&format!("delivery `{}`: {}", step.name, visible(line)));
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use thalweg_catalog::{DestinationKind, FeatureLevel, GroupStart, JobKind};
 use thalweg_jobs::FoundJob;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
-use thalweg_sink::{Sink, SinkError};
+use thalweg_sink::{SinkError, Survey};
 
 use super::{DeliveryApi, invalid, stored};
 use crate::definition::Definition;
@@ -93,10 +93,19 @@ impl DeliveryApi {
     }
 
     /// A warning if the delivery with this name, which need not exist yet, may duplicate the rows of its table. Also
-    /// returns whether the delivery is new although the table has rows.
-    pub(super) async fn existing_rows(&self, name: &str, sink: &dyn Sink) -> Result<(Option<String>, bool), SinkError> {
+    /// returns whether the delivery is new although the table has rows. Fails if a new delivery cannot continue `from`
+    /// that predecessor.
+    pub(super) fn existing_rows(
+        &self,
+        name: &str,
+        from: &str,
+        survey: &Survey,
+    ) -> Result<(Option<String>, bool), WireError> {
         let (own, others) = self.writers(name);
-        let survey = sink.survey().await?;
-        Ok((predecessor::warning(&survey, own.as_deref(), &others), own.is_none() && survey.has_rows))
+        if own.is_none() && !from.is_empty() {
+            predecessor::find(survey, from, &others).map_err(invalid)?;
+            return Ok((None, survey.has_rows));
+        }
+        Ok((predecessor::warning(survey, own.as_deref(), &others), own.is_none() && survey.has_rows))
     }
 }

@@ -56,12 +56,13 @@ impl DeliveryApi {
             return previewed.map_err(|error| WireError::new(Reason::Unavailable, error.to_string()));
         };
         self.jobs.must_not_be_held()?;
-        let (mut problems, existing_rows) = tokio::join!(
+        let (mut problems, survey) = tokio::join!(
             self.check_table(&parsed, &target, &table, &stream),
-            timeout(CHECK_TIMEOUT, self.existing_rows(&request.name, table.sink)),
+            timeout(CHECK_TIMEOUT, table.sink.survey()),
         );
-        let existing_rows = match existing_rows {
-            Ok(Ok((warning, inherits_rows))) => {
+        let existing_rows = match survey {
+            Ok(Ok(survey)) => {
+                let (warning, inherits_rows) = self.existing_rows(&request.name, &request.continue_from, &survey)?;
                 if inherits_rows && stream.settings.kafka.is_compacted() && !definition.rows.key.is_empty() {
                     problems.push(STALE_ROWS.to_owned());
                 }
