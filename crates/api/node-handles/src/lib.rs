@@ -5,6 +5,7 @@
 
 pub mod compression;
 mod leading;
+mod lookup;
 mod zone;
 
 use std::sync::Arc;
@@ -14,10 +15,11 @@ use futures::future::BoxFuture;
 use thalweg_catalog::{AccountPatch, Applied, Catalog, CatalogOperation, FeatureLevel, JobTerms, Shard};
 use thalweg_client::Client;
 use thalweg_client::internal::CallsEnd;
-use thalweg_proto::errors::{Reason, WireError};
+use thalweg_proto::errors::WireError;
 use thalweg_types::{Clock, UnixMillis};
 use tokio::sync::watch;
 
+pub use lookup::{Lookup, find_stream};
 pub use zone::{CallerZone, CrossZoneBytes, Traffic};
 
 /// How long a change that another node has confirmed may take to arrive in this node's catalog.
@@ -49,8 +51,8 @@ pub struct NodeHandles {
     pub calls_end: watch::Receiver<Option<CallsEnd>>,
     /// Whether the node has lost contact with its cluster. It ends its calls only from time to time then.
     pub is_cut_off: Arc<dyn Fn() -> bool + Send + Sync>,
-    /// Whether the node receives catalog changes from the controller's leader.
-    pub follows_controller: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// Finds what a call names.
+    pub lookup: Lookup,
     /// Whether the controller has reported that a shard has no leader or no quorum.
     pub is_unavailable: Arc<dyn Fn(&Shard) -> bool + Send + Sync>,
     /// Distinguishes the calls of this node from those of others.
@@ -72,20 +74,6 @@ impl NodeHandles {
     pub async fn confirmed_catalog(&self) -> Result<Arc<Catalog>, WireError> {
         (self.change)(CatalogOperation::UpdateAccount { patch: AccountPatch::default() }).await?;
         Ok(self.catalog.borrow().clone())
-    }
-
-    /// The error for something that this node's catalog lacks. Clients give up on "not found", so they get a temporary
-    /// error instead while the catalog may be outdated.
-    pub fn missing(&self, not_found: WireError) -> WireError {
-        if (self.follows_controller)() {
-            return not_found;
-        }
-        let text = format!(
-            "this node cannot reach the controller: try another node, or see `thalweg status`. According to its possibly \
-             outdated catalog, {}",
-            not_found.message
-        );
-        WireError::new(Reason::Unavailable, text)
     }
 
     /// Resolves when the node ends its calls, with the error for their clients.

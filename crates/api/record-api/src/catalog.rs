@@ -16,7 +16,7 @@ pub(crate) async fn find_stream(node: &NodeHandles, name: &StreamName) -> Result
     let serves = |catalog: &Catalog| catalog.stream(name).is_some_and(|stream| stream.serves());
     let unknown = || {
         let text = format!("stream `{name}` does not exist; create it first");
-        node.missing(WireError::new(Reason::StreamNotFound, text))
+        node.lookup.missing(WireError::new(Reason::StreamNotFound, text))
     };
     catalog_with(&node.catalog, serves).await.stream(name).cloned().ok_or_else(unknown)
 }

@@ -19,6 +19,7 @@ use thalweg_access::Access;
 use thalweg_catalog::{Catalog, FeatureLevel, ReplicaReports};
 use thalweg_controller::{ClusterImage, Controller, ControllerHandle, Membership, Parts};
 use thalweg_encryption::Keyring;
+use thalweg_node_handles::Lookup;
 use thalweg_raft::{AgreedClock, Connector, Group, RaftGroups, ReportedClock};
 use thalweg_shard::ShardHost;
 use thalweg_storage::{Driver, Health, NodeLog};
@@ -229,6 +230,14 @@ impl Core {
     /// The cluster as this node knows it.
     pub fn image(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.controller.image()
+    }
+
+    /// Finds what calls name in this node's catalog.
+    pub(crate) fn lookup(&self) -> Lookup {
+        let image = self.image();
+        let isolation = self.checks().isolation();
+        let follows = move || image.borrow().has_controller_quorum() && !isolation.borrow().sends_clients_away();
+        Lookup { catalog: self.controller.catalog(), follows_controller: Arc::new(follows) }
     }
 
     /// The controller's part on this node.

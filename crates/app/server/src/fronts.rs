@@ -195,12 +195,7 @@ pub(crate) fn build(
         time_lower_bound: Arc::new(move || steady_clock.lower_bound()),
         calls_end,
         is_cut_off: Arc::new(move || isolation.borrow().sends_clients_away()),
-        follows_controller: {
-            let image = image.clone();
-            let isolation = core.checks().isolation();
-            // A leader that has lost its majority still names itself.
-            Arc::new(move || image.borrow().controller_leader.is_some() && !isolation.borrow().sends_clients_away())
-        },
+        lookup: core.lookup(),
         is_unavailable: Arc::new(move |shard| image.borrow().is_unavailable(shard)),
         seed: calling.seed,
         cross_zone: cross_zone.clone(),

@@ -23,7 +23,7 @@ use thalweg_catalog::{Catalog, Stream, UnhandledRecords};
 use thalweg_client::Client;
 use thalweg_consumer_groups::{KclLeases, MayRead, kcl_group};
 use thalweg_controller::ClusterImage;
-use thalweg_node_handles::ChangeCatalog;
+use thalweg_node_handles::{ChangeCatalog, Lookup};
 use thalweg_proto::v1::{ByteSpan, MeasureShardsRequest, ShardSize, StreamSize};
 use thalweg_proto::wire;
 use thalweg_shard::{Amount, Replica, ShardBytes, ShardHost};
@@ -45,6 +45,7 @@ pub(crate) struct Sizes {
     host: ShardHost,
     image: watch::Receiver<Arc<ClusterImage>>,
     catalog: watch::Receiver<Arc<Catalog>>,
+    lookup: Lookup,
     client: Client,
     change: ChangeCatalog,
     clock: Arc<dyn Clock>,
@@ -96,6 +97,7 @@ impl Sizes {
             image: core.image(),
             catalog: core.controller().catalog(),
             kcl_leases: Arc::new(KclLeases::new(client.clone(), core.controller().catalog(), core.clock(), may_read)),
+            lookup: core.lookup(),
             client,
             change: Arc::new(core.controller().changer()),
             clock: core.clock(),

@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use parking_lot::Mutex;
 use thalweg_catalog::Stream;
+use thalweg_node_handles::find_stream;
 use thalweg_proto::convert::{shard_ref, stream_name};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::adviser_service_server::{AdviserService, AdviserServiceServer};
@@ -25,7 +26,7 @@ use thalweg_types::{ShardId, StreamId};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use crate::context::{ConsumerGroupImage, Context, Parts, find_stream};
+use crate::context::{ConsumerGroupImage, Context, Parts};
 use crate::kafka;
 use crate::members::{Advice, CallId, Members, Report, Shards};
 use crate::monitor::ConsumerGroupMonitor;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use thalweg_catalog::{Catalog, ConsumerGroup, GroupBacklog, GroupStart, HandledRecords, Stream};
 use thalweg_client::{Cursors, Position};
-use thalweg_node_handles::{NodeHandles, catalog_with};
+use thalweg_node_handles::{NodeHandles, find_stream};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{DescribeCursorRequest, GroupRef, ShardRef};
 use thalweg_types::{GroupId, HashKey, SequenceNumber, ShardId, StreamId, StreamName, UnixMillis, visible};
@@ -89,9 +89,7 @@ impl Context {
 
     /// As [`Context::find`]. If the group is missing, it may have been created at another node a moment ago.
     pub(crate) async fn find_soon(&self, stream: &StreamName, group: &str) -> Result<ConsumerGroupImage, WireError> {
-        let has_it = |catalog: &Catalog| ConsumerGroupImage::of(catalog, stream, group).is_ok();
-        let catalog = catalog_with(&self.parts.node.catalog, has_it).await;
-        ConsumerGroupImage::of(&catalog, stream, group).map_err(|error| self.parts.node.missing(error))
+        self.parts.node.lookup.find(|catalog| ConsumerGroupImage::of(catalog, stream, group)).await
     }
 }
 
@@ -173,11 +171,6 @@ impl ConsumerGroupImage {
     pub(crate) fn known_groups(&self) -> Vec<GroupRef> {
         self.stream.groups.values().map(to_ref).collect()
     }
-}
-
-pub(crate) fn find_stream<'a>(catalog: &'a Catalog, name: &StreamName) -> Result<&'a Arc<Stream>, WireError> {
-    let unknown = || WireError::new(Reason::StreamNotFound, format!("stream `{name}` does not exist"));
-    catalog.stream(name).ok_or_else(unknown)
 }
 
 fn to_ref(group: &ConsumerGroup) -> GroupRef {

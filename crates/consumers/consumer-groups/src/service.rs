@@ -23,7 +23,7 @@ use thalweg_sql_filter::Filter;
 use thalweg_types::{ReaderCounts, StreamName, UnixMillis, visible};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::context::{Context, Parts, find_stream};
+use crate::context::{Context, Parts};
 use crate::{describe, starts, work};
 
 /// Answers clients.
@@ -107,7 +107,7 @@ impl ConsumerGroupApi {
 
     /// The newest records, if a group is to start after them.
     async fn handled(&self, stream: &StreamName, start: GroupStart) -> HandledRecords {
-        let found = find_stream(&self.0.parts.node.catalog.borrow(), stream).ok().cloned();
+        let found = self.0.parts.node.catalog.borrow().stream(stream).cloned();
         match found.filter(|_| start == GroupStart::Latest) {
             Some(stream) if self.knows(FeatureLevel::INCIDENTS).await => starts::newest(&self.0, &stream).await,
             _ => HandledRecords::new(),
@@ -162,17 +162,17 @@ impl ConsumerGroupApi {
         Ok(DeleteGroupResponse {})
     }
 
-    fn list(&self, request: ListGroupsRequest) -> Result<ListGroupsResponse, WireError> {
+    async fn list(&self, request: ListGroupsRequest) -> Result<ListGroupsResponse, WireError> {
         let name = stream_name(&request.stream_name)?;
-        let catalog = self.0.parts.node.catalog.borrow().clone();
-        let groups = &find_stream(&catalog, &name)?.groups;
-        let groups = groups.values().filter(|group| group.job.is_none());
+        let stream = self.0.parts.node.lookup.stream(&name).await?;
+        let groups = stream.groups.values().filter(|group| group.job.is_none());
         Ok(ListGroupsResponse { groups: groups.map(|group| wire::to_group(&name, group)).collect() })
     }
 
     async fn describe(&self, request: DescribeGroupRequest) -> Result<DescribeGroupResponse, WireError> {
         let stream = stream_name(&request.stream_name)?;
-        let image = self.0.find(&stream, &of_application(request.group)?)?;
+        let image = self.0.find(&stream, &of_application(request.group)?);
+        let image = image.map_err(|error| self.0.parts.node.lookup.missing(error))?;
         let now = self.0.parts.node.clock.now();
         if let Some(start) = request.if_moved_to.filter(|_| !image.group.is_kafka) {
             starts::check(&self.0, &image.stream, wire::group_start(Some(start))).await?;
@@ -222,7 +222,7 @@ impl GroupService for ConsumerGroupApi {
     }
 
     async fn list_groups(&self, request: Request<ListGroupsRequest>) -> Result<Response<ListGroupsResponse>, Status> {
-        Ok(Response::new(self.list(request.into_inner())?))
+        Ok(Response::new(self.list(request.into_inner()).await?))
     }
 
     async fn seek_group(&self, request: Request<SeekGroupRequest>) -> Result<Response<SeekGroupResponse>, Status> {

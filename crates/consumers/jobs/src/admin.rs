@@ -82,15 +82,13 @@ impl JobAdmin {
                 ),
                 None => format!("there is no {noun} `{name}`; create it first"),
             };
-            self.node.missing(WireError::new(Reason::JobNotFound, text))
+            self.node.lookup.missing(WireError::new(Reason::JobNotFound, text))
         })
     }
 
     /// The stream of this name. It may have been created at another node a moment ago.
     pub async fn stream(&self, name: &StreamName) -> Result<Arc<Stream>, WireError> {
-        let catalog = self.catalog_soon(|catalog| catalog.stream(name).is_some()).await;
-        let unknown = || WireError::new(Reason::StreamNotFound, format!("stream `{name}` does not exist"));
-        catalog.stream(name).cloned().ok_or_else(|| self.node.missing(unknown()))
+        self.node.lookup.stream(name).await
     }
 
     /// The jobs of a stream by name, or those of all streams that the permit covers if its name is empty.

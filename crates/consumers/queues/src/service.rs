@@ -82,7 +82,7 @@ impl QueueApi {
         is_new_enough: impl Fn(&QueueImage) -> bool,
     ) -> Result<Arc<QueueImage>, WireError> {
         let is_there = |catalog: &Catalog| self.image_in(catalog, name).is_ok_and(|image| is_new_enough(&image));
-        self.image_in(&*self.jobs.catalog_soon(is_there).await, name).map_err(|error| self.node.missing(error))
+        self.image_in(&*self.jobs.catalog_soon(is_there).await, name).map_err(|error| self.node.lookup.missing(error))
     }
 
     fn image_in(&self, catalog: &Catalog, name: &str) -> Result<Arc<QueueImage>, WireError> {

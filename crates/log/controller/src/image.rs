@@ -54,6 +54,13 @@ impl ClusterImage {
         NodeKeys { catalog: &self.catalog, connected: &self.connected, files: &self.key_files }
     }
 
+    /// Whether this node follows a leader that most voters are connected to. A leader without them may not have noticed.
+    pub fn has_controller_quorum(&self) -> bool {
+        let voters = self.catalog.controller_voters();
+        let connected = voters.iter().filter(|voter| self.connected.contains(voter)).count();
+        self.controller_leader.is_some() && 2 * connected > voters.len()
+    }
+
     /// `host:port` at which clients reach a node.
     pub fn public_address(&self, node: NodeId) -> Option<&str> {
         self.catalog.node(node).map(|node| node.public_address.as_str())

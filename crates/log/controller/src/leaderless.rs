@@ -68,7 +68,7 @@ pub(crate) async fn run(forwarder: Arc<Forwarder>, leaderless: watch::Sender<Opt
     let (mut led_at, mut asked_at, mut logged_at) = (Instant::now(), None::<Instant>, None::<Instant>);
     loop {
         sleep(LOOK_INTERVAL).await;
-        if has_leader(&node.image) || !is_formed(&node.keeper) {
+        if node.image.borrow().has_controller_quorum() || !is_formed(&node.keeper) {
             led_at = Instant::now();
             let ended = leaderless.borrow().clone();
             if let Some(ended) = ended {
@@ -94,14 +94,6 @@ pub(crate) async fn run(forwarder: Arc<Forwarder>, leaderless: watch::Sender<Opt
 
 fn is_formed(keeper: &Keeper) -> bool {
     keeper.get().cluster.is_some_and(|belonging| belonging.formed)
-}
-
-/// Whether this node follows a leader that most voters are connected to. A leader without them may not have noticed.
-fn has_leader(image: &watch::Sender<Arc<ClusterImage>>) -> bool {
-    let image = image.borrow();
-    let voters = image.catalog.controller_voters();
-    let connected = voters.iter().filter(|voter| image.connected.contains(voter)).count();
-    image.controller_leader.is_some() && 2 * connected > voters.len()
 }
 
 /// Records in the event log that there was no leader. One of the nodes that noticed it does.

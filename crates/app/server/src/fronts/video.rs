@@ -40,7 +40,8 @@ impl VideoService for Indexer {
         let catalog = self.node.catalog.borrow().clone();
         let name = request.get_ref().stream_name.parse::<StreamName>().ok();
         let stream = name.and_then(|name| catalog.stream(&name)).filter(|stream| stream.settings.video.is_some());
-        let stream = stream.ok_or_else(|| WireError::new(Reason::StreamNotFound, "no video stream has this name"))?;
+        let unknown = || WireError::new(Reason::StreamNotFound, "no video stream has this name");
+        let stream = stream.ok_or_else(|| self.node.lookup.missing(unknown()))?;
         if self.node.has_level(FeatureLevel::VIDEO_INDEX).await && self.updating.lock().insert(stream.id) {
             // The task completes a slow update even if the uploader stops waiting.
             let _ = tokio::spawn(self.clone().update(stream.name.clone(), stream.id)).await;

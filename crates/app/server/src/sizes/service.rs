@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_catalog::{CatalogOperation, FeatureLevel, JobKind, LossCause, Stream};
-use thalweg_node_handles::catalog_with;
 use thalweg_proto::convert::{optional_stream_id, stream_name};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, Shown};
@@ -32,10 +31,7 @@ type Answer<T> = Result<Response<T>, Status>;
 
 impl Sizes {
     async fn stream(&self, name: &str) -> Result<Arc<Stream>, WireError> {
-        let name = stream_name(name)?;
-        let catalog = catalog_with(&self.catalog, |catalog| catalog.stream(&name).is_some()).await;
-        let unknown = || WireError::new(Reason::StreamNotFound, format!("stream `{name}` does not exist"));
-        catalog.stream(&name).cloned().ok_or_else(unknown)
+        self.lookup.stream(&stream_name(name)?).await
     }
 
     /// The stream and the consumer group of a job.
@@ -43,7 +39,7 @@ impl Sizes {
         let catalog = self.catalog();
         let unknown =
             || WireError::new(Reason::JobNotFound, format!("there is no {} `{}`", kind.noun(), visible(name)));
-        let (stream, group) = catalog.find_job(kind, name).ok_or_else(unknown)?;
+        let (stream, group) = catalog.find_job(kind, name).ok_or_else(|| self.lookup.missing(unknown()))?;
         Ok((stream.clone(), Some(group.name.clone())))
     }
 

@@ -25,7 +25,6 @@ use thalweg_types::{SequenceNumber, ShardId, visible};
 use super::KclApi;
 use super::checkpoints::{KclCheckpoints, SHARD_END};
 use super::survey::Found;
-use crate::context::find_stream;
 use crate::starts;
 
 /// Twice the KCL's default failover time, within which a worker renews its leases three times.
@@ -52,8 +51,8 @@ impl KclApi {
         permit: &CallerPermit,
     ) -> Result<u32, WireError> {
         let name = stream_name(&request.stream_name)?;
+        let stream = &self.context.parts.node.lookup.stream(&name).await?;
         let catalog = self.context.parts.node.catalog.borrow().clone();
-        let stream = find_stream(&catalog, &name)?;
         let mut application = self.stopped(stream, &request.application, permit).await?;
         let plan = match &request.shard_start {
             None => plan(stream, &application, &self.targets(stream, wire::group_start(request.start)).await?),

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::{KclCheckpoints, KclLeases, KclProgress, KclReports, KclSubject, KclSurvey};
-use crate::context::{Context, Parts, find_stream};
+use crate::context::{Context, Parts};
 
 /// A client lists the applications of many streams in a row.
 const SURVEY_AGE_MAX: Duration = Duration::from_secs(1);
@@ -131,7 +131,7 @@ impl KclService for KclApi {
     ) -> Result<Response<ListKclApplicationsResponse>, Status> {
         let permit = CallerPermit::of(&request);
         let name = stream_name(&request.get_ref().stream_name)?;
-        let stream = find_stream(&self.context.parts.node.catalog.borrow(), &name)?.clone();
+        let stream = self.context.parts.node.lookup.stream(&name).await?;
         let survey = self.leases.survey(SURVEY_AGE_MAX).await;
         let applications =
             self.readers(&stream, &survey, &permit).into_iter().map(|reader| reader.application).collect();
