@@ -77,7 +77,14 @@ pub fn delivery_level(definition: &Json) -> FeatureLevel {
     let is_azure = |field| StorageApi::of_address(text(field)) == Some(StorageApi::Azure);
     let partitions = definition["rows"]["partitions"].as_array().into_iter().flatten();
     let mut transforms = partitions.filter_map(Json::as_str).map(|text| PartitionTerm::of(text).transform);
-    if has("mapping") || has("writer") || transforms.any(|name| !["identity", "day", "hour"].contains(&name.as_str())) {
+    let rules = definition["mapping"]["map"].as_array().into_iter().flatten().filter_map(Json::as_str);
+    let mut conversions = rules.filter_map(|rule| Some(rule.rsplit_once("::")?.1.trim().to_lowercase()));
+    if conversions.any(|name| name.starts_with("ticks")) {
+        FeatureLevel::TICKS
+    } else if has("mapping")
+        || has("writer")
+        || transforms.any(|name| !["identity", "day", "hour"].contains(&name.as_str()))
+    {
         FeatureLevel::OWNERSHIP
     } else if has("unpack") || is_azure("to") || is_azure("errors") || DestinationKind::of(text("to")).is_table() {
         FeatureLevel::MANAGED_JOBS
@@ -325,6 +332,8 @@ mod tests {
             (iceberg(&["Days(at)", "region"]), 4),
             (iceberg(&["bucket(16", " id)"]), 5),
             (json!({"to": "s3://b", "mapping": {}}), 5),
+            (json!({"to": "s3://b", "mapping": {"map": ["ticks=ticks::ms"]}}), 5),
+            (json!({"to": "s3://b", "mapping": {"map": ["a=b", "at=at::Ticks"]}}), 6),
         ] {
             assert_eq!(delivery_level(&definition), FeatureLevel(level), "{definition}");
         }

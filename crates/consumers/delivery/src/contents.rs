@@ -58,6 +58,8 @@ pub(crate) struct Contents {
     declared: Vec<Arc<[Column]>>,
     /// With a mapping, one for each record in `unsorted`.
     facts: Vec<RowFacts>,
+    /// The fields of the first row that look like .NET ticks.
+    tick_fields: Option<Vec<String>>,
     /// The records for a service or a table.
     unsorted: Vec<UserRecord>,
     failed: Vec<Failed>,
@@ -121,6 +123,7 @@ impl Contents {
             decoding: None,
             declared: Vec::new(),
             facts: Vec::new(),
+            tick_fields: None,
             unsorted: Vec::new(),
             failed: Vec::new(),
             verdicts: Verdicts::new(),
@@ -302,6 +305,9 @@ impl Contents {
     /// Puts a record into its object. `keys` are the partition keys that a function has given.
     fn sort_in(&mut self, record: UserRecord, keys: &Values) {
         let kept_bytes = kept_bytes(&record);
+        if self.tick_fields.is_none() && self.definition.makes_rows() {
+            self.tick_fields = suspicions::tick_fields(&record.data);
+        }
         let Some(folders) = &mut self.folders else {
             let of_row = if self.makes_rows { ParquetWriter::overhead_bytes(&record.data) } else { 0 };
             self.memory_bytes += kept_bytes + of_row as u64;

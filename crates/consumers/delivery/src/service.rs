@@ -91,6 +91,7 @@ impl DeliveryApi {
         if level > FeatureLevel::JOBS && !self.node.has_level(level).await {
             let what = match level {
                 FeatureLevel::MANAGED_JOBS => "deliveries that unpack records, or write to Azure or into tables",
+                FeatureLevel::TICKS => "deliveries that convert .NET ticks",
                 _ => "deliveries with mapping options or with these partition transforms",
             };
             return Err(not_upgraded(Reason::InUse, what));

@@ -384,14 +384,16 @@ impl Command {
 /// The level from which on all nodes understand the keys, the offsets and the jobs of this stream.
 fn contents_level(definition: &StreamDefinition) -> FeatureLevel {
     let has_gap = definition.shards.iter().any(|shard| shard.offsets.gap.is_some() || !shard.offsets.floors.is_empty());
-    let mut jobs = definition.groups.iter().filter_map(|group| group.job.as_ref());
+    let jobs = definition.groups.iter().filter_map(|group| group.job.as_ref());
+    let jobs_level = jobs.map(|job| job.feature_level()).max().unwrap_or(FeatureLevel::FIRST);
     if definition.groups.iter().any(|group| group.creator.is_some()) {
-        FeatureLevel::CREATORS
+        jobs_level.max(FeatureLevel::CREATORS)
+    } else if jobs_level >= FeatureLevel::OWNERSHIP {
+        jobs_level
     } else if has_gap
         || !definition.encryption.is_default()
         || definition.has_changed_partitions()
         || crate::groups::exceed_former_limits(&definition.groups)
-        || jobs.any(|job| job.feature_level() >= FeatureLevel::OWNERSHIP)
     {
         FeatureLevel::OWNERSHIP
     } else {

@@ -103,6 +103,9 @@ impl FeatureLevel {
     /// A new `--delete-where` condition refuses values of another type.
     pub const TYPED_DELETES: FeatureLevel = FeatureLevel(6);
 
+    /// A `--map` rule can convert .NET ticks.
+    pub const TICKS: FeatureLevel = FeatureLevel(6);
+
     /// The level of this version. It is not released yet.
     pub const CURRENT: FeatureLevel = FeatureLevel(6);
 

@@ -56,7 +56,7 @@ impl DeliveryApi {
             return previewed.map_err(|error| WireError::new(Reason::Unavailable, error.to_string()));
         };
         self.jobs.must_not_be_held()?;
-        let (mut problems, survey) = tokio::join!(
+        let (mut checked, survey) = tokio::join!(
             self.check_table(&parsed, &target, &table, &stream),
             timeout(CHECK_TIMEOUT, table.sink.survey()),
         );
@@ -64,13 +64,13 @@ impl DeliveryApi {
             Ok(Ok(survey)) => {
                 let (warning, inherits_rows) = self.existing_rows(&request.name, &request.continue_from, &survey)?;
                 if inherits_rows && stream.settings.kafka.is_compacted() && !definition.rows.key.is_empty() {
-                    problems.push(STALE_ROWS.to_owned());
+                    checked.problems.push(STALE_ROWS.to_owned());
                 }
                 warning.unwrap_or_default()
             }
             Ok(Err(_)) | Err(_) => PreviewDeliveryResponse::ROWS_UNKNOWN.to_owned(),
         };
-        Ok(PreviewDeliveryResponse { objects: vec![masked_address(&definition.to)], problems, existing_rows })
+        Ok(PreviewDeliveryResponse { objects: vec![masked_address(&definition.to)], existing_rows, ..checked })
     }
 
     async fn sample_loan(&self) -> Loan {
@@ -100,6 +100,7 @@ impl DeliveryApi {
         let naming =
             Naming { names: parsed.names, delivery, version: 1, number: now.0, time: contents.oldest().unwrap_or(now) };
         let mut problems = contents.suspicions();
+        let warnings = contents.misread_times();
         let objects = match parsed.destination {
             Destination::Endpoint { url } => vec![masked_address(&url)],
             Destination::Search { url, .. } => {
@@ -121,11 +122,17 @@ impl DeliveryApi {
         problems.retain(|_| parsed.definition.function.is_empty());
         problems.dedup();
         problems.truncate(PROBLEMS_MAX);
-        Ok(PreviewDeliveryResponse { objects, problems, existing_rows: String::new() })
+        Ok(PreviewDeliveryResponse { objects, problems, warnings, existing_rows: String::new() })
     }
 
     /// What the table lacks for the newest records.
-    async fn check_table(&self, parsed: &Parsed, target: &Target, table: &Table<'_>, stream: &Stream) -> Vec<String> {
+    async fn check_table(
+        &self,
+        parsed: &Parsed,
+        target: &Target,
+        table: &Table<'_>,
+        stream: &Stream,
+    ) -> PreviewDeliveryResponse {
         let mut problems = Vec::new();
         let sample = match timeout(SAMPLE_TIMEOUT, self.sample(parsed, target, stream)).await {
             Ok(sample) => sample.map_err(|error| error.to_string()),
@@ -137,6 +144,7 @@ impl DeliveryApi {
         });
         let (suspicions, sample) = compute(move || (sample.suspicions(), sample)).await;
         problems.extend(suspicions);
+        let warnings = sample.misread_times();
         let loan = sample.loan();
         match timeout(CHECK_TIMEOUT, loan.during(table.check(sample))).await {
             Ok(Ok(found)) => problems.extend(found),
@@ -145,7 +153,7 @@ impl DeliveryApi {
             }
             Err(_) => problems.push(format!("the table was not checked: it did not respond within {CHECK_TIMEOUT:?}")),
         }
-        problems
+        PreviewDeliveryResponse { problems, warnings, ..PreviewDeliveryResponse::default() }
     }
 
     async fn sample(&self, parsed: &Parsed, target: &Target, stream: &Stream) -> Result<Contents, CommitError> {

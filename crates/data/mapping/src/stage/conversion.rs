@@ -9,14 +9,20 @@ use crate::value::logical::{self, Logical};
 use crate::value::spelling::{self, read_bytes, shown};
 use crate::value::time;
 
-const CHOICES: &str = "the conversion must be s, ms, us, ns, days, time(UNIT), duration, duration(UNIT), \
+const CHOICES: &str = "the conversion must be s, ms, us, ns, ticks, days, time(UNIT), duration, duration(UNIT), \
     decimal(SCALE), number, text, base64, hex, bytes, uuid, int32be, int64be or float64be";
 /// Bounds the arithmetic on a timestamp with a fraction or an exponent.
 const TIME_DIGITS_MAX: usize = 40;
+/// .NET counts time in steps of this length since the year 1.
+const TICK_NANOS: i128 = 100;
+const TICKS_AT_1970: i128 = 621_355_968_000_000_000;
+/// `DateTime.MaxValue`, the end of the year 9999.
+const TICKS_MAX: i128 = 3_155_378_975_999_999_999;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Conversion {
     Logical(Logical),
+    Ticks,
     Number,
     Text,
     Base64,
@@ -35,6 +41,7 @@ impl FromStr for Conversion {
         let text = text.to_lowercase();
         let unit = |name: &str| name.parse::<TimeUnit>().map_err(|_| CHOICES);
         Ok(match text.strip_suffix(')').and_then(|call| call.split_once('(')).unwrap_or((text.as_str(), "")) {
+            ("ticks", "") => Conversion::Ticks,
             ("number", "") => Conversion::Number,
             ("text", "") => Conversion::Text,
             ("base64", "") => Conversion::Base64,
@@ -73,6 +80,9 @@ impl Conversion {
     pub(super) fn types(self) -> Option<(ColumnType, String)> {
         let (kind, postgres) = match self {
             Conversion::Logical(logical) => return Some((logical.column_type(), logical.postgres_type())),
+            Conversion::Ticks => {
+                return Conversion::Logical(Logical::Timestamp { unit: TimeUnit::Nanoseconds, has_zone: true }).types();
+            }
             Conversion::Number => return None,
             Conversion::Text => (ColumnType::String, "text"),
             Conversion::Base64 | Conversion::Hex | Conversion::Bytes => (ColumnType::Binary, "bytea"),
@@ -90,6 +100,7 @@ impl Conversion {
             let expected = match self {
                 Conversion::Logical(Logical::Decimal { .. }) => "a decimal in base64",
                 Conversion::Logical(_) => "a number of that unit, within the years 0 to 9999",
+                Conversion::Ticks => "a whole number of .NET ticks, within the years 1 to 9999",
                 Conversion::Number => "a number",
                 Conversion::Text => "valid Unicode",
                 Conversion::Base64 => "base64",
@@ -115,6 +126,10 @@ impl Conversion {
             _ if value.is_object() => return None,
             Conversion::Logical(logical) => {
                 convert_logical(logical, value).filter(|json| !is_distant(logical, json))?
+            }
+            Conversion::Ticks => {
+                let ticks = value.to_text()?.parse::<i128>().ok().filter(|ticks| (0..=TICKS_MAX).contains(ticks))?;
+                spelling::string(&time::timestamp((ticks - TICKS_AT_1970) * TICK_NANOS))
             }
             Conversion::Number => match &*value.to_text()? {
                 // Debezium's `decimal.handling.mode=string`.

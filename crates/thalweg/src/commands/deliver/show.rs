@@ -90,6 +90,7 @@ pub(super) fn preview(preview: &DeliveryPreview, is_mapped: bool, format: Format
         listing.push(vec![object.clone()], json!({"object": object}));
     }
     table::tell_existing_rows(preview);
+    table::tell_problems(&preview.warnings);
     match is_mapped || preview.objects.iter().any(|object| DestinationKind::of(object).is_table()) {
         true => table::tell_problems(&preview.problems),
         false => preview.problems.iter().for_each(|problem| tell(&format!("would go to the error output: {problem}"))),
