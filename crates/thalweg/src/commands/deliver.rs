@@ -1,8 +1,9 @@
 //! `thalweg deliver`: creating, describing, moving and deleting deliveries to storage outside the cluster.
 //!
 //! [`show`] prints results, [`mapping`] has the options that turn records into rows, and [`table`] has what is only for
-//! PostgreSQL and Iceberg. [`trial`] tries changes.
+//! PostgreSQL and Iceberg. [`trial`] tries changes, and [`flush`] waits for records.
 
+mod flush;
 mod mapping;
 mod show;
 mod table;
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
-use thalweg_client::deliveries::{Delivery, DeliveryDescription, DeliverySettings, DestinationKind, GroupShardState};
+use thalweg_client::deliveries::{Delivery, DeliveryDescription, DeliverySettings, DestinationKind};
 use thalweg_client::readers::ReaderKind;
 use thalweg_client::sizes::LossSubject;
 use thalweg_client::{CallError, Client, GroupStart, StreamName};
@@ -31,12 +32,6 @@ use crate::output::{print_facts, tell};
 
 /// The command that lists the deliveries, for error messages.
 const LOOK: &str = "thalweg deliver ls";
-/// How long a flush may take if the command has no time limit.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(300);
-/// After so long, a flush says what it waits for. An earlier problem may be one that was just mended.
-const FLUSH_SILENCE: Duration = Duration::from_secs(5);
-/// How often a flush looks whether everything is delivered.
-const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What to do with deliveries.
 #[derive(Debug, Subcommand)]
@@ -55,7 +50,7 @@ pub(crate) enum DeliverCommand {
     #[command(visible_alias = "set", alias = "update")]
     Change(Box<ChangeArgs>),
     /// Deliver all buffered records now, without waiting for more
-    Flush(NameArgs),
+    Flush(flush::FlushArgs),
     /// Stop a delivery until it is resumed; it keeps its position
     Pause(NameArgs),
     /// Resume a paused delivery
@@ -334,12 +329,7 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
         DeliverCommand::Preview(args) => preview(*args).await,
         DeliverCommand::Retry(args) => retry(args).await,
         DeliverCommand::Change(args) => change(*args).await,
-        DeliverCommand::Flush(args) => {
-            let cluster = args.connect.open()?;
-            flush(&cluster, &args.name, args.connect.timeout, "").await?;
-            let health = cluster.health_of(ReaderKind::Delivery, &args.name).await;
-            show::flushed(&args.name, health.as_ref(), args.output.format())
-        }
+        DeliverCommand::Flush(args) => flush::run(args).await,
         DeliverCommand::Ls(args) => job::list::<Delivery>(args).await,
         DeliverCommand::Describe(args) => job::describe::<Delivery>(args).await,
         DeliverCommand::Pause(args) => job::pause::<Delivery>(args, true).await,
@@ -357,7 +347,7 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
                         delivery without them";
                     return Err(Failure::new(Exit::Conflict, text).into());
                 }
-                flush(cluster, name, connect.timeout, "; --now deletes it without the remaining records").await
+                flush::wait(cluster, name, connect.timeout, "; --now deletes it without the remaining records").await
             };
             job::delete::<Delivery>(&confirmed, deliver_rest).await
         }
@@ -538,49 +528,4 @@ async fn retry(args: NameArgs) -> anyhow::Result<()> {
     });
     let facts = [("delivered again", delivered.to_string()), ("refused again", refused.to_string())];
     Ok(print_facts(args.output.format(), &facts, &object)?)
-}
-
-/// Delivers what has arrived, and waits for it.
-async fn flush(cluster: &Connection, name: &str, timeout: Option<Duration>, hint: &str) -> anyhow::Result<()> {
-    let deliveries = cluster.client().deliveries();
-    let until = cluster.change(format!("flushing `{name}`"), LOOK, deliveries.flush(name)).await?;
-    let began = tokio::time::Instant::now();
-    let deadline = began + timeout.unwrap_or(FLUSH_TIMEOUT);
-    let mut has_warned = false;
-    let mut last_problem: Option<String> = None;
-    loop {
-        let described = match (job::description::<Delivery>(cluster, name).await, &last_problem) {
-            // The command's deadline has cut the call short, which is not the reason why records are waiting.
-            (Err(_), Some(problem)) if tokio::time::Instant::now() + FLUSH_SILENCE >= deadline => {
-                return Err(unfinished(name, problem));
-            }
-            (described, _) => described?,
-        };
-        if described.delivery.as_ref().is_some_and(|delivery| delivery.paused) {
-            return Err(Failure::usage(format!("`{name}` is paused: resume it first")).into());
-        }
-        // A shard whose leader does not answer may have records.
-        let is_known = described.shards.iter().all(|shard| shard.state() != GroupShardState::Unknown);
-        let problem = described.nodes.into_iter().map(|node| node.problem).find(|problem| !problem.is_empty());
-        if is_known && described.oldest_waiting_ms.is_none_or(|oldest| oldest > until.0) {
-            // A problem for which this flush has waited is over, even if its node has not reported that yet.
-            if let Some(problem) = problem.filter(|_| last_problem.is_none()) {
-                table::tell_problems(&[format!("no records are waiting, but `{name}` reports: {problem}")]);
-            }
-            return Ok(());
-        }
-        if tokio::time::Instant::now() >= deadline {
-            return Err(unfinished(name, problem.as_deref().unwrap_or("it is still working")));
-        }
-        last_problem.clone_from(&problem);
-        if let Some(problem) = problem.filter(|_| !has_warned && began.elapsed() >= FLUSH_SILENCE) {
-            table::tell_problems(&[format!("`{name}` is still retrying: {problem}{hint}")]);
-            has_warned = true;
-        }
-        tokio::time::sleep(FLUSH_INTERVAL).await;
-    }
-}
-
-fn unfinished(name: &str, problem: &str) -> anyhow::Error {
-    Failure::new(Exit::Unavailable, format!("`{name}` has not delivered everything: {problem}")).into()
 }

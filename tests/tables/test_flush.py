@@ -1,0 +1,18 @@
+"""A script can tell from `deliver flush --strict` whether the table is complete."""
+
+
+def test_a_strict_flush_fails_until_the_error_output_is_empty_even_after_the_counts_are_reset(cluster, shop):
+    def exit_code(*options):
+        return cluster.attempt("deliver", "flush", shop.name, *options).returncode
+
+    shop.sql("CREATE TABLE orders (id int CONSTRAINT small CHECK (id < 2))")
+    shop.create()
+    shop.put_ids([1])
+    assert exit_code("--strict") == 0
+    shop.put_ids([2])
+    assert (exit_code("--strict"), exit_code()) == (1, 0)
+    shop.deliver("seek", "--to", "latest", "--yes")
+    assert exit_code("--strict") == 1
+    shop.sql("ALTER TABLE orders DROP CONSTRAINT small")
+    shop.deliver("retry")
+    assert exit_code("--strict") == 0
