@@ -82,6 +82,8 @@ type StartRpc<'a> = dyn Fn(CallChannel) -> AnyRpc<'a> + Send + Sync + 'a;
 
 /// After this time without an answer, an idempotent call is tried at another node.
 const IDEMPOTENT_ATTEMPT_MAX: Duration = Duration::from_secs(3);
+/// A call that is not idempotent is retried only while this much time remains.
+const LAST_ATTEMPT_MIN: Duration = Duration::from_millis(250);
 
 impl Client {
     /// Runs `call` at one node after another until one answers or `request_timeout` has passed.
@@ -228,7 +230,12 @@ impl Attempts {
                 self.backoff.next_for_other_node()
             }
         };
-        if delay >= self.remaining() {
+        // An attempt that the deadline cuts short would turn a certain refusal into an unknown outcome.
+        let needed = match idempotency {
+            Idempotency::NotIdempotent => (self.timeout / 10).min(LAST_ATTEMPT_MIN),
+            Idempotency::Idempotent | Idempotency::IdempotentAndSlow => Duration::ZERO,
+        };
+        if delay + needed >= self.remaining() {
             // An earlier attempt may have been applied. That matters more than a later one that had no effect.
             return Err(self.unknown.take().map_or(error, CallError::Refused));
         }

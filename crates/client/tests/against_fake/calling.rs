@@ -54,6 +54,16 @@ async fn a_creation_of_unknown_outcome_is_not_repeated() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_creation_that_is_refused_until_the_deadline_is_known_not_to_be_applied() {
+    for delay_ms in (100..240).step_by(10) {
+        let fake = Fake::start(1);
+        fake.change(|world| world.create_refused_after = Some(Duration::from_millis(delay_ms)));
+        let error = fake.client().streams().create(&stream(), CreateStream::default()).await.unwrap_err();
+        assert!(!error.perhaps_applied() && fake.look().create_attempts > 1, "{delay_ms} ms: {error:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_refusal_is_final_and_names_its_reason() {
     let fake = Fake::start(1);
     let error = fake.client().streams().describe(&"other".parse().unwrap()).await.unwrap_err();

@@ -376,6 +376,11 @@ impl StreamService for Node {
         _: Request<v1::CreateStreamRequest>,
     ) -> Result<Response<v1::CreateStreamResponse>, Status> {
         self.fake.change(|world| world.create_attempts += 1);
+        let refused_after = self.fake.look().create_refused_after;
+        if let Some(delay) = refused_after {
+            tokio::time::sleep(delay).await;
+            return Err(WireError::new(Reason::NotLeader, "no leader").into());
+        }
         self.fake.network.cut(self.id);
         Err(Status::unavailable("cut"))
     }

@@ -89,6 +89,8 @@ pub(crate) struct World {
     pub(crate) tailed_bytes: usize,
     /// Attempts to create a stream.
     pub(crate) create_attempts: usize,
+    /// Each creation is refused for lack of a leader, after this time.
+    pub(crate) create_refused_after: Option<std::time::Duration>,
     /// Requests to change a stream's settings.
     pub(crate) updates: Vec<v1::UpdateStreamRequest>,
 }
@@ -119,6 +121,7 @@ impl World {
             tails_end: None,
             tailed_bytes: 0,
             create_attempts: 0,
+            create_refused_after: None,
             updates: Vec::new(),
         };
         HashRange::tile(shard_count).into_iter().for_each(|range| _ = world.open(range, vec![]));
