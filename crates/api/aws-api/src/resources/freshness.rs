@@ -13,6 +13,7 @@
 //! bounded number of rounds, however many they are; requests whose refusal no round can change cost
 //! none. If the controller does not answer, this node returns an error that clients retry.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -32,12 +33,12 @@ pub(crate) struct Freshness {
     started: AtomicU64,
     ended: watch::Sender<u64>,
     /// When the last round began. The holder of the lock runs the next one.
-    turn: Mutex<Option<Instant>>,
+    turn: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Freshness {
     pub(crate) fn new() -> Freshness {
-        Freshness { started: AtomicU64::new(0), ended: watch::channel(0).0, turn: Mutex::new(None) }
+        Freshness { started: AtomicU64::new(0), ended: watch::channel(0).0, turn: Arc::default() }
     }
 
     #[cfg(test)]
@@ -46,13 +47,13 @@ impl Freshness {
     }
 
     /// Returns after a round that began after this call: its own, or that of another request.
-    async fn confirm<E>(&self, round: impl Future<Output = Result<(), E>>) -> Result<(), E> {
+    async fn confirm(&self, round: impl Future<Output = Result<(), ()>> + Send + 'static) -> Result<(), ()> {
         let wanted = self.started.load(Ordering::SeqCst) + 1;
         let mut ended = self.ended.subscribe();
         let mut last = tokio::select! {
             biased;
             _ = ended.wait_for(|ended| *ended >= wanted) => return Ok(()),
-            turn = self.turn.lock() => turn,
+            turn = self.turn.clone().lock_owned() => turn,
         };
         if *self.ended.borrow() >= wanted {
             return Ok(());
@@ -62,21 +63,28 @@ impl Freshness {
         }
         *last = Some(Instant::now());
         let number = self.started.fetch_add(1, Ordering::SeqCst) + 1;
-        round.await?;
-        self.ended.send_replace(number);
-        Ok(())
+        let ended = self.ended.clone();
+        // The oldest request gets the turn, so it is the next to time out. If its timeout cancelled the round, a steady
+        // stream of requests would keep every round from finishing.
+        let running = tokio::spawn(async move {
+            let _turn = last;
+            timeout(WAIT_MAX, round).await.map_err(drop)??;
+            ended.send_replace(number);
+            Ok(())
+        });
+        running.await.map_err(drop)?
     }
 }
 
 /// Returns when this node's catalog has every change that was committed before this call.
 pub(crate) async fn bring_up_to_date(gateway: &Gateway) -> Result<(), ApiError> {
-    match timeout(WAIT_MAX, gateway.freshness().confirm(round(gateway))).await {
+    match timeout(WAIT_MAX, gateway.freshness().confirm(round(gateway.clone()))).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(())) | Err(_) => Err(unsure()),
     }
 }
 
-async fn round(gateway: &Gateway) -> Result<(), ()> {
+async fn round(gateway: Gateway) -> Result<(), ()> {
     let agreed = gateway.client().cluster().confirmed_revision().await.map_err(drop)?;
     let mut catalogs = gateway.catalogs();
     let shown = catalogs.wait_for(|catalog| catalog.revision() >= agreed).await;
@@ -91,8 +99,6 @@ fn unsure() -> ApiError {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
 
     /// Runs rounds that take 10 ms, and returns how many there were.
@@ -103,7 +109,7 @@ mod tests {
             let freshness = freshness.clone();
             running.spawn(async move {
                 let came = Instant::now();
-                let round = async {
+                let round = async move {
                     assert!(Instant::now() >= came, "it began after the request came");
                     tokio::time::sleep(Duration::from_millis(10)).await;
                     Ok::<(), ()>(())
@@ -128,6 +134,26 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn steady_requests_are_answered_again_after_the_controller_has_stalled() {
+        let freshness = Arc::new(Freshness::new());
+        let recovery = Instant::now() + 2 * WAIT_MAX;
+        let mut requests = Vec::new();
+        while Instant::now() < recovery + 2 * WAIT_MAX {
+            let freshness = freshness.clone();
+            let round = async move {
+                sleep_until(recovery.max(Instant::now() + Duration::from_millis(30))).await;
+                Ok(())
+            };
+            let request = tokio::spawn(async move { timeout(WAIT_MAX, freshness.confirm(round)).await });
+            requests.extend((Instant::now() >= recovery).then_some(request));
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        for request in requests {
+            assert_eq!(request.await.unwrap(), Ok(Ok(())));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_round_that_began_before_the_request_is_not_enough() {
         let freshness = Arc::new(Freshness::new());
         let slow = {
@@ -141,7 +167,7 @@ mod tests {
         tokio::time::sleep(Duration::from_millis(500)).await;
         let own = Arc::new(AtomicU64::new(0));
         let counted = own.clone();
-        let round = async {
+        let round = async move {
             counted.fetch_add(1, Ordering::SeqCst);
             Ok::<(), ()>(())
         };
@@ -155,7 +181,7 @@ mod tests {
         let freshness = Freshness::new();
         assert_eq!(freshness.confirm(async { Err(()) }).await, Err(()));
         let never = freshness.confirm(std::future::pending::<Result<(), ()>>());
-        assert!(timeout(WAIT_MAX, never).await.is_err());
+        assert!(timeout(WAIT_MAX / 2, never).await.is_err());
         assert_eq!(freshness.confirm(async { Ok::<(), ()>(()) }).await, Ok(()));
     }
 }
