@@ -10,7 +10,7 @@ use thalweg_tls::directory::{self, Wanted};
 use thalweg_tls::issue::Role;
 use thalweg_types::{Clock, SystemClock, UnixMillis};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 
 fn config(dir: &Path, id: u64, tls: Option<TlsSettings>) -> Config {
     Config {
@@ -26,13 +26,24 @@ fn config(dir: &Path, id: u64, tls: Option<TlsSettings>) -> Config {
 
 /// Starts a node for each configuration. Returns them with their public and peer addresses.
 async fn cluster(configs: Vec<Config>) -> (Vec<Node>, Vec<String>, Vec<String>) {
+    cluster_behind(configs, async |address| address).await
+}
+
+/// As [`cluster`], with nodes that advertise the peer address that `route` gives them.
+async fn cluster_behind(
+    configs: Vec<Config>,
+    route: impl AsyncFn(String) -> String,
+) -> (Vec<Node>, Vec<String>, Vec<String>) {
     let mut prepared = Vec::new();
-    for config in configs {
+    let mut peer = Vec::new();
+    for mut config in configs {
         let listeners = Listeners::bind(&config).await.unwrap();
+        let advertised = route(listeners.peer().to_string()).await;
+        peer.push(advertised.clone());
+        config.advertise_peer = Some(advertised);
         prepared.push((config, listeners));
     }
     let public = prepared.iter().map(|(_, listeners)| listeners.public().to_string()).collect();
-    let peer: Vec<String> = prepared.iter().map(|(_, listeners)| listeners.peer().to_string()).collect();
     let starting = prepared.into_iter().map(|(config, listeners)| {
         let config = Config { seeds: peer.clone(), ..config };
         Node::start(config, listeners)
@@ -53,6 +64,22 @@ async fn write_a_record(options: Options) {
     client.streams().create(&orders, Default::default()).await.unwrap();
     let delivery = client.producer(&orders).build().send(Record::new("key", "data")).await.unwrap();
     delivery.await.unwrap();
+}
+
+/// The address of a relay that delays the start of each connection, as two round trips of 300 ms do.
+async fn slow_relay(to: String) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        while let Ok((mut incoming, _)) = listener.accept().await {
+            let to = to.clone();
+            tokio::spawn(async move {
+                tokio::time::sleep(Duration::from_millis(600)).await;
+                tokio::io::copy_bidirectional(&mut incoming, &mut TcpStream::connect(to).await?).await
+            });
+        }
+    });
+    address
 }
 
 /// What the peer port answers to HTTP/2 without TLS.
@@ -95,6 +122,15 @@ async fn nodes_speak_tls_with_each_other_and_a_caller_without_a_certificate_gets
     // A TLS alert at most, and no frame of HTTP/2.
     let answer = plain_answer(&peer[0]).await;
     assert!(answer.is_empty() || answer[0] == 0x15, "{answer:?}");
+    futures::future::join_all(nodes.into_iter().map(Node::shutdown)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_with_slow_handshakes_form_a_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let configs = (1..=3).map(|id| config(dir.path(), id, Some(certificates(dir.path(), &format!("node-{id}")))));
+    let (nodes, public, _) = cluster_behind(configs.collect(), slow_relay).await;
+    write_a_record(Options::new([public[0].clone()])).await;
     futures::future::join_all(nodes.into_iter().map(Node::shutdown)).await;
 }
 

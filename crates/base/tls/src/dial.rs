@@ -91,6 +91,12 @@ impl Dialler {
         Dialler::new(current, None, PlainFallback::Never)
     }
 
+    /// Limits the time for the TCP connection, without the name lookup and the TLS handshake.
+    pub fn with_tcp_timeout(mut self, timeout: Option<Duration>) -> Dialler {
+        self.tcp.set_connect_timeout(timeout);
+        self
+    }
+
     /// Connects to `host:port`.
     pub async fn connect(&self, address: &str) -> Result<NodeSocket, BoxError> {
         // The scheme is that of the TCP connector below, as for gRPC channels.

@@ -1,6 +1,7 @@
 //! Opens the connections of this node to others, with TLS if nodes use it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use thalweg_client::Liveness;
@@ -8,6 +9,9 @@ use thalweg_tls::dial::{Dialler, PlainFallback};
 use tonic::transport::{Channel, Endpoint, Error};
 
 use super::{NodeTls, Tls};
+
+/// The time for a name lookup, a TCP connection and a TLS handshake with another node.
+const SECURE_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The connectors of a node.
 pub(crate) struct Connectors {
@@ -51,7 +55,9 @@ struct NodeConnector(Dialler);
 
 impl thalweg_raft::Connector for NodeConnector {
     fn connect_lazy(&self, endpoint: Endpoint) -> Channel {
-        endpoint.connect_with_connector_lazy(self.0.clone())
+        // As without TLS, the endpoint's short timeout covers only TCP. A distant or busy node needs longer for the rest.
+        let dialler = self.0.clone().with_tcp_timeout(endpoint.get_connect_timeout());
+        endpoint.connect_timeout(SECURE_CONNECT_TIMEOUT).connect_with_connector_lazy(dialler)
     }
 
     fn resolve(&self, address: &str) -> BoxFuture<'static, Vec<String>> {
