@@ -177,8 +177,6 @@ fn disk_full(sandbox: &Sandbox, kind: FileSystem) -> anyhow::Result<()> {
     keep_full(&work, &ballast)?;
     let health = work.node.log.health().borrow().clone();
     ensure!(!matches!(health, Health::Failed(_)), "a full disk has ended the log: {health:?}");
-    let refused = append(&work, 1);
-    ensure!(matches!(refused, Err(StorageError::Full { .. })), "an append with a full disk: {refused:?}");
     vote(&work, 1).context("a vote with a full disk")?;
     work.reads().context("with a full disk")?;
     std::fs::remove_file(&ballast)?;
@@ -190,13 +188,21 @@ fn disk_full(sandbox: &Sandbox, kind: FileSystem) -> anyhow::Result<()> {
     work.nothing_lost(&dir)
 }
 
-/// Waits until the log has noticed the full disk. Fills it again meanwhile, because XFS frees space in the background.
+/// Waits until the log has noticed the full disk and refuses an append. Fills the disk again meanwhile, because XFS
+/// frees space in the background.
 fn keep_full(work: &Work, ballast: &Path) -> anyhow::Result<()> {
     let deadline = Instant::now() + PATIENCE;
+    let is_healthy = || *work.node.log.health().borrow() == Health::Ok;
+    let mut index = 0;
     loop {
         wait(FILL_INTERVAL);
-        if *work.node.log.health().borrow() != Health::Ok {
-            return Ok(());
+        if !is_healthy() {
+            match append(work, index) {
+                Err(StorageError::Full { .. }) => return Ok(()),
+                // An append measures the free space again.
+                Ok(()) if is_healthy() => index += 1,
+                other => bail!("an append with a full disk: {other:?}"),
+            }
         }
         ensure!(Instant::now() < deadline, "the log does not notice a full disk");
         fill(ballast)?;
@@ -319,8 +325,8 @@ fn vote(work: &Work, vote: u64) -> Result<(), StorageError> {
     answer.recv_timeout(PATIENCE).unwrap_or(Err(StorageError::Closed))
 }
 
-fn append(work: &Work, bytes: u32) -> Result<(), StorageError> {
-    let entry = EntryId { group: 98, index: 0, term: 1, call: 0, body_bytes: bytes };
+fn append(work: &Work, index: u64) -> Result<(), StorageError> {
+    let entry = EntryId { group: 98, index, term: 1, call: 0, body_bytes: 1 };
     let (sender, answer) = channel();
     let group = work.node.log.group(GroupId(98));
     group.append(vec![entry.entry()], true, Box::new(move |result| drop(sender.send(result))));
