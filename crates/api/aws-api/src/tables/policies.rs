@@ -24,7 +24,7 @@ pub(super) type ByTable = Arc<BTreeMap<String, TablePolicy>>;
 
 #[derive(Default)]
 pub(crate) struct TablePolicies {
-    known: Mutex<Known>,
+    known: Arc<Mutex<Known>>,
     is_outdated: AtomicBool,
 }
 
@@ -43,7 +43,10 @@ impl TablePolicies {
             let text = format!("Nothing was changed; try again: the policies of the tables cannot be read: {why}");
             ApiError::new(ErrorKind::ServiceUnavailable, text)
         };
-        let refreshed = timeout(WAIT_MAX, self.refreshed(tables, Instant::now())).await;
+        let tables = tables.clone();
+        let read =
+            async move { tables.call(Operation::ListPolicies, "{}".into()).await.map_err(|error| error.to_string()) };
+        let refreshed = timeout(WAIT_MAX, self.refreshed(read)).await;
         refreshed.unwrap_or_else(|_| Err("the shard that stores them is not responding".to_owned())).map_err(unknown)
     }
 
@@ -52,22 +55,52 @@ impl TablePolicies {
         self.is_outdated.store(true, Ordering::SeqCst);
     }
 
-    async fn refreshed(&self, tables: &Tables, asked_at: Instant) -> Result<ByTable, String> {
-        let mut known = self.known.lock().await;
+    async fn refreshed(
+        &self,
+        read: impl Future<Output = Result<Bytes, String>> + Send + 'static,
+    ) -> Result<ByTable, String> {
+        let asked_at = Instant::now();
+        let mut known = self.known.clone().lock_owned().await;
         if self.is_outdated.swap(false, Ordering::SeqCst) {
             known.read_at = None;
         }
-        if known.read_at.is_none_or(|read_at| read_at + AGE_MAX < asked_at) {
-            let began = Instant::now();
-            let answer = tables.call(Operation::ListPolicies, "{}".into()).await.map_err(|error| error.to_string())?;
-            if answer != known.answer {
-                let texts: BTreeMap<String, String> =
-                    serde_json::from_slice(&answer).map_err(|error| error.to_string())?;
-                let parsed = texts.into_iter().map(|(table, text)| (table, TablePolicy::read(&text)));
-                (known.by_table, known.answer) = (Arc::new(parsed.collect()), answer);
-            }
-            known.read_at = Some(began);
+        if known.read_at.is_some_and(|read_at| read_at + AGE_MAX >= asked_at) {
+            return Ok(known.by_table.clone());
         }
-        Ok(known.by_table.clone())
+        // After an outage, each request gets the lock just before its timeout, which must not cancel the read.
+        let reading = tokio::spawn(async move {
+            let began = Instant::now();
+            known.replace(read.await?, began)
+        });
+        reading.await.map_err(|error| error.to_string())?
+    }
+}
+
+impl Known {
+    fn replace(&mut self, answer: Bytes, read_at: Instant) -> Result<ByTable, String> {
+        if answer != self.answer {
+            let texts: BTreeMap<String, String> = serde_json::from_slice(&answer).map_err(|error| error.to_string())?;
+            self.by_table =
+                Arc::new(texts.into_iter().map(|(table, text)| (table, TablePolicy::read(&text))).collect());
+            self.answer = answer;
+        }
+        self.read_at = Some(read_at);
+        Ok(self.by_table.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_serves_later_requests_even_if_its_own_request_has_timed_out() {
+        let policies = TablePolicies::default();
+        let slow = async {
+            tokio::time::sleep(AGE_MAX / 2).await;
+            Ok("{}".into())
+        };
+        assert!(timeout(AGE_MAX / 4, policies.refreshed(slow)).await.is_err());
+        assert!(policies.refreshed(async { Err("a second read".to_owned()) }).await.is_ok());
     }
 }
