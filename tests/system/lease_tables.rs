@@ -90,7 +90,7 @@ impl Additions {
         let mut seen = Vec::new();
         while !self.stop.load(SeqCst) {
             let before = self.acknowledged.load(SeqCst);
-            match node.send("UpdateItem", &request).await {
+            match node.send("UpdateItem", &request).await.inspect_err(|error| println!("{error:?}")) {
                 Ok(answer) => {
                     seen.push(counter(&answer["Attributes"]));
                     assert!(seen.last() > Some(&before), "an acknowledged write is lost");
