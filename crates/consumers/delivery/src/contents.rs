@@ -10,6 +10,7 @@ mod decoding;
 mod parts;
 mod suspicions;
 mod table;
+mod ticks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,8 +59,8 @@ pub(crate) struct Contents {
     declared: Vec<Arc<[Column]>>,
     /// With a mapping, one for each record in `unsorted`.
     facts: Vec<RowFacts>,
-    /// The fields of the first row that look like .NET ticks.
-    tick_fields: Option<Vec<String>>,
+    /// Only a preview looks for these.
+    tick_fields: Option<ticks::TickFields>,
     /// The records for a service or a table.
     unsorted: Vec<UserRecord>,
     failed: Vec<Failed>,
@@ -305,8 +306,8 @@ impl Contents {
     /// Puts a record into its object. `keys` are the partition keys that a function has given.
     fn sort_in(&mut self, record: UserRecord, keys: &Values) {
         let kept_bytes = kept_bytes(&record);
-        if self.tick_fields.is_none() && self.definition.makes_rows() {
-            self.tick_fields = suspicions::tick_fields(&record.data);
+        if let Some(fields) = &mut self.tick_fields {
+            fields.add(&record.data);
         }
         let Some(folders) = &mut self.folders else {
             let of_row = if self.makes_rows { ParquetWriter::overhead_bytes(&record.data) } else { 0 };

@@ -1,11 +1,9 @@
 //! Finds mapping options that are valid but probably wrong, from what they make of a sample. Pure.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use serde_json::Value;
 use thalweg_client::UserRecord;
-use thalweg_formats::Json;
 use thalweg_mapping::{Allowance, Stage, UsedRules};
 use thalweg_types::{RecordView, visible};
 
@@ -13,31 +11,7 @@ use super::Contents;
 use super::decoding::view;
 use crate::record_id::record_id;
 
-/// The .NET ticks of about the years 2015 to 2050. As nanoseconds, they are all in the first half of 1990.
-const LIKELY_TICKS: Range<u64> = 635_500_000_000_000_000..646_600_000_000_000_000;
-
-/// The fields of a JSON object whose values are likely to be .NET ticks; `None` if the data is not an object.
-pub(super) fn tick_fields(data: &[u8]) -> Option<Vec<String>> {
-    let fields = Json::parse(str::from_utf8(data).ok()?).ok()?.members()?;
-    let is_ticks = |value: Json<'_>| {
-        value.as_written().trim_matches('"').parse::<u64>().is_ok_and(|number| LIKELY_TICKS.contains(&number))
-    };
-    Some(fields.into_iter().filter(|(_, value)| is_ticks(*value)).map(|(name, _)| visible(&name).to_string()).collect())
-}
-
 impl Contents {
-    /// Warnings about numbers whose inferred time unit is probably wrong.
-    pub(crate) fn misread_times(&self) -> Vec<String> {
-        let fields = self.tick_fields.iter().flatten().filter(|_| self.definition.mapping.time_unit.is_empty());
-        let warning = |name| {
-            format!(
-                "`{name}` looks like .NET ticks, which a timestamp column would read as nanoseconds of 1990: if it is \
-                 a time, add --map {name}={name}::ticks"
-            )
-        };
-        fields.map(warning).collect()
-    }
-
     /// Warnings about a sample whose records are not refused, but may make the wrong rows.
     pub(crate) fn suspicions(&self) -> Vec<String> {
         [self.nothing_matches(), self.unused_rules(), self.several_schemas(), self.several_tables()]

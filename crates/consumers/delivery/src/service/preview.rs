@@ -86,7 +86,7 @@ impl DeliveryApi {
     ) -> Result<PreviewDeliveryResponse, CommitError> {
         let (reader, now) = (Reader { client: &self.client, stream }, self.clock.now());
         let loan = self.sample_loan().await;
-        let mut contents = target.contents(&parsed).within(loan);
+        let mut contents = target.contents(&parsed).inspecting_times().within(loan);
         for position in [Position::AtTime(now.minus_ms(PREVIEWED_MS)), Position::TrimHorizon] {
             for shard in stream.visible_shards().filter(|shard| shard.is_open()).take(PREVIEWED_SHARDS) {
                 let read =
@@ -168,7 +168,7 @@ impl DeliveryApi {
         let loan = self.sample_loan().await;
         for age_ms in SAMPLE_AGES_MS {
             let position = Position::AtTime(self.clock.now().minus_ms(age_ms));
-            contents = target.contents(parsed).within(loan.clone());
+            contents = target.contents(parsed).inspecting_times().within(loan.clone());
             for shard in shards.iter().rev().take(SAMPLE_SHARDS) {
                 let until = Until::Full(bytes_max.min(contents.bytes() + PREVIEWED_BYTES));
                 contents = reader.read(*shard, position, until, contents).await?.0;
