@@ -72,7 +72,16 @@ def test_a_dry_run_refuses_a_predecessor_that_still_exists_or_is_misspelt(cluste
     assert "no positions" in dry_run("typo", 2)
     succeed(cluster, "deliver", "create", "newer", *shop.options())
     succeed(cluster, "deliver", "delete", "newer", "--yes")
-    assert WARNING not in dry_run(shop.name, 0), "any deleted delivery is valid, not only the newest"
+    assert "the newer delivery `newer`" in dry_run(shop.name, 0), "an older one is valid, but suspicious"
+
+
+def test_a_successor_with_another_name_warns_of_the_records_that_it_cannot_retry(cluster, shop):
+    start(shop)
+    shop.put_ids(["not a number"])
+    shop.deliver("delete", "--yes")
+    options = (*shop.options(), "--errors", f"file:///{shop.name}/", "--continue-from", shop.name)
+    assert "can retry them" in succeed(cluster, "deliver", "create", "next", *options)
+    succeed(cluster, "deliver", "delete", "next", "--yes")
 
 
 def test_a_copy_of_the_table_can_keep_its_positions(shop):

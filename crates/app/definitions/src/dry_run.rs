@@ -4,7 +4,8 @@
 
 use futures::future::join_all;
 use thalweg_client::internal::UncompactedTail;
-use thalweg_client::{GroupStart, Reason, StreamName};
+use thalweg_client::{CallError, GroupStart, Reason, StreamName};
+use thalweg_delivery::{META_PREDECESSOR, PREDECESSOR_IN_USE};
 
 use crate::cluster::CALLS_MAX;
 use crate::kinds::{delivery, forms};
@@ -60,6 +61,16 @@ impl Plan {
             return None;
         }
         match delivery::preview(cluster, step, stream).await {
+            Err(CallError::Refused(error)) if error.metadata.contains_key(META_PREDECESSOR) => {
+                let is_in_use = error.metadata[META_PREDECESSOR] == PREDECESSOR_IN_USE;
+                match self.steps.iter().find(|other| is_in_use && delivery::makes_way(other, step)) {
+                    Some(deletion) => (cluster.warn)(&format!(
+                        "delivery `{}` can be fully checked only after `{}` is deleted",
+                        step.name, deletion.name
+                    )),
+                    None => return Some(error.message),
+                }
+            }
             Err(error) if error.reason() == Some(Reason::InvalidArgument) && pending.is_empty() => {
                 return Some(error.to_string());
             }

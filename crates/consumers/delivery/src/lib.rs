@@ -58,6 +58,7 @@ pub use epoch::TableHistory;
 pub use layout::{Accepts, Layout, TableOptions};
 pub use outside::{Outside, PlacelessBuckets};
 pub use place::NodeKeys;
+pub use predecessor::{META_PREDECESSOR, PREDECESSOR_IN_USE};
 pub use service::continuing::check_continuation;
 pub use service::{DeliveryApi, check_settings, delivery_service};
 pub use storage::{Existing, Object, Storage, open_bucket};

@@ -360,14 +360,15 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
     let cluster = connect.open_for(&stream).await?;
     let settings = options.applied_to(DeliverySettings { to, ..DeliverySettings::default() });
     options.warn_of_unused(&settings);
+    let predecessor = continue_from.unwrap_or_default();
     // The check comes first, because the delivery starts to write rows at once.
-    let checked = table::check(&cluster, &name, &stream, &settings).await;
+    let checked = table::check(&cluster, &name, &stream, &settings, &predecessor).await;
     let deliveries = cluster.client().deliveries();
-    let (start, predecessor) = (group_start(from), continue_from.unwrap_or_default());
+    let start = group_start(from);
     let creating = deliveries.create_continuing(&name, &stream, settings, start, false, &predecessor);
     let created = cluster.change(format!("creating the delivery `{name}`"), LOOK, creating).await?;
     table::tell_problems(&checked.problems);
-    if predecessor.is_empty() && start != GroupStart::Latest {
+    if start != GroupStart::Latest {
         table::tell_existing_rows(&checked);
     }
     show::deliveries(&[created], None, output.format())

@@ -279,6 +279,26 @@ fn settings(step @ Step { after: values, .. }: &Step) -> DeliverySettings {
     }
 }
 
+/// Whether the step deletes a delivery whose table a new delivery continues.
+pub(crate) fn makes_way(step: &Step, successor: &Step) -> bool {
+    (step.kind, step.action) == (Kind::Delivery, Action::Delete)
+        && (successor.kind, successor.action) == (Kind::Delivery, Action::Create)
+        && !successor.after["continue_from"].is_null()
+        && (successor.after["continue_from"] == step.name
+            || ["stream", "to"].iter().all(|setting| step.before[setting] == successor.after[setting]))
+}
+
+/// Moves each such deletion before the creation that needs it.
+pub(crate) fn order_replacements(steps: &mut [Step]) {
+    for later in 0..steps.len() {
+        if steps[later].action == Action::Delete
+            && let Some(successor) = steps[..later].iter().position(|step| makes_way(&steps[later], step))
+        {
+            steps[successor..=later].rotate_right(1);
+        }
+    }
+}
+
 /// Has the cluster validate the settings, and try them on recent records.
 pub(crate) async fn preview(cluster: &Cluster, step: &Step, stream: &StreamName) -> Result<DeliveryPreview, CallError> {
     let client = cluster.client.with_request_timeout(CHECK_TIMEOUT.min(cluster.client.request_timeout()));

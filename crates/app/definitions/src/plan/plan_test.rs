@@ -35,6 +35,16 @@ fn a_stream_is_made_before_its_queue_and_deleted_after_it_and_only_when_pruning(
 }
 
 #[test]
+fn a_predecessor_is_deleted_before_its_successor_is_created() {
+    let file =
+        |name, more| format!("streams: {{s: }}\ndeliveries: {{{name}: {{stream: s, to: 'postgres://h/d/s.t'{more}}}}}");
+    let first = |more| actions(&file("old", ""), &file("new", more), true)[1];
+    assert_eq!(first(", continue_from: old"), (Kind::Delivery, Action::Delete));
+    assert_eq!(first(", continue_from: older"), (Kind::Delivery, Action::Delete), "positions keep their first name");
+    assert_eq!(first(""), (Kind::Delivery, Action::Create));
+}
+
+#[test]
 fn shards_a_pause_and_the_start_stay_and_spellings_do_not_count() {
     let after = "queues: {q: {stream: a, from: latest, visibility: 30000ms}}\nstreams: {a: {retention: 1d}}";
     assert_eq!(actions(QUEUE, after, true), [(Kind::Stream, Action::Keep), (Kind::Queue, Action::Keep)]);

@@ -66,7 +66,11 @@ pub(crate) async fn newest(
 }
 
 /// The newest first, and one more than are read.
-async fn newest_names(errors: &dyn Storage, prefix: &str, delivery: &str) -> Result<Vec<String>, TargetError> {
+pub(crate) async fn newest_names(
+    errors: &dyn Storage,
+    prefix: &str,
+    delivery: &str,
+) -> Result<Vec<String>, TargetError> {
     let mut newest = BTreeSet::new();
     for folder in folders(prefix) {
         let mut names = errors.names(&folder);

@@ -64,7 +64,7 @@ impl DeliveryApi {
         let target = self.target(&definition.parse(name).map_err(|error| invalid(error.to_string()))?)?;
         let sink = target.table().ok_or_else(|| invalid(NOT_A_TABLE.to_owned()))?.sink;
         let survey = sink.survey().await.map_err(unreadable)?;
-        let Some(writer) = predecessor::find(&survey, from, &self.writers(name).1).map_err(invalid)? else {
+        let Some(writer) = predecessor::find(&survey, from, &self.writers(name).1)? else {
             return Ok(definition);
         };
         if writer.is_detached {
@@ -103,8 +103,8 @@ impl DeliveryApi {
     ) -> Result<(Option<String>, bool), WireError> {
         let (own, others) = self.writers(name);
         if own.is_none() && !from.is_empty() {
-            predecessor::find(survey, from, &others).map_err(invalid)?;
-            return Ok((None, survey.has_rows));
+            let chosen = predecessor::find(survey, from, &others)?;
+            return Ok((chosen.and_then(|chosen| predecessor::outdated(survey, chosen, &others)), survey.has_rows));
         }
         Ok((predecessor::warning(survey, own.as_deref(), &others), own.is_none() && survey.has_rows))
     }

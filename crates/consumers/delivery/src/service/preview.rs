@@ -19,6 +19,7 @@ use crate::definition::{Destination, Parsed};
 use crate::error::CommitError;
 use crate::naming::Naming;
 use crate::read::{Reader, Until};
+use crate::retry::listing;
 use crate::table::Table;
 use crate::target::Target;
 
@@ -40,9 +41,22 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// How long the sample for a table may take, because the schema registry may hang.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(8);
+const ERRORS_TIMEOUT: Duration = Duration::from_secs(1);
 
 const STALE_ROWS: &str = "the table keeps the rows of deleted keys whose tombstones have expired: if it is more than \
                           `delete.retention.ms` behind the topic, empty it and run `thalweg deliver seek --to oldest`";
+
+/// A warning if the error output has records under the name of the predecessor.
+async fn stranded_records(parsed: &Parsed, target: &Target, predecessor: &str) -> Option<String> {
+    let names =
+        listing::newest_names(&**target.errors.as_ref()?, parsed.errors.as_ref()?.template(), predecessor).await;
+    (!names.ok()?.is_empty()).then(|| {
+        format!(
+            "the error output has records that `{}` refused, and only a delivery of that name can retry them",
+            thalweg_types::visible(predecessor)
+        )
+    })
+}
 
 impl DeliveryApi {
     pub(super) async fn preview(&self, request: PreviewDeliveryRequest) -> Result<PreviewDeliveryResponse, WireError> {
@@ -70,6 +84,10 @@ impl DeliveryApi {
             }
             Ok(Err(_)) | Err(_) => PreviewDeliveryResponse::ROWS_UNKNOWN.to_owned(),
         };
+        if ![request.name.as_str(), ""].contains(&request.continue_from.as_str()) {
+            let stranded = timeout(ERRORS_TIMEOUT, stranded_records(&parsed, &target, &request.continue_from)).await;
+            checked.warnings.extend(stranded.ok().flatten());
+        }
         Ok(PreviewDeliveryResponse { objects: vec![masked_address(&definition.to)], existing_rows, ..checked })
     }
 

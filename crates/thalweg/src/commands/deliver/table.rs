@@ -87,12 +87,14 @@ pub(super) async fn check(
     name: &str,
     stream: &StreamName,
     settings: &DeliverySettings,
+    predecessor: &str,
 ) -> DeliveryPreview {
     if !delivery_check::is_needed(settings) {
         return DeliveryPreview::default();
     }
     let deliveries = cluster.advisory_client().deliveries();
-    let previewed = cluster.wait("checking the settings", deliveries.preview(name, stream, settings.clone())).await;
+    let previewing = deliveries.preview_continuing(name, stream, settings.clone(), predecessor);
+    let previewed = cluster.wait("checking the settings", previewing).await;
     delivery_check::warnings(settings, previewed)
 }
 
@@ -102,7 +104,7 @@ pub(super) async fn check_delivery(cluster: &Connection, delivery: &Delivery) ->
     if !delivery_check::is_table_or_mapped(&settings) {
         return Ok(DeliveryPreview::default());
     }
-    Ok(check(cluster, &delivery.name, &delivery.stream_name.parse()?, &settings).await)
+    Ok(check(cluster, &delivery.name, &delivery.stream_name.parse()?, &settings, "").await)
 }
 
 /// Warns if the delivery may duplicate the rows of its table.
