@@ -16,3 +16,14 @@ def test_a_strict_flush_fails_until_the_error_output_is_empty_even_after_the_cou
     shop.sql("ALTER TABLE orders DROP CONSTRAINT small")
     shop.deliver("retry")
     assert exit_code("--strict") == 0
+
+
+def test_a_strict_flush_notices_a_recreated_table_at_once(cluster, shop):
+    shop.sql("CREATE TABLE orders (id int)")
+    shop.create()
+    shop.put_ids([1])
+    shop.flush()
+    shop.sql("DROP TABLE orders; CREATE TABLE orders (id int)")
+    assert cluster.attempt("deliver", "flush", shop.name, "--strict").returncode == 1
+    shop.deliver("seek", "--to", "oldest", "--only-missing", "--yes")
+    shop.deliver("flush", "--strict")

@@ -311,6 +311,10 @@ impl Delivering {
         let _ = Meaning::of_both(&round.parsed, &self.connections, &self.parts.outside);
         self.complete_notes(&round, outcome).await;
         self.member.give_back().await;
+        if memory.flush < round.job.flush_until {
+            // A flush is to notice lost rows even if no record is waiting.
+            memory.verified = None;
+        }
         if !outcome.ends_round() {
             outcome.note(self.verify_table(&round, &mut memory.verified).await);
         }

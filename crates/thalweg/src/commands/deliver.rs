@@ -50,6 +50,8 @@ pub(crate) enum DeliverCommand {
     #[command(visible_alias = "set", alias = "update")]
     Change(Box<ChangeArgs>),
     /// Deliver all buffered records now, without waiting for more
+    ///
+    /// Exits with code 6 if records are still waiting after --timeout, which is 5 minutes by default for this command.
     Flush(flush::FlushArgs),
     /// Stop a delivery until it is resumed; it keeps its position
     Pause(NameArgs),

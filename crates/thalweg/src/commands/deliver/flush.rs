@@ -17,10 +17,13 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(300);
 const FLUSH_SILENCE: Duration = Duration::from_secs(5);
 /// How often a flush looks whether everything is delivered.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
+/// The time for the nodes to verify the table, and to report a new or a resolved problem.
+const REPORT_DELAY: Duration = Duration::from_secs(3);
 
 #[derive(Args, Debug)]
 pub(crate) struct FlushArgs {
-    /// Exit with code 1 if the delivery is failing, has lost records, or has records in its error output
+    /// Once no record is waiting, exit with code 1 if the delivery is failing, has lost records, or has records in its
+    /// error output
     #[arg(long)]
     strict: bool,
     #[command(flatten)]
@@ -30,12 +33,16 @@ pub(crate) struct FlushArgs {
 pub(super) async fn run(FlushArgs { strict, job }: FlushArgs) -> anyhow::Result<()> {
     let cluster = job.connect.open()?;
     wait(&cluster, &job.name, job.connect.timeout, "").await?;
+    if strict {
+        tokio::time::sleep(REPORT_DELAY).await;
+    }
+    // The wait may have used up --timeout.
+    let cluster = if strict { job.connect.open()? } else { cluster };
     let health = cluster.health_of(ReaderKind::Delivery, &job.name).await;
-    show::flushed(&job.name, health.as_ref(), job.output.format())?;
     if strict && let Some(reason) = shortfall(&cluster, &job.name, health.as_ref()).await? {
         return Err(Failure::new(Exit::Generic, format!("`{}` may be incomplete: {reason}", job.name)).into());
     }
-    Ok(())
+    show::flushed(&job.name, health.as_ref(), strict, job.output.format())
 }
 
 /// Why the destination may lack records although none are waiting.

@@ -158,12 +158,17 @@ pub(super) fn delivery(
 }
 
 /// What to say when no record waits any more.
-pub(super) fn flushed(name: &str, measured: Option<&ReaderHealth>, format: Format) -> anyhow::Result<()> {
-    tell(&flush_summary(name, measured));
+pub(super) fn flushed(
+    name: &str,
+    measured: Option<&ReaderHealth>,
+    has_empty_errors: bool,
+    format: Format,
+) -> anyhow::Result<()> {
+    tell(&flush_summary(name, measured, has_empty_errors));
     Ok(print_facts(format, &[], &json!({"delivery": name, "health": measured.map(health::member)}))?)
 }
 
-fn flush_summary(name: &str, health: Option<&ReaderHealth>) -> String {
+fn flush_summary(name: &str, health: Option<&ReaderHealth>, has_empty_errors: bool) -> String {
     let is_counted = |health: &&ReaderHealth| health.conditions.iter().all(|one| one.state() != ReaderState::Unknown);
     let Some(health) = health.filter(is_counted) else {
         return format!("`{name}` has processed all pending records, but it is unknown whether any were refused");
@@ -174,7 +179,7 @@ fn flush_summary(name: &str, health: Option<&ReaderHealth>) -> String {
         (0, 0) if health.conditions.iter().any(|one| one.state() == ReaderState::Failing) => format!(
             "`{name}` has no pending records, but is failing: `thalweg deliver describe {name}` shows the reason"
         ),
-        (0, 0) if health.partial_counts => format!(
+        (0, 0) if health.partial_counts && !has_empty_errors => format!(
             "`{name}` has processed all pending records. Its error output may have records from before a seek, a \
              restore, a reshard or an upgrade: `thalweg deliver retry {name}` finds them"
         ),
@@ -182,6 +187,11 @@ fn flush_summary(name: &str, health: Option<&ReaderHealth>) -> String {
         (0, expired) => {
             format!("`{name}` has delivered the remaining records; {} expired before delivery", records(expired))
         }
+        (refused, _) if has_empty_errors => format!(
+            "warning: the error output of `{name}` is empty, although it has refused and not retried {}: check \
+             whether the objects were deleted, or --errors was changed",
+            records(refused)
+        ),
         (refused, _) => format!(
             "`{name}` has delivered {at_least}{} and refused {at_least}{} so far. The refused records are in its \
              error output: `thalweg deliver describe {name}` shows the reason",
