@@ -89,7 +89,7 @@ class Trial:
         def is_done() -> bool:
             now = cluster.pods()
             away = [name for name in before if name not in now or not cluster.is_ready(now[name])]
-            assert len(away) <= 1, f"{away} are away at the same time"
+            assert len(away) <= 1, f"{away} are away at the same time: {[_why_away(now.get(it)) for it in away]}"
             return not away and all(now[name]["metadata"]["uid"] != before[name]["metadata"]["uid"] for name in before)
 
         cluster.wait_until("all pods are restarted, one after the other", is_done, 400)
@@ -99,6 +99,13 @@ class Trial:
         self.helm.install(self.values, "--wait")
         _, secret = cluster.call("GET", f"/api/v1/namespaces/{cluster.NAMESPACE}/secrets/{NAME}-access-key")
         self.key = {name: _decoded(text) for name, text in secret["data"].items()}
+
+
+def _why_away(pod: dict[str, Any] | None) -> str:
+    if pod is None or "deletionTimestamp" in pod["metadata"]:
+        return "deleted"
+    selector = f"involvedObject.uid={pod['metadata']['uid']},type=Warning"
+    return f"{pod['status'].get('containerStatuses')} {cluster.kubectl('get', 'events', '--field-selector', selector)}"
 
 
 def _decoded(text: str) -> str:
