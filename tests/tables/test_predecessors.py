@@ -84,6 +84,22 @@ def test_a_successor_with_another_name_warns_of_the_records_that_it_cannot_retry
     succeed(cluster, "deliver", "delete", "next", "--yes")
 
 
+def test_pruning_replaces_a_delivery_only_if_its_successor_can_continue(cluster, shop):
+    def rename(predecessor):
+        entries = deliveries.replace(f"  {shop.name}:\n", f"  renamed:\n    continue_from: {predecessor}\n", 1)
+        return cluster.attempt("apply", "--prune", "--yes", "-", given=f"{others}\ndeliveries:{entries}")
+
+    start(shop)
+    others, deliveries = cluster.attempt("export").stdout.split("\ndeliveries:")
+    assert "no positions" in rename("typo").stderr
+    shop.flush()
+    renamed = rename(shop.name)
+    assert renamed.returncode == 0, renamed.stderr
+    shop.put_ids([3])
+    succeed(cluster, "deliver", "delete", "renamed", "--yes")
+    assert shop.sql("SELECT id FROM orders ORDER BY id") == [(1,), (2,), (3,)]
+
+
 def test_a_copy_of_the_table_can_keep_its_positions(shop):
     start(shop)
     shop.sql("CREATE TABLE copy AS TABLE orders; DROP TABLE orders; ALTER TABLE copy RENAME TO orders")

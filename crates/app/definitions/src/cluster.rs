@@ -11,7 +11,7 @@ use thalweg_schedules::ScheduleError;
 
 use crate::kinds::Listed;
 use crate::values::normal;
-use crate::{ADMINISTER, Action, Kind, Plan, Present, Step};
+use crate::{ADMINISTER, Action, Kind, Plan, Present, Step, replacement};
 
 /// Calls at a time.
 pub(crate) const CALLS_MAX: usize = 8;
@@ -151,6 +151,11 @@ impl Plan {
         let mut begun = 0;
         for batch in batches {
             begun += batch.len();
+            for &later in &steps[begun..] {
+                if batch.iter().any(|step| replacement::makes_way(step, later)) {
+                    replacement::check(cluster, later).await.map_err(|error| StepError { step: later, error })?;
+                }
+            }
             // Quotas that exchange their prefixes have no valid order. The later one's own step creates it again.
             for &later in &steps[begun..] {
                 if batch[0].takes_from(later) {

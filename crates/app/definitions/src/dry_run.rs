@@ -9,7 +9,7 @@ use thalweg_delivery::{META_PREDECESSOR, PREDECESSOR_IN_USE};
 
 use crate::cluster::CALLS_MAX;
 use crate::kinds::{delivery, forms};
-use crate::{Action, Cluster, Kind, Mistake, Plan, Step};
+use crate::{Action, Cluster, Kind, Mistake, Plan, Step, replacement};
 
 impl Plan {
     /// Shows the warnings about deliveries, and returns the delivery settings and start times that would be refused.
@@ -63,7 +63,7 @@ impl Plan {
         match delivery::preview(cluster, step, stream).await {
             Err(CallError::Refused(error)) if error.metadata.contains_key(META_PREDECESSOR) => {
                 let is_in_use = error.metadata[META_PREDECESSOR] == PREDECESSOR_IN_USE;
-                match self.steps.iter().find(|other| is_in_use && delivery::makes_way(other, step)) {
+                match self.steps.iter().find(|other| is_in_use && replacement::makes_way(other, step)) {
                     Some(deletion) => (cluster.warn)(&format!(
                         "delivery `{}` can be fully checked only after `{}` is deleted",
                         step.name, deletion.name

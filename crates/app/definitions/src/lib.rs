@@ -17,6 +17,7 @@ mod dry_run;
 mod file;
 mod kinds;
 mod plan;
+mod replacement;
 mod rights;
 mod scope;
 mod setting;

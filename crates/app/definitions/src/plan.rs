@@ -12,10 +12,10 @@ use serde_json::Value;
 use thalweg_types::secrets::MASK;
 
 use crate::file::{Entry, inline};
-use crate::kinds::{access_key, delivery, encryption, quota, stream};
+use crate::kinds::{access_key, encryption, quota, stream};
 use crate::setting::{Form, Rule};
 use crate::values::{Values, fill, normal};
-use crate::{Definitions, Kind, Mistake, Present};
+use crate::{Definitions, Kind, Mistake, Present, replacement};
 pub use drift::Drift;
 
 /// What has to be done.
@@ -200,7 +200,7 @@ impl Plan {
         // A new secret for the caller's own key would make the steps after it fail.
         plan.steps.sort_by_key(|step| (present.is_caller(step.kind, &step.name), phase(step)));
         quotas::order_changes(&mut plan.steps);
-        delivery::order_replacements(&mut plan.steps);
+        replacement::order(&mut plan.steps);
         mistakes.sort();
         if mistakes.is_empty() { Ok(plan) } else { Err(mistakes) }
     }

@@ -28,7 +28,11 @@ fn rejection(kind: &str, text: String) -> WireError {
 fn suggestion(survey: &Survey, in_use: &BTreeSet<String>) -> Option<String> {
     let known = survey.writers.iter().filter_map(|writer| Some((in_use.contains(&writer.name), origin(writer)?)));
     let (exists, (name, _)) = known.max_by_key(|(exists, (_, created_ms))| (!exists, *created_ms))?;
-    Some(format!("--continue-from {}{}", visible(name), if exists { " (after you delete that delivery)" } else { "" }))
+    Some(format!(
+        "--continue-from {}{}",
+        visible(name),
+        if exists { " (once no delivery uses those positions)" } else { "" }
+    ))
 }
 
 /// A warning if a deleted delivery that is newer than the chosen predecessor has written to the table.

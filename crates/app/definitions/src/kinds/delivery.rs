@@ -20,7 +20,7 @@ use super::forms::{self, FROM, PAUSED, STREAM, WHERE};
 use super::{Listed, Needed, Settled, Table, refuse};
 use crate::setting::{Form, Rule, Setting, setting};
 use crate::values::{Typed, Values, fill, normal};
-use crate::{Action, ApplyError, Cluster, Kind, Step, delivery_check};
+use crate::{Action, ApplyError, Cluster, Kind, Step, delivery_check, replacement};
 
 /// A table that does not respond must not keep its delivery from being created.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -279,26 +279,6 @@ fn settings(step @ Step { after: values, .. }: &Step) -> DeliverySettings {
     }
 }
 
-/// Whether the step deletes a delivery whose table a new delivery continues.
-pub(crate) fn makes_way(step: &Step, successor: &Step) -> bool {
-    (step.kind, step.action) == (Kind::Delivery, Action::Delete)
-        && (successor.kind, successor.action) == (Kind::Delivery, Action::Create)
-        && !successor.after["continue_from"].is_null()
-        && (successor.after["continue_from"] == step.name
-            || ["stream", "to"].iter().all(|setting| step.before[setting] == successor.after[setting]))
-}
-
-/// Moves each such deletion before the creation that needs it.
-pub(crate) fn order_replacements(steps: &mut [Step]) {
-    for later in 0..steps.len() {
-        if steps[later].action == Action::Delete
-            && let Some(successor) = steps[..later].iter().position(|step| makes_way(&steps[later], step))
-        {
-            steps[successor..=later].rotate_right(1);
-        }
-    }
-}
-
 /// Has the cluster validate the settings, and try them on recent records.
 pub(crate) async fn preview(cluster: &Cluster, step: &Step, stream: &StreamName) -> Result<DeliveryPreview, CallError> {
     let client = cluster.client.with_request_timeout(CHECK_TIMEOUT.min(cluster.client.request_timeout()));
@@ -310,7 +290,10 @@ pub(crate) async fn preview(cluster: &Cluster, step: &Step, stream: &StreamName)
 
 /// Shows the warnings that follow from a [`preview`].
 pub(crate) fn warn(cluster: &Cluster, step: &Step, previewed: Result<DeliveryPreview, CallError>) {
-    let preview = delivery_check::warnings(&settings(step), previewed);
+    let mut preview = delivery_check::warnings(&settings(step), previewed);
+    if preview.existing_rows == DeliveryPreview::ROWS_UNKNOWN && !step.after["continue_from"].is_null() {
+        replacement::UNREADABLE.clone_into(&mut preview.existing_rows);
+    }
     let may_duplicate = step.action == Action::Create && forms::start(cluster, step) != GroupStart::Latest;
     let warnings = preview.problems.iter().chain(may_duplicate.then_some(&preview.existing_rows));
     for line in warnings.flat_map(|warning| warning.lines()) {

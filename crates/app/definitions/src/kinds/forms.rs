@@ -30,7 +30,7 @@ pub(super) fn name(given: &str) -> Result<String, String> {
     }
 }
 
-pub(super) fn stream(given: &str) -> Result<StreamName, ApplyError> {
+pub(crate) fn stream(given: &str) -> Result<StreamName, ApplyError> {
     given.parse::<StreamName>().map_err(|error| ApplyError::Invalid(error.to_string()))
 }
 
