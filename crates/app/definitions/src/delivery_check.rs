@@ -36,6 +36,6 @@ pub fn warnings(settings: &DeliverySettings, previewed: Result<DeliveryPreview, 
     if is_table && settings.errors.is_empty() {
         preview.problems.insert(0, NO_ERROR_OUTPUT.to_owned());
     }
-    preview.problems.append(&mut preview.warnings);
+    preview.problems.splice(..0, std::mem::take(&mut preview.warnings));
     preview
 }

@@ -28,7 +28,7 @@ impl TickFields {
     fn visit<'v>(&mut self, value: &'v Value, path: &mut Vec<&'v str>) {
         let number = value.as_u64().or_else(|| value.as_str()?.parse().ok());
         if number.is_some_and(|number| LIKELY_TICKS.contains(&number)) && self.0.len() < FIELDS_MAX {
-            self.0.insert(path.join("."));
+            self.0.insert(Vec::from_iter(path.iter().map(|name| quoted(name))).join("."));
         }
         let fields = value.as_object().into_iter().flatten().map(|(name, field)| (name.as_str(), field));
         let elements = value.as_array().into_iter().flatten().map(|element| (ELEMENTS, element));
@@ -40,16 +40,35 @@ impl TickFields {
     }
 }
 
+fn is_plain(character: char) -> bool {
+    character.is_alphanumeric() || "_-".contains(character)
+}
+
+/// A name as a `--map` rule spells it.
+fn quoted(name: &str) -> String {
+    if name == ELEMENTS || name.chars().all(is_plain) {
+        name.to_owned()
+    } else {
+        format!("\"{}\"", name.replace('"', "\"\""))
+    }
+}
+
 /// How to read the value at this path of a mapped row as ticks; `None` if one of the `--map` rules converts it.
 fn remedy(path: &str, rules: &[String]) -> Option<String> {
     let names_it =
         |rule: &&String| rule.split(['=', '?', ':']).take(2).any(|name| name.trim().eq_ignore_ascii_case(path));
-    match rules.iter().find(names_it) {
-        _ if path.contains(ELEMENTS) => Some("write it as an ISO 8601 string".to_owned()),
-        Some(rule) if rule.contains("::") => None,
-        Some(rule) => Some(format!("use --map {rule}::ticks")),
-        None => Some(format!("use --map {}={path}::ticks", path.replace('.', "_"))),
-    }
+    let rule = match rules.iter().find(names_it) {
+        _ if path.contains(ELEMENTS) => return Some("write it as an ISO 8601 string".to_owned()),
+        Some(rule) if rule.contains("::") => return None,
+        Some(rule) => format!("{rule}::ticks"),
+        None => format!("{}={path}::ticks", quoted(&path.replace('.', "_").replace('"', ""))),
+    };
+    let is_shell_word = rule.chars().all(|character| is_plain(character) || "=.:".contains(character));
+    Some(if is_shell_word {
+        format!("use --map {rule}")
+    } else {
+        format!("use --map '{}'", rule.replace('\'', r"'\''"))
+    })
 }
 
 impl Contents {
@@ -61,11 +80,13 @@ impl Contents {
 
     /// Warnings about numbers whose inferred time unit is probably wrong.
     pub(crate) fn misread_times(&self) -> Vec<String> {
+        let mut advised = BTreeSet::new();
         let warning = |path: &String| {
-            let remedy = remedy(path, &self.definition.mapping.map)?;
+            let remedy = remedy(path, &self.definition.mapping.map).filter(|remedy| advised.insert(remedy.clone()))?;
             Some(format!(
-                "`{}` looks like .NET ticks, which a timestamp column would read as nanoseconds of about 1990: if it \
-                 is a time, {}",
+                "`{}` looks like .NET ticks, which a timestamp column would read as nanoseconds of about 1990, even \
+                 with --cut-times: if it is a time, give it a timestamp column, and {}. Rows that are already written \
+                 stay as they are",
                 visible(path),
                 visible(&remedy)
             ))
@@ -89,7 +110,8 @@ mod tests {
     #[test]
     fn the_remedy_keeps_the_source_of_an_existing_rule() {
         assert_eq!(remedy("a.b", &[]).unwrap(), "use --map a_b=a.b::ticks");
-        assert_eq!(remedy("seen", &["seen=a.b?".to_owned()]).unwrap(), "use --map seen=a.b?::ticks");
+        assert_eq!(remedy("seen", &["seen=a.b?".to_owned()]).unwrap(), "use --map 'seen=a.b?::ticks'");
+        assert_eq!(remedy(&quoted("a b"), &[]).unwrap(), r#"use --map '"a b"="a b"::ticks'"#);
         assert_eq!(remedy("a.b", &["seen=a.b::ticks".to_owned()]), None);
     }
 }
