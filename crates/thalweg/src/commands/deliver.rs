@@ -349,7 +349,9 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
                         delivery without them";
                     return Err(Failure::new(Exit::Conflict, text).into());
                 }
-                flush::wait(cluster, name, connect.timeout, "; --now deletes it without the remaining records").await
+                let hint = "; --now deletes it without the remaining records";
+                table::tell_problems(flush::wait(cluster, name, connect.timeout, hint).await?.as_slice());
+                Ok(())
             };
             job::delete::<Delivery>(&confirmed, deliver_rest).await
         }

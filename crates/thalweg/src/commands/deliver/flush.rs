@@ -32,9 +32,11 @@ pub(crate) struct FlushArgs {
 
 pub(super) async fn run(FlushArgs { strict, job }: FlushArgs) -> anyhow::Result<()> {
     let cluster = job.connect.open()?;
-    wait(&cluster, &job.name, job.connect.timeout, "").await?;
+    let reported = wait(&cluster, &job.name, job.connect.timeout, "").await?;
     if strict {
         tokio::time::sleep(REPORT_DELAY).await;
+    } else {
+        table::tell_problems(reported.as_slice());
     }
     // The wait may have used up --timeout.
     let cluster = if strict { job.connect.open()? } else { cluster };
@@ -63,13 +65,13 @@ async fn shortfall(cluster: &Connection, name: &str, health: Option<&ReaderHealt
     Ok(refused.problems.into_iter().next())
 }
 
-/// Delivers what has arrived, and waits for it.
+/// Delivers what has arrived, and waits for it. Returns a warning if the delivery still reports a problem.
 pub(super) async fn wait(
     cluster: &Connection,
     name: &str,
     timeout: Option<Duration>,
     hint: &str,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Option<String>> {
     let deliveries = cluster.client().deliveries();
     let until = cluster.change(format!("flushing `{name}`"), LOOK, deliveries.flush(name)).await?;
     let began = tokio::time::Instant::now();
@@ -92,10 +94,8 @@ pub(super) async fn wait(
         let problem = described.nodes.into_iter().map(|node| node.problem).find(|problem| !problem.is_empty());
         if is_known && described.oldest_waiting_ms.is_none_or(|oldest| oldest > until.0) {
             // A problem for which this flush has waited is over, even if its node has not reported that yet.
-            if let Some(problem) = problem.filter(|_| last_problem.is_none()) {
-                table::tell_problems(&[format!("no records are waiting, but `{name}` reports: {problem}")]);
-            }
-            return Ok(());
+            let problem = problem.filter(|_| last_problem.is_none());
+            return Ok(problem.map(|problem| format!("no records are waiting, but `{name}` reports: {problem}")));
         }
         if tokio::time::Instant::now() >= deadline {
             return Err(unfinished(name, problem.as_deref().unwrap_or("it is still working")));
