@@ -13,7 +13,7 @@ use crate::exit::{Exit, Failure};
 
 /// How long a flush may take if the command has no time limit.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(300);
-/// After so long, a flush says what it waits for. An earlier problem may be one that was just mended.
+/// A flush reports a problem only after this time, because an earlier report may be outdated.
 const FLUSH_SILENCE: Duration = Duration::from_secs(5);
 /// How often a flush looks whether everything is delivered.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
