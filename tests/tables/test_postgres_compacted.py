@@ -72,6 +72,25 @@ def test_all_keys_are_loaded_and_followed_also_after_a_split_and_a_seek(cluster,
     assert (status := cluster.attempt("status")).returncode == 0, status.stdout
 
 
+def test_the_counts_of_a_closed_shard_remain_after_its_removal(cluster, mirror):
+    def counts():
+        health = mirror.describe()["health"]
+        return health["records_done"], health["records_refused"]
+
+    mirror.sql("ALTER TABLE orders ADD CONSTRAINT picky CHECK (id < 80 OR id >= 100)")
+    mirror.create(*MIRRORING)
+    mirror.flush()
+    assert counts() == (80, 20)
+    for shard in ("0", "1"):
+        cluster.run("stream", "split", mirror.topic, shard)
+    mirror.write(dict.fromkeys(range(100, 200), "later"))
+    eventually(lambda: len(cluster.run("stream", "shards", mirror.topic)) == 4)
+    eventually(lambda: counts() == (180, 20))
+    mirror.write(dict.fromkeys(range(200, 220), "last"))
+    mirror.flush()
+    assert counts() == (200, 20)
+
+
 def test_a_refused_compacted_record_is_retried_unless_its_key_has_changed(mirror):
     mirror.sql("ALTER TABLE orders ADD CONSTRAINT picky CHECK (id NOT IN (5, 6) OR v <> 'first')")
     mirror.create(*MIRRORING)

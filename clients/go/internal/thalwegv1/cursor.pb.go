@@ -147,7 +147,7 @@ type Cursor struct {
 	Finished bool `protobuf:"varint,6,opt,name=finished,proto3" json:"finished,omitempty"`
 	// What the owner has written down for the next one.
 	Note *CursorNote `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
-	// Only in the answer to a claim. The new owner counts on from these.
+	// Only in the answer to a claim or a description. A new owner counts on from these.
 	Counts        *ReaderCounts `protobuf:"bytes,8,opt,name=counts,proto3" json:"counts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

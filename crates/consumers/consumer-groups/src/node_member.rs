@@ -9,6 +9,8 @@
 //! Holds: what is saved counts only while the node owns the shard. The note of a shard outlives its owner, so that the next
 //! one can complete what was begun.
 
+mod closed_counts;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Saves a member's position at the leader of a shard, for workers and for jobs.
+//! Saves a member's position and counts at the leader of a shard, for workers and for jobs.
 //!
 //! Holds: only this node's catalog decides that a shard is gone. A node that answers "not found" may not have created its
 //! replica yet, or may have handed it to another node.
@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use thalweg_client::CallError;
 use thalweg_proto::errors::Reason;
-use thalweg_proto::v1::{AdvanceCursorRequest, Cursor};
-use thalweg_types::{ShardId, StreamId, StreamName};
+use thalweg_proto::v1::{AddCountsRequest, AdvanceCursorRequest, Cursor};
+use thalweg_types::{ReaderCounts, ShardId, StreamId, StreamName};
 use tokio::time::Instant;
 
-use crate::context::Context;
+use crate::context::{ConsumerGroupImage, Context};
 
 /// The pause before a failed save is retried.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(300);
@@ -43,6 +43,20 @@ impl Context {
             let known = catalog.stream_by_id(StreamId(target.stream_id));
             SaveError::of(error, known.is_some_and(|known| known.visible_shard(shard).is_some()))
         })
+    }
+
+    /// Adds to the group's counts in its adviser's shard. After a failure, they stay too low.
+    pub(crate) async fn add_counts(&self, image: &ConsumerGroupImage, more: &ReaderCounts) {
+        let Some(shard) = image.adviser_shard() else { return };
+        let stream = &image.stream.name;
+        let request = AddCountsRequest {
+            shard: Some(image.shard_ref(shard)),
+            group: Some(image.group_ref_in(shard)),
+            counts: Some(more.into()),
+        };
+        if let Err(error) = self.cursors(stream).add_counts(request).await {
+            tracing::warn!(%stream, group = image.group.name, %error, "cannot update a reader's record counts");
+        }
     }
 }
 

@@ -13,9 +13,9 @@ use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::permit::CallerPermit;
 use thalweg_proto::v1::group_service_server::{GroupService, GroupServiceServer};
 use thalweg_proto::v1::{
-    AddCountsRequest, CreateGroupRequest, CreateGroupResponse, DeleteGroupRequest, DeleteGroupResponse,
-    DescribeGroupRequest, DescribeGroupResponse, Group, ListGroupsRequest, ListGroupsResponse, SeekGroupRequest,
-    SeekGroupResponse, WorkRequest, WorkResponse,
+    CreateGroupRequest, CreateGroupResponse, DeleteGroupRequest, DeleteGroupResponse, DescribeGroupRequest,
+    DescribeGroupResponse, Group, ListGroupsRequest, ListGroupsResponse, SeekGroupRequest, SeekGroupResponse,
+    WorkRequest, WorkResponse,
 };
 use thalweg_proto::wire;
 use thalweg_quotas::Meter;
@@ -62,15 +62,7 @@ impl ConsumerGroupApi {
     /// Adds to the counts of a group what no owner of a shard has done.
     pub async fn add_counts(&self, stream: &StreamName, group: &str, more: &ReaderCounts) {
         let Ok(image) = self.0.find(stream, group) else { return };
-        let Some(shard) = image.adviser_shard() else { return };
-        let request = AddCountsRequest {
-            shard: Some(image.shard_ref(shard)),
-            group: Some(image.group_ref_in(shard)),
-            counts: Some(more.into()),
-        };
-        if let Err(error) = self.0.cursors(stream).add_counts(request).await {
-            tracing::warn!(%stream, group, %error, "cannot update a reader's record counts, so they will be too low");
-        }
+        self.0.add_counts(&image, more).await;
     }
 
     /// The newest record of each shard, if a group is to start after them.

@@ -154,9 +154,11 @@ pub fn name_of(group: &ConsumerGroup) -> &str {
     group.job_name().unwrap_or(&group.name)
 }
 
-/// Whether compaction has deleted a closed shard in which the reader may have counted records.
-fn has_absorbed_counts(stream: &Stream, group: &ConsumerGroup) -> bool {
-    stream.settings.kafka.is_compacted()
+/// Whether counts may have been removed with a closed shard. Deliveries and triggers keep theirs, unless compaction removes
+/// the shard before they have read them.
+fn has_removed_counts(stream: &Stream, group: &ConsumerGroup) -> bool {
+    let keeps_counts = matches!(kind_of(group), ReaderKind::Delivery | ReaderKind::Trigger);
+    (stream.settings.kafka.is_compacted() || !keeps_counts)
         && stream.shards.iter().any(|shard| shard.created_at > group.created_at && stream.has_lost_parent(shard))
 }
 
@@ -177,7 +179,7 @@ pub(crate) fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFact
             .and_then(|age| Some(group.loses_records_after_ms(stream)?.saturating_sub(age))),
         reads_uncompacted_tail: stream.settings.kafka.is_compacted() && !group.is_kafka,
         counts: reader_counts(facts.counts.as_ref()),
-        has_partial_counts: group.has_partial_counts() || has_absorbed_counts(stream, group),
+        has_partial_counts: group.has_partial_counts() || has_removed_counts(stream, group),
         lacks_workers: facts.workers == Some(0),
         oldest_unacked_ms: facts.oldest_unacked_ms,
         ..Observation::default()

@@ -118,6 +118,7 @@ impl Runner {
             let ended = tokio::select! {
                 () = work.run(member.clone()) => None,
                 error = report(&member) => Some(error),
+                never = member.keep_closed_counts() => match never {},
                 () = until(stopped) => None,
                 () = member.ending() => None,
             };

@@ -121,8 +121,9 @@ impl CursorApi {
             }
             false => None,
         };
+        let counts = Some((&replica.reader_counts(&key)).into());
         Ok(DescribeCursorResponse {
-            cursor: Some(cursor.map(|cursor| to_message(&cursor, &spec)).unwrap_or_default()),
+            cursor: Some(cursor.map(|cursor| v1::Cursor { counts, ..to_message(&cursor, &spec) }).unwrap_or_default()),
             lag: lag.map(CursorLag::from),
             partitions,
         })
