@@ -23,6 +23,8 @@ use crate::unmapped::{UnmappedFields, unused_rules};
 pub(crate) const SILENT_AFTER_MS: u64 = 60_000;
 /// By how much the clock of a node that writes dead letters may differ from that of their shard's leader.
 const CLOCKS_DIFFER_MS: u64 = 5_000;
+/// How long the nodes may take to join a new or changed job.
+const JOB_START_MS: u64 = 5_000;
 
 const NOT_COUNTED: &str =
     "refused records are counted only after all nodes are upgraded and `rollback_window` has passed";
@@ -162,6 +164,11 @@ fn has_removed_counts(stream: &Stream, group: &ConsumerGroup) -> bool {
         && stream.shards.iter().any(|shard| shard.created_at > group.created_at && stream.has_lost_parent(shard))
 }
 
+/// Whether the nodes may not have joined a job yet. Its records can be old, so their age does not show that.
+fn is_starting(group: &ConsumerGroup, now: UnixMillis) -> bool {
+    group.job.as_ref().is_some_and(|job| job.changed_at.0.abs_diff(now.0) < JOB_START_MS)
+}
+
 pub(crate) fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFacts, now: UnixMillis) -> Observation {
     let age = |arrived_ms: u64| (arrived_ms > 0).then(|| now.0.saturating_sub(arrived_ms));
     let waiting = facts.waiting.unwrap_or_default();
@@ -180,7 +187,7 @@ pub(crate) fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFact
         reads_uncompacted_tail: stream.settings.kafka.is_compacted() && !group.is_kafka,
         counts: reader_counts(facts.counts.as_ref()),
         has_partial_counts: group.has_partial_counts() || has_removed_counts(stream, group),
-        lacks_workers: facts.workers == Some(0),
+        lacks_workers: facts.workers == Some(0) && !is_starting(group, now),
         oldest_unacked_ms: facts.oldest_unacked_ms,
         ..Observation::default()
     };
@@ -231,6 +238,15 @@ mod tests {
     use thalweg_types::ReaderCounts;
 
     use super::*;
+
+    #[test]
+    fn only_a_job_that_has_just_changed_is_starting() {
+        let job = serde_json::json!({"kind": "deliver", "version": 1, "definition": "{}", "changed_at": 0});
+        let mut group = ConsumerGroup::unregistered("archive");
+        assert!(!is_starting(&group, UnixMillis(1)));
+        group.job = Some(Arc::new(serde_json::from_value(job).unwrap()));
+        assert_eq!([1, JOB_START_MS].map(|now| is_starting(&group, UnixMillis(now))), [true, false]);
+    }
 
     #[test]
     fn a_group_of_kafka_may_commit_once_a_minute_with_or_without_members() {
