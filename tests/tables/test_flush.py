@@ -13,8 +13,10 @@ def test_a_strict_flush_fails_until_the_error_output_is_empty_even_after_the_cou
     assert (exit_code("--strict"), exit_code()) == (1, 0)
     shop.deliver("seek", "--to", "latest", "--yes")
     assert exit_code("--strict") == 1
-    shop.sql("ALTER TABLE orders DROP CONSTRAINT small")
     shop.deliver("retry")
+    assert cluster.attempt("deliver", "retry", shop.name, "--strict").returncode == 1
+    shop.sql("ALTER TABLE orders DROP CONSTRAINT small")
+    shop.deliver("retry", "--strict")
     assert exit_code("--strict") == 0
 
 

@@ -1,10 +1,11 @@
 //! `thalweg deliver`: creating, describing, moving and deleting deliveries to storage outside the cluster.
 //!
 //! [`show`] prints results, [`mapping`] has the options that turn records into rows, and [`table`] has what is only for
-//! PostgreSQL and Iceberg. [`trial`] tries changes, and [`flush`] waits for records.
+//! PostgreSQL and Iceberg. [`trial`] tries changes, [`flush`] waits for records, and [`retry`] repeats refused ones.
 
 mod flush;
 mod mapping;
+mod retry;
 mod show;
 mod table;
 pub(super) mod trial;
@@ -28,7 +29,7 @@ use crate::connection::Connection;
 use crate::exit::{Exit, Failure};
 use crate::human::Size;
 use crate::names::{self, StreamArg};
-use crate::output::{print_facts, tell};
+use crate::output::tell;
 
 /// The command that lists the deliveries, for error messages.
 const LOOK: &str = "thalweg deliver ls";
@@ -70,7 +71,7 @@ pub(crate) enum DeliverCommand {
         args: SeekArgs,
     },
     /// Retry the records in the error output
-    Retry(NameArgs),
+    Retry(retry::RetryArgs),
     /// Deliver pending records, then delete the delivery; its output is kept
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
@@ -329,7 +330,7 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
     match command {
         DeliverCommand::Create(args) => create(*args).await,
         DeliverCommand::Preview(args) => preview(*args).await,
-        DeliverCommand::Retry(args) => retry(args).await,
+        DeliverCommand::Retry(args) => retry::run(args).await,
         DeliverCommand::Change(args) => change(*args).await,
         DeliverCommand::Flush(args) => flush::run(args).await,
         DeliverCommand::Ls(args) => job::list::<Delivery>(args).await,
@@ -472,65 +473,4 @@ async fn seek(args: SeekArgs, only_missing: bool, keep_positions: bool) -> anyho
         );
     }
     show::deliveries(&[moved], None, job.output.format())
-}
-
-/// Delivers the whole error output again.
-async fn retry(args: NameArgs) -> anyhow::Result<()> {
-    let cluster = args.connect.open()?;
-    let deliveries = cluster.client().deliveries();
-    let (mut records, mut refused, mut after) = (0, 0, String::new());
-    let mut skipped = 0;
-    let mut skipped_records = 0;
-    let mut superseded = 0;
-    let mut waiting = 0;
-    loop {
-        let retrying = deliveries.retry(&args.name, &after);
-        let retried = cluster.change(format!("delivering records of `{}` again", args.name), LOOK, retrying).await?;
-        (records, refused) = (records + retried.records, refused + retried.refused);
-        skipped += retried.skipped_objects;
-        skipped_records += retried.skipped_records;
-        superseded += retried.superseded;
-        waiting += retried.waiting;
-        after = retried.next;
-        if after.is_empty() {
-            break;
-        }
-    }
-    if skipped > 0 {
-        tell(&format!(
-            "objects skipped: {skipped}. They may belong to a deleted delivery of this name. To retry them, both \
-             your access key and the one that created the delivery must have access to all streams"
-        ));
-    }
-    if skipped_records > 0 {
-        tell(&format!(
-            "records removed without a row: {skipped_records}. They were removed from the error output, because \
-             the delivery's current options, such as --where, skip them"
-        ));
-    }
-    if superseded > 0 {
-        tell(&format!(
-            "obsolete entries removed: {superseded}. The delivery has processed their records again, or later \
-             records have replaced them"
-        ));
-    }
-    if waiting > 0 {
-        tell(&format!(
-            "warning: records postponed: {waiting}. The delivery may still reprocess them from the stream: run \
-             `thalweg deliver flush`, then `thalweg deliver retry`"
-        ));
-    }
-    let delivered = records - refused - skipped_records;
-    let object = serde_json::json!({
-        "delivery": args.name,
-        "delivered": delivered,
-        "records": records,
-        "refused": refused,
-        "skipped_objects": skipped,
-        "skipped_records": skipped_records,
-        "superseded": superseded,
-        "waiting": waiting,
-    });
-    let facts = [("delivered again", delivered.to_string()), ("refused again", refused.to_string())];
-    Ok(print_facts(args.output.format(), &facts, &object)?)
 }
