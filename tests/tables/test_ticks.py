@@ -21,3 +21,10 @@ def test_a_parquet_delivery_warns_of_ticks_unless_it_has_a_unit(cluster, shop):
     options = ("--stream", shop.name, "--to", "file:///ticks/", "--format", "parquet", "--columns", "at timestamp")
     assert ADVICE not in succeed(cluster, "deliver", "preview", *options, "--time-unit", "ns")
     assert ADVICE in shop.deliver("create", *options)
+
+
+def test_a_strict_flush_warns_of_ticks_that_arrived_after_the_creation(shop):
+    shop.sql("CREATE TABLE orders (at timestamptz)")
+    shop.create()
+    shop.put([{"at": 639028224000000000}], key="k")
+    assert ADVICE in shop.deliver("flush", "--strict")

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use thalweg_client::deliveries::{Delivery, GroupShardState};
+use thalweg_client::StreamName;
+use thalweg_client::deliveries::{Delivery, DeliveryPreview, GroupShardState};
 use thalweg_client::readers::{ReaderHealth, ReaderKind, ReaderState};
+use thalweg_definitions::delivery_check;
 
 use super::{LOOK, show, table};
 use crate::commands::job::{self, NameArgs};
@@ -20,6 +22,9 @@ const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
 /// The time for the nodes to verify the table, and to report a new or a resolved problem.
 const REPORT_DELAY: Duration = Duration::from_secs(3);
 
+const MISPLACED: &str = "it has refused records that are not in its error output; if --errors was changed, move the \
+                         objects to the new error output, and run `thalweg deliver retry`";
+
 #[derive(Args, Debug)]
 pub(crate) struct FlushArgs {
     /// Once no record is waiting, exit with code 1 if the delivery is failing, has lost records, or has records in its
@@ -34,17 +39,41 @@ pub(super) async fn run(FlushArgs { strict, job }: FlushArgs) -> anyhow::Result<
     let cluster = job.connect.open()?;
     let reported = wait(&cluster, &job.name, job.connect.timeout, "").await?;
     if strict {
-        tokio::time::sleep(REPORT_DELAY).await;
-    } else {
-        table::tell_problems(reported.as_slice());
+        return verify(&job).await;
     }
-    // The wait may have used up --timeout.
-    let cluster = if strict { job.connect.open()? } else { cluster };
+    table::tell_problems(reported.as_slice());
     let health = cluster.health_of(ReaderKind::Delivery, &job.name).await;
-    if strict && let Some(reason) = shortfall(&cluster, &job.name, health.as_ref()).await? {
-        return Err(Failure::new(Exit::Generic, format!("`{}` may be incomplete: {reason}", job.name)).into());
+    show::flushed(&job.name, health.as_ref(), false, job.output.format())
+}
+
+/// Fails unless the destination has all records. Each step has its own --timeout, because the wait may have used it up.
+async fn verify(NameArgs { name, connect, output }: &NameArgs) -> anyhow::Result<()> {
+    let incomplete = |reason: &str| Failure::new(Exit::Generic, format!("`{name}` may be incomplete: {reason}"));
+    // The nodes report nothing while they wait for a table, so their silence counts only after it has responded.
+    let previewed = preview(&connect.open()?, name).await?;
+    table::tell_problems(&previewed.warnings);
+    if previewed.existing_rows == DeliveryPreview::ROWS_UNKNOWN {
+        table::tell_problems(&previewed.problems);
+        return Err(incomplete("its table cannot be read").into());
     }
-    show::flushed(&job.name, health.as_ref(), strict, job.output.format())
+    tokio::time::sleep(REPORT_DELAY).await;
+    let cluster = connect.open()?;
+    let health = cluster.health_of(ReaderKind::Delivery, name).await;
+    match shortfall(&cluster, name, health.as_ref()).await? {
+        Some(reason) => Err(incomplete(&reason).into()),
+        None => show::flushed(name, health.as_ref(), true, output.format()),
+    }
+}
+
+/// Checks the table and the newest records of a delivery that converts them.
+async fn preview(cluster: &Connection, name: &str) -> anyhow::Result<DeliveryPreview> {
+    let delivery = job::description::<Delivery>(cluster, name).await?.delivery.unwrap_or_default();
+    let Some(settings) = delivery.settings.filter(delivery_check::is_needed) else {
+        return Ok(DeliveryPreview::default());
+    };
+    let stream: StreamName = delivery.stream_name.parse()?;
+    let deliveries = cluster.client().deliveries();
+    Ok(cluster.wait("checking the destination", deliveries.preview(name, &stream, settings)).await?)
 }
 
 /// Why the destination may lack records although none are waiting.
@@ -54,7 +83,7 @@ async fn shortfall(cluster: &Connection, name: &str, health: Option<&ReaderHealt
     if let Some(condition) = health.conditions.iter().find(|condition| states.contains(&condition.state())) {
         return Ok(Some(condition.reason.clone()));
     }
-    // A seek, a restore or the removal of a shard resets counts, so only the error output itself is reliable.
+    // A seek or a restore resets the counts, so the error output itself is read too.
     let deliveries = cluster.client().deliveries();
     let refused = cluster.wait("reading the error output", deliveries.refused(name)).await?;
     if !refused.records.is_empty() || refused.has_more {
@@ -62,7 +91,8 @@ async fn shortfall(cluster: &Connection, name: &str, health: Option<&ReaderHealt
             "its error output has records; fix the cause, and run `thalweg deliver retry {name}`"
         )));
     }
-    Ok(refused.problems.into_iter().next())
+    let is_refusing = health.conditions.iter().any(|condition| condition.state() == ReaderState::Refusing);
+    Ok(refused.problems.into_iter().next().or_else(|| is_refusing.then(|| MISPLACED.to_owned())))
 }
 
 /// Delivers what has arrived, and waits for it. Returns a warning if the delivery still reports a problem.
