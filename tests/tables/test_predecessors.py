@@ -73,6 +73,8 @@ def test_a_dry_run_refuses_a_predecessor_that_still_exists_or_is_misspelt(cluste
     succeed(cluster, "deliver", "create", "newer", *shop.options())
     succeed(cluster, "deliver", "delete", "newer", "--yes")
     assert "the newer delivery `newer`" in dry_run(shop.name, 0), "an older one is valid, but suspicious"
+    shop.connect(shop.server.port, user="unknown")
+    assert "cannot be read" in dry_run(shop.name, 2)
 
 
 def test_a_successor_with_another_name_warns_of_the_records_that_it_cannot_retry(cluster, shop):

@@ -152,7 +152,7 @@ impl Plan {
         for batch in batches {
             begun += batch.len();
             for &later in &steps[begun..] {
-                if batch.iter().any(|step| replacement::makes_way(step, later)) {
+                if batch[0].action == Action::Delete && batch.iter().any(|step| replacement::makes_way(step, later)) {
                     replacement::check(cluster, later).await.map_err(|error| StepError { step: later, error })?;
                 }
             }

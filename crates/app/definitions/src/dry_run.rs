@@ -5,7 +5,7 @@
 use futures::future::join_all;
 use thalweg_client::internal::UncompactedTail;
 use thalweg_client::{CallError, GroupStart, Reason, StreamName};
-use thalweg_delivery::{META_PREDECESSOR, PREDECESSOR_IN_USE};
+use thalweg_delivery::META_PREDECESSOR;
 
 use crate::cluster::CALLS_MAX;
 use crate::kinds::{delivery, forms};
@@ -60,16 +60,22 @@ impl Plan {
             skip(needed.kind, &needed.name);
             return None;
         }
-        match delivery::preview(cluster, step, stream).await {
+        let previewed = delivery::preview(cluster, step, stream).await;
+        if previewed.as_ref().is_err_and(replacement::is_in_use)
+            && let Some(deletion) = self.steps.iter().find(|other| replacement::makes_way(other, step))
+        {
+            (cluster.warn)(&format!(
+                "delivery `{}` can be fully checked only after `{}` is deleted",
+                step.name, deletion.name
+            ));
+            return None;
+        }
+        match previewed {
             Err(CallError::Refused(error)) if error.metadata.contains_key(META_PREDECESSOR) => {
-                let is_in_use = error.metadata[META_PREDECESSOR] == PREDECESSOR_IN_USE;
-                match self.steps.iter().find(|other| is_in_use && replacement::makes_way(other, step)) {
-                    Some(deletion) => (cluster.warn)(&format!(
-                        "delivery `{}` can be fully checked only after `{}` is deleted",
-                        step.name, deletion.name
-                    )),
-                    None => return Some(error.message),
-                }
+                return Some(error.message);
+            }
+            Ok(preview) if replacement::is_unreadable(step, &preview) && pending.is_empty() => {
+                return Some(replacement::unreadable(&preview));
             }
             Err(error) if error.reason() == Some(Reason::InvalidArgument) && pending.is_empty() => {
                 return Some(error.to_string());

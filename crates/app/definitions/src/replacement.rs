@@ -5,6 +5,7 @@
 use thalweg_client::CallError;
 use thalweg_client::deliveries::DeliveryPreview;
 use thalweg_delivery::{META_PREDECESSOR, PREDECESSOR_IN_USE};
+use thalweg_types::visible;
 
 use crate::kinds::{delivery, forms};
 use crate::values::Typed;
@@ -13,11 +14,14 @@ use crate::{Action, ApplyError, Cluster, Kind, Step};
 pub(crate) const UNREADABLE: &str = "`continue_from` needs the positions in the table, which cannot be read: check the \
                                      destination and its connection";
 
+fn is_successor(step: &Step) -> bool {
+    (step.kind, step.action) == (Kind::Delivery, Action::Create) && !step.after["continue_from"].is_null()
+}
+
 /// Whether the step deletes a delivery whose table a new delivery continues.
 pub(crate) fn makes_way(step: &Step, successor: &Step) -> bool {
     (step.kind, step.action) == (Kind::Delivery, Action::Delete)
-        && (successor.kind, successor.action) == (Kind::Delivery, Action::Create)
-        && !successor.after["continue_from"].is_null()
+        && is_successor(successor)
         && (successor.after["continue_from"] == step.name
             || ["stream", "to"].iter().all(|setting| step.before[setting] == successor.after[setting]))
 }
@@ -34,18 +38,33 @@ pub(crate) fn order(steps: &mut [Step]) {
     }
 }
 
+/// Whether a successor was refused only because its predecessor still exists.
+pub(crate) fn is_in_use(error: &CallError) -> bool {
+    let CallError::Refused(error) = error else { return false };
+    error.metadata.get(META_PREDECESSOR).is_some_and(|why| why == PREDECESSOR_IN_USE)
+}
+
+/// Whether the step creates a successor whose table cannot be read.
+pub(crate) fn is_unreadable(step: &Step, preview: &DeliveryPreview) -> bool {
+    is_successor(step) && preview.existing_rows == DeliveryPreview::ROWS_UNKNOWN
+}
+
+/// The error message for that case.
+pub(crate) fn unreadable(preview: &DeliveryPreview) -> String {
+    preview.problems.last().map_or_else(|| UNREADABLE.to_owned(), |cause| format!("{UNREADABLE} ({})", visible(cause)))
+}
+
 /// Fails if the successor could not be created even without its predecessor.
 pub(crate) async fn check(cluster: &Cluster, successor: &Step) -> Result<(), ApplyError> {
     match delivery::preview(cluster, successor, &forms::stream(&successor.after["stream"].text())?).await {
-        Err(CallError::Refused(error))
-            if error.metadata.get(META_PREDECESSOR).is_some_and(|why| why == PREDECESSOR_IN_USE) =>
-        {
-            Ok(())
-        }
+        Err(error) if is_in_use(&error) => Ok(()),
         Err(error) => Err(error.into()),
-        Ok(preview) if preview.existing_rows == DeliveryPreview::ROWS_UNKNOWN => {
-            Err(ApplyError::Conflict(UNREADABLE.to_owned()))
-        }
-        Ok(_) => Ok(()),
+        Ok(preview) if is_unreadable(successor, &preview) => Err(ApplyError::Conflict(unreadable(&preview))),
+        Ok(preview) if preview.existing_rows.is_empty() => Ok(()),
+        // A node of an earlier release ignores `continue_from` in a preview, and only warns of the rows.
+        Ok(preview) => Err(ApplyError::Conflict(format!(
+            "`continue_from` is not confirmed, so the predecessor stays until you delete it: {}",
+            preview.existing_rows
+        ))),
     }
 }

@@ -291,7 +291,7 @@ pub(crate) async fn preview(cluster: &Cluster, step: &Step, stream: &StreamName)
 /// Shows the warnings that follow from a [`preview`].
 pub(crate) fn warn(cluster: &Cluster, step: &Step, previewed: Result<DeliveryPreview, CallError>) {
     let mut preview = delivery_check::warnings(&settings(step), previewed);
-    if preview.existing_rows == DeliveryPreview::ROWS_UNKNOWN && !step.after["continue_from"].is_null() {
+    if replacement::is_unreadable(step, &preview) {
         replacement::UNREADABLE.clone_into(&mut preview.existing_rows);
     }
     let may_duplicate = step.action == Action::Create && forms::start(cluster, step) != GroupStart::Latest;
