@@ -25,7 +25,7 @@ def test_apply_and_its_dry_run_check_the_table_of_a_new_or_changed_delivery(shop
     for column in ("nope", "neither"):
         for options in (["--dry-run"], []):
             code, said = apply(shop, *options, key=[column])
-            assert code == 0 and f'add "{column}"' in said and "without --errors" in said, said
+            assert code == 0 and f'add "{column}"' in said and "without `errors`" in said, said
 
 
 def test_a_dry_run_refuses_a_wrong_connection_unless_the_plan_changes_it(cluster, shop):

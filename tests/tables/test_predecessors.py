@@ -69,7 +69,7 @@ def test_a_dry_run_refuses_a_predecessor_that_still_exists_or_is_misspelt(cluste
     start(shop)
     assert "still uses" in dry_run(shop.name, 2)
     shop.deliver("delete", "--yes")
-    assert "no positions" in dry_run("typo", 2)
+    assert f"named `typo`: use `continue_from` {shop.name}" in dry_run("typo", 2)
     succeed(cluster, "deliver", "create", "newer", *shop.options())
     succeed(cluster, "deliver", "delete", "newer", "--yes")
     assert "the newer delivery `newer`" in dry_run(shop.name, 0), "an older one is valid, but suspicious"

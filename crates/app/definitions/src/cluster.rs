@@ -53,6 +53,17 @@ pub struct StepError<'p> {
     pub error: ApplyError,
 }
 
+impl<'p> StepError<'p> {
+    fn new(step: &'p Step, mut error: ApplyError) -> StepError<'p> {
+        match &mut error {
+            ApplyError::Call(CallError::Refused(refusal)) => refusal.message = step.in_file_terms(&refusal.message),
+            ApplyError::Invalid(why) | ApplyError::Conflict(why) => *why = step.in_file_terms(why),
+            ApplyError::Call(_) => {}
+        }
+        StepError { step, error }
+    }
+}
+
 impl From<ScheduleError> for ApplyError {
     fn from(error: ScheduleError) -> ApplyError {
         match error {
@@ -153,14 +164,14 @@ impl Plan {
             begun += batch.len();
             for &later in &steps[begun..] {
                 if batch[0].action == Action::Delete && batch.iter().any(|step| replacement::makes_way(step, later)) {
-                    replacement::check(cluster, later).await.map_err(|error| StepError { step: later, error })?;
+                    replacement::check(cluster, later).await.map_err(|error| StepError::new(later, error))?;
                 }
             }
             // Quotas that exchange their prefixes have no valid order. The later one's own step creates it again.
             for &later in &steps[begun..] {
                 if batch[0].takes_from(later) {
                     let deleted = cluster.client.quotas().delete(&later.name).await;
-                    deleted.map_err(|error| StepError { step: later, error: error.into() })?;
+                    deleted.map_err(|error| StepError::new(later, error.into()))?;
                 }
             }
             let calls: Vec<_> = batch.iter().map(|step| step.kind.apply(cluster, step)).collect();
@@ -169,7 +180,7 @@ impl Plan {
             for (step, outcome) in batch.iter().zip(outcomes) {
                 match outcome {
                     Ok(()) => on_done(step),
-                    Err(error) => failure = failure.or(Some(StepError { step, error })),
+                    Err(error) => failure = failure.or(Some(StepError::new(step, error))),
                 }
             }
             failure.map_or(Ok(()), Err)?;

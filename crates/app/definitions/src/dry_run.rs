@@ -30,7 +30,7 @@ impl Plan {
             Some(why) => why,
             None => self.delivery_refusal(cluster, step, &stream).await?,
         };
-        Some(Mistake::at(step.line?, format!("{} `{}`: {why}", step.kind, step.name)))
+        Some(Mistake::at(step.line?, format!("{} `{}`: {}", step.kind, step.name, step.in_file_terms(&why))))
     }
 
     async fn start_refusal(&self, cluster: &Cluster, step: &Step, stream: &StreamName) -> Option<String> {

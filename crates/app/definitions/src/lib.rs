@@ -11,6 +11,7 @@
 //!
 //! Holds: no text that is made here contains a secret. Records and positions are lost only by steps that say so.
 
+mod advice;
 mod cluster;
 pub mod delivery_check;
 mod dry_run;

@@ -126,7 +126,8 @@ fn settle(_: &Values, after: &mut Values) -> Settled {
 }
 
 fn validate(step @ Step { after, .. }: &Step) -> Settled {
-    thalweg_delivery::check_settings(DeliverySettings { aws: after["aws"].text(), ..settings(step) })?;
+    thalweg_delivery::check_settings(DeliverySettings { aws: after["aws"].text(), ..settings(step) })
+        .map_err(|(setting, why)| (setting, step.in_file_terms(&why)))?;
     if step.action != Action::Create || after["continue_from"].is_null() {
         return Ok(());
     }
@@ -297,7 +298,7 @@ pub(crate) fn warn(cluster: &Cluster, step: &Step, previewed: Result<DeliveryPre
     let may_duplicate = step.action == Action::Create && forms::start(cluster, step) != GroupStart::Latest;
     let warnings = preview.problems.iter().chain(may_duplicate.then_some(&preview.existing_rows));
     for line in warnings.flat_map(|warning| warning.lines()) {
-        (cluster.warn)(&format!("delivery `{}`: {}", step.name, visible(line)));
+        (cluster.warn)(&format!("delivery `{}`: {}", step.name, visible(&step.in_file_terms(line))));
     }
 }
 
