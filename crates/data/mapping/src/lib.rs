@@ -29,5 +29,5 @@ pub use allowance::Allowance;
 pub use decode::{Decoder, ProtoFile, ROW_BYTES_MAX, SCHEMA_BYTES_MAX, Schema, SchemaFetch, Schemas};
 pub use facts::{Encoding, Literal, Operation, RowFacts, Target};
 pub use options::{Options, OptionsError};
-pub use stage::{Mapped, Stage, UsedRules};
+pub use stage::{Mapped, Stage, UsedRules, rule_for};
 pub use value::types::Purpose;

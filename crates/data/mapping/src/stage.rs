@@ -27,6 +27,7 @@ use self::event::{Change, Event, Feed};
 use self::reader::{Document, Reader};
 use self::row::Context;
 pub(crate) use self::row::OP;
+pub use self::rule::rule_for;
 use self::rule::{Rule, Source};
 pub use self::used_rules::UsedRules;
 use crate::cache::Cache;

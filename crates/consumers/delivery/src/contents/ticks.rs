@@ -55,12 +55,10 @@ fn quoted(name: &str) -> String {
 
 /// How to read the value at this path of a mapped row as ticks; `None` if one of the `--map` rules converts it.
 fn remedy(path: &str, rules: &[String]) -> Option<String> {
-    let names_it =
-        |rule: &&String| rule.split(['=', '?', ':']).take(2).any(|name| name.trim().eq_ignore_ascii_case(path));
-    let rule = match rules.iter().find(names_it) {
-        _ if path.contains(ELEMENTS) => return Some("write it as an ISO 8601 string".to_owned()),
-        Some(rule) if rule.contains("::") => return None,
-        Some(rule) => format!("{rule}::ticks"),
+    let rule = match thalweg_mapping::rule_for(path, rules) {
+        _ if path.contains(ELEMENTS) => return Some(format!("write `{path}` as ISO 8601 strings")),
+        Some((_, true)) => return None,
+        Some((rule, false)) => format!("{rule}::ticks"),
         None => format!("{}={path}::ticks", quoted(&path.replace('.', "_").replace('"', ""))),
     };
     let is_shell_word = rule.chars().all(|character| is_plain(character) || "=.:".contains(character));
@@ -113,5 +111,6 @@ mod tests {
         assert_eq!(remedy("seen", &["seen=a.b?".to_owned()]).unwrap(), "use --map 'seen=a.b?::ticks'");
         assert_eq!(remedy(&quoted("a b"), &[]).unwrap(), r#"use --map '"a b"="a b"::ticks'"#);
         assert_eq!(remedy("a.b", &["seen=a.b::ticks".to_owned()]), None);
+        assert_eq!(remedy("at", &[r#"at="a::b""#.to_owned()]).unwrap(), r#"use --map 'at="a::b"::ticks'"#);
     }
 }

@@ -65,6 +65,18 @@ pub(super) fn parse_all(texts: &[String]) -> Result<Vec<Rule>, OptionsError> {
     Ok(rules)
 }
 
+/// The `--map` rule that sets the column or reads the field at `path`, and whether it has a conversion. The path is spelt as
+/// in a rule.
+pub fn rule_for<'r>(path: &str, rules: &'r [String]) -> Option<(&'r str, bool)> {
+    let field = Cursor(path).source()?;
+    rules.iter().find_map(|text| {
+        let rule = parse(thalweg_types::trim_invisible(text)).ok()?;
+        let sets_it =
+            matches!(&field, Source::Field(name, inner) if inner.is_empty() && is_same_name(name, &rule.column));
+        (sets_it || rule.source == field).then_some((text.as_str(), rule.conversion.is_some()))
+    })
+}
+
 fn parse(text: &str) -> Result<Rule, &'static str> {
     let mut rest = Cursor(text);
     let column = rest.name().filter(|_| rest.skip("=")).ok_or(SYNTAX)?;
