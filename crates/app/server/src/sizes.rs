@@ -44,7 +44,6 @@ const READ_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub(crate) struct Sizes {
     host: ShardHost,
     image: watch::Receiver<Arc<ClusterImage>>,
-    catalog: watch::Receiver<Arc<Catalog>>,
     lookup: Lookup,
     client: Client,
     change: ChangeCatalog,
@@ -95,7 +94,6 @@ impl Sizes {
         Sizes {
             host: core.host().clone(),
             image: core.image(),
-            catalog: core.controller().catalog(),
             kcl_leases: Arc::new(KclLeases::new(client.clone(), core.controller().catalog(), core.clock(), may_read)),
             lookup: core.lookup(),
             client,
@@ -107,7 +105,7 @@ impl Sizes {
     }
 
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
-        self.catalog.borrow().clone()
+        self.lookup.catalog.borrow().clone()
     }
 
     /// The replicas of a stream that lead on this node.

@@ -69,7 +69,10 @@ impl JobAdmin {
 
     /// The job of this name. It may have been created at another node a moment ago.
     pub async fn find(&self, name: &str) -> Result<FoundJob, WireError> {
-        let catalog = self.catalog_soon(|catalog| catalog.find_job(self.kind, name).is_some()).await;
+        self.node.lookup.find(|catalog| self.find_in(catalog, name)).await
+    }
+
+    fn find_in(&self, catalog: &Catalog, name: &str) -> Result<FoundJob, WireError> {
         let found = catalog.find_job(self.kind, name).and_then(|(stream, group)| {
             Some(FoundJob { stream: stream.clone(), group: group.clone(), job: group.job.clone()? })
         });
@@ -82,7 +85,7 @@ impl JobAdmin {
                 ),
                 None => format!("there is no {noun} `{name}`; create it first"),
             };
-            self.node.lookup.missing(WireError::new(Reason::JobNotFound, text))
+            WireError::new(Reason::JobNotFound, text)
         })
     }
 

@@ -139,9 +139,7 @@ impl Reach {
         up: &BTreeSet<NodeId>,
         leads: impl Fn(GroupId) -> bool,
     ) -> Reach {
-        // A leader that has lost its majority may not have noticed it yet.
-        let voters = image.catalog.controller_voters().iter().copied();
-        let controller = image.controller_leader.is_some() && are_most_in(&image.connected, voters);
+        let controller = image.has_controller_quorum();
         let answers = |leader| if leader == me { None } else { Some(up.contains(&leader)) };
         let mut reach = Reach { controller, nodes: 1, nodes_up: 1, ..Reach::default() };
         for (_, shard) in image.catalog.shards().filter(|(_, shard)| shard.is_open()) {
