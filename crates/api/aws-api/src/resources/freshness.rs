@@ -182,6 +182,7 @@ mod tests {
         assert_eq!(freshness.confirm(async { Err(()) }).await, Err(()));
         let never = freshness.confirm(std::future::pending::<Result<(), ()>>());
         assert!(timeout(WAIT_MAX / 2, never).await.is_err());
+        assert_eq!(timeout(2 * WAIT_MAX, freshness.confirm(std::future::pending())).await, Ok(Err(())));
         assert_eq!(freshness.confirm(async { Ok::<(), ()>(()) }).await, Ok(()));
     }
 }
