@@ -72,7 +72,7 @@ def test_all_keys_are_loaded_and_followed_also_after_a_split_and_a_seek(cluster,
     assert (status := cluster.attempt("status")).returncode == 0, status.stdout
 
 
-def test_the_counts_of_a_closed_shard_remain_after_its_removal(cluster, mirror):
+def test_a_split_of_an_idle_topic_keeps_the_rows_and_the_counts(cluster, mirror):
     def counts():
         health = mirror.describe()["health"]
         return health["records_done"], health["records_refused"]
@@ -81,14 +81,20 @@ def test_the_counts_of_a_closed_shard_remain_after_its_removal(cluster, mirror):
     mirror.create(*MIRRORING)
     mirror.flush()
     assert counts() == (80, 20)
-    for shard in ("0", "1"):
-        cluster.run("stream", "split", mirror.topic, shard)
-    mirror.write(dict.fromkeys(range(100, 200), "later"))
-    eventually(lambda: len(cluster.run("stream", "shards", mirror.topic)) == 4)
-    eventually(lambda: counts() == (180, 20))
-    mirror.write(dict.fromkeys(range(200, 220), "last"))
+    versions = mirror.sql("SELECT xmin::text FROM orders ORDER BY id")
+    cluster.run("stream", "change", mirror.topic, "--kafka-setting=min.compaction.lag.ms=10000")
+    cluster.run("stream", "split", mirror.topic, "0")
+    eventually(lambda: len(cluster.run("stream", "shards", mirror.topic)) == 3)
     mirror.flush()
-    assert counts() == (200, 20)
+    assert mirror.sql("SELECT xmin::text FROM orders ORDER BY id") == versions
+    eventually(lambda: counts() == (80, 20))
+    mirror.write(dict.fromkeys(range(100, 120), "later"))
+    mirror.flush()
+    assert counts() == (100, 20)
+    mirror.sql("ALTER TABLE orders DROP CONSTRAINT picky")
+    mirror.deliver("retry", "--strict")
+    mirror.assert_equal()
+    assert (status := cluster.attempt("status")).returncode == 0, status.stdout
 
 
 def test_a_refused_compacted_record_is_retried_unless_its_key_has_changed(mirror):

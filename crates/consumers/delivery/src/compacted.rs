@@ -8,7 +8,8 @@
 //! The table's position then lets a node that takes over skip what is loaded, and keeps a stale node from writing old values.
 //! If compaction replaces the base, the load starts again with higher numbers.
 //!
-//! Holds: the shard's cursor is set only when the table contains a whole base, and no log record is delivered before that.
+//! Holds: if a shard has a base, its cursor is set only when the table contains all of it, and no log record is delivered
+//! before that.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -124,7 +125,7 @@ impl Load<'_> {
     /// Writes the compacted records of the next page of the log, and sets the cursor after the last one.
     pub(crate) async fn step(&self, progress: &mut LoadProgress) -> Result<LoadStep, CommitError> {
         // The leader confirms a read at this position.
-        let Some(base) = self.read(Position::Latest).await?.base else { return Ok(LoadStep::NoBase) };
+        let Some(base) = self.read(Position::Latest).await?.base else { return self.begin_empty_child().await };
         let version = self.committer.newest.0;
         if (progress.cut_index, progress.version) != (base.cut_index, version) {
             *progress = LoadProgress { cut_index: base.cut_index, version, next_index: base.cut_index + 1 };
@@ -132,9 +133,7 @@ impl Load<'_> {
         let loan = self.committer.memory.borrow(2 * PAGE_BYTES as usize).await;
         let empty = || self.target.contents(self.parsed).within(loan.clone());
         if progress.next_index > base.closing_index {
-            let plan = self.write(self.number(&base, END_PLACE), empty()).await?;
-            self.committer.move_past(self.held, &plan, Default::default(), None).await?;
-            return Ok(LoadStep::Advanced);
+            return self.set_cursor(self.number(&base, END_PLACE)).await;
         }
         let page = self.read(Position::Index(progress.next_index)).await?;
         if page.base.is_none_or(|read| read.cut_index != base.cut_index) || page.next_index <= progress.next_index {
@@ -164,6 +163,27 @@ impl Load<'_> {
             progress.next_index = stored.index + 1;
         }
         progress.next_index = page.next_index;
+        Ok(LoadStep::Advanced)
+    }
+
+    /// A child's first base contains the keys of its parents, which the delivery has finished. Unless a record sets the
+    /// cursor before that base exists, the delivery would write all those rows again.
+    async fn begin_empty_child(&self) -> Result<LoadStep, CommitError> {
+        let shard = self.committer.stream.visible_shard(self.shard);
+        let Some(child) = shard.filter(|shard| shard.is_open() && !shard.parents.is_empty()) else {
+            return Ok(LoadStep::NoBase);
+        };
+        match self.read(Position::TrimHorizon).await? {
+            ReadResponse { base: Some(_), .. } => Ok(LoadStep::Delayed),
+            page if !page.batches.is_empty() => Ok(LoadStep::NoBase),
+            // Positions sort by time first, and this one must precede every record whatever the clocks show.
+            _ => self.set_cursor(SequenceNumber::new(child.created_at, self.shard, 0, 0, UnixMillis(0))).await,
+        }
+    }
+
+    async fn set_cursor(&self, done: SequenceNumber) -> Result<LoadStep, CommitError> {
+        let plan = self.write(done, self.target.contents(self.parsed)).await?;
+        self.committer.move_past(self.held, &plan, Default::default(), None).await?;
         Ok(LoadStep::Advanced)
     }
 
