@@ -97,6 +97,22 @@ def test_a_split_of_an_idle_topic_keeps_the_rows_and_the_counts(cluster, mirror)
     assert (status := cluster.attempt("status")).returncode == 0, status.stdout
 
 
+def test_a_refused_key_is_retried_after_a_rename_and_back(cluster, mirror):
+    mirror.sql("ALTER TABLE orders ADD CONSTRAINT picky CHECK (id <> 100)")
+    mirror.create(*MIRRORING)
+    mirror.write({100: "later"})
+    mirror.deliver("delete", "--yes")
+    mirror.await_compaction()
+    options = (*MIRRORING, "--continue-from", mirror.name)
+    succeed(cluster, "deliver", "create", "renamed", *mirror.options(), "--errors", f"file:///{mirror.name}/", *options)
+    succeed(cluster, "deliver", "delete", "renamed", "--yes")
+    mirror.create(*options)
+    mirror.flush()
+    mirror.sql("ALTER TABLE orders DROP CONSTRAINT picky")
+    mirror.deliver("retry", "--strict")
+    mirror.assert_equal()
+
+
 def test_a_refused_compacted_record_is_retried_unless_its_key_has_changed(mirror):
     mirror.sql("ALTER TABLE orders ADD CONSTRAINT picky CHECK (id NOT IN (5, 6) OR v <> 'first')")
     mirror.create(*MIRRORING)

@@ -77,13 +77,24 @@ def test_a_dry_run_refuses_a_predecessor_that_still_exists_or_is_misspelt(cluste
     assert "cannot be read" in dry_run(shop.name, 2)
 
 
-def test_a_successor_with_another_name_warns_of_the_records_that_it_cannot_retry(cluster, shop):
-    start(shop)
-    shop.put_ids(["not a number"])
+def test_a_successor_retries_the_records_of_all_predecessors_but_not_those_of_a_namesake(cluster, shop):
+    shop.sql("CREATE TABLE orders (id int CONSTRAINT small CHECK (id < 2)); CREATE TABLE other (id int CHECK (id < 2))")
+    shop.put_ids([1, 2])
+    shop.create()
     shop.deliver("delete", "--yes")
     options = (*shop.options(), "--errors", f"file:///{shop.name}/", "--continue-from", shop.name)
-    assert "can retry them" in succeed(cluster, "deliver", "create", "next", *options)
-    succeed(cluster, "deliver", "delete", "next", "--yes")
+    assert "on its successor writes them" in succeed(cluster, "deliver", "create", "second", *options)
+    shop.put_ids([3])
+    succeed(cluster, "deliver", "delete", "second", "--yes")
+    succeed(cluster, "deliver", "create", "third", *options)
+    assert cluster.attempt("deliver", "flush", "third", "--strict").returncode == 1
+    shop.create(table=f"{shop.name}.other")
+    shop.deliver("delete", "--yes")
+    shop.sql("ALTER TABLE orders DROP CONSTRAINT small")
+    succeed(cluster, "deliver", "retry", "third", "--strict")
+    succeed(cluster, "deliver", "flush", "third", "--strict")
+    assert (shop.ids(), shop.refused_ids()) == ([1, 2, 3], [2, 3])
+    succeed(cluster, "deliver", "delete", "third", "--yes")
 
 
 def test_pruning_replaces_a_delivery_only_if_its_successor_can_continue(cluster, shop):

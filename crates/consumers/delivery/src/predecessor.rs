@@ -10,9 +10,14 @@ use thalweg_sink::{KnownWriter, Survey};
 use thalweg_types::visible;
 
 /// The name and the creation time of the delivery that first used this writer.
-fn origin(writer: &KnownWriter) -> Option<(&str, u64)> {
-    let (delivery, created_ms) = writer.name.rsplit_once('.').filter(|_| !writer.positions.is_empty())?;
+pub(crate) fn first_user(writer: &str) -> Option<(&str, u64)> {
+    let (delivery, created_ms) = writer.rsplit_once('.')?;
     Some((delivery, created_ms.parse().ok()?))
+}
+
+/// The same for a writer that has positions.
+fn origin(writer: &KnownWriter) -> Option<(&str, u64)> {
+    first_user(&writer.name).filter(|_| !writer.positions.is_empty())
 }
 
 /// The metadata key of an error that rejects a predecessor.
@@ -61,7 +66,10 @@ pub(crate) fn find<'s>(
     match newest {
         Some(writer) if in_use.contains(&writer.name) => Err(rejection(
             PREDECESSOR_IN_USE,
-            format!("a delivery still uses the positions of `{delivery}`: delete that delivery first"),
+            format!(
+                "a delivery still uses the positions of `{delivery}`: delete that delivery first, or let `apply --prune` \
+                 replace it"
+            ),
         )),
         None if survey.has_rows => Err(rejection(
             "unknown",

@@ -5,6 +5,7 @@
 //! writes nothing twice. Objects of other deliveries and programs in the same folder are left alone.
 
 pub(crate) mod listing;
+pub(crate) mod owners;
 mod source;
 mod staging;
 mod twins;
@@ -27,12 +28,13 @@ use crate::error_object::{failed_records, number_of, record};
 use crate::failed::{Cause, Failed};
 use crate::function::Transformer;
 use crate::function::kept::KeptVerdicts;
-use crate::naming::{Naming, is_error_of};
+use crate::naming::Naming;
 use crate::record_id::hash_of_ids;
 use crate::storage::{Existing, Object, Storage};
 use crate::table::retry::{Fate, Standing};
 use crate::target::Target;
 use crate::verdict::Verdicts;
+use owners::Owners;
 pub(crate) use source::Source;
 use twins::{Entry, Twins};
 
@@ -60,6 +62,7 @@ pub(crate) struct Retried {
 /// One call of a retry.
 pub(crate) struct Retry<'a> {
     pub(crate) delivery: &'a str,
+    pub(crate) owners: Owners<'a>,
     pub(crate) version: u64,
     pub(crate) parsed: &'a Parsed,
     pub(crate) function: Option<&'a Transformer>,
@@ -79,14 +82,14 @@ impl Retry<'_> {
         if self.function.is_some() {
             self.delete_abandoned(&**errors).await?;
         }
-        let mut names = first_names(&**errors, output.template(), self.delivery, after).await?;
+        let mut names = first_names(&**errors, output.template(), &self.owners, after).await?;
         let mut bytes = 0;
         for _ in 0..OBJECTS_MAX {
             let Some(name) = names.pop_first() else { break };
             retried.next = Some(name.clone()).filter(|_| !names.is_empty());
             let Some(lines) = errors.get(&name).await? else { continue };
             bytes += lines.len();
-            let object = self.read(name, lines).await?;
+            let Some(object) = self.read(name, lines).await? else { break };
             if let Some(source) = self.only
                 && !source.has_produced(&object.records).await?
             {
@@ -106,9 +109,13 @@ impl Retry<'_> {
         Ok(retried)
     }
 
-    async fn read(&self, name: String, lines: Bytes) -> Result<ErrorObject, TargetError> {
+    /// `None` if the object belongs to another delivery.
+    async fn read(&self, name: String, lines: Bytes) -> Result<Option<ErrorObject>, TargetError> {
         let (all, name, lines) = compute(move || (failed_records(&name, &lines), name, lines)).await;
         let all = all?;
+        if self.owners.is_foreign(&name, all.first().and_then(|first| first.pass)) {
+            return Ok(None);
+        }
         let mut fates = match &self.standing {
             Some((standing, source)) => fates(&all, standing, source).await?,
             None => vec![Fate::Write; all.len()],
@@ -125,7 +132,7 @@ impl Retry<'_> {
             }
             doubtful.retain(|entry| fates[entry.index] == Fate::Write);
         }
-        Ok(compute(move || error_object(name, lines, all, &fates, doubtful)).await)
+        Ok(Some(compute(move || error_object(name, lines, all, &fates, doubtful)).await))
     }
 
     fn twins(&self) -> Option<Twins<'_>> {
@@ -225,7 +232,7 @@ async fn first_verdicts(
 async fn first_names(
     errors: &dyn Storage,
     prefix: &str,
-    delivery: &str,
+    owners: &Owners<'_>,
     after: &str,
 ) -> Result<BTreeSet<String>, TargetError> {
     let mut first = BTreeSet::new();
@@ -233,7 +240,7 @@ async fn first_names(
         let mut names = errors.names(&folder);
         while let Some(name) = names.try_next().await? {
             if name.as_str() > after
-                && is_error_of(delivery, &name)
+                && owners.named_in(&name).is_some()
                 && first.insert(name)
                 && first.len() > OBJECTS_MAX + 1
             {

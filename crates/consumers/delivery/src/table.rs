@@ -28,8 +28,9 @@ use crate::error::TargetError;
 use crate::failed::{Cause, Failed};
 use crate::naming::Naming;
 use crate::record_id::{hash_of_ids, record_id};
+use crate::retry::owners;
 use crate::silence::Silence;
-use crate::storage::{Existing, Storage};
+use crate::storage::{Existing, Object, Storage};
 use crate::unfinished::Unfinished;
 
 /// Most bytes of the reason for a refusal. It may quote a value.
@@ -93,6 +94,7 @@ struct PlanErrors<'a> {
     rows: Rows,
     pass: u64,
     output: Option<(&'a dyn Storage, &'a Naming)>,
+    name_marker: Option<Object>,
     refused: Mutex<Refused>,
     progress: Notify,
 }
@@ -101,6 +103,10 @@ impl Attempt {
     pub(crate) fn new(group: &ConsumerGroup, definition: &Definition, now: UnixMillis, random: u64) -> Attempt {
         let delivery = group.job_name().unwrap_or_default().to_owned();
         Attempt { writer: definition.writer_of(group), delivery, now, random }
+    }
+
+    fn name_marker(&self) -> Option<Object> {
+        owners::name_marker(&self.delivery, &self.writer)
     }
 }
 
@@ -159,6 +165,7 @@ impl Table<'_> {
             rows: Rows::of(contents),
             pass: extent.pass,
             output: self.errors.zip(Some(naming)),
+            name_marker: self.attempt.name_marker(),
             refused: self.refused.take(naming).unwrap_or_default().into(),
             progress: Notify::new(),
         };
@@ -300,7 +307,7 @@ impl ErrorOutput for PlanErrors<'_> {
             (hash, naming.errors(failed, Some(pass)))
         })
         .await;
-        for object in objects {
+        for object in self.name_marker.clone().into_iter().chain(objects) {
             let put = storage.put(object, Existing::Replace).await;
             put.map_err(|error| SinkError::Failed(format!("cannot write to the error output: {error}")))?;
         }

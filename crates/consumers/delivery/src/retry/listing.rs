@@ -12,10 +12,9 @@ use thalweg_formats::FailedRecord;
 use thalweg_proto::v1::{ListRefusedRecordsResponse, RefusedRecord};
 use thalweg_sink::compute;
 
-use super::{BYTES_MAX, Source, folders};
+use super::{BYTES_MAX, Owners, Source, folders};
 use crate::error::TargetError;
 use crate::error_object::record;
-use crate::naming::is_error_of;
 use crate::storage::Storage;
 
 const OBJECTS_MAX: usize = 20;
@@ -28,12 +27,12 @@ const TEXT_CHARS_MAX: usize = 1_024;
 pub(crate) async fn newest(
     errors: &dyn Storage,
     prefix: &str,
-    delivery: &str,
+    owners: &Owners<'_>,
     only: Option<&Source<'_>>,
 ) -> Result<ListRefusedRecordsResponse, TargetError> {
     let mut listed = ListRefusedRecordsResponse::default();
     let mut bytes = 0;
-    for (count, name) in newest_names(errors, prefix, delivery).await?.into_iter().enumerate() {
+    for (count, name) in newest_names(errors, prefix, owners).await?.into_iter().enumerate() {
         if count == OBJECTS_MAX || bytes >= BYTES_MAX || listed.records.len() + RECORDS_OF_AN_OBJECT_MAX > RECORDS_MAX {
             listed.has_more = true;
             break;
@@ -46,6 +45,9 @@ pub(crate) async fn newest(
                 .push(format!("skipped `{name}`, because it contains lines that were not written by a delivery"));
             continue;
         };
+        if owners.is_foreign(&name, failed.first().and_then(|last| last.pass)) {
+            continue;
+        }
         let records: Vec<_> = failed.iter().cloned().map(record).collect();
         if let Some(source) = only
             && !source.has_produced(&records).await?
@@ -69,13 +71,13 @@ pub(crate) async fn newest(
 pub(crate) async fn newest_names(
     errors: &dyn Storage,
     prefix: &str,
-    delivery: &str,
+    owners: &Owners<'_>,
 ) -> Result<Vec<String>, TargetError> {
     let mut newest = BTreeSet::new();
     for folder in folders(prefix) {
         let mut names = errors.names(&folder);
         while let Some(name) = names.try_next().await? {
-            if let Some(time) = time_in(&name, delivery) {
+            if let Some(time) = owners.named_in(&name).and_then(|delivery| time_in(&name, delivery)) {
                 newest.insert((time, name));
             }
             if newest.len() > OBJECTS_MAX + 1 {
@@ -88,8 +90,7 @@ pub(crate) async fn newest_names(
 
 /// What follows the delivery and its version in the name of one of its error objects. It sorts by time.
 fn time_in(name: &str, delivery: &str) -> Option<String> {
-    let time = name.rsplit('/').next()?.strip_prefix(delivery)?.splitn(3, '-').nth(2)?;
-    is_error_of(delivery, name).then(|| time.to_owned())
+    name.rsplit('/').next()?.strip_prefix(delivery)?.splitn(3, '-').nth(2).map(str::to_owned)
 }
 
 /// The last first, and one more than are listed. `None` if the object is damaged.

@@ -20,6 +20,7 @@ use crate::error::CommitError;
 use crate::naming::Naming;
 use crate::read::{Reader, Until};
 use crate::retry::listing;
+use crate::retry::owners::Owners;
 use crate::table::Table;
 use crate::target::Target;
 
@@ -47,12 +48,16 @@ const STALE_ROWS: &str = "the table keeps the rows of deleted keys whose tombsto
                           `delete.retention.ms` behind the topic, empty it and run `thalweg deliver seek --to oldest`";
 
 /// A warning if the error output has records under the name of the predecessor.
-async fn stranded_records(parsed: &Parsed, target: &Target, predecessor: &str) -> Option<String> {
-    let names =
-        listing::newest_names(&**target.errors.as_ref()?, parsed.errors.as_ref()?.template(), predecessor).await;
+async fn inherited_records(parsed: &Parsed, target: &Target, predecessor: &str) -> Option<String> {
+    let names = listing::newest_names(
+        &**target.errors.as_ref()?,
+        parsed.errors.as_ref()?.template(),
+        &Owners::only(predecessor),
+    )
+    .await;
     (!names.ok()?.is_empty()).then(|| {
         format!(
-            "the error output has records that `{}` refused, and only a delivery of that name can retry them",
+            "the error output has records that `{}` refused: `thalweg deliver retry` on its successor writes them",
             thalweg_types::visible(predecessor)
         )
     })
@@ -84,9 +89,9 @@ impl DeliveryApi {
             }
             Ok(Err(_)) | Err(_) => PreviewDeliveryResponse::ROWS_UNKNOWN.to_owned(),
         };
-        if ![request.name.as_str(), ""].contains(&request.continue_from.as_str()) {
-            let stranded = timeout(ERRORS_TIMEOUT, stranded_records(&parsed, &target, &request.continue_from)).await;
-            checked.warnings.extend(stranded.ok().flatten());
+        if !request.continue_from.is_empty() {
+            let inherited = timeout(ERRORS_TIMEOUT, inherited_records(&parsed, &target, &request.continue_from)).await;
+            checked.warnings.extend(inherited.ok().flatten());
         }
         Ok(PreviewDeliveryResponse { objects: vec![masked_address(&definition.to)], existing_rows, ..checked })
     }

@@ -1,17 +1,19 @@
 //! Shows the error output of a delivery to a caller that may read its stream, and delivers it again.
 
 use rand::Rng;
+use thalweg_catalog::JobKind;
 use thalweg_jobs::FoundJob;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, Shown};
 use thalweg_proto::v1::{ListRefusedRecordsResponse, RetryDeliveryResponse};
 use thalweg_types::{ReaderCounts, Tally};
 
-use super::DeliveryApi;
+use super::{DeliveryApi, stored};
 use crate::columns::ColumnStore;
 use crate::definition::{Definition, Parsed};
 use crate::error::TargetError;
 use crate::function::Transformer;
+use crate::retry::owners::Owners;
 use crate::retry::{Retried, Retry, Source, listing};
 use crate::table::Attempt;
 use crate::target::Target;
@@ -37,6 +39,13 @@ impl DeliveryApi {
         Ok((parsed, target))
     }
 
+    async fn owners<'f>(&self, found: &'f FoundJob, target: &Target) -> Result<Owners<'f>, TargetError> {
+        let own = Owners::only(found.name());
+        let Some(errors) = target.errors.as_deref() else { return Ok(own) };
+        let is_in_use = |name: &str| self.catalog.borrow().find_job(JobKind::Deliver, name).is_some();
+        own.with_predecessors(errors, &stored(&found.job).writer, found.group.created_at, is_in_use).await
+    }
+
     pub(super) async fn refused(
         &self,
         name: &str,
@@ -50,7 +59,7 @@ impl DeliveryApi {
         };
         let source = Source { client: &self.client, stream: &found.stream, created_at: found.group.created_at };
         let only = (!permit.covers(Shown::AnyRecords)).then_some(&source);
-        Ok(listing::newest(&**errors, output.template(), name, only).await?)
+        Ok(listing::newest(&**errors, output.template(), &self.owners(&found, &target).await?, only).await?)
     }
 
     pub(super) async fn retry(
@@ -68,6 +77,7 @@ impl DeliveryApi {
         let is_of_team = found.may_be_of_limited_key(&self.catalog.borrow());
         let retry = Retry {
             delivery: name,
+            owners: self.owners(&found, &target).await?,
             version: found.job.version,
             parsed: &parsed,
             function: function.as_ref(),

@@ -160,7 +160,7 @@ impl Table<'_> {
             let failed = records.into_iter().map(|record| Failed::new(record, Cause::Refused, LOST.to_owned()));
             Ok::<_, TargetError>(naming.errors(failed.collect(), pass))
         });
-        for object in objects.await? {
+        for object in self.attempt.name_marker().into_iter().chain(objects.await?) {
             errors.put(object, Existing::Replace).await?;
         }
         Ok(true)
@@ -172,6 +172,11 @@ impl Table<'_> {
 
     /// Where the error output's storage keeps what retries have written.
     pub(crate) fn retried_folder(&self) -> String {
-        format!("_thalweg/retried/{}", self.attempt.writer)
+        retried_folder(&self.attempt.writer)
     }
+}
+
+/// The folder of a writer in the error output's storage.
+pub(crate) fn retried_folder(writer: &str) -> String {
+    format!("_thalweg/retried/{writer}")
 }
