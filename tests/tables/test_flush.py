@@ -20,6 +20,9 @@ def test_a_strict_flush_fails_until_the_error_output_is_empty_even_after_the_cou
     shop.sql("ALTER TABLE orders DROP CONSTRAINT small")
     shop.deliver("retry", "--strict")
     assert exit_code("--strict") == 0
+    assert "has delivered everything" in shop.deliver("flush")
+    shop.put_ids(["not a number"])
+    assert "has refused records" in shop.deliver("flush")
 
 
 def test_a_strict_flush_notices_a_recreated_table_at_once(cluster, shop):

@@ -38,6 +38,8 @@ fn a_delivery_that_sends_all_to_its_error_output_is_nowhere_called_well() {
 
     let flush = || text(&dev.run(&["deliver", "flush", "lake", "--timeout", "120s"]).stderr).to_owned();
     assert!(flush().contains("everything"));
+    dev.ok(&["put", "orders", "{}"]);
+    assert!(flush().contains("refused 1 record"));
     dev.ok(&["deliver", "seek", "lake", "--to", "latest", "--yes"]);
     assert!(flush().contains("may have records from before"), "a move resets the counts");
 }

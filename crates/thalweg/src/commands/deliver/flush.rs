@@ -7,6 +7,7 @@ use thalweg_client::StreamName;
 use thalweg_client::deliveries::{Delivery, DeliveryPreview, GroupShardState};
 use thalweg_client::readers::{ReaderHealth, ReaderKind, ReaderState};
 use thalweg_definitions::delivery_check;
+use thalweg_types::visible;
 
 use super::{LOOK, show, table};
 use crate::commands::job::{self, NameArgs};
@@ -43,7 +44,10 @@ pub(super) async fn run(FlushArgs { strict, job }: FlushArgs) -> anyhow::Result<
     }
     table::tell_problems(reported.as_slice());
     let health = cluster.health_of(ReaderKind::Delivery, &job.name).await;
-    show::flushed(&job.name, health.as_ref(), false, job.output.format())
+    let deliveries = cluster.advisory_client().deliveries();
+    let has_empty_errors = health.as_ref().is_some_and(|health| health.partial_counts)
+        && deliveries.refused(&job.name).await.is_ok_and(|refused| refused == Default::default());
+    show::flushed(&job.name, health.as_ref(), has_empty_errors, job.output.format())
 }
 
 /// Fails unless the destination has all records. Each step has its own --timeout, because the wait may have used it up.
@@ -87,8 +91,10 @@ async fn shortfall(cluster: &Connection, name: &str, health: Option<&ReaderHealt
     let deliveries = cluster.client().deliveries();
     let refused = cluster.wait("reading the error output", deliveries.refused(name)).await?;
     if !refused.records.is_empty() || refused.has_more {
+        let cause =
+            refused.records.first().map(|newest| format!(" ({})", visible(&newest.error_message))).unwrap_or_default();
         return Ok(Some(format!(
-            "its error output has records; fix the cause, and run `thalweg deliver retry {name}`"
+            "its error output has records{cause}; fix the cause, and run `thalweg deliver retry {name}`"
         )));
     }
     let is_refusing = health.conditions.iter().any(|condition| condition.state() == ReaderState::Refusing);

@@ -75,7 +75,8 @@ pub(super) async fn run(RetryArgs { strict, job: args }: RetryArgs) -> anyhow::R
     let facts = [("delivered again", delivered.to_string()), ("refused again", refused.to_string())];
     print_facts(args.output.format(), &facts, &object)?;
     if strict && refused + waiting + skipped > 0 {
-        let text = format!("records remain in the error output of `{}`: its entries give the reasons", args.name);
+        let text =
+            format!("records remain in the error output: `thalweg deliver flush {} --strict` shows why", args.name);
         return Err(Failure::new(Exit::Generic, text).into());
     }
     Ok(())

@@ -174,10 +174,15 @@ fn flush_summary(name: &str, health: Option<&ReaderHealth>, has_empty_errors: bo
         return format!("`{name}` has processed all pending records, but it is unknown whether any were refused");
     };
     let records = |count: u64| format!("{count} record{}", if count == 1 { "" } else { "s" });
+    let is = |state| health.conditions.iter().any(|one| one.state() == state);
     let at_least = if health.partial_counts { "at least " } else { "" };
     match (health.records_refused.saturating_sub(health.records_retried), health.records_expired) {
-        (0, 0) if health.conditions.iter().any(|one| one.state() == ReaderState::Failing) => format!(
+        (0, 0) if is(ReaderState::Failing) => format!(
             "`{name}` has no pending records, but is failing: `thalweg deliver describe {name}` shows the reason"
+        ),
+        // Retries of uncounted records can outnumber the new refusals.
+        (0, 0) if is(ReaderState::Refusing) => format!(
+            "`{name}` has refused records since its last retry: `thalweg deliver describe {name}` shows the reason"
         ),
         (0, 0) if health.partial_counts && !has_empty_errors => format!(
             "`{name}` has processed all pending records. Its error output may have records from before a seek, a \
