@@ -113,6 +113,17 @@ def test_a_refused_key_is_retried_after_a_rename_and_back(cluster, mirror):
     mirror.assert_equal()
 
 
+def test_pruning_keeps_a_delivery_whose_successor_would_start_too_early(cluster, mirror):
+    mirror.create(*MIRRORING)
+    mirror.flush()
+    others, deliveries = cluster.attempt("export").stdout.split("\ndeliveries:")
+    successor = f"  renamed:\n    continue_from: {mirror.name}\n    from: '2026-01-01T00:00:00Z'\n"
+    entries = deliveries.replace(f"  {mirror.name}:\n", successor, 1)
+    ended = cluster.attempt("apply", "--prune", "--yes", "-", given=f"{others}\ndeliveries:{entries}")
+    assert "is compacted" in ended.stderr
+    mirror.deliver("flush")
+
+
 def test_a_refused_compacted_record_is_retried_unless_its_key_has_changed(mirror):
     mirror.sql("ALTER TABLE orders ADD CONSTRAINT picky CHECK (id NOT IN (5, 6) OR v <> 'first')")
     mirror.create(*MIRRORING)

@@ -28,6 +28,13 @@ def test_apply_and_its_dry_run_check_the_table_of_a_new_or_changed_delivery(shop
             assert code == 0 and f'add "{column}"' in said and "without `errors`" in said, said
 
 
+def test_a_dry_run_refuses_a_missing_connection_although_another_gets_a_secret(shop, tmp_path):
+    (tmp_path / "secret").write_text("new")
+    login = {"url": f"{shop.url}?sslmode=prefer", "key_id": shop.name, "secret": {"file": str(tmp_path / "secret")}}
+    code, said = apply(shop, "--dry-run", sections={"connections": {shop.name: login}}, errors="s3://nope/")
+    assert code == INVALID and "no connection `default`" in said, said
+
+
 def test_a_dry_run_refuses_a_wrong_connection_unless_the_plan_changes_it(cluster, shop):
     web = f"{shop.name}-web"
     with closing(Registry()) as registry:

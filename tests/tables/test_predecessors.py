@@ -98,13 +98,14 @@ def test_a_successor_retries_the_records_of_all_predecessors_but_not_those_of_a_
 
 
 def test_pruning_replaces_a_delivery_only_if_its_successor_can_continue(cluster, shop):
-    def rename(predecessor):
+    def rename(predecessor, *options):
         entries = deliveries.replace(f"  {shop.name}:\n", f"  renamed:\n    continue_from: {predecessor}\n", 1)
-        return cluster.attempt("apply", "--prune", "--yes", "-", given=f"{others}\ndeliveries:{entries}")
+        return cluster.attempt("apply", "--prune", "--yes", *options, "-", given=f"{others}\ndeliveries:{entries}")
 
     start(shop)
     others, deliveries = cluster.attempt("export").stdout.split("\ndeliveries:")
     assert "no positions" in rename("typo").stderr
+    assert "needs a unique index" in rename(f"{shop.name}\n    key: [idd]", "--dry-run").stderr
     shop.flush()
     renamed = rename(shop.name)
     assert renamed.returncode == 0, renamed.stderr

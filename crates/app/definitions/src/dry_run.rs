@@ -3,6 +3,7 @@
 //! Holds: nothing is changed, and a step is not refused if an earlier step could remove the cause.
 
 use futures::future::join_all;
+use thalweg_client::deliveries::DeliveryPreview;
 use thalweg_client::internal::UncompactedTail;
 use thalweg_client::{CallError, GroupStart, Reason, StreamName};
 use thalweg_delivery::META_PREDECESSOR;
@@ -26,21 +27,13 @@ impl Plan {
 
     async fn mistake(&self, cluster: &Cluster, step: &Step) -> Option<Mistake> {
         let stream = step.source()?.parse().ok()?;
-        let why = match self.start_refusal(cluster, step, &stream).await {
+        let changes_topic =
+            self.pending(Kind::Stream, step.source()?).is_some_and(|topic| topic.sends("kafka_settings"));
+        let why = match start_refusal(cluster, step, &stream).await.filter(|_| !changes_topic) {
             Some(why) => why,
             None => self.delivery_refusal(cluster, step, &stream).await?,
         };
         Some(Mistake::at(step.line?, format!("{} `{}`: {}", step.kind, step.name, step.in_file_terms(&why))))
-    }
-
-    async fn start_refusal(&self, cluster: &Cluster, step: &Step, stream: &StreamName) -> Option<String> {
-        let (Action::Create, GroupStart::At(since)) = (step.action, forms::start(cluster, step)) else { return None };
-        if self.pending(Kind::Stream, &stream.to_string()).is_some_and(|topic| topic.sends("kafka_settings"))
-            || !cluster.client.streams().describe(stream).await.ok()?.settings.kafka.is_compacted()
-        {
-            return None;
-        }
-        UncompactedTail::of(&cluster.client, stream).await.ok()?.check_start(since, cluster.now).err()
     }
 
     async fn delivery_refusal(&self, cluster: &Cluster, step: &Step, stream: &StreamName) -> Option<String> {
@@ -68,8 +61,22 @@ impl Plan {
                 "delivery `{}` can be fully checked only after `{}` is deleted",
                 step.name, deletion.name
             ));
+            // Without its predecessor, the preview still checks the table and the records.
+            let alone = delivery::preview_continuing(cluster, step, stream, "").await;
+            delivery::warn(
+                cluster,
+                step,
+                alone.map(|preview| DeliveryPreview { existing_rows: String::new(), ..preview }),
+            );
             return None;
         }
+        // New secrets may repair the connections that receive them, but no others.
+        let is_certain = |error: &CallError| {
+            let is_named = |(_, kind, name): &(_, Kind, String)| {
+                self.pending(*kind, name).is_none() && error.to_string().contains(&format!("no {kind} `{name}`"))
+            };
+            pending.is_empty() || step.references().iter().any(is_named)
+        };
         match previewed {
             Err(CallError::Refused(error)) if error.metadata.contains_key(META_PREDECESSOR) => {
                 return Some(error.message);
@@ -77,7 +84,7 @@ impl Plan {
             Ok(preview) if replacement::is_unreadable(step, &preview) && pending.is_empty() => {
                 return Some(replacement::unreadable(&preview));
             }
-            Err(error) if error.reason() == Some(Reason::InvalidArgument) && pending.is_empty() => {
+            Err(error) if error.reason() == Some(Reason::InvalidArgument) && is_certain(&error) => {
                 return Some(error.to_string());
             }
             Err(error) if error.reason() == Some(Reason::StreamNotFound) => skip(Kind::Stream, &stream.to_string()),
@@ -92,4 +99,13 @@ impl Plan {
             .iter()
             .find(|step| step.kind == kind && step.name == name && !matches!(step.action, Action::Keep | Action::Leave))
     }
+}
+
+/// Why the step cannot start at its time in a compacted topic.
+pub(crate) async fn start_refusal(cluster: &Cluster, step: &Step, stream: &StreamName) -> Option<String> {
+    let (Action::Create, GroupStart::At(since)) = (step.action, forms::start(cluster, step)) else { return None };
+    if !cluster.client.streams().describe(stream).await.ok()?.settings.kafka.is_compacted() {
+        return None;
+    }
+    UncompactedTail::of(&cluster.client, stream).await.ok()?.check_start(since, cluster.now).err()
 }

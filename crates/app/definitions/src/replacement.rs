@@ -9,7 +9,7 @@ use thalweg_types::visible;
 
 use crate::kinds::{delivery, forms};
 use crate::values::Typed;
-use crate::{Action, ApplyError, Cluster, Kind, Step};
+use crate::{Action, ApplyError, Cluster, Kind, Step, dry_run};
 
 pub(crate) const UNREADABLE: &str = "`continue_from` needs the positions in the table, which cannot be read: check the \
                                      destination and its connection";
@@ -32,7 +32,12 @@ pub(crate) fn order(steps: &mut [Step]) {
         if steps[later].action == Action::Delete
             && let Some(successor) = steps[..later].iter().position(|step| makes_way(&steps[later], step))
         {
-            steps[later].loss = Some("its counts; its successor takes over the positions");
+            steps[later].loss = Some(match &steps[later].before["errors"] {
+                errors if errors.is_null() || *errors == steps[successor].after["errors"] => {
+                    "its counts; its successor takes over the positions"
+                }
+                _ => "its counts, and the means to retry its refused records, because its successor has other `errors`",
+            });
             steps[successor..=later].rotate_right(1);
         }
     }
@@ -56,7 +61,11 @@ pub(crate) fn unreadable(preview: &DeliveryPreview) -> String {
 
 /// Fails if the successor could not be created even without its predecessor.
 pub(crate) async fn check(cluster: &Cluster, successor: &Step) -> Result<(), ApplyError> {
-    match delivery::preview(cluster, successor, &forms::stream(&successor.after["stream"].text())?).await {
+    let stream = forms::stream(&successor.after["stream"].text())?;
+    if let Some(why) = dry_run::start_refusal(cluster, successor, &stream).await {
+        return Err(ApplyError::Invalid(why));
+    }
+    match delivery::preview(cluster, successor, &stream).await {
         Err(error) if is_in_use(&error) => Ok(()),
         Err(error) => Err(error.into()),
         Ok(preview) if is_unreadable(successor, &preview) => Err(ApplyError::Conflict(unreadable(&preview))),

@@ -282,11 +282,18 @@ fn settings(step @ Step { after: values, .. }: &Step) -> DeliverySettings {
 
 /// Has the cluster validate the settings, and try them on recent records.
 pub(crate) async fn preview(cluster: &Cluster, step: &Step, stream: &StreamName) -> Result<DeliveryPreview, CallError> {
+    preview_continuing(cluster, step, stream, &step.after["continue_from"].text()).await
+}
+
+/// The same with another `continue_from`, which may be empty.
+pub(crate) async fn preview_continuing(
+    cluster: &Cluster,
+    step: &Step,
+    stream: &StreamName,
+    predecessor: &str,
+) -> Result<DeliveryPreview, CallError> {
     let client = cluster.client.with_request_timeout(CHECK_TIMEOUT.min(cluster.client.request_timeout()));
-    client
-        .deliveries()
-        .preview_continuing(&step.name, stream, settings(step), &step.after["continue_from"].text())
-        .await
+    client.deliveries().preview_continuing(&step.name, stream, settings(step), predecessor).await
 }
 
 /// Shows the warnings that follow from a [`preview`].
