@@ -22,7 +22,7 @@ def test_a_strict_flush_fails_until_the_error_output_is_empty_even_after_the_cou
     assert exit_code("--strict") == 0
     assert "has delivered everything" in shop.deliver("flush")
     shop.put_ids(["not a number"])
-    assert "has refused records" in shop.deliver("flush")
+    assert "refused at least 1 record" in shop.deliver("flush")
 
 
 def test_a_strict_flush_notices_a_recreated_table_at_once(cluster, shop):
@@ -57,3 +57,14 @@ def test_a_strict_flush_fails_until_refused_records_follow_a_moved_error_output(
     shop.sql("ALTER TABLE orders DROP CONSTRAINT small")
     shop.deliver("retry")
     shop.deliver("flush", "--strict")
+
+
+def test_removing_an_obsolete_entry_does_not_end_the_refusing_state(shop):
+    shop.sql("CREATE TABLE orders (id int CHECK (id < 2))")
+    shop.create()
+    shop.put_ids([2])
+    shop.flush()
+    shop.deliver("seek", "--to", "oldest", "--yes")
+    shop.flush()
+    assert "obsolete entries removed: 1" in shop.deliver("retry")
+    assert shop.describe()["health"]["state"] == "refusing"

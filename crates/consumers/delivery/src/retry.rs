@@ -55,8 +55,17 @@ pub(crate) struct Retried {
     /// For a table: the records that were removed unwritten, and those that were left alone for their [`Fate`].
     pub(crate) superseded: u64,
     pub(crate) waiting: u64,
+    /// Those of the resolved records that the delivery's count of refused records does not include.
+    pub(crate) uncounted: u64,
     /// The object after which the next call goes on; `None` if there are no more.
     pub(crate) next: Option<String>,
+}
+
+impl Retried {
+    /// The records that have left the error output.
+    pub(crate) fn resolved(&self) -> u64 {
+        self.records.saturating_sub(self.refused) + self.superseded
+    }
 }
 
 /// One call of a retry.
@@ -99,7 +108,12 @@ impl Retry<'_> {
             if object.must_wait {
                 retried.waiting += object.records.len() as u64;
             } else {
+                let is_uncounted = self.is_uncounted(&object);
+                let before = retried.resolved();
                 self.deliver(&**errors, object, &mut retried).await?;
+                if is_uncounted {
+                    retried.uncounted += retried.resolved().saturating_sub(before);
+                }
             }
             // A function may take as long as the caller waits.
             if bytes >= BYTES_MAX || self.function.is_some() {
@@ -133,6 +147,10 @@ impl Retry<'_> {
             doubtful.retain(|entry| fates[entry.index] == Fate::Write);
         }
         Ok(Some(compute(move || error_object(name, lines, all, &fates, doubtful)).await))
+    }
+
+    fn is_uncounted(&self, object: &ErrorObject) -> bool {
+        self.standing.as_ref().zip(object.pass).is_some_and(|((standing, _), pass)| pass < standing.first_counted_pass)
     }
 
     fn twins(&self) -> Option<Twins<'_>> {
@@ -299,13 +317,14 @@ fn error_object(
     fates: &[Fate],
     doubtful: Vec<Entry>,
 ) -> ErrorObject {
+    let pass = all.first().and_then(|first| first.pass);
     let mut next_fate = fates.iter();
     let superseded = all.extract_if(.., |_| next_fate.next() == Some(&Fate::Superseded)).count() as u64;
     ErrorObject {
         // The object keeps its name when some of its records are delivered, and those that are left need other names.
         number: HashKey::of_partition_key(&format!("{name}/{}", all.len())).0 as u64,
         time: all.iter().map(|failed| failed.arrived).min().unwrap_or_default(),
-        pass: all.first().and_then(|first| first.pass),
+        pass,
         must_wait: fates.contains(&Fate::Wait),
         causes: all.iter().map(|failed| Cause::of_code(&failed.error_code)).collect(),
         records: all.into_iter().map(record).collect(),

@@ -92,10 +92,12 @@ impl DeliveryApi {
         let retried = retry.run(after).await;
         // A call that fails may have written some objects too.
         let noted = self.note_receipts(name, &parsed, &target).await;
-        let Retried { records, refused, skipped_records, skipped_objects, superseded, waiting, next } = retried?;
-        let retried = Tally::new(records.saturating_sub(refused) + superseded, self.clock.now());
-        self.jobs.add_counts(&found, &ReaderCounts { retried, ..ReaderCounts::default() }).await;
+        let retried = retried?;
+        // Health compares this count with that of the refused records, so both must cover the same records.
+        let counted = Tally::new(retried.resolved().saturating_sub(retried.uncounted), self.clock.now());
+        self.jobs.add_counts(&found, &ReaderCounts { retried: counted, ..ReaderCounts::default() }).await;
         noted?;
+        let Retried { records, refused, skipped_records, skipped_objects, superseded, waiting, next, .. } = retried;
         Ok(RetryDeliveryResponse {
             records,
             refused,
