@@ -88,6 +88,7 @@ def test_a_successor_retries_the_records_of_all_predecessors_but_not_those_of_a_
     succeed(cluster, "deliver", "delete", "second", "--yes")
     succeed(cluster, "deliver", "create", "third", *options)
     assert cluster.attempt("deliver", "flush", "third", "--strict").returncode == 1
+    assert "may have records from before" in succeed(cluster, "deliver", "flush", "third")
     shop.create(table=f"{shop.name}.other")
     shop.deliver("delete", "--yes")
     shop.sql("ALTER TABLE orders DROP CONSTRAINT small")

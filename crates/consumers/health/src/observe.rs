@@ -193,6 +193,8 @@ pub(crate) fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFact
     };
     if let Some(job) = &group.job {
         seen.unmapped = UnmappedFields::of(job, seen.counts.done.last, now);
+        // A delivery with an inherited writer skips records without knowing which of them its predecessor has refused.
+        seen.has_partial_counts |= job.settings()["writer"].as_str().is_some_and(|writer| !writer.is_empty());
         seen.unused_rules = unused_rules(job);
         seen.records_skipped = job.findings.skipped_records;
         seen.table_warnings.clone_from(&job.findings.warnings);
