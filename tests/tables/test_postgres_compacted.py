@@ -97,6 +97,18 @@ def test_a_split_of_an_idle_topic_keeps_the_rows_and_the_counts(cluster, mirror)
     assert (status := cluster.attempt("status")).returncode == 0, status.stdout
 
 
+def test_a_load_of_the_children_supersedes_the_entries_of_a_removed_shard(cluster, mirror):
+    mirror.sql("ALTER TABLE orders ADD CONSTRAINT picky CHECK (id < 80)")
+    mirror.create(*MIRRORING)
+    mirror.deliver("delete", "--yes")
+    cluster.run("stream", "scale", mirror.topic, "--shards", "1")
+    eventually(lambda: len(cluster.run("stream", "shards", mirror.topic)) == 1)
+    mirror.create(*MIRRORING, "--continue-from", mirror.name)
+    mirror.flush()
+    [retried] = cluster.run("deliver", "retry", mirror.name)
+    assert (retried["refused"], retried["superseded"]) == (20, 20)
+
+
 def test_a_refused_key_is_retried_after_a_rename_and_back(cluster, mirror):
     mirror.sql("ALTER TABLE orders ADD CONSTRAINT picky CHECK (id <> 100)")
     mirror.create(*MIRRORING)

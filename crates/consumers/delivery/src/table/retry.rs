@@ -78,7 +78,18 @@ impl Standing {
         let is_absorbed = !self.shards.contains_key(&number.shard()) && number.created_secs() >= since.secs();
         let has_loaded =
             self.table.coverage.values().flat_map(complete_loads).any(|(loaded_in, _)| loaded_in == self.pass);
-        is_absorbed && pass < self.pass && has_loaded && !self.only_missing && !self.is_replaying
+        let has_read_all = pass < self.pass && has_loaded && !self.only_missing && !self.is_replaying;
+        is_absorbed && (has_read_all || self.has_loaded_descendants(number.shard(), pass))
+    }
+
+    /// Whether passes after `pass` have loaded every shard that can descend from this one. There is no such shard if a
+    /// restore has undone its creation.
+    fn has_loaded_descendants(&self, ancestor: ShardId, pass: u64) -> bool {
+        let is_loaded = |shard| {
+            self.table.coverage.get(shard).into_iter().flat_map(complete_loads).any(|(loaded_in, _)| loaded_in > pass)
+        };
+        let mut newer = self.shards.keys().filter(|shard| **shard > ancestor).peekable();
+        newer.peek().is_some() && newer.all(is_loaded)
     }
 
     pub(crate) fn fate(&self, failed: &FailedRecord) -> Fate {
