@@ -40,9 +40,7 @@ struct Life {
 struct Usage {
     memory_bytes: u64,
     disk_bytes: u64,
-    /// RocksDB's tables.
-    tables: u64,
-    other_files: u64,
+    files: u64,
 }
 
 impl Usage {
@@ -55,9 +53,7 @@ impl Usage {
     /// A file may be deleted after it was listed.
     fn add_files(&mut self, dir: &Path) {
         for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-            let is_table = entry.path().extension().is_some_and(|extension| extension == "sst");
-            self.tables += u64::from(is_table);
-            self.other_files += u64::from(!is_table);
+            self.files += 1;
             self.disk_bytes += entry.metadata().map_or(0, |file| file.len());
             self.add_files(&entry.path());
         }
@@ -67,8 +63,7 @@ impl Usage {
         Usage {
             memory_bytes: self.memory_bytes.max(other.memory_bytes),
             disk_bytes: self.disk_bytes.max(other.disk_bytes),
-            tables: self.tables.max(other.tables),
-            other_files: self.other_files.max(other.other_files),
+            files: self.files.max(other.files),
         }
     }
 }
@@ -212,16 +207,11 @@ async fn a_year_stays_within_the_memory_budget_and_the_disk_levels_off() {
         return println!("too few retention periods to see whether the usage levels off");
     }
     let (first, second) = history.split_at(history.len() / 2);
-    // A running compaction has both its old and its new tables, so a count must last for two days.
-    let tables = second.windows(2).map(|days| days[0].tables.min(days[1].tables)).max().unwrap_or(0);
     let [first, second] = [first, second].map(|half| half.iter().copied().fold(Usage::default(), Usage::max));
     let growth = format!("{first:?} in the first half became {second:?}");
     assert!(second.memory_bytes <= first.memory_bytes * 5 / 4, "{growth}");
     assert!(second.disk_bytes <= first.disk_bytes + 2 * SEGMENT_BYTES, "{growth}");
-    assert!(second.other_files <= first.other_files * 3 / 2, "{growth}");
-    // A compaction gives each retained shard a table of its own. That is rare, so the first half may have none.
-    let shards = u64::from(life.peak_shards + life.peak_shards.div_ceil(4)) * (life.retention_days + 1);
-    assert!(tables <= first.tables.max(shards) * 3 / 2, "{growth}");
+    assert!(second.files <= first.files * 3 / 2, "{growth}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
