@@ -91,6 +91,7 @@ def test_a_split_of_an_idle_topic_keeps_the_rows_and_the_counts(cluster, mirror)
     mirror.write(dict.fromkeys(range(100, 120), "later"))
     mirror.flush()
     assert counts() == (100, 20)
+    assert not mirror.describe()["health"]["partial_counts"]
     mirror.sql("ALTER TABLE orders DROP CONSTRAINT picky")
     mirror.deliver("retry", "--strict")
     mirror.assert_equal()
@@ -197,7 +198,7 @@ def test_a_retry_after_a_reload_does_not_bring_back_a_deleted_key(cluster, mirro
             cluster.run("stream", "split", mirror.topic, shard)
     mirror.write({5: None} | dict.fromkeys(range(100, 200), "later"))
     eventually(lambda: all(record["partition_key"] != "5" for record in cluster.records(mirror.topic)))
-    assert mirror.describe()["health"]["partial_counts"] == is_split
+    assert f"deliver retry {mirror.name}" in cluster.attempt("status").stdout
     mirror.sql("TRUNCATE orders, thalweg_positions_orders")
     mirror.problem("missing records")
     assert "missing records" in mirror.deliver("flush")

@@ -88,12 +88,14 @@ def test_a_successor_retries_the_records_of_all_predecessors_but_not_those_of_a_
     succeed(cluster, "deliver", "delete", "second", "--yes")
     succeed(cluster, "deliver", "create", "third", *options)
     assert cluster.attempt("deliver", "flush", "third", "--strict").returncode == 1
-    assert "may have records from before" in succeed(cluster, "deliver", "flush", "third")
+    assert "has refused ones" in succeed(cluster, "deliver", "flush", "third")
+    assert "deliver retry third" in cluster.attempt("status").stdout
     shop.create(table=f"{shop.name}.other")
     shop.deliver("delete", "--yes")
     shop.sql("ALTER TABLE orders DROP CONSTRAINT small")
     succeed(cluster, "deliver", "retry", "third", "--strict")
     succeed(cluster, "deliver", "flush", "third", "--strict")
+    assert "deliver retry third" not in cluster.attempt("status").stdout
     assert (shop.ids(), shop.refused_ids()) == ([1, 2, 3], [2, 3])
     succeed(cluster, "deliver", "delete", "third", "--yes")
 

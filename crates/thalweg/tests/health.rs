@@ -41,7 +41,8 @@ fn a_delivery_that_sends_all_to_its_error_output_is_nowhere_called_well() {
     dev.ok(&["put", "orders", "{}"]);
     assert!(flush().contains("refused 1 record"));
     dev.ok(&["deliver", "seek", "lake", "--to", "latest", "--yes"]);
-    assert!(flush().contains("may have records from before"), "a move resets the counts");
+    assert!(flush().contains("in its error output"), "a move resets the counts");
+    assert_eq!(dev.run(&["status", "--timeout", "120s"]).status.code(), Some(1));
 }
 
 #[test]

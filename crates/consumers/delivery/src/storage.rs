@@ -12,6 +12,7 @@ use object_store::local::LocalFileSystem;
 use object_store::{Attribute, Attributes, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload};
 use thalweg_egress::{BucketName, Outgoing, PlaceError, S3Access, bucket, folder};
 use thalweg_sink::compute;
+use thalweg_types::UnixMillis;
 
 /// How long storage may be silent.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -62,6 +63,11 @@ pub trait Storage: fmt::Debug + Send + Sync {
 
     /// The names of all objects below a folder, in any order.
     fn names(&self, folder: &str) -> BoxStream<'_, Result<String, PlaceError>>;
+
+    /// The same names, each with the time when its object was written. The time is 0 if the storage does not keep it.
+    fn dated_names(&self, folder: &str) -> BoxStream<'_, Result<(UnixMillis, String), PlaceError>> {
+        self.names(folder).map_ok(|name| (UnixMillis(0), name)).boxed()
+    }
 
     /// The content of an object; `None` if there is none of this name.
     async fn get(&self, name: &str) -> Result<Option<Bytes>, PlaceError>;
@@ -128,10 +134,15 @@ impl Storage for Store {
     }
 
     fn names(&self, folder: &str) -> BoxStream<'_, Result<String, PlaceError>> {
+        self.dated_names(folder).map_ok(|(_, name)| name).boxed()
+    }
+
+    fn dated_names(&self, folder: &str) -> BoxStream<'_, Result<(UnixMillis, String), PlaceError>> {
         let listed = self.objects.list(Some(&bucket::as_typed(folder)));
         let next = |mut listed: BoxStream<'static, object_store::Result<object_store::ObjectMeta>>| async move {
-            let object = bucket::in_time(Some(PATIENCE), listed.try_next()).await?;
-            Ok(object.map(|object| (object.location.to_string(), listed)))
+            let Some(object) = bucket::in_time(Some(PATIENCE), listed.try_next()).await? else { return Ok(None) };
+            let written_at = UnixMillis(object.last_modified.timestamp_millis().try_into().unwrap_or(0));
+            Ok(Some(((written_at, object.location.to_string()), listed)))
         };
         futures::stream::try_unfold(listed, next).boxed()
     }

@@ -301,11 +301,9 @@ impl Delivering {
     async fn round(&self, memory: &mut Memory, outcome: &mut Outcome) -> Result<Duration, CommitError> {
         let (stream, job) = self.member.image();
         let Some(job) = job else { return Ok(PAUSES.longest) };
-        let definition = serde_json::from_str(&job.definition)
-            .map_err(|error| TargetError::Unreadable(error.to_string()))
-            .map(|definition: Definition| definition.for_plan(self.parts.catalog.borrow().feature_level()))?;
         let name = self.member.job_name();
-        let round = Round { parsed: definition.parse(&name)?, stream, job, name };
+        let parsed = Parsed::of_job(&job, &name, self.parts.catalog.borrow().feature_level())?;
+        let round = Round { parsed, stream, job, name };
         self.connections.begin_round();
         // A node that has not written yet needs the previous settings too. A write reports the error.
         let _ = Meaning::of_both(&round.parsed, &self.connections, &self.parts.outside);

@@ -52,6 +52,8 @@ pub(crate) struct Observation {
     pub(crate) millis_to_loss: Option<u64>,
     pub(crate) counts: ReaderCounts,
     pub(crate) has_partial_counts: bool,
+    /// Whether its error output has recently refused records, although its counts show none.
+    pub(crate) has_uncounted_refusals: bool,
     /// Why its last attempt has failed.
     pub(crate) problem: Option<String>,
     /// Why the commits of a Kafka group are refused. Unlike `problem`, it never quotes a record.
@@ -123,7 +125,7 @@ pub(crate) fn assess(seen: Observation, now: UnixMillis) -> ReaderHealth {
         last_success_ms: done.last.max(retried.last).0,
         last_error_ms: error.as_ref().map_or(0, |error| error.at().0),
         last_error: error.map(|error| visible(error.text()).to_string()).unwrap_or_default(),
-        partial_counts: seen.has_partial_counts || seen.unknown.is_some(),
+        partial_counts: seen.has_partial_counts || seen.has_uncounted_refusals || seen.unknown.is_some(),
         read_streams: seen.read_streams,
         oldest_needed_ms: seen.oldest_needed.0,
         records_skipped: seen.records_skipped,
@@ -141,7 +143,13 @@ impl Observation {
         self
     }
 
-    fn should_work(&self) -> bool {
+    /// Whether the counts show current refusals that no retry has resolved.
+    pub(crate) fn has_counted_refusals(&self, now: UnixMillis) -> bool {
+        let ReaderCounts { refused, retried, .. } = self.counts;
+        self.is_current(refused, now) && (retried.last < refused.last || retried.records < refused.records)
+    }
+
+    pub(crate) fn should_work(&self) -> bool {
         !self.is_paused && !self.is_held
     }
 
@@ -243,13 +251,18 @@ fn no_workers(seen: &Observation, _: UnixMillis) -> Option<String> {
 
 fn refusing(seen: &Observation, now: UnixMillis) -> Option<String> {
     let ReaderCounts { done, refused, retried, .. } = seen.counts;
-    let is_mended = retried.last >= refused.last && retried.records >= refused.records;
     let all = counted(done.records.saturating_add(refused.records), "record");
     let remedy = format!("fix the cause, then run `thalweg deliver retry {}`", seen.name);
+    if seen.has_uncounted_refusals {
+        return Some(format!(
+            "its error output has records, possibly from before a seek, a restore or a rename: {remedy}, or delete the \
+             objects if you no longer need them"
+        ));
+    }
     let resolved =
         if retried.records > 0 { format!(", and retries resolved {}", retried.records) } else { String::new() };
     let reason = format!("{} of {all} went to the error output{resolved}: {remedy}", refused.records);
-    (seen.is_current(refused, now) && !is_mended).then_some(reason)
+    seen.has_counted_refusals(now).then_some(reason)
 }
 
 fn mapping_problems(seen: &Observation, _: UnixMillis) -> Option<String> {

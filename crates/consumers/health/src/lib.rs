@@ -8,11 +8,13 @@
 //! Holds: only [`assess`] decides a state, and a reader that was not measured in all its shards is never called active.
 //!
 //! Read in this order: [`assess`], [`measure`], [`observe`], [`kcl`], [`refused_commits`], [`schedules`], [`service`], [`monitor`].
+//! [`error_outputs`] makes up for the lost counts of deliveries.
 //! [`cameras`] watches the sources of video streams, and [`encryption_notices`] finds data that only seems encrypted.
 
 mod assess;
 mod cameras;
 mod encryption_notices;
+mod error_outputs;
 mod kcl;
 mod measure;
 mod monitor;
@@ -24,6 +26,7 @@ mod service;
 mod unmapped;
 
 pub use cameras::{Camera, CameraMonitor};
+pub use error_outputs::{ErrorOutputs, LastRefusal};
 pub use monitor::HealthMonitor;
 pub use observe::{kind_of, name_of};
 pub use parts::{Health, JobSettings, LedShards};

@@ -44,6 +44,7 @@ impl HealthMonitor {
 
 async fn reported(health: &Health) -> Vec<Observation> {
     let catalog = health.node.catalog.borrow().clone();
+    health.error_outputs.prune(&catalog);
     let reports = |stream: &&Arc<Stream>| {
         stream.serves() && stream.shard_for(HashKey::MIN).is_some_and(|shard| health.shards.leads(stream.id, shard.id))
     };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, Shared, join};
+use futures::future::{BoxFuture, Shared, join, join_all};
 use thalweg_catalog::{Catalog, ConsumerGroup, FeatureLevel, Job, JobKind, Stream};
 use thalweg_client::dead_letters::PUT_BACK_GROUP;
 use thalweg_client::readers::KAFKA_COMMIT_INTERVAL_MS_MAX;
@@ -97,10 +97,11 @@ impl Health {
             }
         };
         let mut all = Vec::with_capacity(groups.len());
-        for (group, facts) in groups.into_iter().zip(measured.facts) {
+        for (group, facts) in groups.iter().copied().zip(measured.facts) {
             let settings = group.job.as_deref().map(self.settings_of).unwrap_or_default();
             let mut seen = of_group(stream, group, facts, self.node.clock.now());
             seen.gathers_ms = group.queue().map_or(settings.gathers_ms, |queue| queue.delay_ms);
+            seen.has_partial_counts |= settings.has_predecessor;
             if group.is_kafka {
                 seen = of_kafka(seen, kafka_members.get(&group.name).copied(), self.node.clock.now());
             }
@@ -115,9 +116,20 @@ impl Health {
             {
                 seen.dead_letters_command = Some(format!("thalweg dead-letters ls {letters}"));
             }
-            all.push(seen);
+            all.push(self.with_uncounted_refusals(stream, group, seen));
         }
-        all
+        join_all(all).await
+    }
+
+    /// Consults the error output of a delivery whose counts show no refusal, but may have lost one.
+    async fn with_uncounted_refusals(&self, stream: &Stream, group: &ConsumerGroup, seen: Observation) -> Observation {
+        let now = self.node.clock.now();
+        let has_uncounted_refusals = seen.kind == ReaderKind::Delivery
+            && seen.should_work()
+            && !seen.has_counted_refusals(now)
+            && (seen.has_partial_counts || has_lost_shard(stream, group))
+            && self.error_outputs.has_recent(stream, group, seen.counts.retried, now).await;
+        Observation { has_uncounted_refusals, ..seen }
     }
 
     /// Whether some of the letters that a trigger has written have neither expired nor been put back.
@@ -156,12 +168,9 @@ pub fn name_of(group: &ConsumerGroup) -> &str {
     group.job_name().unwrap_or(&group.name)
 }
 
-/// Whether counts may have been removed with a closed shard. Deliveries and triggers keep theirs, unless compaction removes
-/// the shard before they have read them.
-fn has_removed_counts(stream: &Stream, group: &ConsumerGroup) -> bool {
-    let keeps_counts = matches!(kind_of(group), ReaderKind::Delivery | ReaderKind::Trigger);
-    (stream.settings.kafka.is_compacted() || !keeps_counts)
-        && stream.shards.iter().any(|shard| shard.created_at > group.created_at && stream.has_lost_parent(shard))
+/// Whether a closed shard has been removed that may have had counts of the group.
+fn has_lost_shard(stream: &Stream, group: &ConsumerGroup) -> bool {
+    stream.shards.iter().any(|shard| shard.created_at > group.created_at && stream.has_lost_parent(shard))
 }
 
 /// Whether the nodes may not have joined a job yet. Its records can be old, so their age does not show that.
@@ -172,6 +181,7 @@ fn is_starting(group: &ConsumerGroup, now: UnixMillis) -> bool {
 pub(crate) fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFacts, now: UnixMillis) -> Observation {
     let age = |arrived_ms: u64| (arrived_ms > 0).then(|| now.0.saturating_sub(arrived_ms));
     let waiting = facts.waiting.unwrap_or_default();
+    let keeps_closed_counts = matches!(kind_of(group), ReaderKind::Delivery | ReaderKind::Trigger);
     let mut seen = Observation {
         kind: kind_of(group),
         name: name_of(group).to_owned(),
@@ -186,15 +196,13 @@ pub(crate) fn of_group(stream: &Stream, group: &ConsumerGroup, facts: ReaderFact
             .and_then(|age| Some(group.loses_records_after_ms(stream)?.saturating_sub(age))),
         reads_uncompacted_tail: stream.settings.kafka.is_compacted() && !group.is_kafka,
         counts: reader_counts(facts.counts.as_ref()),
-        has_partial_counts: group.has_partial_counts() || has_removed_counts(stream, group),
+        has_partial_counts: group.has_partial_counts() || (!keeps_closed_counts && has_lost_shard(stream, group)),
         lacks_workers: facts.workers == Some(0) && !is_starting(group, now),
         oldest_unacked_ms: facts.oldest_unacked_ms,
         ..Observation::default()
     };
     if let Some(job) = &group.job {
         seen.unmapped = UnmappedFields::of(job, seen.counts.done.last, now);
-        // A delivery with an inherited writer skips records without knowing which of them its predecessor has refused.
-        seen.has_partial_counts |= job.settings()["writer"].as_str().is_some_and(|writer| !writer.is_empty());
         seen.unused_rules = unused_rules(job);
         seen.records_skipped = job.findings.skipped_records;
         seen.table_warnings.clone_from(&job.findings.warnings);

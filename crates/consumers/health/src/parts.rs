@@ -11,6 +11,8 @@ use thalweg_proto::v1::ReaderFacts;
 use thalweg_quotas::Meters;
 use thalweg_types::{NodeId, SequenceNumber, ShardId, StreamId, StreamName};
 
+use crate::ErrorOutputs;
+
 /// The shards that this node leads.
 pub trait LedShards: Send + Sync + 'static {
     /// Whether this node leads the shard.
@@ -38,6 +40,8 @@ pub struct JobSettings {
     pub gathers_ms: u64,
     /// The stream for the records that it gives up.
     pub dead_letters: Option<StreamName>,
+    /// Whether it skips the records of a predecessor, without knowing which of them were refused.
+    pub has_predecessor: bool,
 }
 
 /// Measures and assesses readers.
@@ -56,6 +60,8 @@ pub struct Health {
     pub tables: Tables,
     /// Reads the definition of a job.
     pub settings_of: fn(&Job) -> JobSettings,
+    /// Knows of refusals that deliveries no longer count.
+    pub error_outputs: ErrorOutputs,
     /// Knows which quotas throttle reads, if the node enforces quotas.
     pub meters: Option<Arc<Meters>>,
 }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use thalweg_catalog::{ConsumerGroup, Job, JobKind};
-use thalweg_health::{CameraMonitor, Health, JobSettings, LedShards, reader_service};
+use thalweg_delivery::Refusals;
+use thalweg_health::{CameraMonitor, ErrorOutputs, Health, JobSettings, LedShards, reader_service};
 use thalweg_proto::v1::ReaderFacts;
 use thalweg_shard::LeaderCheck;
 use thalweg_types::{SequenceNumber, ShardId, StreamId};
@@ -27,6 +28,7 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         kcl: parts.kcl.clone(),
         tables: parts.node.client.tables(),
         settings_of,
+        error_outputs: error_outputs(parts),
         meters: parts.http.map(|http| http.access.meters().clone()),
     });
     let monitor = parts.monitor.clone();
@@ -39,15 +41,28 @@ pub(super) fn front(parts: &FrontParts<'_>) -> Front {
         .task(monitor.watch(health))
 }
 
+fn error_outputs(parts: &FrontParts<'_>) -> ErrorOutputs {
+    let refusals = Arc::new(Refusals::new(parts.node.catalog.clone(), parts.calling.outside.clone()));
+    ErrorOutputs::new(move |group| {
+        let refusals = refusals.clone();
+        Box::pin(async move { refusals.last(&group).await })
+    })
+}
+
 /// A job whose definition cannot be read reports that as its problem.
 fn settings_of(job: &Job) -> JobSettings {
     let settings = match job.kind {
-        JobKind::Deliver => serde_json::from_str::<thalweg_delivery::Definition>(&job.definition)
-            .ok()
-            .map(|definition| JobSettings { gathers_ms: definition.every_ms, dead_letters: None }),
+        JobKind::Deliver => {
+            serde_json::from_str::<thalweg_delivery::Definition>(&job.definition).ok().map(|definition| JobSettings {
+                gathers_ms: definition.every_ms,
+                dead_letters: None,
+                has_predecessor: !definition.writer.is_empty(),
+            })
+        }
         JobKind::Trigger => thalweg_triggers::settings_of(job).map(|settings| JobSettings {
             gathers_ms: settings.window_ms,
             dead_letters: settings.dead_letters.parse().ok(),
+            has_predecessor: false,
         }),
         JobKind::Queue => None,
     };

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
+use thalweg_catalog::{FeatureLevel, Job};
 use thalweg_formats::{Column, FolderRules, ParquetWriter, Prefix, PrefixKind, Selector, TimeUnit};
 
 use super::{Definition, DefinitionError, Destination, RequestOptions};
+use crate::error::TargetError;
 use crate::layout::Layout;
 
 /// What a delivery does, in types that cannot be malformed.
@@ -34,6 +36,15 @@ pub(crate) struct Names {
     /// Whether names lack the delivery and the time.
     pub(crate) is_short: bool,
     pub(crate) request: RequestOptions,
+}
+
+impl Parsed {
+    /// The settings with which the delivery `name` begins a plan at this feature level.
+    pub(crate) fn of_job(job: &Job, name: &str, level: FeatureLevel) -> Result<Parsed, TargetError> {
+        let stored: Definition =
+            serde_json::from_str(&job.definition).map_err(|error| TargetError::Unreadable(error.to_string()))?;
+        Ok(stored.for_plan(level).parse(name)?)
+    }
 }
 
 impl Definition {

@@ -11,6 +11,8 @@ use futures::TryStreamExt;
 use thalweg_formats::FailedRecord;
 use thalweg_proto::v1::{ListRefusedRecordsResponse, RefusedRecord};
 use thalweg_sink::compute;
+use thalweg_types::UnixMillis;
+use tokio::sync::Mutex;
 
 use super::{BYTES_MAX, Owners, Source, folders};
 use crate::error::TargetError;
@@ -73,11 +75,42 @@ pub(crate) async fn newest_names(
     prefix: &str,
     owners: &Owners<'_>,
 ) -> Result<Vec<String>, TargetError> {
+    let newest = newest_by(errors, prefix, |name, _| time_in(name, owners.named_in(name)?)).await?;
+    Ok(newest.into_iter().map(|(_, name)| name).collect())
+}
+
+/// When the newest of the owners' objects was written. It holds `turn` while an object is in memory.
+pub(crate) async fn last_written(
+    errors: &dyn Storage,
+    prefix: &str,
+    owners: &Owners<'_>,
+    turn: &Mutex<()>,
+) -> Result<Option<UnixMillis>, TargetError> {
+    for (written_at, name) in newest_by(errors, prefix, |name, at| owners.named_in(name).map(|_| at)).await? {
+        if owners.is_own(&name) {
+            return Ok(Some(written_at));
+        }
+        let _turn = turn.lock().await;
+        let Some(lines) = errors.get(&name).await? else { continue };
+        let pass = compute(move || last_records(&lines)?.first()?.pass).await;
+        if !owners.is_foreign(&name, pass) {
+            return Ok(Some(written_at));
+        }
+    }
+    Ok(None)
+}
+
+/// The objects for whose name and time of writing `time_of` returns the latest times, in descending order.
+async fn newest_by<T: Ord>(
+    errors: &dyn Storage,
+    prefix: &str,
+    time_of: impl Fn(&str, UnixMillis) -> Option<T>,
+) -> Result<Vec<(T, String)>, TargetError> {
     let mut newest = BTreeSet::new();
     for folder in folders(prefix) {
-        let mut names = errors.names(&folder);
-        while let Some(name) = names.try_next().await? {
-            if let Some(time) = owners.named_in(&name).and_then(|delivery| time_in(&name, delivery)) {
+        let mut names = errors.dated_names(&folder);
+        while let Some((written_at, name)) = names.try_next().await? {
+            if let Some(time) = time_of(&name, written_at) {
                 newest.insert((time, name));
             }
             if newest.len() > OBJECTS_MAX + 1 {
@@ -85,7 +118,7 @@ pub(crate) async fn newest_names(
             }
         }
     }
-    Ok(newest.into_iter().rev().map(|(_, name)| name).collect())
+    Ok(newest.into_iter().rev().collect())
 }
 
 /// What follows the delivery and its version in the name of one of its error objects. It sorts by time.

@@ -9,13 +9,14 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use futures::TryStreamExt;
-use thalweg_types::UnixMillis;
+use thalweg_catalog::{Catalog, ConsumerGroup, JobKind};
 
 use crate::error::TargetError;
 use crate::naming::is_error_of;
 use crate::predecessor::first_user;
-use crate::storage::{Object, Storage};
+use crate::storage::Object;
 use crate::table::retry::retried_folder;
+use crate::target::Target;
 
 /// The deliveries whose error objects one delivery reads.
 pub(crate) struct Owners<'a> {
@@ -40,20 +41,26 @@ impl<'a> Owners<'a> {
         Owners { delivery, predecessors: BTreeSet::new(), passes: 0..0 }
     }
 
-    /// Adds the deliveries that have used the inherited `writer` before `created_at`, unless their names are in use.
-    pub(crate) async fn with_predecessors(
-        mut self,
-        errors: &dyn Storage,
+    /// The group's delivery, and those that have used its inherited `writer` before, unless their names are in use.
+    pub(crate) async fn of(
+        group: &'a ConsumerGroup,
         writer: &str,
-        created_at: UnixMillis,
-        is_in_use: impl Fn(&str) -> bool,
+        target: &Target,
+        catalog: &Catalog,
     ) -> Result<Owners<'a>, TargetError> {
-        let Some((first, since_ms)) = first_user(writer) else { return Ok(self) };
+        let delivery = group.job_name().unwrap_or_default();
+        let (Some((first, since_ms)), Some(errors)) = (first_user(writer), &target.errors) else {
+            return Ok(Owners::only(delivery));
+        };
         let markers: Vec<String> = errors.names(&names_folder(writer)).try_collect().await?;
         let names = markers.iter().filter_map(|marker| marker.rsplit('/').next()).chain([first]);
-        self.predecessors = names.filter(|name| !is_in_use(name)).map(str::to_owned).collect();
-        self.passes = since_ms..created_at.0;
-        Ok(self)
+        let unused = names.filter(|name| catalog.find_job(JobKind::Deliver, name).is_none());
+        Ok(Owners { delivery, predecessors: unused.map(str::to_owned).collect(), passes: since_ms..group.created_at.0 })
+    }
+
+    /// Whether an error object has the name of the delivery itself.
+    pub(super) fn is_own(&self, object: &str) -> bool {
+        is_error_of(self.delivery, object)
     }
 
     /// The one of these deliveries whose name an error object has.
@@ -63,6 +70,6 @@ impl<'a> Owners<'a> {
 
     /// Whether such an object, whose entries have this pass, is from an unrelated delivery with a predecessor's name.
     pub(super) fn is_foreign(&self, object: &str, pass: Option<u64>) -> bool {
-        !is_error_of(self.delivery, object) && pass.is_none_or(|pass| !self.passes.contains(&pass))
+        !self.is_own(object) && pass.is_none_or(|pass| !self.passes.contains(&pass))
     }
 }

@@ -1,7 +1,6 @@
 //! Shows the error output of a delivery to a caller that may read its stream, and delivers it again.
 
 use rand::Rng;
-use thalweg_catalog::JobKind;
 use thalweg_jobs::FoundJob;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::permit::{CallerPermit, Shown};
@@ -10,7 +9,7 @@ use thalweg_types::{ReaderCounts, Tally};
 
 use super::{DeliveryApi, stored};
 use crate::columns::ColumnStore;
-use crate::definition::{Definition, Parsed};
+use crate::definition::Parsed;
 use crate::error::TargetError;
 use crate::function::Transformer;
 use crate::retry::owners::Owners;
@@ -28,11 +27,8 @@ impl DeliveryApi {
     /// The settings of a delivery, and its destination.
     pub(super) fn open(&self, found: &FoundJob) -> Result<(Parsed, Target), WireError> {
         self.jobs.must_not_be_held()?;
-        let definition: Definition = serde_json::from_str(&found.job.definition)
-            .map_err(|error| WireError::new(Reason::Internal, error.to_string()))?;
         let catalog = self.catalog.borrow().clone();
-        let name = found.group.job_name().unwrap_or_default();
-        let parsed = definition.for_plan(catalog.feature_level()).parse(name).map_err(TargetError::from)?;
+        let parsed = Parsed::of_job(&found.job, found.name(), catalog.feature_level())?;
         let target = Target::of(&parsed, &*catalog, &self.outside, None)?
             .with_columns_of(ColumnStore { catalog: self.catalog.clone(), change: self.change.clone() })
             .for_attempt(Attempt::new(&found.group, &parsed.definition, self.clock.now(), self.random.lock().random()));
@@ -40,10 +36,8 @@ impl DeliveryApi {
     }
 
     async fn owners<'f>(&self, found: &'f FoundJob, target: &Target) -> Result<Owners<'f>, TargetError> {
-        let own = Owners::only(found.name());
-        let Some(errors) = target.errors.as_deref() else { return Ok(own) };
-        let is_in_use = |name: &str| self.catalog.borrow().find_job(JobKind::Deliver, name).is_some();
-        own.with_predecessors(errors, &stored(&found.job).writer, found.group.created_at, is_in_use).await
+        let catalog = self.catalog.borrow().clone();
+        Owners::of(&found.group, &stored(&found.job).writer, target, &catalog).await
     }
 
     pub(super) async fn refused(
@@ -93,11 +87,10 @@ impl DeliveryApi {
         // A call that fails may have written some objects too.
         let noted = self.note_receipts(name, &parsed, &target).await;
         let retried = retried?;
-        // Health compares this count with that of the refused records, so both must cover the same records.
-        let counted = Tally::new(retried.resolved().saturating_sub(retried.uncounted), self.clock.now());
+        let counted = Tally::new(retried.resolved(), self.clock.now());
         self.jobs.add_counts(&found, &ReaderCounts { retried: counted, ..ReaderCounts::default() }).await;
         noted?;
-        let Retried { records, refused, skipped_records, skipped_objects, superseded, waiting, next, .. } = retried;
+        let Retried { records, refused, skipped_records, skipped_objects, superseded, waiting, next } = retried;
         Ok(RetryDeliveryResponse {
             records,
             refused,

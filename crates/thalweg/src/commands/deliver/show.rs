@@ -180,9 +180,9 @@ fn flush_summary(name: &str, health: Option<&ReaderHealth>, has_empty_errors: bo
         (0, 0) if is(ReaderState::Failing) => format!(
             "`{name}` has no pending records, but is failing: `thalweg deliver describe {name}` shows the reason"
         ),
-        // Retries of uncounted records can outnumber the new refusals.
         (0, 0) if is(ReaderState::Refusing) => format!(
-            "`{name}` has refused records since its last retry: `thalweg deliver describe {name}` shows the reason"
+            "`{name}` has processed all pending records, but has refused ones in its error output: see `thalweg \
+             deliver describe {name}`"
         ),
         (0, 0) if health.partial_counts && !has_empty_errors => format!(
             "`{name}` has processed all pending records. Its error output may have records from before a seek, a \
