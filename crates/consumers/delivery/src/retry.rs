@@ -68,7 +68,6 @@ impl Retried {
 
 /// One call of a retry.
 pub(crate) struct Retry<'a> {
-    pub(crate) delivery: &'a str,
     pub(crate) owners: Owners<'a>,
     pub(crate) version: u64,
     pub(crate) parsed: &'a Parsed,
@@ -96,17 +95,15 @@ impl Retry<'_> {
             retried.next = Some(name.clone()).filter(|_| !names.is_empty());
             let Some(lines) = errors.get(&name).await? else { continue };
             bytes += lines.len();
-            let Some(object) = self.read(name, lines).await? else { break };
-            if let Some(source) = self.only
-                && !source.has_produced(&object.records).await?
-            {
-                retried.skipped_objects += 1;
-                break;
-            }
-            if object.must_wait {
-                retried.waiting += object.records.len() as u64;
-            } else {
-                self.deliver(&**errors, object, &mut retried).await?;
+            match self.read(name, lines).await? {
+                None => {}
+                Some(object) if !self.is_permitted(&object).await? => {
+                    // The check reads the stream, so several of them could outlast the call.
+                    retried.skipped_objects += 1;
+                    break;
+                }
+                Some(object) if object.must_wait => retried.waiting += object.records.len() as u64,
+                Some(object) => self.deliver(&**errors, object, &mut retried).await?,
             }
             // A function may take as long as the caller waits.
             if bytes >= BYTES_MAX || self.function.is_some() {
@@ -140,6 +137,13 @@ impl Retry<'_> {
             doubtful.retain(|entry| fates[entry.index] == Fate::Write);
         }
         Ok(Some(compute(move || error_object(name, lines, all, &fates, doubtful)).await))
+    }
+
+    async fn is_permitted(&self, object: &ErrorObject) -> Result<bool, TargetError> {
+        match self.only {
+            Some(source) => source.has_produced(&object.records).await,
+            None => Ok(true),
+        }
     }
 
     fn twins(&self) -> Option<Twins<'_>> {
@@ -178,7 +182,7 @@ impl Retry<'_> {
         let (records, mut contents) = compute(move || (contents.unpack_retried(records, causes), contents)).await;
         let contents = match self.function {
             Some(function) => {
-                let kept = KeptVerdicts::of(self.target, self.delivery, number);
+                let kept = KeptVerdicts::of(self.target, self.owners.delivery, number);
                 let loan = contents.loan();
                 loan.during(self.mark_staged(&name, &lines, number)).await??;
                 let verdicts = loan.during(first_verdicts(function, &records, &kept)).await??;
@@ -206,7 +210,8 @@ impl Retry<'_> {
             Some(table) => table.retry(number, pass, contents).await?,
             None => {
                 let names = self.parsed.names.clone();
-                let naming = Naming { names, delivery: self.delivery.to_owned(), version: self.version, number, time };
+                let naming =
+                    Naming { names, delivery: self.owners.delivery.to_owned(), version: self.version, number, time };
                 (self.target.send_again(Arc::new(naming), contents).await?, 0)
             }
         };

@@ -34,9 +34,16 @@ pub(crate) async fn newest(
 ) -> Result<ListRefusedRecordsResponse, TargetError> {
     let mut listed = ListRefusedRecordsResponse::default();
     let mut bytes = 0;
+    let mut foreign = None;
     for (count, name) in newest_names(errors, prefix, owners).await?.into_iter().enumerate() {
         if count == OBJECTS_MAX || bytes >= BYTES_MAX || listed.records.len() + RECORDS_OF_AN_OBJECT_MAX > RECORDS_MAX {
-            listed.has_more = true;
+            match foreign.filter(|_| listed.records.is_empty()) {
+                Some(example) => listed.problems.push(format!(
+                    "the older objects were not checked, because newer ones such as `{example}` belong to an unrelated \
+                     delivery that had a predecessor's name: move those out of the error output"
+                )),
+                None => listed.has_more = true,
+            }
             break;
         }
         let Some(lines) = errors.get(&name).await? else { continue };
@@ -48,6 +55,7 @@ pub(crate) async fn newest(
             continue;
         };
         if owners.is_foreign(&name, failed.first().and_then(|last| last.pass)) {
+            foreign = Some(name);
             continue;
         }
         let records: Vec<_> = failed.iter().cloned().map(record).collect();

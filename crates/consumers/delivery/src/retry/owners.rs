@@ -20,7 +20,7 @@ use crate::target::Target;
 
 /// The deliveries whose error objects one delivery reads.
 pub(crate) struct Owners<'a> {
-    delivery: &'a str,
+    pub(super) delivery: &'a str,
     predecessors: BTreeSet<String>,
     /// The passes that can be those of a predecessor, because a pass is the time at which it began.
     passes: Range<u64>,

@@ -50,7 +50,6 @@ impl Lake {
 
     fn retry_with<'a>(&'a self, parsed: &'a Parsed) -> Retry<'a> {
         Retry {
-            delivery: "archive",
             owners: Owners::only("archive"),
             version: 1,
             parsed,

@@ -28,7 +28,7 @@ impl Retry<'_> {
 
     /// Deletes the verdicts with this number, and then their marker.
     pub(super) async fn delete_staged(&self, verdicts: u64) {
-        KeptVerdicts::of(self.target, self.delivery, verdicts).delete().await;
+        KeptVerdicts::of(self.target, self.owners.delivery, verdicts).delete().await;
         if let Some(storage) = KeptVerdicts::storage(self.target)
             && let Err(error) = storage.delete(&self.marker_name()).await
         {
@@ -49,6 +49,6 @@ impl Retry<'_> {
     }
 
     fn marker_name(&self) -> String {
-        format!("_thalweg/{}.retry", self.delivery)
+        format!("_thalweg/{}.retry", self.owners.delivery)
     }
 }

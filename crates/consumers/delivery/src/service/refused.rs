@@ -70,7 +70,6 @@ impl DeliveryApi {
         // The creator of the delivery gets the records, whichever key asks for the retry.
         let is_of_team = found.may_be_of_limited_key(&self.catalog.borrow());
         let retry = Retry {
-            delivery: name,
             owners: self.owners(&found, &target).await?,
             version: found.job.version,
             parsed: &parsed,
