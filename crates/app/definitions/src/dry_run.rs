@@ -29,7 +29,8 @@ impl Plan {
         let stream = step.source()?.parse().ok()?;
         let changes_topic =
             self.pending(Kind::Stream, step.source()?).is_some_and(|topic| topic.sends("kafka_settings"));
-        let why = match start_refusal(cluster, step, &stream).await.filter(|_| !changes_topic) {
+        let of_start = if changes_topic { None } else { start_refusal(cluster, step, &stream).await };
+        let why = match of_start {
             Some(why) => why,
             None => self.delivery_refusal(cluster, step, &stream).await?,
         };
@@ -61,6 +62,7 @@ impl Plan {
                 "delivery `{}` can be fully checked only after `{}` is deleted",
                 step.name, deletion.name
             ));
+            replacement::warn_of_refused(cluster, deletion, step).await;
             // Without its predecessor, the preview still checks the table and the records.
             let alone = delivery::preview_continuing(cluster, step, stream, "").await;
             delivery::warn(

@@ -2,6 +2,8 @@
 //!
 //! Holds: the old delivery is deleted only after the table has confirmed the new one's `continue_from`.
 
+use std::time::Duration;
+
 use thalweg_client::CallError;
 use thalweg_client::deliveries::DeliveryPreview;
 use thalweg_delivery::{META_PREDECESSOR, PREDECESSOR_IN_USE};
@@ -13,6 +15,8 @@ use crate::{Action, ApplyError, Cluster, Kind, Step, dry_run};
 
 pub(crate) const UNREADABLE: &str = "`continue_from` needs the positions in the table, which cannot be read: check the \
                                      destination and its connection";
+
+const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn is_successor(step: &Step) -> bool {
     (step.kind, step.action) == (Kind::Delivery, Action::Create) && !step.after["continue_from"].is_null()
@@ -40,6 +44,18 @@ pub(crate) fn order(steps: &mut [Step]) {
             });
             steps[successor..=later].rotate_right(1);
         }
+    }
+}
+
+/// Warns if the delivery that makes way has refused records, which its successor skips.
+pub(crate) async fn warn_of_refused(cluster: &Cluster, deletion: &Step, successor: &Step) {
+    let client = cluster.client.with_request_timeout(LISTING_TIMEOUT.min(cluster.client.request_timeout()));
+    if client.deliveries().refused(&deletion.name).await.is_ok_and(|refused| !refused.records.is_empty()) {
+        (cluster.warn)(&format!(
+            "delivery `{}` skips the records that `{old}` refused: `thalweg deliver retry {old}` writes them",
+            successor.name,
+            old = deletion.name
+        ));
     }
 }
 
