@@ -73,6 +73,12 @@ impl TableHistory {
         self.settled(group.generation).pass.max(group.created_at.0)
     }
 
+    /// The delivery's counts omit the passes before this one. A seek resets the counts, but a change of the table does not.
+    pub(crate) fn first_counted_pass(self, group: &ConsumerGroup) -> u64 {
+        let pass = self.pass(group);
+        if self.destination() == pass { group.created_at.0 } else { pass }
+    }
+
     /// Identifies the table in cursors; 0 for the delivery's first one.
     pub(crate) fn destination(self) -> u64 {
         self.since.map_or(0, |since| since.0)

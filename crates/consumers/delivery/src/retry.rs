@@ -55,6 +55,8 @@ pub(crate) struct Retried {
     /// For a table: the records that were removed unwritten, and those that were left alone for their [`Fate`].
     pub(crate) superseded: u64,
     pub(crate) waiting: u64,
+    /// Those of the resolved records that the delivery's count of refused records does not include.
+    pub(crate) uncounted: u64,
     /// The object after which the next call goes on; `None` if there are no more.
     pub(crate) next: Option<String>,
 }
@@ -103,7 +105,14 @@ impl Retry<'_> {
                     break;
                 }
                 Some(object) if object.must_wait => retried.waiting += object.records.len() as u64,
-                Some(object) => self.deliver(&**errors, object, &mut retried).await?,
+                Some(object) => {
+                    let is_uncounted = self.is_uncounted(&object);
+                    let before = retried.resolved();
+                    self.deliver(&**errors, object, &mut retried).await?;
+                    if is_uncounted {
+                        retried.uncounted += retried.resolved().saturating_sub(before);
+                    }
+                }
             }
             // A function may take as long as the caller waits.
             if bytes >= BYTES_MAX || self.function.is_some() {
@@ -137,6 +146,10 @@ impl Retry<'_> {
             doubtful.retain(|entry| fates[entry.index] == Fate::Write);
         }
         Ok(Some(compute(move || error_object(name, lines, all, &fates, doubtful)).await))
+    }
+
+    fn is_uncounted(&self, object: &ErrorObject) -> bool {
+        self.standing.as_ref().zip(object.pass).is_some_and(|((standing, _), pass)| pass < standing.first_counted_pass)
     }
 
     async fn is_permitted(&self, object: &ErrorObject) -> Result<bool, TargetError> {

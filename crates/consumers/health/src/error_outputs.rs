@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 /// How long callers wait for a search after it has begun.
 const WAIT: Duration = Duration::from_secs(2);
-/// When a search is repeated that has failed, or has found objects that someone may have deleted since.
+/// When a failed search is repeated.
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
 
 /// When the newest object of an error output was written, or why that is unknown.
@@ -31,7 +31,7 @@ pub struct ErrorOutputs {
     searches: Mutex<BTreeMap<(StreamName, String), Arc<Search>>>,
 }
 
-/// Changes whenever a delivery loses counts or gets another error output, and whenever a retry resolves records.
+/// Changes whenever a delivery loses counts or gets another error output, and whenever a retry is counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Revision {
     generation: u64,
@@ -56,8 +56,12 @@ impl Search {
     }
 
     fn is_due_again(&self, now: UnixMillis) -> bool {
-        let may_change = |result: LastRefusal| result.map_or(true, |last| is_recent(last, now));
-        self.began.elapsed() >= REPEAT_AFTER && self.result.clone().now_or_never().is_some_and(may_change)
+        match self.result.clone().now_or_never() {
+            None => false,
+            // A retry or a user may have deleted the objects since.
+            Some(Ok(last)) => is_recent(last, now),
+            Some(Err(_)) => self.began.elapsed() >= REPEAT_AFTER,
+        }
     }
 
     async fn finds_recent(&self, now: UnixMillis) -> bool {
@@ -153,10 +157,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_refusal_outlasts_a_failed_search_but_not_the_deletion_of_its_object() {
         let outputs = outputs(Duration::ZERO, vec![Ok(Some(NOW)), Err("unreachable".to_owned()), Ok(None)]);
-        for expected in [true, true, false] {
-            assert_eq!([has_recent(&outputs, 1).await, has_recent(&outputs, 1).await], [expected; 2]);
-            sleep(REPEAT_AFTER).await;
+        for _ in 0..3 {
+            assert!(has_recent(&outputs, 1).await);
         }
+        sleep(REPEAT_AFTER).await;
+        assert!(!has_recent(&outputs, 1).await);
     }
 
     #[tokio::test(start_paused = true)]

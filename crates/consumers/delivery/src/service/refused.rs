@@ -86,10 +86,11 @@ impl DeliveryApi {
         // A call that fails may have written some objects too.
         let noted = self.note_receipts(name, &parsed, &target).await;
         let retried = retried?;
-        let counted = Tally::new(retried.resolved(), self.clock.now());
+        // Health compares this count with that of the refused records, so both must cover the same records.
+        let counted = Tally::new(retried.resolved().saturating_sub(retried.uncounted), self.clock.now());
         self.jobs.add_counts(&found, &ReaderCounts { retried: counted, ..ReaderCounts::default() }).await;
         noted?;
-        let Retried { records, refused, skipped_records, skipped_objects, superseded, waiting, next } = retried;
+        let Retried { records, refused, skipped_records, skipped_objects, superseded, waiting, next, .. } = retried;
         Ok(RetryDeliveryResponse {
             records,
             refused,

@@ -99,6 +99,7 @@ impl DeliveryApi {
         }
         Ok(Standing {
             pass,
+            first_counted_pass: history.first_counted_pass(&found.group),
             is_replaying: is_unknown || described.oldest_waiting_ms.is_some_and(|oldest| oldest <= pass + SKEW_MS),
             shards: stream.shards.iter().map(|shard| (shard.id, shard.created_at)).collect(),
             expired_until: retained_since.max(stream.trimmed_until).max(stream.dropped_until.unwrap_or_default()),

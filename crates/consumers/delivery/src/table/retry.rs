@@ -30,6 +30,7 @@ const LOST: &str = "a retry wrote the record, but it is now missing from the tab
 pub(crate) struct Standing {
     pub(crate) table: WriterState,
     pub(crate) pass: u64,
+    pub(crate) first_counted_pass: u64,
     /// Whether records still wait that arrived before the pass began.
     pub(crate) is_replaying: bool,
     /// When the shards of the stream were created. The table knows neither expired ones nor those of a former stream.
