@@ -118,3 +118,16 @@ def test_a_record_that_an_earlier_table_refused_twice_is_retried_once(shop, is_r
     shop.sql("ALTER TABLE other DROP CONSTRAINT small")
     shop.deliver("retry")
     assert (shop.ids("other"), shop.refused()) == ([1, 1, 3], {})
+
+
+def test_a_successor_notices_and_recovers_the_lost_rows_of_an_earlier_retry(shop):
+    allow_all(shop)
+    dump = shop.dump()
+    assert retried_ids(shop) == [1, 2]
+    shop.close()
+    shop.create("--continue-from", shop.name)
+    shop.flush()
+    shop.restore(dump)
+    shop.problem("rows that `retry` wrote")
+    shop.deliver(*MISSING)
+    assert retried_ids(shop) == [1, 2]

@@ -40,9 +40,10 @@ struct Seeking {
 }
 
 impl TableHistory {
-    /// For a delivery that continues from a predecessor, whose newest position has this epoch.
-    pub(crate) fn continuing(epoch: u64) -> TableHistory {
-        TableHistory { epoch, pass: epoch, only_missing: true, ..TableHistory::default() }
+    /// For a delivery that continues from a predecessor, whose newest position has this epoch, and whose retries have
+    /// left so many receipts.
+    pub(crate) fn continuing(epoch: u64, receipts: u64) -> TableHistory {
+        TableHistory { epoch, receipts, pass: epoch, only_missing: true, ..TableHistory::default() }
     }
 
     /// With the epoch and the pass that hold in this generation.

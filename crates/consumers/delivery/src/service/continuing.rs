@@ -71,7 +71,8 @@ impl DeliveryApi {
             sink.attach(&writer.name).await.map_err(unreadable)?;
         }
         let epoch = writer.positions.values().map(|position| position.epoch).max().unwrap_or_default();
-        Ok(Definition { writer: writer.name.clone(), history: TableHistory::continuing(epoch), ..definition })
+        let receipts = sink.state(&writer.name).await.map_err(unreadable)?.receipts;
+        Ok(Definition { writer: writer.name.clone(), history: TableHistory::continuing(epoch, receipts), ..definition })
     }
 
     /// Makes the positions of a delivery count for the copy that has replaced its table.
