@@ -331,3 +331,21 @@ def test_a_shard_id_that_a_legacy_program_gives_out_twice_skips_no_new_record(si
         resume(table)
         deliver_far(table, new)
     assert table.ids() == list(range(35))
+
+
+@only_postgres
+def test_a_restored_delivery_retries_what_it_refused_under_a_later_name(site, table):
+    table.sql("ALTER TABLE orders ADD CONSTRAINT small CHECK (id < 5)")
+    site.back_up("backup")
+    table.close()
+    options = (*table.options(), "--errors", f"file:///{table.name}/", "--continue-from", table.name)
+    succeed(site, "deliver", "create", "renamed", *options)
+    table.put_ids([5])
+    succeed(site, "deliver", "flush", "renamed")
+    site.restore("backup")
+    resume(table)
+    table.flush()
+    assert f"deliver retry {table.name}" in site.attempt("status").stdout
+    table.sql("ALTER TABLE orders DROP CONSTRAINT small")
+    table.deliver("retry", "--strict")
+    assert table.ids() == list(range(6))

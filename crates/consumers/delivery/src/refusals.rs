@@ -40,7 +40,7 @@ impl Refusals {
         let parsed = Parsed::of_job(job, name, catalog.feature_level())?;
         let target = Target::of(&parsed, &*catalog, &self.outside, None)?;
         let (Some(errors), Some(output)) = (&target.errors, &parsed.errors) else { return Ok(None) };
-        let owners = Owners::of(group, &parsed.definition.writer, &target, &catalog).await?;
+        let owners = Owners::of(group, &parsed.definition, &target, &catalog).await?;
         listing::last_written(&**errors, output.template(), &owners, &self.turn).await
     }
 }

@@ -41,6 +41,7 @@ const REASON_BYTES_MAX: usize = 400;
 pub(crate) struct Attempt {
     delivery: String,
     writer: String,
+    pass: u64,
     now: UnixMillis,
     random: u64,
 }
@@ -102,11 +103,11 @@ struct PlanErrors<'a> {
 impl Attempt {
     pub(crate) fn new(group: &ConsumerGroup, definition: &Definition, now: UnixMillis, random: u64) -> Attempt {
         let delivery = group.job_name().unwrap_or_default().to_owned();
-        Attempt { writer: definition.writer_of(group), delivery, now, random }
+        Attempt { writer: definition.writer_of(group), pass: definition.history.pass(group), delivery, now, random }
     }
 
     fn name_marker(&self) -> Option<Object> {
-        owners::name_marker(&self.delivery, &self.writer)
+        owners::name_marker(&self.delivery, &self.writer, self.pass)
     }
 }
 

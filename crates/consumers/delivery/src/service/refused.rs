@@ -37,7 +37,7 @@ impl DeliveryApi {
 
     async fn owners<'f>(&self, found: &'f FoundJob, target: &Target) -> Result<Owners<'f>, TargetError> {
         let catalog = self.catalog.borrow().clone();
-        Owners::of(&found.group, &stored(&found.job).writer, target, &catalog).await
+        Owners::of(&found.group, &stored(&found.job), target, &catalog).await
     }
 
     pub(super) async fn refused(
