@@ -109,10 +109,7 @@ def test_pruning_replaces_a_delivery_only_if_its_successor_can_continue(cluster,
     others, deliveries = cluster.attempt("export").stdout.split("\ndeliveries:")
     assert "no positions" in rename("typo").stderr
     assert "needs a unique index" in rename(f"{shop.name}\n    key: [idd]", "--dry-run").stderr
-    assert "skips the records" not in rename(shop.name, "--dry-run").stderr
-    shop.put_ids(["no number"])
     shop.flush()
-    assert "skips the records" in rename(shop.name, "--dry-run").stderr
     renamed = rename(shop.name)
     assert renamed.returncode == 0, renamed.stderr
     shop.put_ids([3])

@@ -163,8 +163,10 @@ impl Plan {
         for batch in batches {
             begun += batch.len();
             for &later in &steps[begun..] {
-                if batch[0].action == Action::Delete && batch.iter().any(|step| replacement::makes_way(step, later)) {
-                    replacement::check(cluster, later).await.map_err(|error| StepError::new(later, error))?;
+                if batch[0].action == Action::Delete
+                    && let Some(deletion) = batch.iter().find(|step| replacement::makes_way(step, later))
+                {
+                    replacement::check(cluster, deletion, later).await.map_err(|error| StepError::new(later, error))?;
                 }
             }
             // Quotas that exchange their prefixes have no valid order. The later one's own step creates it again.

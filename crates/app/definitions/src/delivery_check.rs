@@ -1,11 +1,16 @@
-//! The warnings about a delivery's settings. Pure.
+//! The warnings about a delivery's settings and its error output.
 //!
 //! Holds: `apply` and `deliver create` show the same warnings.
 
-use thalweg_client::CallError;
+use std::time::Duration;
+
 use thalweg_client::deliveries::{DeliveryPreview, DeliverySettings, DestinationKind, MappingSettings};
+use thalweg_client::{CallError, Client, GroupStart};
+use thalweg_input::time;
 
 const NO_ERROR_OUTPUT: &str = "without --errors, the delivery stops at the first record that the table refuses";
+
+const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether the delivery converts its records, so that a preview can show whether they fit.
 pub fn is_needed(settings: &DeliverySettings) -> bool {
@@ -16,6 +21,24 @@ pub fn is_needed(settings: &DeliverySettings) -> bool {
 pub fn is_table_or_mapped(settings: &DeliverySettings) -> bool {
     let is_mapped = settings.mapping.as_ref().is_some_and(|mapping| *mapping != MappingSettings::default());
     is_mapped || DestinationKind::of(&settings.to).is_table()
+}
+
+/// Whether a delivery's error output is known to have records. A warning must not wait long for the storage.
+pub async fn has_refused(client: &Client, delivery: &str) -> bool {
+    let client = client.with_request_timeout(LISTING_TIMEOUT.min(client.request_timeout()));
+    client.deliveries().refused(delivery).await.is_ok_and(|refused| !refused.records.is_empty())
+}
+
+/// A warning if a delivery continues from a predecessor, but does not read the whole stream.
+pub fn possible_gap(predecessor: &str, start: GroupStart) -> Option<String> {
+    let GroupStart::At(since) = start else { return None };
+    (!predecessor.is_empty()).then(|| {
+        format!(
+            "records from before {} are skipped, even if the predecessor has not written them: to fill such a gap, run \
+             `thalweg deliver seek` with an earlier time",
+            time::format(since)
+        )
+    })
 }
 
 /// The outcome of a preview, with problems that can be shown as warnings.

@@ -58,11 +58,13 @@ impl Plan {
         if previewed.as_ref().is_err_and(replacement::is_in_use)
             && let Some(deletion) = self.steps.iter().find(|other| replacement::makes_way(other, step))
         {
+            if let Some(why) = replacement::skipped_backlog(cluster, deletion, step).await {
+                return Some(why);
+            }
             (cluster.warn)(&format!(
                 "delivery `{}` can be fully checked only after `{}` is deleted",
                 step.name, deletion.name
             ));
-            replacement::warn_of_refused(cluster, deletion, step).await;
             // Without its predecessor, the preview still checks the table and the records.
             let alone = delivery::preview_continuing(cluster, step, stream, "").await;
             delivery::warn(

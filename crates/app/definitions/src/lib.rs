@@ -18,6 +18,7 @@ mod dry_run;
 mod file;
 mod kinds;
 mod plan;
+mod renames;
 mod replacement;
 mod rights;
 mod scope;

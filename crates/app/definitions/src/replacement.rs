@@ -2,12 +2,11 @@
 //!
 //! Holds: the old delivery is deleted only after the table has confirmed the new one's `continue_from`.
 
-use std::time::Duration;
-
-use thalweg_client::CallError;
 use thalweg_client::deliveries::DeliveryPreview;
+use thalweg_client::{CallError, GroupStart};
 use thalweg_delivery::{META_PREDECESSOR, PREDECESSOR_IN_USE};
-use thalweg_types::visible;
+use thalweg_input::time;
+use thalweg_types::{UnixMillis, visible};
 
 use crate::kinds::{delivery, forms};
 use crate::values::Typed;
@@ -15,8 +14,6 @@ use crate::{Action, ApplyError, Cluster, Kind, Step, dry_run};
 
 pub(crate) const UNREADABLE: &str = "`continue_from` needs the positions in the table, which cannot be read: check the \
                                      destination and its connection";
-
-const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn is_successor(step: &Step) -> bool {
     (step.kind, step.action) == (Kind::Delivery, Action::Create) && !step.after["continue_from"].is_null()
@@ -26,8 +23,12 @@ fn is_successor(step: &Step) -> bool {
 pub(crate) fn makes_way(step: &Step, successor: &Step) -> bool {
     (step.kind, step.action) == (Kind::Delivery, Action::Delete)
         && is_successor(successor)
-        && (successor.after["continue_from"] == step.name
-            || ["stream", "to"].iter().all(|setting| step.before[setting] == successor.after[setting]))
+        && (successor.after["continue_from"] == step.name || has_same_route(step, successor))
+}
+
+/// Whether a new delivery has the stream and the destination of a deleted one.
+pub(crate) fn has_same_route(deletion: &Step, creation: &Step) -> bool {
+    ["stream", "to"].iter().all(|setting| deletion.before[setting] == creation.after[setting])
 }
 
 /// Moves each such deletion before the creation that needs it.
@@ -47,18 +48,6 @@ pub(crate) fn order(steps: &mut [Step]) {
     }
 }
 
-/// Warns if the delivery that makes way has refused records, which its successor skips.
-pub(crate) async fn warn_of_refused(cluster: &Cluster, deletion: &Step, successor: &Step) {
-    let client = cluster.client.with_request_timeout(LISTING_TIMEOUT.min(cluster.client.request_timeout()));
-    if client.deliveries().refused(&deletion.name).await.is_ok_and(|refused| !refused.records.is_empty()) {
-        (cluster.warn)(&format!(
-            "delivery `{}` skips the records that `{old}` refused: `thalweg deliver retry {old}` writes them",
-            successor.name,
-            old = deletion.name
-        ));
-    }
-}
-
 /// Whether a successor was refused only because its predecessor still exists.
 pub(crate) fn is_in_use(error: &CallError) -> bool {
     let CallError::Refused(error) = error else { return false };
@@ -75,8 +64,25 @@ pub(crate) fn unreadable(preview: &DeliveryPreview) -> String {
     preview.problems.last().map_or_else(|| UNREADABLE.to_owned(), |cause| format!("{UNREADABLE} ({})", visible(cause)))
 }
 
-/// Fails if the successor could not be created even without its predecessor.
-pub(crate) async fn check(cluster: &Cluster, successor: &Step) -> Result<(), ApplyError> {
+/// The reason for a refusal if the successor would start after records that its predecessor has not written.
+pub(crate) async fn skipped_backlog(cluster: &Cluster, deletion: &Step, successor: &Step) -> Option<String> {
+    let GroupStart::At(since) = forms::start(cluster, successor) else { return None };
+    let oldest = UnixMillis(cluster.client.deliveries().describe(&deletion.name).await.ok()?.oldest_waiting_ms?);
+    (oldest < since).then(|| {
+        format!(
+            "`from` would skip records that `{}` has not written: flush that delivery first, or set `from` to a time \
+             before {}",
+            deletion.name,
+            time::format(oldest)
+        )
+    })
+}
+
+/// Fails if the successor would skip records, or could not be created even without its predecessor.
+pub(crate) async fn check(cluster: &Cluster, deletion: &Step, successor: &Step) -> Result<(), ApplyError> {
+    if let Some(why) = skipped_backlog(cluster, deletion, successor).await {
+        return Err(ApplyError::Invalid(why));
+    }
     let stream = forms::stream(&successor.after["stream"].text())?;
     if let Some(why) = dry_run::start_refusal(cluster, successor, &stream).await {
         return Err(ApplyError::Invalid(why));

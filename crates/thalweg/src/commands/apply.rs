@@ -100,6 +100,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     };
     plan.check_quotas(&present).map_err(|mistakes| refusal(&set_up.name, &mistakes))?;
     show::plan(&plan, &drift, args.output.format())?;
+    cluster.wait("checking the deliveries", plan.warn_of_renames(&target(cluster.advisory_client()))).await;
     if plan.steps.iter().any(|step| step.loss.is_some()) {
         let (_, losses) = set_up.plan_without_loss(&present, args.prune)?;
         let id = plan_id(&cluster.client(), &losses).await?;

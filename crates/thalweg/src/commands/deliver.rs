@@ -373,6 +373,7 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
     let creating = deliveries.create_continuing(&name, &stream, settings, start, false, &predecessor);
     let created = cluster.change(format!("creating the delivery `{name}`"), LOOK, creating).await?;
     table::tell_problems(&checked.problems);
+    table::tell_problems(delivery_check::possible_gap(&predecessor, start).as_slice());
     if start != GroupStart::Latest {
         table::tell_existing_rows(&checked);
     }
