@@ -255,13 +255,14 @@ fn refusing(seen: &Observation, now: UnixMillis) -> Option<String> {
     let remedy = format!("fix the cause, then run `thalweg deliver retry {}`", seen.name);
     if seen.has_uncounted_refusals {
         return Some(format!(
-            "its error output has records, possibly from before a seek, a restore or a rename: {remedy}, or delete the \
-             objects if you no longer need them"
+            "its error output has records, possibly from before a seek, a restore or a rename: {remedy}. If a seek has \
+             delivered them to a bucket or a service since, delete their objects instead, or they are written twice"
         ));
     }
     let resolved =
         if retried.records > 0 { format!(", and retries resolved {}", retried.records) } else { String::new() };
-    let reason = format!("{} of {all} went to the error output{resolved}: {remedy}", refused.records);
+    let at_least = if seen.has_partial_counts { "at least " } else { "" };
+    let reason = format!("{at_least}{} of {all} went to the error output{resolved}: {remedy}", refused.records);
     seen.has_counted_refusals(now).then_some(reason)
 }
 

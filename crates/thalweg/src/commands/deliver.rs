@@ -338,25 +338,34 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
         DeliverCommand::Pause(args) => job::pause::<Delivery>(args, true).await,
         DeliverCommand::Resume(args) => job::pause::<Delivery>(args, false).await,
         DeliverCommand::Seek { only_missing, keep_positions, args } => seek(args, only_missing, keep_positions).await,
-        DeliverCommand::Delete(DeleteArgs { now: true, confirmed }) => {
-            job::delete::<Delivery>(&confirmed, async |_| Ok(())).await
-        }
-        DeliverCommand::Delete(DeleteArgs { now: false, confirmed }) => {
-            let NameArgs { name, connect, .. } = &confirmed.job;
-            let deliver_rest = async |cluster: &Connection| {
-                // The refusal of the flush would advise releasing the jobs, and a copy would then write to production.
-                if super::admin::take_over::describe(cluster).await.is_some_and(|ownership| ownership.jobs_held) {
-                    let text = "jobs are held, so the remaining records cannot be delivered first: add --now to delete the \
-                        delivery without them";
-                    return Err(Failure::new(Exit::Conflict, text).into());
-                }
-                let hint = "; --now deletes it without the remaining records";
-                table::tell_problems(flush::wait(cluster, name, connect.timeout, hint).await?.as_slice());
-                Ok(())
-            };
-            job::delete::<Delivery>(&confirmed, deliver_rest).await
-        }
+        DeliverCommand::Delete(args) => delete(args).await,
     }
+}
+
+async fn delete(DeleteArgs { now, confirmed }: DeleteArgs) -> anyhow::Result<()> {
+    let NameArgs { name, connect, .. } = &confirmed.job;
+    let finish = async |cluster: &Connection| {
+        // The destination may hang, and its error output with it.
+        if now {
+            return Ok(());
+        }
+        // The refusal of the flush would advise releasing the jobs, and a copy would then write to production.
+        if super::admin::take_over::describe(cluster).await.is_some_and(|ownership| ownership.jobs_held) {
+            let text = "jobs are held, so the remaining records cannot be delivered first: add --now to delete the \
+                delivery without them";
+            return Err(Failure::new(Exit::Conflict, text).into());
+        }
+        let hint = "; --now deletes it without the remaining records";
+        table::tell_problems(flush::wait(cluster, name, connect.timeout, hint).await?.as_slice());
+        if delivery_check::has_refused(&cluster.advisory_client(), name).await {
+            tell(
+                "warning: its error output has records; a new delivery can retry them only if it has the same --errors, \
+                 and either the same name or --continue-from",
+            );
+        }
+        Ok(())
+    };
+    job::delete::<Delivery>(&confirmed, finish).await
 }
 
 async fn create(args: CreateArgs) -> anyhow::Result<()> {
@@ -443,6 +452,9 @@ async fn seek(args: SeekArgs, only_missing: bool, keep_positions: bool) -> anyho
     let warning = "a seek does not remove the rows of deleted keys whose tombstones have expired: if the table is more \
         than `delete.retention.ms` behind the topic, empty it and seek without --only-missing";
     table::warn_if_mirror(&cluster, &job.name, warning).await;
+    if to != GroupStart::Latest {
+        retry::warn_of_duplicates(&cluster, &job.name).await;
+    }
     // A key that may seek but not describe gets no warning.
     if only_missing
         && !keep_positions

@@ -79,6 +79,7 @@ impl DeliveryApi {
             self.check_table(&parsed, &target, &table, &stream),
             timeout(CHECK_TIMEOUT, table.sink.survey()),
         );
+        let is_new_table = matches!(&survey, Ok(Ok(survey)) if survey.writers.is_empty());
         let existing_rows = match survey {
             Ok(Ok(survey)) => {
                 let (warning, inherits_rows) = self.existing_rows(&request.name, &request.continue_from, &survey)?;
@@ -89,7 +90,7 @@ impl DeliveryApi {
             }
             Ok(Err(_)) | Err(_) => PreviewDeliveryResponse::ROWS_UNKNOWN.to_owned(),
         };
-        if !request.continue_from.is_empty() {
+        if !request.continue_from.is_empty() && !is_new_table {
             let inherited = timeout(ERRORS_TIMEOUT, inherited_records(&parsed, &target, &request.continue_from)).await;
             checked.warnings.extend(inherited.ok().flatten());
         }

@@ -1,9 +1,12 @@
 //! `thalweg deliver retry`: delivers the records of the error output again.
 
 use clap::Args;
+use thalweg_client::deliveries::DestinationKind;
+use thalweg_definitions::delivery_check;
 
 use super::LOOK;
 use crate::commands::job::NameArgs;
+use crate::connection::Connection;
 use crate::exit::{Exit, Failure};
 use crate::output::{print_facts, tell};
 
@@ -61,6 +64,12 @@ pub(super) async fn run(RetryArgs { strict, job: args }: RetryArgs) -> anyhow::R
              `thalweg deliver flush`, then `thalweg deliver retry`"
         ));
     }
+    if records + skipped + superseded + waiting == 0 {
+        tell(
+            "the error output has no records. If its objects were deleted or moved, the state `refusing` can last \
+             until the delivery has worked for an hour without a refusal",
+        );
+    }
     let delivered = records - refused - skipped_records;
     let object = serde_json::json!({
         "delivery": args.name,
@@ -80,4 +89,18 @@ pub(super) async fn run(RetryArgs { strict, job: args }: RetryArgs) -> anyhow::R
         return Err(Failure::new(Exit::Generic, text).into());
     }
     Ok(())
+}
+
+/// Warns before a seek if a later retry would write records twice. Only a table knows which records it has.
+pub(super) async fn warn_of_duplicates(cluster: &Connection, name: &str) {
+    let client = cluster.advisory_client();
+    let settings = client.deliveries().describe(name).await.ok().and_then(|described| described.delivery?.settings);
+    if settings.is_some_and(|settings| !DestinationKind::of(&settings.to).is_table())
+        && delivery_check::has_refused(&client, name).await
+    {
+        tell(
+            "warning: the error output has records; delete the objects of those that the seek delivers again, because \
+             a retry would duplicate them",
+        );
+    }
 }

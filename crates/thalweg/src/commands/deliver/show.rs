@@ -122,6 +122,7 @@ pub(super) fn delivery(
         ("writes", writes(&settings)),
     ];
     let table = [
+        ("errors", settings.errors.clone()),
         ("columns", settings.columns.clone()),
         ("schema", settings.schema.clone()),
         ("decompress", settings.decompress.clone()),
@@ -181,8 +182,8 @@ fn flush_summary(name: &str, health: Option<&ReaderHealth>, has_empty_errors: bo
             "`{name}` has no pending records, but is failing: `thalweg deliver describe {name}` shows the reason"
         ),
         (0, 0) if is(ReaderState::Refusing) => format!(
-            "`{name}` has processed all pending records, but has refused ones in its error output: see `thalweg \
-             deliver describe {name}`"
+            "`{name}` has processed all pending records, but has refused ones in its error output: `thalweg deliver \
+             flush {name} --strict` shows the reason"
         ),
         (0, 0) if health.partial_counts && !has_empty_errors => format!(
             "`{name}` has processed all pending records. Its error output may have records from before a seek, a \
