@@ -196,7 +196,7 @@ def test_a_restore_names_only_the_connections_that_are_missing(cluster, start_cl
     other = start_cluster()
     moto.connect(other)
     told = other.attempt("backup", "restore", str(tmp_path)).stderr
-    assert re.findall("not restored: place `(.*)`", told) == ["spare"]
+    assert re.findall("not restored: connection `(.*)`", told) == ["spare"]
 
 
 def test_records_of_a_replaced_kms_key_open_in_another_cluster(cluster, start_cluster, moto, tmp_path):

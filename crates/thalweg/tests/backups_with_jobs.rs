@@ -117,7 +117,9 @@ async fn a_backup_has_no_secret_and_a_restore_names_all_jobs_and_what_they_lack(
 
     let plain = new.run(&["backup", "restore", place]);
     assert!(plain.status.success() && text(&plain.stdout).lines().count() == 1, "{plain:?}");
-    for named in ["trigger `mail`", "delivery `logs`", "function `resize`", "place `minio`", "schema `shop/orders`"] {
+    for named in
+        ["trigger `mail`", "delivery `logs`", "function `resize`", "connection `minio`", "schema `shop/orders`"]
+    {
         assert!(text(&plain.stderr).contains(&format!("not restored: {named}")), "{plain:?}");
     }
     assert_eq!(new.ok(&["trigger", "ls"]) + &new.ok(&["function", "ls"]), "");

@@ -82,7 +82,9 @@ impl Jobs {
             jobs.iter()
                 .for_each(|job| tell(&format!("not restored: {} `{}` of stream {stream}", noun(job), name(job))));
         }
-        self.resources.iter().for_each(|used| tell(&format!("not restored: {} `{}`", used.noun(), used.name())));
+        self.resources
+            .iter()
+            .for_each(|used| tell(&format!("not restored: {} `{}`", spoken(used.noun()), used.name())));
         if !self.is_empty() {
             tell(
                 "create them again, or use --with-jobs to restore them paused and at their saved positions; \
@@ -115,12 +117,14 @@ impl Jobs {
         }
         let mut listing = Listing::new(&["KIND", "NAME", "RESULT"]);
         for Row { kind, name, result, to_do } in &rows {
-            let cells = vec![(*kind).to_owned(), name.clone(), (*result).to_owned()];
+            let cells = vec![spoken(kind).to_owned(), name.clone(), (*result).to_owned()];
             listing.push(cells, json!({ "kind": kind, "name": name, "result": result, "to_do": to_do }));
         }
         listing.print(format)?;
         for Row { kind, name, to_do, .. } in &rows {
-            to_do.iter().for_each(|step| tell(&format!("manual step for {kind} `{name}`: {}", visible(step))));
+            to_do
+                .iter()
+                .for_each(|step| tell(&format!("manual step for {} `{name}`: {}", spoken(kind), visible(step))));
         }
         match rows.iter().filter(|row| row.result == MISSING).count() {
             0 => Ok(()),
@@ -160,7 +164,7 @@ pub(crate) async fn tell_what_jobs_need(client: &Client) -> anyhow::Result<()> {
         {
             tell(&format!(
                 "manual step for {} `{}`: set the secrets that backups do not store: {}",
-                used.noun(),
+                spoken(used.noun()),
                 used.name(),
                 visible(&command)
             ));
@@ -219,6 +223,11 @@ fn is_namesake(one: &JobResource, other: &JobResource) -> bool {
 
 fn name(saved: &SavedJob) -> &str {
     saved.group.job_name().unwrap_or_default()
+}
+
+/// What text for people calls this kind. JSON keeps the former name of a connection.
+fn spoken(kind: &str) -> &str {
+    if kind == "place" { "connection" } else { kind }
 }
 
 fn noun(saved: &SavedJob) -> &'static str {
