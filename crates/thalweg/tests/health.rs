@@ -43,8 +43,10 @@ fn a_delivery_that_sends_all_to_its_error_output_is_nowhere_called_well() {
     dev.ok(&["deliver", "seek", "lake", "--to", "latest", "--yes"]);
     assert!(flush().contains("in its error output"), "a move resets the counts");
     assert_eq!(dev.run(&["status", "--timeout", "120s"]).status.code(), Some(1));
-    let moved_back = dev.run(&["deliver", "seek", "lake", "--to", "oldest", "--yes"]);
-    assert!(text(&moved_back.stderr).contains("a retry would duplicate them"), "{moved_back:?}");
+    for command in [&["seek", "--to", "oldest", "--yes"][..], &["flush", "--strict"], &["retry"]] {
+        let ended = dev.run(&[&["deliver"], command, &["lake", "--timeout", "120s"]].concat());
+        assert!(text(&ended.stderr).contains("a retry would duplicate them"), "{ended:?}");
+    }
 }
 
 #[test]

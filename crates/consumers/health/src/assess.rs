@@ -23,6 +23,7 @@ pub(crate) struct Observation {
     pub(crate) name: String,
     pub(crate) stream: String,
     pub(crate) is_kafka: bool,
+    pub(crate) is_table: bool,
     /// Whether it is a native reader of a compacted topic, so that compaction can overtake it.
     pub(crate) reads_uncompacted_tail: bool,
     pub(crate) is_paused: bool,
@@ -252,11 +253,13 @@ fn no_workers(seen: &Observation, _: UnixMillis) -> Option<String> {
 fn refusing(seen: &Observation, now: UnixMillis) -> Option<String> {
     let ReaderCounts { done, refused, retried, .. } = seen.counts;
     let all = counted(done.records.saturating_add(refused.records), "record");
-    let remedy = format!("fix the cause, then run `thalweg deliver retry {}`", seen.name);
+    let mut remedy = format!("fix the cause, then run `thalweg deliver retry {}`", seen.name);
+    if seen.has_partial_counts && !seen.is_table {
+        remedy += ". If a seek has delivered them since, delete their objects instead, or they are written twice";
+    }
     if seen.has_uncounted_refusals {
         return Some(format!(
-            "its error output has records, possibly from before a seek, a restore or a rename: {remedy}. If a seek has \
-             delivered them to a bucket or a service since, delete their objects instead, or they are written twice"
+            "its error output has records, possibly from before a seek, a restore or a rename: {remedy}"
         ));
     }
     let resolved =

@@ -102,6 +102,7 @@ impl Health {
             let mut seen = of_group(stream, group, facts, self.node.clock.now());
             seen.gathers_ms = group.queue().map_or(settings.gathers_ms, |queue| queue.delay_ms);
             seen.has_partial_counts |= settings.has_predecessor;
+            seen.is_table = settings.is_table;
             if group.is_kafka {
                 seen = of_kafka(seen, kafka_members.get(&group.name).copied(), self.node.clock.now());
             }

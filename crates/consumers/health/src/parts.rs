@@ -42,6 +42,8 @@ pub struct JobSettings {
     pub dead_letters: Option<StreamName>,
     /// Whether it skips the records of a predecessor, without knowing which of them were refused.
     pub has_predecessor: bool,
+    /// Whether it writes to a table, which a retry never gives a record twice.
+    pub is_table: bool,
 }
 
 /// Measures and assesses readers.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use thalweg_catalog::{ConsumerGroup, Job, JobKind};
+use thalweg_catalog::{ConsumerGroup, DestinationKind, Job, JobKind};
 use thalweg_delivery::Refusals;
 use thalweg_health::{CameraMonitor, ErrorOutputs, Health, JobSettings, LedShards, reader_service};
 use thalweg_proto::v1::ReaderFacts;
@@ -57,12 +57,13 @@ fn settings_of(job: &Job) -> JobSettings {
                 gathers_ms: definition.every_ms,
                 dead_letters: None,
                 has_predecessor: !definition.writer.is_empty(),
+                is_table: DestinationKind::of(&definition.to).is_table(),
             })
         }
         JobKind::Trigger => thalweg_triggers::settings_of(job).map(|settings| JobSettings {
             gathers_ms: settings.window_ms,
             dead_letters: settings.dead_letters.parse().ok(),
-            has_predecessor: false,
+            ..JobSettings::default()
         }),
         JobKind::Queue => None,
     };

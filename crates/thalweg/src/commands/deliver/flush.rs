@@ -9,7 +9,7 @@ use thalweg_client::readers::{ReaderHealth, ReaderKind, ReaderState};
 use thalweg_definitions::delivery_check;
 use thalweg_types::visible;
 
-use super::{LOOK, show, table};
+use super::{LOOK, retry, show, table};
 use crate::commands::job::{self, NameArgs};
 use crate::connection::Connection;
 use crate::exit::{Exit, Failure};
@@ -91,6 +91,9 @@ async fn shortfall(cluster: &Connection, name: &str, health: Option<&ReaderHealt
     let deliveries = cluster.client().deliveries();
     let refused = cluster.wait("reading the error output", deliveries.refused(name)).await?;
     if !refused.records.is_empty() || refused.has_more {
+        if health.partial_counts {
+            retry::warn_of_duplicates(cluster, name).await;
+        }
         let cause =
             refused.records.first().map(|newest| format!(" ({})", visible(&newest.error_message))).unwrap_or_default();
         return Ok(Some(format!(

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use thalweg_client::deliveries::DestinationKind;
+use thalweg_client::readers::ReaderKind;
 use thalweg_definitions::delivery_check;
 
 use super::LOOK;
@@ -22,6 +23,9 @@ pub(crate) struct RetryArgs {
 pub(super) async fn run(RetryArgs { strict, job: args }: RetryArgs) -> anyhow::Result<()> {
     let cluster = args.connect.open()?;
     let deliveries = cluster.client().deliveries();
+    if cluster.health_of(ReaderKind::Delivery, &args.name).await.is_some_and(|health| health.partial_counts) {
+        warn_of_duplicates(&cluster, &args.name).await;
+    }
     let (mut records, mut refused, mut after) = (0, 0, String::new());
     let mut skipped = 0;
     let mut skipped_records = 0;
@@ -91,7 +95,7 @@ pub(super) async fn run(RetryArgs { strict, job: args }: RetryArgs) -> anyhow::R
     Ok(())
 }
 
-/// Warns before a seek if a later retry would write records twice. Only a table knows which records it has.
+/// Warns if a retry and a seek would both write the refused records. Only a table knows which records it has.
 pub(super) async fn warn_of_duplicates(cluster: &Connection, name: &str) {
     let client = cluster.advisory_client();
     let settings = client.deliveries().describe(name).await.ok().and_then(|described| described.delivery?.settings);
@@ -99,7 +103,7 @@ pub(super) async fn warn_of_duplicates(cluster: &Connection, name: &str) {
         && delivery_check::has_refused(&client, name).await
     {
         tell(
-            "warning: the error output has records; delete the objects of those that the seek delivers again, because \
+            "warning: if a seek delivers refused records again, delete their objects from the error output, because \
              a retry would duplicate them",
         );
     }

@@ -187,7 +187,7 @@ fn flush_summary(name: &str, health: Option<&ReaderHealth>, has_empty_errors: bo
         ),
         (0, 0) if health.partial_counts && !has_empty_errors => format!(
             "`{name}` has processed all pending records. Its error output may have records from before a seek, a \
-             restore, a rename, a reshard or an upgrade: `thalweg deliver retry {name}` finds them"
+             restore, a rename, a reshard or an upgrade: `thalweg deliver flush {name} --strict` checks that"
         ),
         (0, 0) => format!("`{name}` has delivered everything that had arrived"),
         (0, expired) => {
