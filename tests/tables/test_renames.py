@@ -34,6 +34,9 @@ def test_a_relative_start_cannot_skip_the_backlog(shop, rename):
         assert ended.returncode == 2 and "would skip records" in ended.stderr
     shop.close()
     assert "are skipped" in shop.create("--continue-from", shop.name, "--from=-1s")
+    shop.deliver("seek", "--to", "oldest", "--only-missing", "--yes")
+    shop.flush()
+    assert shop.ids() == [1, 2, 3]
 
 
 def test_a_pause_and_a_seek_are_not_lost_silently(shop, rename):
@@ -47,6 +50,8 @@ def test_a_pause_and_a_seek_are_not_lost_silently(shop, rename):
     assert warnings() == ["is paused", "unfinished seek"]
     shop.deliver("seek", "--to", "latest", "--yes")
     assert warnings() == ["is paused", "may write records"]
+    shop.deliver("resume")
+    assert "unless --from is" in shop.deliver("delete", "--yes")
 
 
 def test_refused_records_are_named_before_the_confirmation(shop, rename):
@@ -62,3 +67,6 @@ def test_renaming_a_delivery_of_files_warns_of_duplicates(shop, rename):
     shop.close()
     shop.deliver("create", "--stream", shop.name, "--to", "file:///archive/")
     assert "writes delivered records again" in rename("--dry-run").stderr
+    shop.pause()
+    shop.put_ids([3])
+    assert "would skip records" in rename("--dry-run", **{"from": "latest"}).stderr

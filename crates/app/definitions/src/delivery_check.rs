@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
-use thalweg_client::deliveries::{DeliveryPreview, DeliverySettings, DestinationKind, MappingSettings};
-use thalweg_client::{CallError, Client, GroupStart};
+use thalweg_client::deliveries::{Delivery, DeliveryPreview, DeliverySettings, DestinationKind, MappingSettings};
+use thalweg_client::{CallError, Client, GroupStart, wire};
 use thalweg_input::time;
+use thalweg_types::UnixMillis;
 
 const NO_ERROR_OUTPUT: &str = "without --errors, the delivery stops at the first record that the table refuses";
 
@@ -34,11 +35,22 @@ pub fn possible_gap(predecessor: &str, start: GroupStart) -> Option<String> {
     let GroupStart::At(since) = start else { return None };
     (!predecessor.is_empty()).then(|| {
         format!(
-            "records from before {} are skipped, even if the predecessor has not written them: to fill such a gap, run \
-             `thalweg deliver seek` with an earlier time",
+            "records from before {} are skipped, even if the predecessor has not written them: `thalweg deliver seek \
+             --only-missing` with an earlier time fills such a gap, but only until the delivery writes a later record",
             time::format(since)
         )
     })
+}
+
+/// Where a successor has to start, if it is to skip the records that this delivery skipped on purpose.
+pub fn start_of_successor(delivery: &Delivery) -> Option<String> {
+    let changed = time::format(UnixMillis(delivery.changed_ms));
+    match wire::group_start(delivery.start) {
+        GroupStart::TrimHorizon => None,
+        GroupStart::At(since) => Some(time::format(since)),
+        GroupStart::Latest if delivery.version == 1 => Some(changed),
+        GroupStart::Latest => Some(format!("the time when it was set to `latest` (its last change was at {changed})")),
+    }
 }
 
 /// The outcome of a preview, with problems that can be shown as warnings.

@@ -7,7 +7,7 @@ use thalweg_types::visible;
 
 use crate::cluster::CALLS_MAX;
 use crate::kinds::forms;
-use crate::replacement::{has_same_route, makes_way};
+use crate::replacement::{backlog_before, has_same_route, makes_way};
 use crate::values::Typed;
 use crate::{Action, Cluster, Kind, Plan, Step, delivery_check};
 
@@ -42,13 +42,14 @@ async fn warnings(cluster: &Cluster, old: &Step, new: &Step) -> Vec<String> {
     let continues = makes_way(old, new);
     let mut warnings = match described {
         Ok(described) if continues => lost_state(&described, start),
-        _ => Vec::new(),
+        Ok(described) => Vec::from_iter(backlog_before(&described, start)),
+        Err(_) => Vec::new(),
     };
     // The check of a table gives its own warning.
     if !DestinationKind::of(&new.after["to"].text()).is_table() && start != GroupStart::Latest {
         warnings.push(format!(
             "it has the stream and the destination of `{name}` but not its position, so it writes delivered records \
-             again: keep the old name, or set `from` to the time of the first undelivered record"
+             again unless `from` is the time of the first undelivered record"
         ));
     }
     if has_refused && continues && old.before["errors"] == new.after["errors"] {
@@ -76,19 +77,16 @@ fn lost_state(described: &DeliveryDescription, start: GroupStart) -> Vec<String>
     // A seek counts as a change of a table delivery.
     if old.version > 1 && described.oldest_waiting_ms.is_some_and(|oldest| oldest <= old.changed_ms) {
         warnings.push(format!(
-            "`{name}` has not caught up since its last change, and an unfinished seek is lost with it: flush it first, \
-             or repeat the seek afterwards"
+            "`{name}` has not caught up since its last change, and an unfinished seek is lost with it: let it catch up \
+             first, or set `paused: true` and repeat the seek before you resume"
         ));
     }
     let starts_earlier = match (wire::group_start(old.start), start) {
         (GroupStart::At(old), GroupStart::At(new)) => new < old,
         (old, new) => old != GroupStart::TrimHorizon && new == GroupStart::TrimHorizon,
     };
-    if starts_earlier {
-        warnings.push(format!(
-            "it may write records that `{name}` skipped: set `from` to the time at which that delivery started, or to \
-             which it was last moved"
-        ));
+    if starts_earlier && let Some(time) = delivery_check::start_of_successor(old) {
+        warnings.push(format!("it may write records that `{name}` skipped: set `from` to {time}"));
     }
     if let Some(node) = described.nodes.iter().find(|node| !node.problem.is_empty()) {
         warnings.push(format!("`{name}` is failing, and a rename can hide that without fixing it: {}", node.problem));

@@ -2,7 +2,7 @@
 //!
 //! Holds: the old delivery is deleted only after the table has confirmed the new one's `continue_from`.
 
-use thalweg_client::deliveries::DeliveryPreview;
+use thalweg_client::deliveries::{DeliveryDescription, DeliveryPreview};
 use thalweg_client::{CallError, GroupStart};
 use thalweg_delivery::{META_PREDECESSOR, PREDECESSOR_IN_USE};
 use thalweg_input::time;
@@ -41,7 +41,7 @@ pub(crate) fn order(steps: &mut [Step]) {
                 errors if errors.is_null() || *errors == steps[successor].after["errors"] => {
                     "its counts; its successor takes over the positions"
                 }
-                _ => "its counts, and the means to retry its refused records, because its successor has other `errors`",
+                _ => "its counts, and the means to retry any refused records, because its successor has other `errors`",
             });
             steps[successor..=later].rotate_right(1);
         }
@@ -66,13 +66,23 @@ pub(crate) fn unreadable(preview: &DeliveryPreview) -> String {
 
 /// The reason for a refusal if the successor would start after records that its predecessor has not written.
 pub(crate) async fn skipped_backlog(cluster: &Cluster, deletion: &Step, successor: &Step) -> Option<String> {
-    let GroupStart::At(since) = forms::start(cluster, successor) else { return None };
-    let oldest = UnixMillis(cluster.client.deliveries().describe(&deletion.name).await.ok()?.oldest_waiting_ms?);
-    (oldest < since).then(|| {
+    let described = cluster.client.deliveries().describe(&deletion.name).await.ok()?;
+    backlog_before(&described, forms::start(cluster, successor))
+}
+
+/// What to tell the user if a delivery has unwritten records before `start`.
+pub(crate) fn backlog_before(described: &DeliveryDescription, start: GroupStart) -> Option<String> {
+    let name = &described.delivery.as_ref()?.name;
+    let oldest = UnixMillis(described.oldest_waiting_ms?);
+    let is_skipped = match start {
+        GroupStart::TrimHorizon => false,
+        GroupStart::At(since) => oldest < since,
+        GroupStart::Latest => true,
+    };
+    is_skipped.then(|| {
         format!(
-            "`from` would skip records that `{}` has not written: flush that delivery first, or set `from` to a time \
-             before {}",
-            deletion.name,
+            "`from` would skip records that `{name}` has not written: let that delivery catch up first, or set `from` to \
+             a time before {}",
             time::format(oldest)
         )
     })

@@ -3,6 +3,7 @@
 //! [`show`] prints results, [`mapping`] has the options that turn records into rows, and [`table`] has what is only for
 //! PostgreSQL and Iceberg. [`trial`] tries changes, [`flush`] waits for records, and [`retry`] repeats refused ones.
 
+mod delete;
 mod flush;
 mod mapping;
 mod retry;
@@ -25,8 +26,7 @@ use thalweg_input::duration;
 use super::group::group_start;
 use super::job::{self, ConfirmedArgs, Job, LsArgs, NameArgs, SeekArgs, SourceArgs};
 use crate::cli::{ConnectArgs, OutputArgs};
-use crate::connection::Connection;
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 use crate::human::Size;
 use crate::names::{self, StreamArg};
 use crate::output::tell;
@@ -74,7 +74,7 @@ pub(crate) enum DeliverCommand {
     Retry(retry::RetryArgs),
     /// Deliver pending records, then delete the delivery; its output is kept
     #[command(visible_alias = "rm")]
-    Delete(DeleteArgs),
+    Delete(delete::DeleteArgs),
 }
 
 /// How a delivery writes.
@@ -281,16 +281,6 @@ pub(crate) struct ChangeArgs {
     job: NameArgs,
 }
 
-/// Arguments of `thalweg deliver delete`.
-#[derive(Args, Debug)]
-pub(crate) struct DeleteArgs {
-    /// Do not deliver the pending records first
-    #[arg(long)]
-    now: bool,
-    #[command(flatten)]
-    confirmed: ConfirmedArgs,
-}
-
 impl Job for Delivery {
     type Description = DeliveryDescription;
 
@@ -338,34 +328,8 @@ pub(crate) async fn run(command: DeliverCommand) -> anyhow::Result<()> {
         DeliverCommand::Pause(args) => job::pause::<Delivery>(args, true).await,
         DeliverCommand::Resume(args) => job::pause::<Delivery>(args, false).await,
         DeliverCommand::Seek { only_missing, keep_positions, args } => seek(args, only_missing, keep_positions).await,
-        DeliverCommand::Delete(args) => delete(args).await,
+        DeliverCommand::Delete(args) => delete::run(args).await,
     }
-}
-
-async fn delete(DeleteArgs { now, confirmed }: DeleteArgs) -> anyhow::Result<()> {
-    let NameArgs { name, connect, .. } = &confirmed.job;
-    let finish = async |cluster: &Connection| {
-        // The destination may hang, and its error output with it.
-        if now {
-            return Ok(());
-        }
-        // The refusal of the flush would advise releasing the jobs, and a copy would then write to production.
-        if super::admin::take_over::describe(cluster).await.is_some_and(|ownership| ownership.jobs_held) {
-            let text = "jobs are held, so the remaining records cannot be delivered first: add --now to delete the \
-                delivery without them";
-            return Err(Failure::new(Exit::Conflict, text).into());
-        }
-        let hint = "; --now deletes it without the remaining records";
-        table::tell_problems(flush::wait(cluster, name, connect.timeout, hint).await?.as_slice());
-        if delivery_check::has_refused(&cluster.advisory_client(), name).await {
-            tell(
-                "warning: its error output has records; a new delivery can retry them only if it has the same --errors, \
-                 and either the same name or --continue-from",
-            );
-        }
-        Ok(())
-    };
-    job::delete::<Delivery>(&confirmed, finish).await
 }
 
 async fn create(args: CreateArgs) -> anyhow::Result<()> {
