@@ -1,11 +1,15 @@
 //! The node that the system tests start: `thalweg server`, without the rest of the command line.
 
+// The tests of memory use need the allocator of the released program.
+#[path = "../../crates/thalweg/src/allocator.rs"]
+mod allocator;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use thalweg_server::{Config, Listeners, Node, Setting, start_again};
+use thalweg_server::{Config, Listeners, Node, Setting, available_memory_bytes, start_again};
 use thalweg_test_cluster::CLOCK_AHEAD_HOURS;
 use thalweg_types::{Clock, SystemClock, UnixMillis};
 use tokio::signal::unix::{SignalKind, signal};
@@ -16,6 +20,7 @@ fn main() -> anyhow::Result<()> {
     let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| "info,openraft=warn".to_owned());
     tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr).init();
     let config = Config::load(None, &flags()?)?;
+    allocator::adapt_to(config.memory_bytes.unwrap_or_else(available_memory_bytes));
     tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(serve(config))
 }
 
