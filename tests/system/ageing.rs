@@ -22,6 +22,7 @@ use crate::small_memory::anonymous_bytes;
 const PATIENCE: Duration = Duration::from_secs(120);
 const MIB: u64 = 1024 * 1024;
 const DAY_SECS: u64 = 86_400;
+const DAYS_BETWEEN_RESTS: u64 = 75;
 const PRODUCERS_PER_DAY: u8 = 8;
 const SMALL_BYTES: usize = 700;
 const LARGE_BYTES: usize = 256 * 1024;
@@ -126,6 +127,15 @@ impl Site {
         eventually("the stream is scaled", PATIENCE, is_scaled).await.unwrap();
     }
 
+    /// Stays idle until the nodes have copied their large records into the record store, which takes more files and
+    /// memory. Without a rest, the speed of the machine would decide in which half of the year they do that.
+    async fn rest(&mut self) {
+        for node in self.cluster.nodes() {
+            let has_copied = async || gauge(node, "wal_kept_bytes").await.filter(|bytes| *bytes == 0);
+            eventually("an idle node copies its kept segments", PATIENCE, has_copied).await.unwrap();
+        }
+    }
+
     /// Each record is a log entry of its own.
     async fn run_producer(&self, number: u8, random: &[u8]) {
         let producer = self.client.producer(&self.stream).build();
@@ -170,6 +180,9 @@ async fn live(life: &Life) -> Vec<Usage> {
         site.scale(life.peak_shards).await;
         join_all((0..PRODUCERS_PER_DAY).map(|number| site.run_producer(number, &random))).await;
         site.scale(life.peak_shards.div_ceil(4)).await;
+        if day % DAYS_BETWEEN_RESTS == 0 {
+            site.rest().await;
+        }
         let usage = site.cluster.nodes().iter().map(Usage::of).fold(Usage::default(), Usage::max);
         println!("day {day}: {usage:?}");
         assert!(usage.memory_bytes < life.memory_mib * MIB, "day {day}: {usage:?}");
