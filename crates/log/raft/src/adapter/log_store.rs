@@ -204,11 +204,25 @@ impl LogStore {
 
     /// Waits while the disk or the log is full. An error here would stop the group for good, so only a
     /// group that is being closed gets one. New commands are refused before they come this far.
+    ///
+    /// A waiting group commits nothing, so its own unapplied entries could keep the log full for good. Such a group
+    /// may exceed the log's limit after a while, up to twice that size, if the disk has room.
     async fn wait_for_space(&self, entries: &[LogEntry]) -> io::Result<()> {
+        let began = tokio::time::Instant::now();
+        let has_unapplied = || self.log.state().last.is_some_and(|(last, _)| last >= self.repairer.applied_end());
         loop {
             match self.log.admits(entries) {
                 Ok(()) => return Ok(()),
                 Err(error) if self.repairer.is_closed() => return Err(io::Error::other(error)),
+                Err(StorageError::LogFull { wal_bytes, limit_bytes })
+                    if began.elapsed() >= FULL_LOG_WAIT && wal_bytes / 2 <= limit_bytes && has_unapplied() =>
+                {
+                    tracing::warn!(
+                        group = %self.log.id(), wal_bytes, limit_bytes,
+                        "exceeding the limit of the write-ahead log, so that a group can commit its older entries"
+                    );
+                    return Ok(());
+                }
                 Err(StorageError::Full { .. } | StorageError::LogFull { .. } | StorageError::Overloaded { .. }) => {
                     tokio::time::sleep(SPACE_POLL).await;
                 }
@@ -223,6 +237,8 @@ impl LogStore {
 const REPAIRS_MAX: u32 = 4;
 /// Between two checks of a log that has no room.
 const SPACE_POLL: Duration = Duration::from_millis(5);
+/// How long a group with unapplied entries waits for the mover to free a full log.
+const FULL_LOG_WAIT: Duration = Duration::from_secs(10);
 
 fn decode(stored: LogEntry) -> io::Result<Entry> {
     let index = stored.index;
