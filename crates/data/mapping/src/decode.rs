@@ -40,7 +40,7 @@ pub struct Decoder {
 
 #[derive(Debug)]
 enum Format {
-    Avro,
+    Avro { may_have_prefix: bool },
     Protobuf(MessageDescriptor),
     ConnectJson,
 }
@@ -89,19 +89,29 @@ impl Decoder {
                 _ => self.decode_bare(bare, allowance),
             };
         }
-        // A bare Avro datum may begin like a prefix, so use the reading that consumes the whole record.
+        // A bare Avro datum may begin like a prefix, so use the likelier reading that consumes the whole record.
         let unprefixed = unprefixed.or_else(|| record.strip_prefix(&SINGLE_OBJECT_MARKER)?.get(FINGERPRINT_BYTES..));
-        let Some(rest) = unprefixed else { return self.decode_bare(record, allowance) };
-        self.decode_bare(rest, allowance).or_else(|with_prefix| {
-            self.decode_bare(record, allowance)
-                .map_err(|bare| if record.starts_with(&[0, 0]) { with_prefix } else { bare })
-        })
+        let Some(rest) = unprefixed.filter(|_| self.may_have_prefix()) else {
+            return self.decode_bare(record, allowance);
+        };
+        let [likelier, other] = if self.assumes_prefix(record) { [rest, record] } else { [record, rest] };
+        self.decode_bare(likelier, allowance).or_else(|why| self.decode_bare(other, allowance).map_err(|_| why))
+    }
+
+    /// Whether an Avro record that is valid both with and without a prefix is read as having one. Registries count their
+    /// ids upwards, so a real id begins with a zero too.
+    pub(crate) fn assumes_prefix(&self, record: &[u8]) -> bool {
+        self.may_have_prefix() && (record.starts_with(&[0, 0]) || record.starts_with(&SINGLE_OBJECT_MARKER))
+    }
+
+    fn may_have_prefix(&self) -> bool {
+        matches!(self.format, Format::Avro { may_have_prefix: true })
     }
 
     pub(crate) fn decode_bare(&self, bytes: &[u8], allowance: &Allowance) -> Result<(String, Unknown), String> {
         let complete = |json| (json, Unknown::new());
         match &self.format {
-            Format::Avro => avro::decode(&self.types, self.root, bytes, allowance)
+            Format::Avro { .. } => avro::decode(&self.types, self.root, bytes, allowance)
                 .map(complete)
                 .map_err(|why| format!("the record does not match the Avro schema: {why}")),
             Format::Protobuf(message) => protobuf::decode(message, bytes, allowance)

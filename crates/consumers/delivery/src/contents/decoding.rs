@@ -41,7 +41,7 @@ const NO_MEMORY: &str = "the preceding records used up the memory for decoding: 
 
 /// The state of the mapping in one plan.
 pub(super) struct Decoding {
-    mapping: Arc<Mapping>,
+    pub(super) mapping: Arc<Mapping>,
     pub(super) schemas: Schemas,
     /// Each record with the partition keys that a function has given it.
     queue: VecDeque<(UserRecord, Values)>,

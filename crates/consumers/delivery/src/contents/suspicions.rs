@@ -14,10 +14,9 @@ use crate::record_id::record_id;
 impl Contents {
     /// Warnings about a sample whose records are not refused, but may make the wrong rows.
     pub(crate) fn suspicions(&self) -> Vec<String> {
-        [self.nothing_matches(), self.unused_rules(), self.several_schemas(), self.several_tables()]
-            .into_iter()
-            .flatten()
-            .collect()
+        let of_decoding = [self.several_schemas(), self.doubtful_prefixes()];
+        let of_rows = [self.nothing_matches(), self.unused_rules(), self.several_tables()];
+        of_decoding.into_iter().chain(of_rows).flatten().collect()
     }
 
     fn nothing_matches(&self) -> Option<String> {
@@ -46,6 +45,16 @@ impl Contents {
         (ids?.len() > 1).then(|| {
             "the sampled records begin with different schema ids, but --input-schema decodes all of them with one schema, \
              which can mix up their fields: use --registry"
+                .to_owned()
+        })
+    }
+
+    fn doubtful_prefixes(&self) -> Option<String> {
+        let stage = &self.decoding.as_ref()?.mapping.stage;
+        let prefixed = self.originals.values().filter(|data| stage.assumes_prefix(data)).count();
+        (1..self.originals.len()).contains(&prefixed).then(|| {
+            "only some sampled records begin like a schema registry's prefix, and their first fields may be skipped: if \
+             no record has a prefix, add \"thalweg.prefix\": false to the Avro schema"
                 .to_owned()
         })
     }

@@ -15,17 +15,21 @@ use crate::value::types::{Purpose, Type, TypeId, Types};
 
 /// A namespace is repeated in the full name of every type within it.
 const NAME_BYTES_MAX: usize = 1_024;
+/// With the value `false`, this attribute of a schema declares that no record has a prefix.
+const PREFIX_ATTRIBUTE: &str = "thalweg.prefix";
 
 /// `references` are schemas that define named types, each before its first use.
 pub(super) fn parse(schema: &str, references: &[&str], purpose: Purpose) -> Result<Decoder, String> {
     let mut parser = Parser { types: Types::new(purpose), named: BTreeMap::new(), is_from_connect: false };
     let mut parse = |text: &str| {
         let json = serde_json::from_str::<Value>(text).map_err(|error| error.to_string());
-        json.and_then(|json| parser.parse(&json, "")).map_err(|why| format!("the Avro schema is not valid: {why}"))
+        json.and_then(|json| Ok((parser.parse(&json, "")?, json[PREFIX_ATTRIBUTE] != false)))
+            .map_err(|why| format!("the Avro schema is not valid: {why}"))
     };
     references.iter().try_for_each(|reference| parse(reference).map(drop))?;
-    let root = parse(schema)?;
-    Ok(Decoder { format: Format::Avro, types: parser.types, root, is_from_connect: parser.is_from_connect })
+    let (root, may_have_prefix) = parse(schema)?;
+    let format = Format::Avro { may_have_prefix };
+    Ok(Decoder { format, types: parser.types, root, is_from_connect: parser.is_from_connect })
 }
 
 struct Parser {

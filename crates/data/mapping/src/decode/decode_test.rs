@@ -196,3 +196,19 @@ fn a_truncated_record_with_a_prefix_is_reported_as_truncated() {
     let error = Decoder::avro(schema, Purpose::Delivery).unwrap().decode(b"\0\0\0\0\x01\x08ab").unwrap_err();
     assert!(error.contains("ends too early"), "{error}");
 }
+
+#[test]
+fn a_bare_record_that_begins_like_a_prefix_keeps_its_first_fields() {
+    let array = json!({"type": "array", "items": "int"});
+    let decoded = avro(json!(["int", array])).decode(&[0, 8, 6, 14, 18, 2, 0]);
+    assert_eq!(decoded.unwrap(), r#"{"a":0,"b":[3,7,9,1]}"#);
+
+    // Two zeros can also be the beginning of a real prefix, so only the schema can tell.
+    let mut schema: Value = record(json!(["int", "int", array])).parse().unwrap();
+    let decode = |schema: &Value| {
+        Decoder::avro(&schema.to_string(), Purpose::Delivery).unwrap().decode(&[0, 0, 8, 6, 14, 18, 2, 0]).unwrap()
+    };
+    assert_eq!(decode(&schema), r#"{"a":9,"b":1,"c":[]}"#);
+    schema["thalweg.prefix"] = false.into();
+    assert_eq!(decode(&schema), r#"{"a":0,"b":0,"c":[3,7,9,1]}"#);
+}
