@@ -72,6 +72,23 @@ def test_all_keys_are_loaded_and_followed_also_after_a_split_and_a_seek(cluster,
     assert (status := cluster.attempt("status")).returncode == 0, status.stdout
 
 
+def test_a_load_applies_the_tombstones_that_have_replaced_delete_events(cluster, server):
+    def records(number, op):
+        key, event = json.dumps({"id": number}), {"op": op, "before" if op == "d" else "after": {"id": number}}
+        yield json.dumps({"partition_key": key, "data": json.dumps(event)})
+        if op == "d":
+            yield json.dumps({"partition_key": key, "tombstone": True})
+
+    with closing(Mirror(cluster, server)) as mirror:
+        lines = [*records(1, "c"), *records(2, "c"), *records(1, "d")]
+        cluster.run("put", mirror.topic, "--input", "json", given="\n".join(lines))
+        mirror.await_compaction()
+        mirror.sql("INSERT INTO orders (id) VALUES (1)")
+        mirror.create("--key", "id", "--change-events", "debezium")
+        mirror.flush()
+        assert (mirror.ids(), mirror.refused()) == ([2], {})
+
+
 def test_a_split_of_an_idle_topic_keeps_the_rows_and_the_counts(cluster, mirror):
     def counts():
         health = mirror.describe()["health"]

@@ -34,6 +34,7 @@ use crate::cache::Cache;
 use crate::{Allowance, Options, OptionsError, ROW_BYTES_MAX, RowFacts, Schemas};
 
 const PROTOBUF_EVENTS: &str = "change events in Protobuf are not supported: use a JSON or Avro converter";
+const INVALID_KEY: &str = "the key is not valid JSON";
 
 /// Turns the records of one delivery into rows. It caches parsed schemas, so keep it between batches.
 #[derive(Debug)]
@@ -43,7 +44,7 @@ pub struct Stage {
     rules: Vec<Rule>,
     filter: Option<Filter>,
     delete_where: Option<Filter>,
-    /// A change feed's tombstones follow its delete events, so this is never set together with `feed`.
+    /// Never set together with `feed`, whose tombstones matter only once compaction has removed their delete events.
     tombstones_delete: bool,
     key: Vec<String>,
     has_time_unit: bool,
@@ -59,6 +60,25 @@ pub struct Mapped {
     pub facts: RowFacts,
     /// The fields of the record that the Protobuf schema of the options lacks, as `MESSAGE#NUMBER`.
     pub unknown: BTreeSet<String>,
+}
+
+impl Mapped {
+    fn of(
+        effect: Effect,
+        shared: RowFacts,
+        unknown: BTreeSet<String>,
+        allowance: &Allowance,
+    ) -> Result<Mapped, String> {
+        let Effect { json, operation, unchanged, is_logged_removal, delete_matches } = effect;
+        row::check_size(json.len(), allowance)?;
+        let facts = RowFacts { operation, unchanged, is_logged_removal, delete_matches, ..shared };
+        // Without spare capacity, the length is what the row costs in the memory budget.
+        Ok(Mapped { data: json.into_bytes().into_boxed_slice().into(), facts, unknown })
+    }
+}
+
+fn is_tombstone(record: RecordView<'_>) -> bool {
+    record.attributes.marks().is_tombstone && record.data.is_empty()
 }
 
 impl Stage {
@@ -127,7 +147,7 @@ impl Stage {
         if self.feed.is_some() && record.data.is_empty() {
             return Ok(None);
         }
-        let is_tombstone = record.attributes.marks().is_tombstone && record.data.is_empty();
+        let is_tombstone = is_tombstone(record);
         if is_tombstone && !self.tombstones_delete {
             let passes = self.filter.as_ref().is_none_or(|filter| filter.passes(record));
             return Ok(passes.then(Mapped::default));
@@ -135,7 +155,7 @@ impl Stage {
         allowance.check(record.data.len().min(ROW_BYTES_MAX))?;
         let key = self.key_to_decode(record).map(|key| self.reader.key(key, schemas, allowance));
         let (key, key_decoder) = match &key {
-            Some(Ok(key)) => (Json::parse(&key.json).map_err(|_| "the key is not valid JSON"), key.decoder.as_ref()),
+            Some(Ok(key)) => (Json::parse(&key.json).map_err(|_| INVALID_KEY), key.decoder.as_ref()),
             Some(Err(why)) => (Err(why.as_str()), None),
             None => (Ok(Json::NULL), None),
         };
@@ -146,19 +166,30 @@ impl Stage {
             let value = self.reader.value(record.data, schemas, allowance)?;
             (self.effect_of_value(&value, context, used)?, value.decoder, value.unknown)
         };
-        let Some(Effect { json, operation, unchanged, is_logged_removal, delete_matches }) = effect else {
-            return Ok(None);
-        };
-        row::check_size(json.len(), allowance)?;
-        let facts = RowFacts {
-            operation,
-            unchanged,
-            is_logged_removal,
-            delete_matches,
-            ..self.facts(decoder.as_ref(), key_decoder)
-        };
-        // Without spare capacity, the length is what the row costs in the memory budget.
-        Ok(Some(Mapped { data: json.into_bytes().into_boxed_slice().into(), facts, unknown }))
+        effect
+            .map(|effect| Mapped::of(effect, self.facts(decoder.as_ref(), key_decoder), unknown, allowance))
+            .transpose()
+    }
+
+    /// As [`apply`](Self::apply), for a record that has survived compaction. Such a tombstone has replaced Debezium's
+    /// delete event, so it deletes the row that its key identifies.
+    pub fn apply_compacted(
+        &self,
+        record: RecordView<'_>,
+        schemas: &Schemas,
+        allowance: &Allowance,
+        used: &mut UsedRules,
+    ) -> Result<Option<Mapped>, String> {
+        if self.feed != Some(Feed::Debezium) || self.key.is_empty() || !is_tombstone(record) {
+            return self.apply(record, schemas, allowance, used);
+        }
+        let Some(key) = self.key_to_decode(record) else { return Ok(None) };
+        let key = self.reader.key(key, schemas, allowance)?;
+        let context =
+            Context { record, key: Json::parse(&key.json).map_err(|_| INVALID_KEY), has_fillers: false, allowance };
+        let decoder = key.decoder.as_ref();
+        let mapped = |effect| Mapped::of(effect, self.facts(decoder, decoder), BTreeSet::new(), allowance);
+        self.effect_of_lone_tombstone(context)?.map(mapped).transpose()
     }
 
     fn effect_of_value(

@@ -14,11 +14,12 @@ use std::sync::Arc;
 use thalweg_catalog::DestinationKind;
 use thalweg_client::{SequenceNumber, UserRecord};
 use thalweg_formats::{Column, Unmapped};
-use thalweg_mapping::{Allowance, Mapped, RowFacts, Schemas, UsedRules};
+use thalweg_mapping::{Allowance, Mapped, RowFacts, Schemas, Stage, UsedRules};
 use thalweg_sink::compute;
 use thalweg_types::RecordView;
 
 use super::{Contents, RECORD_BYTES, kept_bytes};
+use crate::compacted;
 use crate::error::TargetError;
 use crate::failed::{Cause, Failed};
 use crate::layout::TableColumns;
@@ -82,7 +83,9 @@ impl Decoding {
         if self.growth_bytes >= GROWTH_BYTES_MAX {
             return Err(NO_MEMORY.to_owned());
         }
-        let Some(mut mapped) = self.mapping.stage.apply(view(record), &self.schemas, allowance, &mut self.used)? else {
+        let apply = if compacted::is_loaded(record.sequence_number) { Stage::apply_compacted } else { Stage::apply };
+        let Some(mut mapped) = apply(&self.mapping.stage, view(record), &self.schemas, allowance, &mut self.used)?
+        else {
             return Ok(None);
         };
         if let TableColumns::Same(schema) = columns

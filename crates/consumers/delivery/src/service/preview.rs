@@ -44,8 +44,9 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(7);
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(8);
 const ERRORS_TIMEOUT: Duration = Duration::from_secs(1);
 
-const STALE_ROWS: &str = "the table keeps the rows of deleted keys whose tombstones have expired: if it is more than \
-                          `delete.retention.ms` behind the topic, empty it and run `thalweg deliver seek --to oldest`";
+const STALE_ROWS: &str = "the table keeps the rows of deleted keys whose tombstones have expired, or lack the --key \
+                          columns: if it may have such rows, as when it is more than `delete.retention.ms` behind the \
+                          topic, empty it and run `thalweg deliver seek --to oldest`";
 
 /// A warning if the error output has records under the name of the predecessor.
 async fn inherited_records(parsed: &Parsed, target: &Target, predecessor: &str) -> Option<String> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use thalweg_types::{Attributes, Marks, ShardId, UnixMillis};
 
 use super::stage_test::{apply, columns, run, stage, text};
 use super::*;
@@ -128,6 +129,28 @@ fn a_delete_keeps_its_key_and_metadata_but_no_made_up_values() {
         text(run(&stage, event("d", json!({"id": 1, "version": 0}), Value::Null))),
         r#"Delete {"id":1,"lsn":9}"#
     );
+}
+
+#[test]
+fn a_compacted_tombstone_deletes_the_row_that_its_key_identifies() {
+    let (plain, routed) = (r#"{"id":1}"#, r#"{"id":1,"table":"a"}"#);
+    for (key_column, filter, key, deletes) in [
+        ("id", "", plain, true),
+        ("id", "total > 10 AND _source_table = 'a'", plain, true),
+        ("id", r#""table" = 'a'"#, routed, true),
+        ("id", r#""table" = 'b'"#, routed, false),
+        ("id", "_source_table = 'a'", routed, false),
+        ("id", "_op <> 'delete'", plain, false),
+        ("id", "", "Struct{id=1}", false),
+        ("email", "", plain, false),
+    ] {
+        let stage = stage(json!({"changes": "debezium", "filter": filter}), &[key_column]);
+        let attributes = Attributes::new(Marks { is_tombstone: true, ..Marks::default() }, []).unwrap();
+        let (attributes, arrived) = (attributes.view(), UnixMillis(0));
+        let record = RecordView { shard: ShardId(0), arrived, partition_key: key, attributes, data: b"" };
+        let outcome = stage.apply_compacted(record, &Schemas::new(), &Allowance::default(), &mut UsedRules::default());
+        assert_eq!(text(outcome), if deletes { r#"Delete {"id":1}"# } else { "skipped" }, "{filter}, {key}");
+    }
 }
 
 #[test]

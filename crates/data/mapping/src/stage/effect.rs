@@ -71,6 +71,19 @@ impl Stage {
         }
     }
 
+    /// The delete for a Debezium tombstone whose event is gone; `None` if its key does not identify a row of the table.
+    pub(super) fn effect_of_lone_tombstone(&self, context: Context<'_>) -> Result<Option<Effect>, String> {
+        let key = context.key?;
+        let Some(parts) = key.members() else { return Ok(None) };
+        let event = Event::tombstone(Some(key));
+        let Ok(row) = self.row(&event, event.row, context) else { return Ok(None) };
+        let is_complete = self.key_fields().all(|column| row.get(column).is_some_and(|field| field.json().is_some()));
+        let passes = self.passes(&row, context, |field| field.is_some());
+        // Further parts of the key may name another table or tenant, whose rows the filter excludes.
+        let concerns_table = passes.unwrap_or(parts.len() <= self.key_fields().count());
+        (is_complete && concerns_table).then(|| self.delete(&row)).transpose()
+    }
+
     fn filters_on_mapped_column(&self) -> bool {
         let is_read = |column: &str| self.filter.iter().flat_map(Filter::fields).any(|name| is_same_name(name, column));
         self.rules.iter().any(|rule| rule.source != Source::Nothing && is_read(&rule.column))
