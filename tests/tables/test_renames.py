@@ -39,6 +39,18 @@ def test_a_relative_start_cannot_skip_the_backlog(shop, rename):
     assert shop.ids() == [1, 2, 3]
 
 
+def test_a_mistyped_table_neither_deletes_the_predecessor_nor_duplicates_rows_silently(cluster, shop, rename):
+    right = shop.options()[3]
+    for option in ("--dry-run", "--yes"):
+        ended = rename(option, continue_from=shop.name, to=f"{right}s")
+        assert ended.returncode == 2 and "the table has no positions of" in ended.stderr
+    shop.deliver("delete", "--yes")
+    assert "has no effect" in shop.create("--continue-from", shop.name, table=f"{shop.name}.orderss")
+    refused = cluster.attempt("deliver", "change", shop.name, "--to", right, "--check")
+    assert refused.returncode != 0 and f"--continue-from {shop.name}" in refused.stderr
+    assert "already has rows" in shop.deliver("change", "--to", right)
+
+
 def test_a_pause_and_a_seek_are_not_lost_silently(shop, rename):
     def warnings():
         told = rename("--dry-run", continue_from=shop.name).stderr

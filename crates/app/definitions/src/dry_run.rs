@@ -55,9 +55,13 @@ impl Plan {
             return None;
         }
         let previewed = delivery::preview(cluster, step, stream).await;
-        if previewed.as_ref().is_err_and(replacement::is_in_use)
-            && let Some(deletion) = self.steps.iter().find(|other| replacement::makes_way(other, step))
+        let deletion = self.steps.iter().find(|other| replacement::makes_way(other, step));
+        if let (Some(deletion), Ok(preview)) = (deletion, &previewed)
+            && let Some(why) = replacement::other_table(deletion, step, preview)
         {
+            return Some(why);
+        }
+        if let Some(deletion) = deletion.filter(|_| previewed.as_ref().is_err_and(replacement::is_in_use)) {
             if let Some(why) = replacement::skipped_backlog(cluster, deletion, step).await {
                 return Some(why);
             }

@@ -64,6 +64,18 @@ pub(crate) fn unreadable(preview: &DeliveryPreview) -> String {
     preview.problems.last().map_or_else(|| UNREADABLE.to_owned(), |cause| format!("{UNREADABLE} ({})", visible(cause)))
 }
 
+/// The reason for a refusal if the successor names a predecessor whose positions are in another table. A table that is
+/// merely spelled differently reports the predecessor as in use, and gives no preview.
+pub(crate) fn other_table(deletion: &Step, successor: &Step, preview: &DeliveryPreview) -> Option<String> {
+    (preview.existing_rows.is_empty() && !has_same_route(deletion, successor)).then(|| {
+        format!(
+            "the table has no positions of `{}`, which has another `to` or `stream`: correct those, or remove \
+             `continue_from` to write all records",
+            deletion.name
+        )
+    })
+}
+
 /// The reason for a refusal if the successor would start after records that its predecessor has not written.
 pub(crate) async fn skipped_backlog(cluster: &Cluster, deletion: &Step, successor: &Step) -> Option<String> {
     let described = cluster.client.deliveries().describe(&deletion.name).await.ok()?;
@@ -101,7 +113,9 @@ pub(crate) async fn check(cluster: &Cluster, deletion: &Step, successor: &Step) 
         Err(error) if is_in_use(&error) => Ok(()),
         Err(error) => Err(error.into()),
         Ok(preview) if is_unreadable(successor, &preview) => Err(ApplyError::Conflict(unreadable(&preview))),
-        Ok(preview) if preview.existing_rows.is_empty() => Ok(()),
+        Ok(preview) if preview.existing_rows.is_empty() => {
+            other_table(deletion, successor, &preview).map_or(Ok(()), |why| Err(ApplyError::Invalid(why)))
+        }
         // A node of an earlier release ignores `continue_from` in a preview, and only warns of the rows.
         Ok(preview) => Err(ApplyError::Conflict(format!(
             "`continue_from` is not confirmed, so the predecessor stays until you delete it: {}",

@@ -391,6 +391,10 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
     args.settings.warn_of_unused(&settings);
     if args.trial.check || !delivery_check::is_table_or_mapped(&settings) {
         args.trial.try_settings(&cluster, &present, settings.clone()).await?;
+    } else if before.to != settings.to {
+        // After the change, the table would soon have positions of this delivery.
+        let moved = Delivery { settings: Some(settings.clone()), ..present.clone() };
+        table::tell_existing_rows(&table::check_delivery(&cluster, &moved).await?);
     }
     let moves_rows = before.to != settings.to && settings.rows.is_some();
     let moves_errors = !before.errors.is_empty() && before.errors != settings.errors;

@@ -302,13 +302,17 @@ pub(crate) fn warn(cluster: &Cluster, step: &Step, previewed: Result<DeliveryPre
     if replacement::is_unreadable(step, &preview) {
         replacement::UNREADABLE.clone_into(&mut preview.existing_rows);
     }
-    let may_duplicate = step.action == Action::Create && forms::start(cluster, step) != GroupStart::Latest;
+    let may_duplicate = match step.action {
+        Action::Create => forms::start(cluster, step) != GroupStart::Latest,
+        _ => step.before["to"] != step.after["to"],
+    };
     let warnings = preview.problems.iter().chain(may_duplicate.then_some(&preview.existing_rows));
     for line in warnings.flat_map(|warning| warning.lines()) {
         (cluster.warn)(&format!("delivery `{}`: {}", step.name, visible(&step.in_file_terms(line))));
     }
 }
 
+/// Call this before the step, because the delivery starts to write rows at once.
 async fn check(cluster: &Cluster, step: &Step) -> Result<(), ApplyError> {
     if delivery_check::is_needed(&settings(step)) {
         match preview(cluster, step, &forms::stream(&step.after["stream"].text())?).await {
@@ -328,15 +332,14 @@ pub(super) async fn apply(cluster: &Cluster, step @ Step { name, after, .. }: &S
         Action::Create => {
             let stream = forms::stream(&after["stream"].text())?;
             let predecessor = after["continue_from"].text();
-            // The check comes first, because the delivery starts to write rows at once.
             check(cluster, step).await?;
             let start = forms::start(cluster, step);
             deliveries.create_continuing(name, &stream, settings(step), start, paused, &predecessor).await?;
         }
         _ => {
             if step.sends_beside(&["paused"]) {
-                deliveries.update(name, settings(step), 0).await?;
                 check(cluster, step).await?;
+                deliveries.update(name, settings(step), 0).await?;
             }
             if step.sends("paused") {
                 deliveries.pause(name, paused).await?;

@@ -47,6 +47,9 @@ const ERRORS_TIMEOUT: Duration = Duration::from_secs(1);
 const STALE_ROWS: &str = "the table keeps the rows of deleted keys whose tombstones have expired, or lack the --key \
                           columns: if it may have such rows, as when it is more than `delete.retention.ms` behind the \
                           topic, empty it and run `thalweg deliver seek --to oldest`";
+const NOTHING_TO_CONTINUE: &str = "--continue-from has no effect, because the table is missing or has no positions: if \
+                                   --to is wrong, create the delivery again, because a change of its table does not take \
+                                   over positions";
 
 /// A warning if the error output has records under the name of the predecessor.
 async fn inherited_records(parsed: &Parsed, target: &Target, predecessor: &str) -> Option<String> {
@@ -94,6 +97,8 @@ impl DeliveryApi {
         if !request.continue_from.is_empty() && !is_new_table {
             let inherited = timeout(ERRORS_TIMEOUT, inherited_records(&parsed, &target, &request.continue_from)).await;
             checked.warnings.extend(inherited.ok().flatten());
+        } else if !request.continue_from.is_empty() {
+            checked.warnings.push(NOTHING_TO_CONTINUE.to_owned());
         }
         Ok(PreviewDeliveryResponse { objects: vec![masked_address(&definition.to)], existing_rows, ..checked })
     }

@@ -67,7 +67,9 @@ async fn new_problems(
 ) -> anyhow::Result<Vec<String>> {
     let stream: StreamName = delivery.stream_name.parse()?;
     let deliveries = cluster.advisory_client().deliveries();
-    let mut found = deliveries.preview(&delivery.name, &stream, changed).await?.problems;
+    let moves = delivery.settings.as_ref().is_some_and(|present| present.to != changed.to);
+    let previewed = deliveries.preview(&delivery.name, &stream, changed).await?;
+    let mut found = previewed.problems;
     if !found.is_empty() {
         let present =
             deliveries.preview(&delivery.name, &stream, delivery.settings.clone().unwrap_or_default()).await?;
@@ -75,5 +77,6 @@ async fn new_problems(
         let wording = |text: &str| text.replace(char::is_numeric, "");
         found.retain(|problem| present.problems.iter().all(|known| wording(known) != wording(problem)));
     }
+    found.extend(Some(previewed.existing_rows).filter(|warning| moves && !warning.is_empty()));
     Ok(found)
 }
