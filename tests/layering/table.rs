@@ -159,6 +159,7 @@ pub(crate) const TABLE: &[Row] = &[
             "delivery",
             "triggers",
             "queues",
+            "lambda",
         ],
     },
     Row {

@@ -7,9 +7,10 @@ use thalweg_client::deliveries::DeliveryPreview;
 use thalweg_client::internal::UncompactedTail;
 use thalweg_client::{CallError, GroupStart, Reason, StreamName};
 use thalweg_delivery::META_PREDECESSOR;
+use thalweg_types::UnixMillis;
 
 use crate::cluster::CALLS_MAX;
-use crate::kinds::{delivery, forms};
+use crate::kinds::{delivery, forms, stream};
 use crate::{Action, Cluster, Kind, Mistake, Plan, Step, replacement};
 
 impl Plan {
@@ -27,9 +28,15 @@ impl Plan {
 
     async fn mistake(&self, cluster: &Cluster, step: &Step) -> Option<Mistake> {
         let stream = step.source()?.parse().ok()?;
-        let changes_topic =
-            self.pending(Kind::Stream, step.source()?).is_some_and(|topic| topic.sends("kafka_settings"));
-        let of_start = if changes_topic { None } else { start_refusal(cluster, step, &stream).await };
+        let of_start = match self.pending(Kind::Stream, step.source()?).filter(|topic| topic.sends("kafka_settings")) {
+            Some(topic) => {
+                if start_time(cluster, step).is_some() && stream::kafka(&topic.after).is_compacted() {
+                    postpone(cluster, step, topic.kind, &topic.name);
+                }
+                None
+            }
+            None => start_refusal(cluster, step, &stream).await,
+        };
         let why = match of_start {
             Some(why) => why,
             None => self.delivery_refusal(cluster, step, &stream).await?,
@@ -41,17 +48,11 @@ impl Plan {
         if step.kind != Kind::Delivery || !step.sends_beside(&["paused"]) {
             return None;
         }
-        let skip = |kind: Kind, name: &str| {
-            (cluster.warn)(&format!(
-                "delivery `{}` can be fully checked only after the {kind} `{name}` is applied",
-                step.name
-            ));
-        };
         // The cluster validates the settings before it looks for the stream.
         let references = step.references().into_iter().filter(|(_, kind, _)| *kind != Kind::Stream);
         let pending: Vec<_> = references.filter_map(|(_, kind, name)| self.pending(kind, &name)).collect();
         if let Some(needed) = pending.iter().find(|needed| needed.action != Action::SetSecrets) {
-            skip(needed.kind, &needed.name);
+            postpone(cluster, step, needed.kind, &needed.name);
             return None;
         }
         let previewed = delivery::preview(cluster, step, stream).await;
@@ -95,7 +96,9 @@ impl Plan {
             Err(error) if error.reason() == Some(Reason::InvalidArgument) && is_certain(&error) => {
                 return Some(error.to_string());
             }
-            Err(error) if error.reason() == Some(Reason::StreamNotFound) => skip(Kind::Stream, &stream.to_string()),
+            Err(error) if error.reason() == Some(Reason::StreamNotFound) => {
+                postpone(cluster, step, Kind::Stream, stream.as_str())
+            }
             previewed => delivery::warn(cluster, step, previewed),
         }
         None
@@ -109,9 +112,23 @@ impl Plan {
     }
 }
 
+/// Warns that the step depends on a definition that the plan changes.
+fn postpone(cluster: &Cluster, step: &Step, kind: Kind, name: &str) {
+    (cluster.warn)(&format!(
+        "{} `{}` can be fully checked only after the {kind} `{name}` is applied",
+        step.kind, step.name
+    ));
+}
+
+/// The time at which a new reader starts, if it has one.
+fn start_time(cluster: &Cluster, step: &Step) -> Option<UnixMillis> {
+    let (Action::Create, GroupStart::At(since)) = (step.action, forms::start(cluster, step)) else { return None };
+    Some(since)
+}
+
 /// Why the step cannot start at its time in a compacted topic.
 pub(crate) async fn start_refusal(cluster: &Cluster, step: &Step, stream: &StreamName) -> Option<String> {
-    let (Action::Create, GroupStart::At(since)) = (step.action, forms::start(cluster, step)) else { return None };
+    let since = start_time(cluster, step)?;
     if !cluster.client.streams().describe(stream).await.ok()?.settings.kafka.is_compacted() {
         return None;
     }

@@ -25,6 +25,7 @@ use std::fmt;
 
 use serde_json::json;
 use thalweg_client::{Client, StreamDescription};
+use thalweg_types::secrets::is_masked;
 
 use crate::setting::{Parse, Setting};
 use crate::values::{Values, members};
@@ -128,6 +129,12 @@ fn refuse(mistakes: &[(bool, &'static str, &'static str)]) -> Settled {
         .iter()
         .find(|(is_made, ..)| *is_made)
         .map_or(Ok(()), |(_, setting, why)| Err((*setting, (*why).to_owned())))
+}
+
+/// Checks the setting `url`, unless the file leaves its secret parts as they are.
+fn check_url(step: &Step) -> Settled {
+    let url = step.after["url"].as_str().filter(|url| !is_masked(url));
+    url.map_or(Ok(()), thalweg_delivery::check_address).map_err(|why| ("url", why))
 }
 
 impl Kind {

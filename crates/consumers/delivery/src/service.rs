@@ -4,7 +4,7 @@
 
 pub(crate) mod continuing;
 mod messages;
-mod places;
+pub(crate) mod places;
 mod preview;
 mod refused;
 mod schemas;

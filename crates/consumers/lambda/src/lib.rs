@@ -24,4 +24,4 @@ pub use dispatcher::{ADMISSION_WAIT, Account, Dispatcher, DispatcherParts};
 pub use node_api::{ConnectionEnd, runtime_routes};
 pub use payload::{EVENT_BYTES_MAX, error_text};
 pub use relay::Relay;
-pub use service::{FunctionApi, function_service};
+pub use service::{FunctionApi, check_settings, function_service};

@@ -56,6 +56,11 @@ fn invalid(text: impl Into<String>) -> WireError {
     WireError::new(Reason::InvalidArgument, text.into())
 }
 
+/// Checks the settings of a function as a node does, as far as that needs no cluster.
+pub fn check_settings(given: Function, secret: String) -> Result<(), String> {
+    define(given, secret).map(drop).map_err(|error| error.message)
+}
+
 /// The settings as they are kept.
 fn define(given: Function, secret: String) -> Result<thalweg_catalog::Function, WireError> {
     let (concurrency, timeout_ms) = (given.concurrency.unwrap_or(1), given.timeout_ms.unwrap_or(TIMEOUT_MS_DEFAULT));

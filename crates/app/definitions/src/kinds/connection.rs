@@ -6,7 +6,7 @@ use thalweg_client::backup::JobResource;
 use thalweg_client::deliveries::Place;
 use thalweg_types::secrets::MASK;
 
-use super::{Listed, Settled, Table, refuse};
+use super::{Listed, Settled, Table, check_url, refuse};
 use crate::setting::{Form, Setting, setting};
 use crate::values::{Typed, Values, normal};
 use crate::{Action, ApplyError, Cluster, Step};
@@ -21,8 +21,12 @@ const SETTINGS: &[Setting] = &[
     setting("no_checksums", Form::Flag),
 ];
 
-pub(super) const TABLE: Table =
-    Table { settle, lost_with_it: "its credentials", ..Table::new("connection", "connections", SETTINGS) };
+pub(super) const TABLE: Table = Table {
+    settle,
+    check: check_url,
+    lost_with_it: "its credentials",
+    ..Table::new("connection", "connections", SETTINGS)
+};
 
 fn settle(before: &Values, after: &mut Values) -> Settled {
     let has = |setting: &str| !after[setting].is_null();

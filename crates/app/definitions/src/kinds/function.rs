@@ -5,7 +5,7 @@ use thalweg_client::Client;
 use thalweg_client::functions::Function;
 use thalweg_types::secrets::MASK;
 
-use super::{Listed, Table};
+use super::{Listed, Settled, Table, check_url};
 use crate::setting::{Form, Rule, Setting, setting};
 use crate::values::Typed;
 use crate::{Action, ApplyError, Cluster, Step};
@@ -19,9 +19,25 @@ const SETTINGS: &[Setting] = &[
 
 pub(super) const TABLE: Table = Table {
     defaults: |_| json!({"concurrency": 1, "call_timeout": 300_000}),
+    check,
     lost_with_it: "its settings",
     ..Table::new("function", "functions", SETTINGS)
 };
+
+fn function(Step { name, after, .. }: &Step) -> Function {
+    Function {
+        name: name.clone(),
+        url: after["url"].text(),
+        concurrency: after["concurrency"].count(),
+        timeout_ms: after["call_timeout"].as_u64(),
+        ..Function::default()
+    }
+}
+
+fn check(step: &Step) -> Settled {
+    thalweg_lambda::check_settings(function(step), step.after["secret"].secret()).map_err(|why| ("", why))?;
+    check_url(step)
+}
 
 pub(super) async fn list(client: &Client) -> Result<Listed, ApplyError> {
     let entry = |Function { name, url, concurrency, timeout_ms, has_secret, changed_ms: _, used_by: _ }| {
@@ -34,17 +50,10 @@ pub(super) async fn list(client: &Client) -> Result<Listed, ApplyError> {
     Ok(client.functions().list().await?.into_iter().map(entry).collect())
 }
 
-pub(super) async fn apply(cluster: &Cluster, Step { name, action, after, .. }: &Step) -> Result<(), ApplyError> {
+pub(super) async fn apply(cluster: &Cluster, step @ Step { name, action, after, .. }: &Step) -> Result<(), ApplyError> {
     if *action == Action::Delete {
         return Ok(cluster.client.functions().delete(name).await?);
     }
-    let function = Function {
-        name: name.clone(),
-        url: after["url"].text(),
-        concurrency: after["concurrency"].count(),
-        timeout_ms: after["call_timeout"].as_u64(),
-        ..Function::default()
-    };
-    cluster.client.functions().put(function, &after["secret"].secret()).await?;
+    cluster.client.functions().put(function(step), &after["secret"].secret()).await?;
     Ok(())
 }

@@ -12,8 +12,8 @@ use thalweg_client::{
 };
 use thalweg_types::Partitions;
 use thalweg_types::limits::{
-    PARTITIONS_MAX, RECORD_BYTES_DEFAULT_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN, RETENTION_HOURS_UNLIMITED,
-    TOPIC_RETENTION_HOURS_MAX,
+    PARTITIONS_MAX, RECORD_BYTES_DEFAULT_MAX, RECORD_BYTES_MAX, RETENTION_HOURS_MAX, RETENTION_HOURS_MIN,
+    RETENTION_HOURS_UNLIMITED, TOPIC_RETENTION_HOURS_MAX,
 };
 
 use super::forms::{self, TAGS, edit};
@@ -68,6 +68,7 @@ pub(super) const TABLE: Table = Table {
     name: |given| forms::stream(given).map(|name| name.to_string()).map_err(|error| error.to_string()),
     defaults,
     settle,
+    check,
     implied,
     lost_with_it: "all its records",
     ..Table::new("stream", "streams", SETTINGS)
@@ -168,19 +169,24 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
             "a stream with `keep_local` cannot drop its oldest records, because they are in tiered storage and use \
              no local disk space",
         ),
-        (after["max_record_size"] == 0, "max_record_size", "`max_record_size` must be above 0"),
+        (
+            after["max_record_size"].as_u64().is_some_and(|bytes| !(1_024..=RECORD_BYTES_MAX as u64).contains(&bytes)),
+            "max_record_size",
+            "`max_record_size` must be between 1KiB and 10MiB",
+        ),
         (after["when_full"] != "refuse" && after["max_size"].is_null(), "when_full", "`when_full` needs `max_size`"),
         (
             after["limits"] != "unlimited" && !after["shard_limits"].is_null(),
             "limits",
             "give either `limits` or `shard_limits`",
         ),
-    ])?;
-    // The cluster would find these mistakes only after a change of the partitions, which cannot be undone.
-    match kafka.is_empty() {
-        true => Ok(()),
-        false => settings(after).check().map_err(|refusal| ("kafka_settings", refusal.to_string())),
-    }
+    ])
+}
+
+/// The cluster would find these mistakes only after a change of the partitions, which cannot be undone.
+fn check(Step { after, .. }: &Step) -> Settled {
+    let setting = if kafka(after).is_empty() { "" } else { "kafka_settings" };
+    settings(after).check().map_err(|refusal| (setting, refusal.to_string()))
 }
 
 fn settle_deferred_retention(before: &Values, after: &mut Values) {

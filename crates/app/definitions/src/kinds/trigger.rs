@@ -8,7 +8,7 @@ use thalweg_client::{Client, wire};
 use thalweg_types::secrets::MASK;
 
 use super::forms::{self, FROM, PAUSED, STREAM, WHERE};
-use super::{Listed, Settled, Table, refuse};
+use super::{Listed, Settled, Table, check_url, refuse};
 use crate::setting::{Form, Rule, Setting, setting};
 use crate::values::{Typed, Values, members, removed};
 use crate::{Action, ApplyError, Cluster, Kind, Step};
@@ -39,7 +39,7 @@ const SETTINGS: &[Setting] = &[
 pub(super) const TABLE: Table = Table {
     defaults,
     settle,
-    check: |step| checked(&step.after).map(drop),
+    check: |step| checked(&step.after).and_then(|_| check_url(step)),
     implied: |_, values| named_function(values).map(|name| ("function", Kind::Function, name)).into_iter().collect(),
     ..Table::new("trigger", "triggers", SETTINGS)
 };

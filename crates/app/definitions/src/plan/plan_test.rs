@@ -293,6 +293,21 @@ fn a_job_that_the_nodes_would_refuse_is_refused_by_the_plan() {
 }
 
 #[test]
+fn other_values_that_the_nodes_would_refuse_are_refused_by_the_plan() {
+    for (file, reason) in [
+        ("streams: {a: {max_record_size: 20MiB}}", "between 1KiB and 10MiB"),
+        ("streams: {a: {max_size: 1kB}}", "size limit"),
+        ("connections: {c: {url: 'host:80'}}", "not a valid service URL"),
+        ("connections: {c: {url: 'postgres://host?sslmode=off'}}", "sslmode"),
+        ("functions: {f: {url: 'host:80'}}", "not a valid service URL"),
+        ("functions: {f: {call_timeout: 1h}}", "the function timeout"),
+    ] {
+        let text = refusal("", file, false);
+        assert!(text.contains(reason), "{text}");
+    }
+}
+
+#[test]
 fn the_name_of_a_kafka_group_is_refused_by_the_plan() {
     let present = Present { kafka_groups: vec!["a/g".to_owned()], ..Present::default() };
     let file = Definitions::parse("streams: {a: }\ngroups: {a/g: }", &()).unwrap();

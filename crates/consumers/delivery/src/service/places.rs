@@ -3,12 +3,28 @@
 //! Holds: no answer has the secret of a place.
 
 use thalweg_catalog::{CatalogOperation, DestinationKind, Place, Secret};
+use thalweg_egress::{Outgoing, Refused};
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::v1::{self, PutPlaceRequest};
 use thalweg_types::UnixMillis;
 use thalweg_types::secrets::{masked_address, unmasked_address};
 
 use super::{DeliveryApi, invalid};
+
+/// Checks the form of an address that the nodes are to call. Only they know whether its host is allowed.
+pub fn check_address(address: &str) -> Result<(), String> {
+    match Outgoing::default().check(&called_url(address)?) {
+        Err(malformed @ Refused::Malformed(_)) => Err(malformed.to_string()),
+        _ => Ok(()),
+    }
+}
+
+fn called_url(address: &str) -> Result<String, String> {
+    match DestinationKind::of(address) {
+        DestinationKind::Postgres => thalweg_postgres::server_url(address),
+        _ => Ok(address.to_owned()),
+    }
+}
 
 impl DeliveryApi {
     pub(super) async fn store_place(&self, request: PutPlaceRequest) -> Result<v1::Place, WireError> {
@@ -18,12 +34,8 @@ impl DeliveryApi {
         let endpoint = unmasked_address(place.endpoint, &stored.unwrap_or_default());
         place.endpoint = endpoint.map_err(|error| invalid(error.to_string()))?;
         let given = |text: String| (!text.is_empty()).then_some(text);
-        if let Some(endpoint) = given(place.endpoint.clone()) {
-            let endpoint = if DestinationKind::of(&endpoint) == DestinationKind::Postgres {
-                thalweg_postgres::server_url(&endpoint).map_err(invalid)?
-            } else {
-                endpoint
-            };
+        if !place.endpoint.is_empty() {
+            let endpoint = called_url(&place.endpoint).map_err(invalid)?;
             self.outside.outgoing.check(&endpoint).map_err(|refused| invalid(refused.to_string()))?;
         }
         let kept = Place {
