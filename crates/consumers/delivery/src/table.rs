@@ -222,7 +222,10 @@ impl Table<'_> {
         let mut problems = self.sink.check(&records).await.unwrap_or_else(|error| vec![error.to_string()]);
         if let Some(Failed { message, .. }) = failed.first() {
             let sampled = failed.len() + records.len();
-            problems.push(format!("{} of {sampled} sampled records would be refused: {message}", failed.len()));
+            problems.push(format!(
+                "{} of {sampled} sampled records would be refused, the first because: {message}",
+                failed.len()
+            ));
         }
         problems
     }

@@ -176,7 +176,9 @@ fn flush_summary(name: &str, health: Option<&ReaderHealth>, has_empty_errors: bo
     };
     let records = |count: u64| format!("{count} record{}", if count == 1 { "" } else { "s" });
     let is = |state| health.conditions.iter().any(|one| one.state() == state);
-    let at_least = if health.partial_counts { "at least " } else { "" };
+    let advice = format!(
+        "The refused records are in its error output: `thalweg deliver flush {name} --strict` shows the reason"
+    );
     match (health.records_refused.saturating_sub(health.records_retried), health.records_expired) {
         (0, 0) if is(ReaderState::Failing) => format!(
             "`{name}` has no pending records, but is failing: `thalweg deliver describe {name}` shows the reason"
@@ -198,9 +200,12 @@ fn flush_summary(name: &str, health: Option<&ReaderHealth>, has_empty_errors: bo
              whether the objects were deleted, or --errors was changed",
             records(refused)
         ),
+        // A successor counts the records that its predecessor refused as done.
+        (refused, _) if health.partial_counts => {
+            format!("`{name}` has refused at least {} so far. {advice}", records(refused))
+        }
         (refused, _) => format!(
-            "`{name}` has delivered {at_least}{} and refused {at_least}{} so far. The refused records are in its \
-             error output: `thalweg deliver describe {name}` shows the reason",
+            "`{name}` has delivered {} and refused {} so far. {advice}",
             records(health.records_done + health.records_retried),
             records(refused),
         ),

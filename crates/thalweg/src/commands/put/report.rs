@@ -70,7 +70,8 @@ impl Report {
         }
         if !self.each {
             let (written, seconds) = (self.tally.written, self.begun.elapsed().as_secs_f64());
-            self.print(&format!("{written} records are durable, after {seconds:.2} s\n"));
+            let records = if written == 1 { "record is" } else { "records are" };
+            self.print(&format!("{written} {records} durable, after {seconds:.2} s\n"));
         }
         self.tally
     }

@@ -38,7 +38,8 @@ pub(crate) fn obstacle(head: &[u8], split: Split, saved_as: SavedAs) -> Option<S
         _ if head.starts_with(b"SQLite format 3\0") => export("a SQLite database"),
         _ if head.get(256..262) == Some(b"\0ustar") => convert("is a tar archive", "tar -xf FILE"),
         _ if split == Split::Lines && has_cr_line_ends(head, saved_as) => Some(
-            "has lines that end with CR alone: use --split csv for CSV, or convert it with `mac2unix FILE`".to_owned(),
+            "has lines that end with CR alone: use --split csv or --split json, or convert it with `mac2unix FILE`"
+                .to_owned(),
         ),
         _ => None,
     }
