@@ -304,7 +304,12 @@ fn shape(value: Json<'_>, element: &Kind, dimensions_max: usize) -> Result<Vec<u
 /// Microseconds since 1970, spelled so that no setting of the server changes their meaning.
 pub(crate) fn utc(micros: i64) -> Option<String> {
     let time = civil::date(1970, 1, 1).at(0, 0, 0, 0).checked_add(SignedDuration::from_micros(micros)).ok()?;
-    (time.year() > 0).then(|| format!("{time}Z"))
+    match time.year() {
+        1.. => Some(format!("{time}Z")),
+        // The first instant of the year 1 is a common default, and a positive offset moves it into the year before.
+        0 => Some(format!("{}Z BC", time.with().year(1).build().ok()?)),
+        _ => None,
+    }
 }
 
 pub(crate) fn bytea(bytes: &[u8]) -> String {
@@ -346,6 +351,12 @@ mod tests {
         let mut kind = Kind::of(Type::TIMESTAMPTZ.oid(), -1);
         kind.configure_times(&Settings { time_unit: Some(TimeUnit::Milliseconds), ..Settings::default() });
         assert_eq!(kind.scalar(Json::parse("1767225600000000").unwrap()), Err(Misfit::TimeRange));
+    }
+
+    #[test]
+    fn an_offset_can_move_the_year_one_into_the_year_before() {
+        let given = Json::parse(r#""0001-01-01T00:00:00+01:00""#).unwrap();
+        assert_eq!(Kind::of(Type::TIMESTAMPTZ.oid(), -1).scalar(given).unwrap(), "0001-12-31T23:00:00Z BC");
     }
 
     #[test]
