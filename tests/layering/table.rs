@@ -86,6 +86,7 @@ pub(crate) const TABLE: &[Row] = &[
         floor: 3,
         uses: &[
             "types",
+            "input",
             "memory",
             "catalog",
             "proto",
@@ -143,7 +144,11 @@ pub(crate) const TABLE: &[Row] = &[
         floor: 3,
         uses: &["types", "memory", "catalog", "proto", "client", "node-handles", "health"],
     },
-    Row { name: "queues", floor: 3, uses: &["types", "catalog", "quotas", "proto", "client", "node-handles", "jobs"] },
+    Row {
+        name: "queues",
+        floor: 3,
+        uses: &["types", "input", "catalog", "quotas", "proto", "client", "node-handles", "jobs"],
+    },
     Row {
         name: "definitions",
         floor: 3,

@@ -7,10 +7,13 @@ mod request;
 mod rows;
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use thalweg_catalog::FeatureLevel;
 use thalweg_formats::{Compression, FolderRules, PrefixError, SchemaError, SelectorError, Unpack};
+use thalweg_input::{duration, size};
 use thalweg_proto::v1::{MappingSettings, RowSettings};
 use thalweg_types::visible;
 
@@ -184,12 +187,12 @@ pub enum DefinitionError {
     Bound {
         /// Which one.
         name: &'static str,
-        /// The number.
-        given: u64,
+        /// The value, with its unit.
+        given: String,
         /// The least.
-        min: u64,
+        min: String,
         /// The greatest.
-        max: u64,
+        max: String,
     },
     /// The columns of a table are malformed.
     #[error("`columns`: {0}")]
@@ -239,7 +242,7 @@ impl DefinitionError {
     pub(crate) fn setting(&self) -> &'static str {
         match self {
             DefinitionError::Destination(_) | DefinitionError::Table(_) | DefinitionError::PartitionKey(_) => "to",
-            DefinitionError::Bound { name, .. } => name.trim_end_matches("_ms").trim_end_matches("_bytes"),
+            DefinitionError::Bound { name, .. } => name,
             DefinitionError::NoEffect { setting, .. } => setting,
             _ => "",
         }
@@ -258,10 +261,11 @@ impl DefinitionError {
 impl Definition {
     /// Checks everything that can be checked without the destination.
     pub fn check(&self) -> Result<(), DefinitionError> {
-        bound("every_ms", self.every_ms, 0, EVERY_MS_MAX)?;
-        bound("hold_ms", self.hold_ms, 0, HOLD_MS_MAX)?;
-        bound("size_bytes", self.size_bytes, SIZE_BYTES_MIN, SIZE_BYTES_MAX)?;
-        bound("function_retries", self.function_retries.unwrap_or_default().into(), 0, FUNCTION_RETRIES_MAX)?;
+        bound("every", self.every_ms, 0..=EVERY_MS_MAX, millis)?;
+        bound("hold", self.hold_ms, 0..=HOLD_MS_MAX, millis)?;
+        bound("size", self.size_bytes, SIZE_BYTES_MIN..=SIZE_BYTES_MAX, size::format)?;
+        let retries = self.function_retries.unwrap_or_default().into();
+        bound("function_retries", retries, 0..=FUNCTION_RETRIES_MAX, |count| count.to_string())?;
         let bytes = serde_json::to_vec(&Definition { aws: None, ..self.clone() }).map_or(usize::MAX, |json| json.len());
         if bytes > TEXT_BYTES_MAX {
             return Err(DefinitionError::Text(bytes));
@@ -343,8 +347,20 @@ impl Definition {
     }
 }
 
-fn bound(name: &'static str, given: u64, min: u64, max: u64) -> Result<(), DefinitionError> {
-    if (min..=max).contains(&given) { Ok(()) } else { Err(DefinitionError::Bound { name, given, min, max }) }
+fn bound(
+    name: &'static str,
+    given: u64,
+    range: RangeInclusive<u64>,
+    show: fn(u64) -> String,
+) -> Result<(), DefinitionError> {
+    if range.contains(&given) {
+        return Ok(());
+    }
+    Err(DefinitionError::Bound { name, given: show(given), min: show(*range.start()), max: show(*range.end()) })
+}
+
+fn millis(millis: u64) -> String {
+    duration::format(Duration::from_millis(millis))
 }
 
 #[cfg(test)]
@@ -422,6 +438,6 @@ mod tests {
         assert!(error.to_string().contains("`customer`"), "{error}");
         assert!(matches!(to("s3://lake/!{nonsense:x}/").check(), Err(DefinitionError::Prefix(_))));
         let small = Definition { size_bytes: 3, ..to("s3://lake") };
-        assert_eq!(small.check().unwrap_err().to_string(), "`size_bytes` is 3; it must be between 1024 and 134217728");
+        assert_eq!(small.check().unwrap_err().to_string(), "`size` is 3 B; it must be between 1.00 KiB and 128.00 MiB");
     }
 }

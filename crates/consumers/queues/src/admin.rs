@@ -1,9 +1,11 @@
 //! Creates, changes, pauses, describes, moves and deletes queues.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
 
 use futures::StreamExt;
 use thalweg_catalog::{FeatureLevel, GroupStart, JobChange, MAX_RECEIVES_MAX, QueueDefinition, VISIBILITY_MS_MAX};
+use thalweg_input::duration;
 use thalweg_jobs::FoundJob;
 use thalweg_proto::convert::{stream_name, to_shard_ref};
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
@@ -31,7 +33,7 @@ fn changed(
     let v1::QueueSettings { visibility_ms, max_receives } = settings.unwrap_or_default();
     definition.visibility_ms = visibility_ms.unwrap_or(definition.visibility_ms);
     definition.max_receives = max_receives.unwrap_or(definition.max_receives);
-    in_range("visibility_ms", definition.visibility_ms, 0..=VISIBILITY_MS_MAX)?;
+    check_duration("visibility", definition.visibility_ms)?;
     in_range("max_receives", definition.max_receives.into(), 0..=MAX_RECEIVES_MAX.into())?;
     let (set, remove): (BTreeMap<_, _>, BTreeSet<_>) =
         (set.clone().into_iter().collect(), remove.iter().cloned().collect());
@@ -40,9 +42,16 @@ fn changed(
 }
 
 fn check_timing(timing: v1::QueueTiming) -> Result<(), WireError> {
-    in_range("delay_ms", timing.delay_ms(), 0..=VISIBILITY_MS_MAX)?;
-    in_range("time_limit_ms", timing.time_limit_ms(), 0..=VISIBILITY_MS_MAX)?;
-    Ok(())
+    check_duration("delay", timing.delay_ms())?;
+    check_duration("time_limit", timing.time_limit_ms())
+}
+
+fn check_duration(setting: &str, millis: u64) -> Result<(), WireError> {
+    if millis <= VISIBILITY_MS_MAX {
+        return Ok(());
+    }
+    let [given, max] = [millis, VISIBILITY_MS_MAX].map(|millis| duration::format(Duration::from_millis(millis)));
+    Err(invalid(format!("`{setting}` is {given}, which exceeds the maximum of {max}")))
 }
 
 /// Checks the settings of a queue as a node does.
