@@ -136,8 +136,10 @@ def test_tiering_continues_until_new_credentials_are_valid(start_cluster, moto, 
     assert data(cluster, "before") == ["first"]
     await_problem(cluster, "rejects the changed settings")
     tier("meanwhile")
-    moto.unknown_ids = {KEY[0]}
+    # Until the node has switched, a request with revoked credentials would rightly be reported as a problem.
+    moto.unknown_ids = set()
     await_health(cluster)
+    moto.unknown_ids = {KEY[0]}
     assert data(cluster, "meanwhile") == ["first"]
     cluster.run("connection", "put", "default", "--url", moto.url)
     cluster.put("meanwhile", [("k", "second")])
