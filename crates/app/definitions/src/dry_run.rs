@@ -96,6 +96,12 @@ impl Plan {
             Err(error) if error.reason() == Some(Reason::InvalidArgument) && is_certain(&error) => {
                 return Some(error.to_string());
             }
+            Err(error) if error.reason() == Some(Reason::InvalidArgument) => {
+                (cluster.warn)(&format!(
+                    "delivery `{}` will be refused, unless new secrets fix this: {error}",
+                    step.name
+                ));
+            }
             Err(error) if error.reason() == Some(Reason::StreamNotFound) => {
                 postpone(cluster, step, Kind::Stream, stream.as_str())
             }

@@ -12,7 +12,7 @@ use serde_json::Value;
 use thalweg_types::secrets::MASK;
 
 use crate::file::{Entry, inline};
-use crate::kinds::{access_key, encryption, quota, stream};
+use crate::kinds::{access_key, encryption, forms, quota, stream};
 use crate::setting::{Form, Rule};
 use crate::values::{Values, fill, normal};
 use crate::{Definitions, Kind, Mistake, Present, replacement};
@@ -307,6 +307,7 @@ fn step(kind: Kind, name: &str, entry: &Entry, before: &Values) -> Result<Step, 
         before: before.clone(),
         after,
     };
+    forms::check_tags(&step).map_err(|text| refuse("tags", text))?;
     // A definition that an earlier release accepted may stay as it is.
     if step.sends_beside(&["paused", "secret", "headers"]) {
         (table.check)(&step).map_err(|(setting, text)| refuse(setting, text))?;

@@ -61,6 +61,11 @@ pub(crate) enum CredentialsError {
     TooLarge,
 }
 
+/// Checks the headers of a webhook as a node does.
+pub fn check_headers(headers: HashMap<String, String>) -> Result<(), String> {
+    Credentials::default().with_headers(headers).map(drop).map_err(|error| error.to_string())
+}
+
 impl Credentials {
     pub(crate) fn of(stored: Option<&Secret>) -> Credentials {
         let Some(text) = stored.map(Secret::reveal) else { return Credentials::default() };
@@ -94,7 +99,11 @@ impl Credentials {
             (secret, true) => self.secrets.insert(0, secret),
         }
         Signer::new(self.secrets.first().ok_or(SecretError)?)?;
-        for (name, value) in change.headers {
+        self.with_headers(change.headers)
+    }
+
+    fn with_headers(mut self, headers: HashMap<String, String>) -> Result<Credentials, CredentialsError> {
+        for (name, value) in headers {
             let name = HeaderName::try_from(name).map_err(|_| CredentialsError::Malformed)?.to_string();
             HeaderValue::try_from(&value).map_err(|_| CredentialsError::Malformed)?;
             if OWN_HEADERS.iter().any(|own| name.starts_with(own)) {

@@ -29,6 +29,7 @@ mod unfinished;
 mod work;
 
 pub use counts::{TriggerCounts, Triggered};
+pub use credentials::check_headers;
 pub use definition::check_settings;
 pub use service::{TriggerApi, settings_of, trigger_service};
 pub use work::{StandIn, Trigger, TriggerOptions};

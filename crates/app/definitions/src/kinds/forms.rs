@@ -1,6 +1,9 @@
 //! The settings and the parsers that several kinds share.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde_json::Value;
+use thalweg_catalog::QueueDefinition;
 use thalweg_client::{Edit, GroupStart, StreamName};
 use thalweg_formats::{format_columns, parse_columns};
 use thalweg_input::time::{self, Moment};
@@ -68,6 +71,13 @@ pub(crate) fn start(cluster: &Cluster, step: &Step) -> GroupStart {
         Moment::Newest => GroupStart::Latest,
         moment => GroupStart::At(moment.seen_from(cluster.now)),
     }
+}
+
+/// Checks the tags that a step sets. Streams and consumers have the same rules as queues.
+pub(crate) fn check_tags(Step { before, after, .. }: &Step) -> Result<(), String> {
+    let mut set: BTreeMap<String, String> = after["tags"].pairs();
+    set.retain(|key, value| before["tags"][key] != *value);
+    QueueDefinition::new(0).change_tags(&set, &BTreeSet::new()).map_err(|refusal| refusal.to_string())
 }
 
 /// The value of `from`.

@@ -108,7 +108,8 @@ fn settle(before: &Values, after: &mut Values) -> Settled {
             "headers",
             "changing the host requires the headers again: set the environment variables that `headers` refers to",
         ),
-    ])
+    ])?;
+    thalweg_triggers::check_headers(after["headers"].pairs()).map_err(|why| ("headers", why))
 }
 
 pub(super) async fn list(client: &Client) -> Result<Listed, ApplyError> {

@@ -297,6 +297,7 @@ fn other_values_that_the_nodes_would_refuse_are_refused_by_the_plan() {
     for (file, reason) in [
         ("streams: {a: {max_record_size: 20MiB}}", "between 1KiB and 10MiB"),
         ("streams: {a: {max_size: 1kB}}", "size limit"),
+        ("streams: {a: {tags: {'aws:x': y}}}", "`aws:`"),
         ("connections: {c: {url: 'host:80'}}", "not a valid service URL"),
         ("connections: {c: {url: 'postgres://host?sslmode=off'}}", "sslmode"),
         ("functions: {f: {url: 'host:80'}}", "not a valid service URL"),
