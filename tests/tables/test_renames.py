@@ -51,6 +51,17 @@ def test_a_mistyped_table_neither_deletes_the_predecessor_nor_duplicates_rows_si
     assert "already has rows" in shop.deliver("change", "--to", right)
 
 
+def test_a_second_rename_recognizes_its_predecessor_whatever_the_table(cluster, shop, rename):
+    assert rename("--yes", continue_from=shop.name).returncode == 0
+    exported = cluster.attempt("export").stdout
+    text = exported.replace("  renamed:\n", f"  third:\n    continue_from: {shop.name}\n")
+    right = shop.options()[3]
+    ended = cluster.attempt("apply", "--prune", "--yes", "-", given=text.replace(right, f"{right}s"))
+    assert ended.returncode == 2 and "no positions of `renamed`" in ended.stderr
+    assert cluster.attempt("apply", "--dry-run", "-", given=exported).returncode == 0
+    cluster.run("deliver", "delete", "renamed", "--yes")
+
+
 def test_a_pause_and_a_seek_are_not_lost_silently(shop, rename):
     def warnings():
         told = rename("--dry-run", continue_from=shop.name).stderr

@@ -21,9 +21,10 @@ fn is_successor(step: &Step) -> bool {
 
 /// Whether the step deletes a delivery whose table a new delivery continues.
 pub(crate) fn makes_way(step: &Step, successor: &Step) -> bool {
+    let named = &successor.after["continue_from"];
     (step.kind, step.action) == (Kind::Delivery, Action::Delete)
         && is_successor(successor)
-        && (successor.after["continue_from"] == step.name || has_same_route(step, successor))
+        && (*named == step.name || *named == step.before[delivery::POSITIONS_NAME] || has_same_route(step, successor))
 }
 
 /// Whether a new delivery has the stream and the destination of a deleted one.

@@ -59,7 +59,7 @@ pub use epoch::TableHistory;
 pub use layout::{Accepts, Layout, TableOptions};
 pub use outside::{Outside, PlacelessBuckets};
 pub use place::NodeKeys;
-pub use predecessor::{META_PREDECESSOR, PREDECESSOR_IN_USE};
+pub use predecessor::{META_PREDECESSOR, PREDECESSOR_IN_USE, first_user};
 pub use refusals::Refusals;
 pub use service::continuing::check_continuation;
 pub use service::places::check_address;

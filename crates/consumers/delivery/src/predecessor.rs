@@ -10,7 +10,7 @@ use thalweg_sink::{KnownWriter, Survey};
 use thalweg_types::visible;
 
 /// The name and the creation time of the delivery that first used this writer.
-pub(crate) fn first_user(writer: &str) -> Option<(&str, u64)> {
+pub fn first_user(writer: &str) -> Option<(&str, u64)> {
     let (delivery, created_ms) = writer.rsplit_once('.')?;
     Some((delivery, created_ms.parse().ok()?))
 }

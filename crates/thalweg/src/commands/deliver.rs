@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use thalweg_cli::confirm;
-use thalweg_client::deliveries::{Delivery, DeliveryDescription, DeliverySettings, DestinationKind};
+use thalweg_client::deliveries::{Delivery, DeliveryDescription, DeliveryPreview, DeliverySettings, DestinationKind};
 use thalweg_client::readers::ReaderKind;
 use thalweg_client::sizes::LossSubject;
 use thalweg_client::{CallError, Client, GroupStart, StreamName};
@@ -344,7 +344,11 @@ async fn create(args: CreateArgs) -> anyhow::Result<()> {
     let deliveries = cluster.client().deliveries();
     let start = group_start(from);
     let creating = deliveries.create_continuing(&name, &stream, settings, start, false, &predecessor);
-    let created = cluster.change(format!("creating the delivery `{name}`"), LOOK, creating).await?;
+    let created = cluster.change(format!("creating the delivery `{name}`"), LOOK, creating).await;
+    if created.is_err() && !predecessor.is_empty() && checked.existing_rows == DeliveryPreview::ROWS_UNKNOWN {
+        table::tell_problems(&["--continue-from must read the table: check --to and --connection".to_owned()]);
+    }
+    let created = created?;
     table::tell_problems(&checked.problems);
     table::tell_problems(delivery_check::possible_gap(&predecessor, start).as_slice());
     if start != GroupStart::Latest {

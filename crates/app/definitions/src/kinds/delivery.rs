@@ -25,6 +25,10 @@ use crate::{Action, ApplyError, Cluster, Kind, Step, delivery_check, replacement
 /// A table that does not respond must not keep its delivery from being created.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A value that only the cluster describes, and that no file contains: the name under which a successor's table stores its
+/// positions.
+pub(crate) const POSITIONS_NAME: &str = "positions_name";
+
 const PARQUET: &[Setting] = &[
     setting("only_columns", Form::Flag),
     setting("case_sensitive", Form::Flag),
@@ -118,7 +122,8 @@ fn defaults(values: &Values) -> Values {
     json!({"every": every, "size": 64 << 20, "format": "lines", "compress": "none", "hold": 0})
 }
 
-fn settle(_: &Values, after: &mut Values) -> Settled {
+fn settle(before: &Values, after: &mut Values) -> Settled {
+    after[POSITIONS_NAME] = before[POSITIONS_NAME].clone();
     refuse(&[
         (!after["to"].text().contains("://"), "to", "`to` must be a URL, such as s3://BUCKET/PREFIX"),
         (!after["columns"].is_null() && !after["schema"].is_null(), "schema", "give either `columns` or `schema`"),
@@ -152,25 +157,24 @@ fn implied(_: &str, values: &Values) -> Needed {
 pub(super) async fn list(client: &Client) -> Result<Listed, ApplyError> {
     let deliveries = client.deliveries().list(None).await?;
     let streams: BTreeSet<String> = deliveries.iter().map(|delivery| delivery.stream_name.clone()).collect();
-    let mut aws = BTreeMap::new();
+    let mut stored = BTreeMap::new();
     for stream in streams {
         let jobs = match client.backups().jobs(&forms::stream(&stream)?, false).await {
             // Only administrators see this part.
             Err(error) if error.reason() == Some(Reason::PermissionDenied) => break,
             jobs => jobs?.unwrap_or_default(),
         };
-        aws.extend(
-            jobs.into_iter()
-                .filter_map(|saved| Some((saved.group.name, saved.group.job?.settings().get("aws")?.to_string()))),
-        );
+        stored.extend(jobs.into_iter().filter_map(|saved| Some((saved.group.name, saved.group.job?.settings()))));
     }
     deliveries
         .into_iter()
-        .map(|delivery| entry(aws.remove(&JobKind::Deliver.group_name(&delivery.name)), delivery))
+        .map(|delivery| {
+            entry(&stored.remove(&JobKind::Deliver.group_name(&delivery.name)).unwrap_or_default(), delivery)
+        })
         .collect()
 }
 
-fn entry(aws: Option<String>, delivery: Delivery) -> Result<(String, Values), ApplyError> {
+fn entry(stored: &Value, delivery: Delivery) -> Result<(String, Values), ApplyError> {
     let settings = delivery.settings.ok_or_else(|| forms::too_new(Kind::Delivery, &delivery.name))?;
     let table = settings.table.unwrap_or_default();
     let parquet = json!({
@@ -215,7 +219,8 @@ fn entry(aws: Option<String>, delivery: Delivery) -> Result<(String, Values), Ap
         "parquet": parquet,
         "request": request,
         "paused": delivery.paused,
-        "aws": aws,
+        "aws": stored.get("aws").map(Value::to_string),
+        POSITIONS_NAME: stored["writer"].as_str().and_then(thalweg_delivery::first_user).map(|(name, _)| name),
     });
     fill(&mut values, &rows_json(&settings.rows.unwrap_or_default()));
     fill(&mut values, &json!(MappingSettings { foreign_key_wait_ms: None, ..settings.mapping.unwrap_or_default() }));
