@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use thalweg_client::deliveries::{Delivery, DeliveryPreview, DeliverySettings, DestinationKind, MappingSettings};
 use thalweg_client::{CallError, Client, GroupStart, wire};
+pub use thalweg_delivery::STALE_ROWS;
 use thalweg_input::time;
 use thalweg_types::UnixMillis;
 

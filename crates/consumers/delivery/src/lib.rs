@@ -63,6 +63,7 @@ pub use predecessor::{META_PREDECESSOR, PREDECESSOR_IN_USE, first_user};
 pub use refusals::Refusals;
 pub use service::continuing::check_continuation;
 pub use service::places::check_address;
+pub use service::preview::STALE_ROWS;
 pub use service::{DeliveryApi, check_settings, delivery_service};
 pub use storage::{Existing, Object, Storage, open_bucket};
 pub use thalweg_egress::PlaceError;

@@ -5,7 +5,7 @@
 pub(crate) mod continuing;
 mod messages;
 pub(crate) mod places;
-mod preview;
+pub(crate) mod preview;
 mod refused;
 mod schemas;
 mod tables;

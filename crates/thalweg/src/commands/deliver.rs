@@ -421,10 +421,7 @@ async fn seek(args: SeekArgs, only_missing: bool, keep_positions: bool) -> anyho
     let SeekArgs { to, confirmed: ConfirmedArgs { yes, job } } = args;
     let to = group_start(to);
     let cluster = job.connect.open()?;
-    let warning = "a seek does not remove the rows of deleted keys whose tombstones have expired, or lack the --key \
-        columns: if the table may have such rows, as when it is more than `delete.retention.ms` behind the topic, empty \
-        it and seek without --only-missing";
-    table::warn_if_mirror(&cluster, &job.name, warning).await;
+    table::warn_if_mirror(&cluster, &job.name, delivery_check::STALE_ROWS).await;
     if to != GroupStart::Latest {
         retry::warn_of_duplicates(&cluster, &job.name).await;
     }

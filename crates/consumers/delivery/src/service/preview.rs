@@ -44,9 +44,10 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(7);
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(8);
 const ERRORS_TIMEOUT: Duration = Duration::from_secs(1);
 
-const STALE_ROWS: &str = "the table keeps the rows of deleted keys whose tombstones have expired, or lack the --key \
-                          columns: if it may have such rows, as when it is more than `delete.retention.ms` behind the \
-                          topic, empty it and run `thalweg deliver seek --to oldest`";
+/// The warning for a load into a table that has rows.
+pub const STALE_ROWS: &str = "a load reads only the newest record of each key, so a table that is behind can keep outdated \
+    rows, for example those of deleted keys whose tombstones have expired: unless the table is up to date, empty it and \
+    run `thalweg deliver seek --to oldest` without --only-missing";
 const NOTHING_TO_CONTINUE: &str = "--continue-from has no effect, because the table is missing or has no positions: if \
                                    --to is wrong, create the delivery again, because a change of its table does not take \
                                    over positions";

@@ -136,7 +136,10 @@ fn a_compacted_tombstone_deletes_the_row_that_its_key_identifies() {
     let (plain, routed) = (r#"{"id":1}"#, r#"{"id":1,"table":"a"}"#);
     for (key_column, filter, key, deletes) in [
         ("id", "", plain, true),
-        ("id", "total > 10 AND _source_table = 'a'", plain, true),
+        ("id", r#"total > 10 AND "table" = 'a'"#, routed, true),
+        ("id", "_source_table = 'a'", plain, false),
+        ("id", "origin = 'a'", plain, false),
+        ("id", "_event.op <> 'd'", plain, false),
         ("id", r#""table" = 'a'"#, routed, true),
         ("id", r#""table" = 'b'"#, routed, false),
         ("id", "_source_table = 'a'", routed, false),
@@ -144,7 +147,8 @@ fn a_compacted_tombstone_deletes_the_row_that_its_key_identifies() {
         ("id", "", "Struct{id=1}", false),
         ("email", "", plain, false),
     ] {
-        let stage = stage(json!({"changes": "debezium", "filter": filter}), &[key_column]);
+        let stage =
+            stage(json!({"changes": "debezium", "filter": filter, "map": ["origin=_source_table"]}), &[key_column]);
         let attributes = Attributes::new(Marks { is_tombstone: true, ..Marks::default() }, []).unwrap();
         let (attributes, arrived) = (attributes.view(), UnixMillis(0));
         let record = RecordView { shard: ShardId(0), arrived, partition_key: key, attributes, data: b"" };

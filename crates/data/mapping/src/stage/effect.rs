@@ -73,15 +73,26 @@ impl Stage {
 
     /// The delete for a Debezium tombstone whose event is gone; `None` if its key does not identify a row of the table.
     pub(super) fn effect_of_lone_tombstone(&self, context: Context<'_>) -> Result<Option<Effect>, String> {
-        let key = context.key?;
-        let Some(parts) = key.members() else { return Ok(None) };
-        let event = Event::tombstone(Some(key));
-        let Ok(row) = self.row(&event, event.row, context) else { return Ok(None) };
+        let event = Event::tombstone(Some(context.key?));
+        let Some(Ok(row)) = event.row.map(|key| self.row(&event, Some(key), context)) else { return Ok(None) };
         let is_complete = self.key_fields().all(|column| row.get(column).is_some_and(|field| field.json().is_some()));
-        let passes = self.passes(&row, context, |field| field.is_some());
-        // Further parts of the key may name another table or tenant, whose rows the filter excludes.
-        let concerns_table = passes.unwrap_or(parts.len() <= self.key_fields().count());
-        (is_complete && concerns_table).then(|| self.delete(&row)).transpose()
+        // The delete event would not have had the row's other columns either, but it might have named another table.
+        let lacks_metadata = |name: &String| row.get(name).is_none() && self.is_metadata(name);
+        let may_be_excluded = || self.filter.iter().flat_map(Filter::fields).any(lacks_metadata);
+        let passes = self.passes(&row, context, |field| field.is_some()).unwrap_or_else(|| !may_be_excluded());
+        (is_complete && passes).then(|| self.delete(&row)).transpose()
+    }
+
+    /// Whether a column of a change event comes from something else than the source's row.
+    fn is_metadata(&self, column: &str) -> bool {
+        let is_of_event = |name: &str| {
+            [SOURCE_SCHEMA, SOURCE_TABLE, SOURCE_TIME, EVENT].iter().any(|known| is_same_name(known, name))
+        };
+        match self.rules.iter().find(|rule| is_same_name(&rule.column, column)).map(|rule| &rule.source) {
+            None | Some(Source::Nothing) => is_of_event(column),
+            Some(Source::Field(name, _)) => is_of_event(name),
+            Some(_) => true,
+        }
     }
 
     fn filters_on_mapped_column(&self) -> bool {
