@@ -27,6 +27,8 @@ use crate::value::types::{Purpose, TypeId, Types};
 /// Avro's single-object encoding begins with this marker and a fingerprint of the schema.
 const SINGLE_OBJECT_MARKER: [u8; 2] = [0xC3, 0x01];
 const FINGERPRINT_BYTES: usize = 8;
+/// Registries count their ids upwards, from 1 or from 100,001.
+const USUAL_IDS_END: u32 = 1 << 20;
 
 /// Decodes the records of one schema.
 #[derive(Debug)]
@@ -76,8 +78,8 @@ impl Decoder {
         record: &[u8],
         allowance: &Allowance,
     ) -> Result<(String, Unknown), String> {
-        let unprefixed = split_prefix(record).map(|(_, rest)| rest);
         if let Format::Protobuf(message) = &self.format {
+            let unprefixed = split_prefix(record).map(|(_, rest)| rest);
             // No message begins with a zero, because no field has that number.
             let (indexes, bare) = unprefixed.and_then(protobuf::split_indexes).unwrap_or((Vec::new(), record));
             return match ProtoFile(message.parent_file()).message_at(&indexes) {
@@ -89,23 +91,26 @@ impl Decoder {
                 _ => self.decode_bare(bare, allowance),
             };
         }
-        // A bare Avro datum may begin like a prefix, so use the likelier reading that consumes the whole record.
-        let unprefixed = unprefixed.or_else(|| record.strip_prefix(&SINGLE_OBJECT_MARKER)?.get(FINGERPRINT_BYTES..));
-        let Some(rest) = unprefixed.filter(|_| self.may_have_prefix()) else {
-            return self.decode_bare(record, allowance);
+        self.decode_avro(record, allowance).map(|(json, _)| (json, Unknown::new()))
+    }
+
+    /// Whether an Avro record is read as having a prefix; `None` if it is not a valid Avro record.
+    pub(crate) fn skips_prefix(&self, record: &[u8]) -> Option<bool> {
+        (!self.is_protobuf()).then(|| Some(self.decode_avro(record, &Allowance::default()).ok()?.1))?
+    }
+
+    /// Also returns whether a prefix was skipped. A bare datum may begin like a prefix, so this uses the likelier reading
+    /// that consumes the whole record.
+    fn decode_avro(&self, record: &[u8], allowance: &Allowance) -> Result<(String, bool), String> {
+        let read = |bytes: &[u8]| Ok((self.decode_bare(bytes, allowance)?.0, bytes.len() < record.len()));
+        let single_object = record.strip_prefix(&SINGLE_OBJECT_MARKER).and_then(|rest| rest.get(FINGERPRINT_BYTES..));
+        let [likelier, other] = match (split_prefix(record), single_object) {
+            _ if matches!(self.format, Format::Avro { may_have_prefix: false }) => return read(record),
+            (Some((..USUAL_IDS_END, rest)), _) | (None, Some(rest)) => [rest, record],
+            (Some((_, rest)), _) => [record, rest],
+            (None, None) => return read(record),
         };
-        let [likelier, other] = if self.assumes_prefix(record) { [rest, record] } else { [record, rest] };
-        self.decode_bare(likelier, allowance).or_else(|why| self.decode_bare(other, allowance).map_err(|_| why))
-    }
-
-    /// Whether an Avro record that is valid both with and without a prefix is read as having one. Registries count their
-    /// ids upwards, so a real id begins with a zero too.
-    pub(crate) fn assumes_prefix(&self, record: &[u8]) -> bool {
-        self.may_have_prefix() && (record.starts_with(&[0, 0]) || record.starts_with(&SINGLE_OBJECT_MARKER))
-    }
-
-    fn may_have_prefix(&self) -> bool {
-        matches!(self.format, Format::Avro { may_have_prefix: true })
+        read(likelier).or_else(|why: String| read(other).map_err(|_| why))
     }
 
     pub(crate) fn decode_bare(&self, bytes: &[u8], allowance: &Allowance) -> Result<(String, Unknown), String> {

@@ -130,9 +130,9 @@ impl Stage {
         [id(Some(record.data)), id(self.key_to_decode(record))].into_iter().flatten()
     }
 
-    /// Whether the stage first tries to skip a prefix of this Avro record, which may in fact be its first fields.
-    pub fn assumes_prefix(&self, data: &[u8]) -> bool {
-        self.reader.stored.as_ref().is_some_and(|decoder| decoder.assumes_prefix(data))
+    /// Whether the record is read as Avro with a prefix; `None` unless it matches the Avro schema of the options.
+    pub fn skips_prefix(&self, data: &[u8]) -> Option<bool> {
+        self.reader.stored.as_ref()?.skips_prefix(data)
     }
 
     /// The record's rows, `None` if it is skipped, or the reason for refusing it.

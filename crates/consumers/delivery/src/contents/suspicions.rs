@@ -14,9 +14,10 @@ use crate::record_id::record_id;
 impl Contents {
     /// Warnings about a sample whose records are not refused, but may make the wrong rows.
     pub(crate) fn suspicions(&self) -> Vec<String> {
-        let of_decoding = [self.several_schemas(), self.doubtful_prefixes()];
-        let of_rows = [self.nothing_matches(), self.unused_rules(), self.several_tables()];
-        of_decoding.into_iter().chain(of_rows).flatten().collect()
+        [self.nothing_matches(), self.unused_rules(), self.doubtful_prefixes(), self.several_tables()]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     fn nothing_matches(&self) -> Option<String> {
@@ -51,10 +52,13 @@ impl Contents {
 
     fn doubtful_prefixes(&self) -> Option<String> {
         let stage = &self.decoding.as_ref()?.mapping.stage;
-        let prefixed = self.originals.values().filter(|data| stage.assumes_prefix(data)).count();
-        (1..self.originals.len()).contains(&prefixed).then(|| {
-            "only some sampled records begin like a schema registry's prefix, and their first fields may be skipped: if \
-             no record has a prefix, add \"thalweg.prefix\": false to the Avro schema"
+        let skips: BTreeSet<bool> = self.originals.values().filter_map(|data| stage.skips_prefix(data)).collect();
+        if !skips.contains(&false) {
+            return self.several_schemas();
+        }
+        skips.contains(&true).then(|| {
+            "only some sampled records seem to have a schema registry's prefix, so their first fields may be skipped by \
+             mistake: if no record has a prefix, add \"thalweg.prefix\": false to the Avro schema"
                 .to_owned()
         })
     }

@@ -203,7 +203,10 @@ fn a_bare_record_that_begins_like_a_prefix_keeps_its_first_fields() {
     let decoded = avro(json!(["int", array])).decode(&[0, 8, 6, 14, 18, 2, 0]);
     assert_eq!(decoded.unwrap(), r#"{"a":0,"b":[3,7,9,1]}"#);
 
-    // Two zeros can also be the beginning of a real prefix, so only the schema can tell.
+    let text = avro(json!(["int", "int", "string"])).decode(b"\0\0\x40c4ca6238a0b923820dcc509a6f75849b");
+    assert_eq!(text.unwrap(), r#"{"a":0,"b":0,"c":"c4ca6238a0b923820dcc509a6f75849b"}"#);
+
+    // Two zeros and a small number can also be the beginning of a real prefix, so only the schema can tell.
     let mut schema: Value = record(json!(["int", "int", array])).parse().unwrap();
     let decode = |schema: &Value| {
         Decoder::avro(&schema.to_string(), Purpose::Delivery).unwrap().decode(&[0, 0, 8, 6, 14, 18, 2, 0]).unwrap()
