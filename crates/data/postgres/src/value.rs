@@ -303,11 +303,14 @@ fn shape(value: Json<'_>, element: &Kind, dimensions_max: usize) -> Result<Vec<u
 
 /// Microseconds since 1970, spelled so that no setting of the server changes their meaning.
 pub(crate) fn utc(micros: i64) -> Option<String> {
-    let time = civil::date(1970, 1, 1).at(0, 0, 0, 0).checked_add(SignedDuration::from_micros(micros)).ok()?;
-    match time.year() {
-        1.. => Some(format!("{time}Z")),
-        // The first instant of the year 1 is a common default, and a positive offset moves it into the year before.
-        0 => Some(format!("{}Z BC", time.with().year(1).build().ok()?)),
+    // An offset can move the years 1 and 9999 into their neighbours. The calendar repeats every 400 years.
+    const CYCLE_MICROS: i64 = 146_097 * DAY_MICROS;
+    let within_cycle = SignedDuration::from_micros(micros.rem_euclid(CYCLE_MICROS));
+    let time = civil::date(1970, 1, 1).at(0, 0, 0, 0).checked_add(within_cycle).ok()?;
+    let rest = time.to_string().split_off("YYYY".len());
+    match i64::from(time.year()) + 400 * micros.div_euclid(CYCLE_MICROS) {
+        0 => Some(format!("0001{rest}Z BC")),
+        year @ 1..=10_000 => Some(format!("{year:04}{rest}Z")),
         _ => None,
     }
 }
@@ -354,9 +357,13 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_can_move_the_year_one_into_the_year_before() {
-        let given = Json::parse(r#""0001-01-01T00:00:00+01:00""#).unwrap();
-        assert_eq!(Kind::of(Type::TIMESTAMPTZ.oid(), -1).scalar(given).unwrap(), "0001-12-31T23:00:00Z BC");
+    fn an_offset_can_move_the_first_and_the_last_year_into_their_neighbours() {
+        for (given, converted) in [
+            (r#""0001-01-01T00:00:00+01:00""#, "0001-12-31T23:00:00Z BC"),
+            (r#""9999-12-31T23:59:59.999999-08:00""#, "10000-01-01T07:59:59.999999Z"),
+        ] {
+            assert_eq!(Kind::of(Type::TIMESTAMPTZ.oid(), -1).scalar(Json::parse(given).unwrap()).unwrap(), converted);
+        }
     }
 
     #[test]
