@@ -69,7 +69,8 @@ def test_all_keys_are_loaded_and_followed_also_after_a_split_and_a_seek(cluster,
     mirror.sql("TRUNCATE orders")
     mirror.deliver("seek", "--to", "oldest", "--yes")
     mirror.assert_equal()
-    assert (status := cluster.attempt("status")).returncode == 0, status.stdout
+    # The node may have noticed the truncation before the seek, and reports its recovery only within seconds.
+    eventually(lambda: cluster.attempt("status").returncode == 0)
 
 
 def test_a_load_applies_the_tombstones_that_have_replaced_delete_events(cluster, server):
