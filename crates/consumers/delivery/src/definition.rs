@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use thalweg_catalog::FeatureLevel;
 use thalweg_formats::{Compression, FolderRules, PrefixError, SchemaError, SelectorError, Unpack};
 use thalweg_input::{duration, size};
+use thalweg_jobs::within;
 use thalweg_proto::v1::{MappingSettings, RowSettings};
 use thalweg_types::visible;
 
@@ -183,16 +184,12 @@ pub enum DefinitionError {
     #[error("{0}")]
     TimeZone(String),
     /// A number is out of its bounds.
-    #[error("`{name}` is {given}; it must be between {min} and {max}")]
+    #[error("{reason}")]
     Bound {
-        /// Which one.
+        /// The setting.
         name: &'static str,
-        /// The value, with its unit.
-        given: String,
-        /// The least.
-        min: String,
-        /// The greatest.
-        max: String,
+        /// The value and its bounds, with their unit.
+        reason: String,
     },
     /// The columns of a table are malformed.
     #[error("`columns`: {0}")]
@@ -352,11 +349,8 @@ fn bound(
     given: u64,
     range: RangeInclusive<u64>,
     show: fn(u64) -> String,
-) -> Result<(), DefinitionError> {
-    if range.contains(&given) {
-        return Ok(());
-    }
-    Err(DefinitionError::Bound { name, given: show(given), min: show(*range.start()), max: show(*range.end()) })
+) -> Result<u64, DefinitionError> {
+    within(&format!("`{name}`"), given, range, show).map_err(|reason| DefinitionError::Bound { name, reason })
 }
 
 fn millis(millis: u64) -> String {

@@ -11,10 +11,12 @@
 //! the shards, and the next node completes it.
 
 mod admin;
+mod bounds;
 mod choose;
 mod counts;
 mod runner;
 
 pub use admin::{FoundJob, JobAdmin};
+pub use bounds::within;
 pub use counts::JobCounts;
 pub use runner::{Runner, Work};

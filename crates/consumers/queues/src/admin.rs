@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use thalweg_catalog::{FeatureLevel, GroupStart, JobChange, MAX_RECEIVES_MAX, QueueDefinition, VISIBILITY_MS_MAX};
 use thalweg_input::duration;
-use thalweg_jobs::FoundJob;
+use thalweg_jobs::{FoundJob, within};
 use thalweg_proto::convert::{stream_name, to_shard_ref};
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::permit::{CallerPermit, RecordUse};
@@ -47,11 +47,8 @@ fn check_timing(timing: v1::QueueTiming) -> Result<(), WireError> {
 }
 
 fn check_duration(setting: &str, millis: u64) -> Result<(), WireError> {
-    if millis <= VISIBILITY_MS_MAX {
-        return Ok(());
-    }
-    let [given, max] = [millis, VISIBILITY_MS_MAX].map(|millis| duration::format(Duration::from_millis(millis)));
-    Err(invalid(format!("`{setting}` is {given}, which exceeds the maximum of {max}")))
+    let show = |millis| duration::format(Duration::from_millis(millis));
+    within(&format!("`{setting}`"), millis, 0..=VISIBILITY_MS_MAX, show).map(drop).map_err(invalid)
 }
 
 /// Checks the settings of a queue as a node does.

@@ -104,10 +104,7 @@ pub(crate) fn invalid(error: impl Display) -> WireError {
 }
 
 pub(crate) fn in_range(what: &str, value: u64, range: RangeInclusive<u64>) -> Result<(), WireError> {
-    match range.contains(&value) {
-        true => Ok(()),
-        false => Err(invalid(format!("{what} is {value}; it must be from {} to {}", range.start(), range.end()))),
-    }
+    thalweg_jobs::within(what, value, range, |number| number.to_string()).map(drop).map_err(invalid)
 }
 
 type Answer<T> = Result<Response<T>, Status>;

@@ -68,8 +68,8 @@ pub(crate) enum DefinitionError {
          their signature instead"
     )]
     Credentials,
-    #[error("{what} is {given}; use {min} to {max}")]
-    Bound { setting: &'static str, what: &'static str, given: String, min: String, max: String },
+    #[error("{reason}")]
+    Bound { setting: &'static str, reason: String },
     #[error("{0} would drop records: specify a dead-letter stream, or remove the limit to retry indefinitely")]
     NeedsDeadLetters(&'static str),
     #[error(
@@ -111,16 +111,7 @@ fn within<T: Copy + PartialOrd>(
     bounds: RangeInclusive<T>,
     show: fn(T) -> String,
 ) -> Result<T, DefinitionError> {
-    match bounds.contains(&given) {
-        true => Ok(given),
-        false => Err(DefinitionError::Bound {
-            setting,
-            what,
-            given: show(given),
-            min: show(*bounds.start()),
-            max: show(*bounds.end()),
-        }),
-    }
+    thalweg_jobs::within(what, given, bounds, show).map_err(|reason| DefinitionError::Bound { setting, reason })
 }
 
 impl Definition {
@@ -278,7 +269,7 @@ mod tests {
             (TriggerSettings::default(), "specify exactly one"),
             (TriggerSettings { function: "http://f".to_owned(), ..webhook() }, "specify exactly one"),
             (TriggerSettings { url: "https://a:b@example.com".to_owned(), ..webhook() }, "password"),
-            (TriggerSettings { batch_size: Some(0), ..webhook() }, "use 1 to 10000"),
+            (TriggerSettings { batch_size: Some(0), ..webhook() }, "between 1 and 10000"),
             (TriggerSettings { window_ms: u64::MAX, ..webhook() }, "the window is"),
             (TriggerSettings { retries: Some(3), ..webhook() }, "specify a dead-letter stream"),
             (TriggerSettings { max_age_ms: Some(3), ..webhook() }, "specify a dead-letter stream"),
