@@ -22,5 +22,5 @@ pub use caller::{CallLimits, Caller, CallerError, NoReply, Reply, Request, origi
 pub use echoes::SentSecrets;
 pub use error::{NoAnswer, PlaceError};
 pub use meaning::{Api, CallOutcome, Meaning};
-pub use outgoing::{HostRule, HostRuleError, Outgoing, Proxy, Refused};
+pub use outgoing::{HostRule, HostRuleError, Outgoing, Proxy, Refused, service_url};
 pub use upload::upload;

@@ -236,8 +236,8 @@ impl Outgoing {
     }
 }
 
-/// An address of HTTP or HTTPS.
-pub(crate) fn service_url(url: &str) -> Result<Url, Refused> {
+/// Parses an address of HTTP or HTTPS. It does not check whether the host may be called.
+pub fn service_url(url: &str) -> Result<Url, Refused> {
     let parsed = Url::parse(url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
     parsed.ok_or_else(|| Refused::Malformed(visible(&masked_address(url)).to_string()))
 }

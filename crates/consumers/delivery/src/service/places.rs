@@ -3,7 +3,7 @@
 //! Holds: no answer has the secret of a place.
 
 use thalweg_catalog::{CatalogOperation, DestinationKind, Place, Secret};
-use thalweg_egress::{Outgoing, Refused};
+use thalweg_egress::service_url;
 use thalweg_proto::errors::{Reason, WireError, not_upgraded};
 use thalweg_proto::v1::{self, PutPlaceRequest};
 use thalweg_types::UnixMillis;
@@ -13,10 +13,7 @@ use super::{DeliveryApi, invalid};
 
 /// Checks the form of an address that the nodes are to call. Only they know whether its host is allowed.
 pub fn check_address(address: &str) -> Result<(), String> {
-    match Outgoing::default().check(&called_url(address)?) {
-        Err(malformed @ Refused::Malformed(_)) => Err(malformed.to_string()),
-        _ => Ok(()),
-    }
+    service_url(&called_url(address)?).map(drop).map_err(|malformed| malformed.to_string())
 }
 
 fn called_url(address: &str) -> Result<String, String> {
