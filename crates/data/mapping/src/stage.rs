@@ -15,6 +15,7 @@ pub(crate) mod stage_test;
 mod used_rules;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_formats::{Json, TimeUnit, Unfit, key_bytes};
@@ -31,7 +32,7 @@ pub use self::rule::rule_for;
 use self::rule::{Rule, Source};
 pub use self::used_rules::UsedRules;
 use crate::cache::Cache;
-use crate::{Allowance, Options, OptionsError, ROW_BYTES_MAX, RowFacts, Schemas};
+use crate::{Allowance, Decoder, Options, OptionsError, ROW_BYTES_MAX, RowFacts, Schemas};
 
 const PROTOBUF_EVENTS: &str = "change events in Protobuf are not supported: use a JSON or Avro converter";
 const INVALID_KEY: &str = "the key is not valid JSON";
@@ -153,22 +154,21 @@ impl Stage {
             return Ok(passes.then(Mapped::default));
         }
         allowance.check(record.data.len().min(ROW_BYTES_MAX))?;
-        let key = self.key_to_decode(record).map(|key| self.reader.key(key, schemas, allowance));
-        let (key, key_decoder) = match &key {
-            Some(Ok(key)) => (Json::parse(&key.json).map_err(|_| INVALID_KEY), key.decoder.as_ref()),
-            Some(Err(why)) => (Err(why.as_str()), None),
-            None => (Ok(Json::NULL), None),
-        };
-        let context = Context { record, key, has_fillers: false, allowance };
-        let (effect, decoder, unknown) = if is_tombstone {
-            (self.effect(&Event::tombstone(key.ok()), context, used)?, key_decoder.cloned(), BTreeSet::new())
-        } else {
-            let value = self.reader.value(record.data, schemas, allowance)?;
-            (self.effect_of_value(&value, context, used)?, value.decoder, value.unknown)
-        };
-        effect
-            .map(|effect| Mapped::of(effect, self.facts(decoder.as_ref(), key_decoder), unknown, allowance))
-            .transpose()
+        self.with_key(record, schemas, allowance, |context, key_decoder| {
+            let (effect, decoder, unknown) = if is_tombstone {
+                (
+                    self.effect(&Event::tombstone(context.key.ok()), context, used)?,
+                    key_decoder.cloned(),
+                    BTreeSet::new(),
+                )
+            } else {
+                let value = self.reader.value(record.data, schemas, allowance)?;
+                (self.effect_of_value(&value, context, used)?, value.decoder, value.unknown)
+            };
+            effect
+                .map(|effect| Mapped::of(effect, self.facts(decoder.as_ref(), key_decoder), unknown, allowance))
+                .transpose()
+        })
     }
 
     /// As [`apply`](Self::apply), for a record that has survived compaction. Such a tombstone has replaced Debezium's
@@ -183,13 +183,30 @@ impl Stage {
         if self.feed != Some(Feed::Debezium) || self.key.is_empty() || !is_tombstone(record) {
             return self.apply(record, schemas, allowance, used);
         }
-        let Some(key) = self.key_to_decode(record) else { return Ok(None) };
-        let key = self.reader.key(key, schemas, allowance)?;
-        let context =
-            Context { record, key: Json::parse(&key.json).map_err(|_| INVALID_KEY), has_fillers: false, allowance };
-        let decoder = key.decoder.as_ref();
-        let mapped = |effect| Mapped::of(effect, self.facts(decoder, decoder), BTreeSet::new(), allowance);
-        self.effect_of_lone_tombstone(context)?.map(mapped).transpose()
+        if self.key_to_decode(record).is_none() {
+            return Ok(None);
+        }
+        self.with_key(record, schemas, allowance, |context, decoder| {
+            let mapped = |effect| Mapped::of(effect, self.facts(decoder, decoder), BTreeSet::new(), allowance);
+            self.effect_of_lone_tombstone(context)?.map(mapped).transpose()
+        })
+    }
+
+    /// Calls `map` with the record's context, which borrows the decoded key, and with the decoder of that key.
+    fn with_key<T>(
+        &self,
+        record: RecordView<'_>,
+        schemas: &Schemas,
+        allowance: &Allowance,
+        map: impl FnOnce(Context<'_>, Option<&Arc<Decoder>>) -> T,
+    ) -> T {
+        let key = self.key_to_decode(record).map(|key| self.reader.key(key, schemas, allowance));
+        let (key, decoder) = match &key {
+            Some(Ok(key)) => (Json::parse(&key.json).map_err(|_| INVALID_KEY), key.decoder.as_ref()),
+            Some(Err(why)) => (Err(why.as_str()), None),
+            None => (Ok(Json::NULL), None),
+        };
+        map(Context { record, key, has_fillers: false, allowance }, decoder)
     }
 
     fn effect_of_value(
