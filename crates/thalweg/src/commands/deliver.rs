@@ -393,12 +393,13 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
         settings.partition_by.clear();
     }
     args.settings.warn_of_unused(&settings);
+    let mut checked = None;
     if args.trial.check || !delivery_check::is_table_or_mapped(&settings) {
         args.trial.try_settings(&cluster, &present, settings.clone()).await?;
     } else if before.to != settings.to {
         // After the change, the table would soon have positions of this delivery.
         let moved = Delivery { settings: Some(settings.clone()), ..present.clone() };
-        table::tell_existing_rows(&table::check_delivery(&cluster, &moved).await?);
+        table::tell_existing_rows(checked.insert(table::check_delivery(&cluster, &moved).await?));
     }
     let moves_rows = before.to != settings.to && settings.rows.is_some();
     let moves_errors = !before.errors.is_empty() && before.errors != settings.errors;
@@ -413,7 +414,12 @@ async fn change(args: ChangeArgs) -> anyhow::Result<()> {
         let old = before.errors;
         table::tell_problems(&[format!("`retry` no longer reads `{old}`: move its objects to the new error output")]);
     }
-    table::tell_problems(&table::check_delivery(&cluster, &changed).await?.problems);
+    // Otherwise the check comes last, so that a table that does not respond cannot use up --timeout before the change.
+    let checked = match checked {
+        Some(checked) => checked,
+        None => table::check_delivery(&cluster, &changed).await?,
+    };
+    table::tell_problems(&checked.problems);
     show::deliveries(&[changed], None, args.job.output.format())
 }
 
