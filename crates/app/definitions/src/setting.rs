@@ -1,7 +1,5 @@
 //! What a setting is called, which form its value has, and when it can change. Pure.
 
-use std::time::Duration;
-
 use serde_json::Value;
 use thalweg_input::{duration, retention, size};
 use thalweg_types::limits::RETENTION_HOURS_UNLIMITED;
@@ -136,7 +134,7 @@ impl Form {
         ];
         match (self, UNITS.iter().find(|(_, bytes)| number > 0 && number.is_multiple_of(*bytes))) {
             (Form::Retention, _) if number == UNLIMITED_MS => retention::UNLIMITED.to_owned(),
-            (Form::Time | Form::Retention, _) => duration::format(Duration::from_millis(number)),
+            (Form::Time | Form::Retention, _) => duration::format_millis(number),
             (Form::Size, Some((unit, bytes))) => format!("{}{unit}", number / bytes),
             _ => number.to_string(),
         }

@@ -15,7 +15,7 @@ use thalweg_cli::sql::schedule::{CreateArgs, LsArgs, NameArgs, ScheduleCommand, 
 use thalweg_cli::{confirm, human, logging};
 use thalweg_client::readers::ReaderKind;
 use thalweg_client::{Credentials, Secret};
-use thalweg_input::duration;
+use thalweg_input::duration::format_millis;
 use thalweg_sql::schedule::{Schedule, Schedules, Stored, Timing, WindowProcesses, Worker, complete};
 use thalweg_sql::{Engine, Options, process};
 use thalweg_types::{Clock, SystemClock, UnixMillis, visible};
@@ -40,7 +40,7 @@ pub(super) async fn run(command: ScheduleCommand) -> anyhow::Result<()> {
                 let (Schedule { name, into, timing, .. }, end) =
                     (&stored.schedule, human::instant(stored.progress.end));
                 listing.push(
-                    vec![name.clone(), span(timing.every_ms), into.to_string(), end],
+                    vec![name.clone(), format_millis(timing.every_ms), into.to_string(), end],
                     object(&stored),
                     stored.is_paused,
                 );
@@ -123,10 +123,6 @@ pub(super) async fn work(args: WorkerArgs) -> anyhow::Result<()> {
     }
 }
 
-fn span(millis: u64) -> String {
-    duration::format(Duration::from_millis(millis))
-}
-
 /// How long the next window has been due.
 fn behind_ms(stored: &Stored, now: UnixMillis) -> u64 {
     now.0.saturating_sub(stored.schedule.timing.due(stored.progress.end).0)
@@ -174,14 +170,15 @@ fn object(stored: &Stored) -> Value {
 async fn describe(cluster: &Connection, stored: &Stored, format: Format) -> anyhow::Result<()> {
     let (Stored { schedule, progress, .. }, (state, meaning)) = (stored, state(stored));
     let Timing { every_ms, over_ms, by, delay_ms } = &schedule.timing;
-    let by = by
-        .as_ref()
-        .map_or_else(|| "arrival".to_owned(), |by| format!("{}, with a delay of {}", visible(by), span(*delay_ms)));
+    let by = by.as_ref().map_or_else(
+        || "arrival".to_owned(),
+        |by| format!("{}, with a delay of {}", visible(by), format_millis(*delay_ms)),
+    );
     let mut facts = vec![
         ("schedule", schedule.name.clone()),
         ("query", schedule.query.lines().map(|line| format!("{}\n", visible(line))).collect()),
         ("into", schedule.into.to_string()),
-        ("windows", format!("of {}, every {}, by {by}", span(*over_ms), span(*every_ms))),
+        ("windows", format!("of {}, every {}, by {by}", format_millis(*over_ms), format_millis(*every_ms))),
         ("next window", format!("{state}: {meaning}")),
         ("next window ends", human::instant(progress.end)),
         ("rows", progress.rows.to_string()),

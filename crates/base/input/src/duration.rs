@@ -128,6 +128,11 @@ pub fn format(duration: Duration) -> String {
     if parts.is_empty() { "0s".to_owned() } else { parts.join(" ") }
 }
 
+/// Formats a number of milliseconds, the unit of settings in messages and in the catalog, as [`format()`] does.
+pub fn format_millis(millis: u64) -> String {
+    format(Duration::from_millis(millis))
+}
+
 /// Formats a measured time: in whole seconds, and from ten minutes on in whole minutes.
 pub fn about(duration: Duration) -> String {
     let seconds = duration.as_secs();

@@ -3,8 +3,6 @@
 //! Holds: a start before the compaction window is refused even if no round has removed those records yet. A request
 //! therefore does not work on a small topic in a test, and then fail on a busy one.
 
-use std::time::Duration;
-
 use thalweg_input::{duration, time};
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_types::{StreamName, UnixMillis};
@@ -86,7 +84,7 @@ impl UncompactedTail {
             "topic `{topic}` is compacted, so {readers} can read only its records since {} (the compaction window is \
              {}): {remedy}, or read all keys with a Kafka consumer or `thalweg tail {topic} --from oldest`",
             time::format(self.earliest(now)),
-            duration::format(Duration::from_millis(self.window_ms))
+            duration::format_millis(self.window_ms)
         ))
     }
 }

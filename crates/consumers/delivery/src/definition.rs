@@ -8,7 +8,6 @@ mod rows;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use thalweg_catalog::FeatureLevel;
@@ -258,8 +257,8 @@ impl DefinitionError {
 impl Definition {
     /// Checks everything that can be checked without the destination.
     pub fn check(&self) -> Result<(), DefinitionError> {
-        bound("every", self.every_ms, 0..=EVERY_MS_MAX, millis)?;
-        bound("hold", self.hold_ms, 0..=HOLD_MS_MAX, millis)?;
+        bound("every", self.every_ms, 0..=EVERY_MS_MAX, duration::format_millis)?;
+        bound("hold", self.hold_ms, 0..=HOLD_MS_MAX, duration::format_millis)?;
         bound("size", self.size_bytes, SIZE_BYTES_MIN..=SIZE_BYTES_MAX, size::format)?;
         let retries = self.function_retries.unwrap_or_default().into();
         bound("function_retries", retries, 0..=FUNCTION_RETRIES_MAX, |count| count.to_string())?;
@@ -351,10 +350,6 @@ fn bound(
     show: fn(u64) -> String,
 ) -> Result<u64, DefinitionError> {
     within(&format!("`{name}`"), given, range, show).map_err(|reason| DefinitionError::Bound { name, reason })
-}
-
-fn millis(millis: u64) -> String {
-    duration::format(Duration::from_millis(millis))
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Creates, changes, pauses, describes, moves and deletes queues.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::time::Duration;
 
 use futures::StreamExt;
 use thalweg_catalog::{FeatureLevel, GroupStart, JobChange, MAX_RECEIVES_MAX, QueueDefinition, VISIBILITY_MS_MAX};
@@ -47,8 +46,7 @@ fn check_timing(timing: v1::QueueTiming) -> Result<(), WireError> {
 }
 
 fn check_duration(setting: &str, millis: u64) -> Result<(), WireError> {
-    let show = |millis| duration::format(Duration::from_millis(millis));
-    within(&format!("`{setting}`"), millis, 0..=VISIBILITY_MS_MAX, show).map(drop).map_err(invalid)
+    within(&format!("`{setting}`"), millis, 0..=VISIBILITY_MS_MAX, duration::format_millis).map(drop).map_err(invalid)
 }
 
 /// Checks the settings of a queue as a node does.

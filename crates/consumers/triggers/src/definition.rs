@@ -127,7 +127,7 @@ impl Definition {
             _ => return Err(DefinitionError::Receiver),
         };
         let number: fn(u32) -> String = |number| number.to_string();
-        let time: fn(u64) -> String = |millis| duration::format(Duration::from_millis(millis));
+        let time: fn(u64) -> String = duration::format_millis;
         let dead_letters: Option<StreamName> =
             (!settings.dead_letters.is_empty()).then(|| settings.dead_letters.parse()).transpose()?;
         let batch_bytes = |bytes| {

@@ -240,7 +240,7 @@ fn called(function: &Function) -> String {
 }
 
 fn timeout(function: &Function) -> String {
-    duration::format(Duration::from_millis(function.timeout_ms()))
+    duration::format_millis(function.timeout_ms())
 }
 
 fn object(function: &Function) -> Value {

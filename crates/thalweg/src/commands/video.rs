@@ -125,5 +125,5 @@ fn warn_of_unplayed_tracks(header: &Header) {
 
 /// To the second, unless it is shorter.
 fn said_length(millis: u64) -> String {
-    duration::format(Duration::from_millis(if millis < 1_000 { millis } else { (millis + 500) / 1_000 * 1_000 }))
+    duration::format_millis(if millis < 1_000 { millis } else { (millis + 500) / 1_000 * 1_000 })
 }

@@ -76,7 +76,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Answer, PageError> {
         visit.health(ReaderKind::Schedule, &into, &name),
         charts::section(visit, "schedule", HistoryOf::Schedule(&name))
     );
-    let exact = |millis| thalweg_input::duration::format(std::time::Duration::from_millis(millis));
+    let exact = thalweg_input::duration::format_millis;
     let content = html! {
         div.heading {
             h2 { span.faint { "Schedule " } (health::label(&health)) }

@@ -4,11 +4,11 @@
 
 use thalweg_catalog::DestinationKind;
 use thalweg_formats::{ChoiceError, TimeUnit};
-use thalweg_input::size;
+use thalweg_input::{duration, size};
 use thalweg_mapping::{Options, Stage};
 use thalweg_proto::v1::MappingSettings;
 
-use super::{Definition, DefinitionError, bound, is_default, millis};
+use super::{Definition, DefinitionError, bound, is_default};
 use crate::layout::Layout;
 
 const SCHEMA_BYTES_MAX: usize = 256 * 1024;
@@ -95,7 +95,7 @@ impl Definition {
         one_of("tombstones", &mapping.tombstones, &["delete"])?;
         bound("input_schema", mapping.input_schema.len() as u64, 0..=SCHEMA_BYTES_MAX as u64, size::format)?;
         let wait_ms = mapping.foreign_key_wait_ms.unwrap_or_default();
-        bound("foreign_key_wait", wait_ms, 0..=FOREIGN_KEY_WAIT_MS_MAX, millis)?;
+        bound("foreign_key_wait", wait_ms, 0..=FOREIGN_KEY_WAIT_MS_MAX, duration::format_millis)?;
         let rows = (self.makes_rows(), "unless the destination is a table or the format is parquet");
         let fixed = (self.has_fixed_columns(), "unless the destination is a table, or Parquet with declared columns");
         let postgres = DestinationKind::of(&self.to) == DestinationKind::Postgres;

@@ -1,7 +1,6 @@
 //! The options that decode, filter and map the records of a delivery.
 
 use std::path::Path;
-use std::time::Duration;
 
 use clap::Args;
 use thalweg_client::deliveries::MappingSettings;
@@ -138,7 +137,7 @@ pub(super) fn facts(mapping: &MappingSettings) -> impl Iterator<Item = (&'static
         foreign_key_wait_ms,
     } = mapping.clone();
     let schema = (!input_schema.is_empty()).then(|| format!("{} bytes; `-o json` prints it", input_schema.len()));
-    let wait = foreign_key_wait_ms.map(|millis| duration::format(Duration::from_millis(millis)));
+    let wait = foreign_key_wait_ms.map(duration::format_millis);
     let facts = [
         ("input format", input_format),
         ("input schema", schema.unwrap_or_default()),

@@ -1,7 +1,5 @@
 //! Prints queues.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 use thalweg_cli::health::{self, ReaderListing};
 use thalweg_client::queues::{QueueDescription, QueueSummary};
@@ -20,7 +18,7 @@ fn cells(queue: &QueueSummary) -> [String; 4] {
     [
         queue.name.clone(),
         queue.stream_name.clone(),
-        duration::format(Duration::from_millis(settings.visibility_ms())),
+        duration::format_millis(settings.visibility_ms()),
         receives.map_or_else(|| "unlimited".to_owned(), |receives| receives.to_string()),
     ]
 }
@@ -61,7 +59,7 @@ pub(super) fn description(
     let look = if dead > 0 { format!("; `thalweg queue dead-letters {name}` shows them") } else { String::new() };
     let timing = queue.timing.unwrap_or_default();
     for (what, millis) in [("delay", timing.delay_ms()), ("time limit", timing.time_limit_ms())] {
-        facts.extend((millis > 0).then(|| (what, duration::format(Duration::from_millis(millis)))));
+        facts.extend((millis > 0).then(|| (what, duration::format_millis(millis))));
     }
     facts.extend((!queue.created_by.is_empty()).then(|| ("created by", queue.created_by.clone())));
     facts.extend(health::facts(health, queue.paused));

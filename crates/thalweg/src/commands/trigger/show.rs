@@ -7,16 +7,13 @@ use thalweg_cli::health::{self, ReaderListing};
 use thalweg_client::GroupShardState;
 use thalweg_client::readers::ReaderHealth;
 use thalweg_client::triggers::{RETRIES_ENDLESS, Trigger, TriggerDescription, TriggerSettings};
-use thalweg_input::{duration, size};
+use thalweg_input::duration::{self, format_millis};
+use thalweg_input::size;
 use thalweg_types::UnixMillis;
 
 use crate::cli::Format;
 use crate::human;
 use crate::output::{print_facts, tell};
-
-fn time(millis: u64) -> String {
-    duration::format(Duration::from_millis(millis))
-}
 
 fn about(millis: u64) -> String {
     duration::about(Duration::from_millis(millis))
@@ -63,10 +60,13 @@ fn facts(trigger: &Trigger) -> Vec<(&'static str, String)> {
         ("trigger", trigger.name.clone()),
         ("stream", trigger.stream_name.clone()),
         (if settings.url.is_empty() { "function" } else { "webhook" }, address(&settings)),
-        ("batches", format!("up to {} records, window {}", settings.batch_size(), time(settings.window_ms))),
+        ("batches", format!("up to {} records, window {}", settings.batch_size(), format_millis(settings.window_ms))),
         (
             "calls",
-            format!("{lanes} concurrent per shard and {concurrency} per node, timeout {}", time(settings.timeout_ms())),
+            format!(
+                "{lanes} concurrent per shard and {concurrency} per node, timeout {}",
+                format_millis(settings.timeout_ms())
+            ),
         ),
     ];
     facts.extend(settings.batch_bytes.map(|bytes| ("bodies", format!("up to {}", size::format(bytes)))));
@@ -84,7 +84,7 @@ fn facts(trigger: &Trigger) -> Vec<(&'static str, String)> {
         None => format!("{halved}retried indefinitely"),
     };
     facts.push(("failures", failures));
-    facts.extend(settings.max_age_ms.map(|age| ("max age", time(age))));
+    facts.extend(settings.max_age_ms.map(|age| ("max age", format_millis(age))));
     facts.extend((!trigger.created_by.is_empty()).then(|| ("created by", trigger.created_by.clone())));
     facts
 }
