@@ -348,8 +348,10 @@ fn bound(
     given: u64,
     range: RangeInclusive<u64>,
     show: fn(u64) -> String,
-) -> Result<u64, DefinitionError> {
-    within(&format!("`{name}`"), given, range, show).map_err(|reason| DefinitionError::Bound { name, reason })
+) -> Result<(), DefinitionError> {
+    within(format_args!("`{name}`"), given, range, show)
+        .map(drop)
+        .map_err(|reason| DefinitionError::Bound { name, reason })
 }
 
 #[cfg(test)]

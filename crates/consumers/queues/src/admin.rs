@@ -46,7 +46,9 @@ fn check_timing(timing: v1::QueueTiming) -> Result<(), WireError> {
 }
 
 fn check_duration(setting: &str, millis: u64) -> Result<(), WireError> {
-    within(&format!("`{setting}`"), millis, 0..=VISIBILITY_MS_MAX, duration::format_millis).map(drop).map_err(invalid)
+    within(format_args!("`{setting}`"), millis, 0..=VISIBILITY_MS_MAX, duration::format_millis)
+        .map(drop)
+        .map_err(invalid)
 }
 
 /// Checks the settings of a queue as a node does.
