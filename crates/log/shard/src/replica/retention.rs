@@ -29,6 +29,9 @@ use crate::state::{Extent, TierChange};
 /// How long after its arrival a batch stays although its records are deleted. A trim makes the shard forget the batch's
 /// producer, which may still retry it; Kafka's producers do so for up to five minutes.
 const DELETED_BATCH_KEPT_MS: u64 = 5 * 60 * 1_000;
+/// How much longer a closed shard stays if one of its cursors has a note. There is a limit because the shard's descendants
+/// stay as long, and nobody clears the note of a job that is paused or deleted.
+const NOTE_KEPT_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// Why a sweep of one shard did not finish.
 #[derive(Debug, thiserror::Error)]
@@ -166,12 +169,14 @@ fn held_for(replica: &Replica, spec: &ReplicaSpec, index: u64) -> Option<u64> {
 }
 
 /// Whether the shard is closed and every record it ever had is past retention. If a reader has just lost records in it,
-/// the shard stays for a while, because it has the count that operators have to see.
+/// the shard stays for a while, because it has the count that operators have to see. So does a shard with a job's note:
+/// only that tells whether records of other shards are already in an object.
 pub(crate) fn is_expired(replica: &Replica, now: UnixMillis) -> bool {
     let spec = replica.spec();
     let (has_bases, last) = replica.state().with(|state| (state.bases().is_used(), state.last()));
-    let hold_ms = last.filter(|_| has_bases).and_then(|last| held_for(replica, &spec, last.index));
-    let cutoff = spec.deletable_until(now).minus_ms(hold_ms.unwrap_or(0));
+    let has_note = replica.state().with(|state| state.cursors().iter().any(|(_, cursor)| !cursor.note.text.is_empty()));
+    let hold_ms = last.filter(|_| has_bases || has_note).and_then(|last| held_for(replica, &spec, last.index));
+    let cutoff = spec.deletable_until(now).minus_ms(hold_ms.unwrap_or(0) + if has_note { NOTE_KEPT_MS } else { 0 });
     replica.state().with(|state| {
         let shows_loss = || state.cursors().all_counts().any(|(_, counts)| counts.expired.is_recent(now));
         (has_bases || state.is_empty()) && state.sealed().is_some_and(|sealed| sealed.at < cutoff) && !shows_loss()

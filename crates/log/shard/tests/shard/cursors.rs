@@ -1,6 +1,7 @@
-//! What the leader of a shard tells of a cursor when requests arrive late, or cannot be committed.
+//! What the leader of a shard tells of a cursor when requests arrive late or cannot be committed, and how long a note
+//! outlives the records.
 
-use thalweg_catalog::FeatureLevel;
+use thalweg_catalog::{FeatureLevel, ReplicaSpec, ReshardId};
 use thalweg_proto::v1::cursor_service_client::CursorServiceClient;
 use thalweg_proto::v1::{
     AdvanceCursorRequest, ClaimCursorRequest, CursorNote, DescribeCursorRequest, GroupRef, ShardRef,
@@ -47,4 +48,39 @@ async fn a_cursor_is_not_finished_before_a_majority_has_that() {
     // A leader without a majority may have stepped down, and then tells nothing.
     let described = cursors.describe_cursor(describe).await.map(|answer| answer.into_inner().cursor.unwrap());
     assert!(!described.is_ok_and(|cursor| cursor.finished));
+}
+
+/// Returns once shard 1, which has a note, would have expired without it, as shard 2 has.
+async fn past_retention_with_a_note(cluster: &Cluster) -> (CursorServiceClient<Channel>, AdvanceCursorRequest) {
+    let open = [spec(1, &[1]), spec(2, &[1])];
+    cluster.apply(&open);
+    cluster.leader(1).await;
+    let (mut cursors, request) = claimed(cluster, 1).await;
+    let note = Some(CursorNote { number: 1, text: "plan".into(), destination: 0 });
+    cursors.advance_cursor(AdvanceCursorRequest { note, ..request.clone() }).await.unwrap();
+    cluster.apply(&open.map(|open| ReplicaSpec { seal: Some(ReshardId(1)), ..open }));
+    for group in [1, 2] {
+        cluster.observed(1, group, |seen| seen.sealed_at.is_some()).await;
+    }
+    cluster.clock.advance_ms(DAY_MS + 1);
+    cluster.observed(1, 2, |seen| seen.expired).await;
+    assert!(!cluster.observed(1, 1, |_| true).await.expired);
+    (cursors, request)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_closed_shard_stays_until_its_note_is_cleared() {
+    let cluster = Cluster::start(1).await;
+    let (mut cursors, request) = past_retention_with_a_note(&cluster).await;
+    let note = Some(CursorNote { number: 2, ..CursorNote::default() });
+    cursors.advance_cursor(AdvanceCursorRequest { note, ..request }).await.unwrap();
+    cluster.observed(1, 1, |seen| seen.expired).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_note_keeps_a_closed_shard_for_only_one_more_day() {
+    let cluster = Cluster::start(1).await;
+    past_retention_with_a_note(&cluster).await;
+    cluster.clock.advance_ms(DAY_MS);
+    cluster.observed(1, 1, |seen| seen.expired).await;
 }
