@@ -173,10 +173,13 @@ fn held_for(replica: &Replica, spec: &ReplicaSpec, index: u64) -> Option<u64> {
 /// only that tells whether records of other shards are already in an object.
 pub(crate) fn is_expired(replica: &Replica, now: UnixMillis) -> bool {
     let spec = replica.spec();
-    let (has_bases, last) = replica.state().with(|state| (state.bases().is_used(), state.last()));
-    let has_note = replica.state().with(|state| state.cursors().iter().any(|(_, cursor)| !cursor.note.text.is_empty()));
+    let (has_bases, has_note, last) = replica.state().with(|state| {
+        let has_note = state.cursors().iter().any(|(_, cursor)| !cursor.note.text.is_empty());
+        (state.bases().is_used(), has_note, state.last())
+    });
     let hold_ms = last.filter(|_| has_bases || has_note).and_then(|last| held_for(replica, &spec, last.index));
-    let cutoff = spec.deletable_until(now).minus_ms(hold_ms.unwrap_or(0) + if has_note { NOTE_KEPT_MS } else { 0 });
+    let note_ms = if has_note { NOTE_KEPT_MS } else { 0 };
+    let cutoff = spec.deletable_until(now).minus_ms(hold_ms.unwrap_or(0) + note_ms);
     replica.state().with(|state| {
         let shows_loss = || state.cursors().all_counts().any(|(_, counts)| counts.expired.is_recent(now));
         (has_bases || state.is_empty()) && state.sealed().is_some_and(|sealed| sealed.at < cutoff) && !shows_loss()
