@@ -4,8 +4,8 @@
 //! each node reports its level, the catalog holds a level that every node has, and a command is proposed
 //! only if the catalog's level reaches [the command's](crate::Command::feature_level).
 //!
-//! Levels 1 to 5 are released and closed: a node that reports 5 understands exactly what that release did. A new
-//! command, field or format needs level 6, with a constant that is named after its feature.
+//! Levels 1 to 6 are released and closed: a node that reports 6 understands exactly what that release did. A new
+//! command, field or format needs level 7, with a constant that is named after its feature.
 //! `tests/released` fails if a replicated command gains a variant or a field without that.
 //!
 //! Holds: the level of a catalog never falls, and a node below it cannot join.
@@ -43,6 +43,7 @@ impl FeatureLevel {
     /// the clock. This level is released.
     pub const OWNERSHIP: FeatureLevel = FeatureLevel(5);
 
+    // Level 6 is released. Its names are only for what that release has.
     /// The catalog has [settings for data movement](crate::Movement), and all nodes report their disks.
     pub const BALANCING: FeatureLevel = FeatureLevel(6);
 
@@ -106,8 +107,11 @@ impl FeatureLevel {
     /// A `--map` rule can convert .NET ticks.
     pub const TICKS: FeatureLevel = FeatureLevel(6);
 
+    /// A shard's snapshot contains its whole state, and its replicas compare and repair their states.
+    pub const AGREEMENT: FeatureLevel = FeatureLevel(7);
+
     /// The level of this version. It is not released yet.
-    pub const CURRENT: FeatureLevel = FeatureLevel(6);
+    pub const CURRENT: FeatureLevel = FeatureLevel(7);
 
     /// The level that a node reported, where 0 stands for a version that reports none.
     pub fn reported(level: u32) -> FeatureLevel {
