@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>thalweg</groupId>
   <artifactId>thalweg-client</artifactId>
-  <version>0.3.0</version>
+  <version>0.4.0</version>
   <name>Thalweg client</name>
   <description>Writes and reads the streams of a Thalweg cluster</description>
   <licenses>

@@ -17,7 +17,7 @@ from trial import IMAGE, NAME, ROOT, STREAM, Trial
 A = {"streams": {"events": {"shards": 1, "retention": "2d", "tags": {"version": "a"}}}}
 B = {"streams": {"events": {"shards": 1, "retention": "7d", "tags": {"version": "b"}}, "extra": {"shards": 1}}}
 # The commit of the last release.
-RELEASED = "a8a651ca"
+RELEASED = "ce975cbe"
 
 
 def _state(exported: str) -> tuple[str, str, bool]:

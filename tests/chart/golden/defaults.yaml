@@ -31,8 +31,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
 data:
   thalweg.toml: |
     auth = "required"
@@ -46,8 +46,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: IfHealthyBudget
@@ -64,8 +64,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
 spec:
   podSelector:
     matchLabels:
@@ -91,8 +91,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
   annotations:
     helm.sh/resource-policy: keep
 type: Opaque
@@ -109,8 +109,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
   annotations:
     helm.sh/resource-policy: keep
 type: Opaque
@@ -125,8 +125,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
   annotations:
     helm.sh/resource-policy: keep
 type: Opaque
@@ -141,8 +141,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
   annotations:
     helm.sh/resource-policy: keep
 type: kubernetes.io/tls
@@ -158,8 +158,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
   annotations:
     thalweg/made-from: (made at the installation)
 type: kubernetes.io/tls
@@ -177,8 +177,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
 spec:
   type: ClusterIP
   trafficDistribution: PreferSameZone
@@ -198,8 +198,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
 spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
@@ -220,8 +220,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
 spec:
   serviceName: streams-thalweg-nodes
   replicas: 3
@@ -270,7 +270,7 @@ spec:
               app.kubernetes.io/instance: streams
       containers:
         - name: thalweg
-          image: thalweg:0.3.0
+          image: thalweg:0.4.0
           imagePullPolicy: IfNotPresent
           command: [thalweg]
           args: [server, --config, /etc/thalweg/thalweg.toml]

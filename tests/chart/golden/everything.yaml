@@ -39,8 +39,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
 spec:
   matchConstraints:
@@ -68,8 +68,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
 spec:
   policyName: streams-thalweg.default
@@ -83,8 +83,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
     release: prometheus
 spec:
@@ -761,8 +761,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
 spec:
   schedule: "0 3 * * *"
@@ -843,8 +843,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -938,8 +938,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
 data:
   thalweg.toml: |
@@ -967,8 +967,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
 # The bytes as they are, because `--set-file` may bring any encoding.
 binaryData:
@@ -982,8 +982,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
   annotations:
     helm.sh/hook: post-install,post-upgrade
@@ -1152,8 +1152,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
   annotations:
     helm.sh/hook: post-install,post-upgrade
@@ -1313,8 +1313,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
   annotations:
     helm.sh/hook: post-rollback
@@ -1483,8 +1483,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
   annotations:
     helm.sh/hook: post-rollback
@@ -1644,8 +1644,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
     grafana: "yes"
     grafana_dashboard: "1"
@@ -2916,8 +2916,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
 spec:
   maxUnavailable: 1
@@ -2936,8 +2936,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
   annotations:
     example.org/size: 10m
@@ -2965,8 +2965,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
 spec:
   podSelector:
@@ -3004,8 +3004,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
   annotations:
     example.org/role: backups
@@ -3020,8 +3020,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
     release: prometheus
 spec:
@@ -3055,8 +3055,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
   annotations:
     example.org/internal: "true"
@@ -3082,8 +3082,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
 spec:
   clusterIP: None
@@ -3107,8 +3107,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
   annotations:
     external-dns.alpha.kubernetes.io/hostname: streams-thalweg-0.streams.example
@@ -3135,8 +3135,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
   annotations:
     external-dns.alpha.kubernetes.io/hostname: streams-thalweg-1.streams.example
@@ -3163,8 +3163,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
   annotations:
     external-dns.alpha.kubernetes.io/hostname: streams-thalweg-2.streams.example
@@ -3191,8 +3191,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
   annotations:
     external-dns.alpha.kubernetes.io/hostname: streams-thalweg-3.streams.example
@@ -3219,8 +3219,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
   annotations:
     external-dns.alpha.kubernetes.io/hostname: streams-thalweg-4.streams.example
@@ -3246,8 +3246,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
 spec:
   replicas: 2
@@ -3326,8 +3326,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
     owner: data
   name: streams-thalweg
 spec:

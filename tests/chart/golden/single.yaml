@@ -26,8 +26,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
 data:
   thalweg.toml: |
     auth = "off"
@@ -41,8 +41,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
 spec:
   type: ClusterIP
   trafficDistribution: PreferSameZone
@@ -62,8 +62,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
 spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
@@ -84,8 +84,8 @@ metadata:
     app.kubernetes.io/instance: streams
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: thalweg
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: thalweg-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: thalweg-0.4.0
 spec:
   serviceName: streams-thalweg-nodes
   replicas: 1
@@ -134,7 +134,7 @@ spec:
               app.kubernetes.io/instance: streams
       containers:
         - name: thalweg
-          image: thalweg:0.3.0
+          image: thalweg:0.4.0
           imagePullPolicy: IfNotPresent
           command: [thalweg]
           args: [server, --config, /etc/thalweg/thalweg.toml]
