@@ -1,4 +1,4 @@
-# What one does here. `make` alone says what there is.
+# What one does here. `make` alone lists the targets.
 #
 # Everything goes through .ci/cargo, which installs what is missing (and says so), builds
 # RocksDB once, and keeps the results outside the checkout.
@@ -29,20 +29,32 @@ TESTED := $(or $(THALWEG_BIN),$(BIN)/thalweg)
 BUILD_TESTED := $(if $(THALWEG_BIN),@true,$(BUILD) -p thalweg)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev test test-all test-sql check-sql unsteady soak simulate simulate-known simulate-new simulate-seed chaos \
+.PHONY: help help-all dev test test-all test-sql check-sql unsteady soak simulate simulate-known simulate-new simulate-seed chaos \
 	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
 	compare install test-postgres test-iceberg test-debezium test-video test-retries test-teams test-kafka test-kafka-applications test-roles drill \
 	measure-compaction measure-rebuild test-encryption test-log simulate-short releases test-old-backups test-old-positions advisories \
 	manual-sizes site progress full-disks
 
-help: ## say what there is
+EVERYDAY := dev test-log test verify fix test-all bench install
+# Prints `TARGET|DESCRIPTION` for each target that has a description.
+DESCRIBED := sed -n 's/^\([a-z-]*\):.*\#\# \(.*\)/\1|\2/p' Makefile
+AS_TABLE := awk -F'|' '{ printf "  make %-9s %s\n", $$1, $$2 }'
+
+help:
 	@echo "Thalweg: make TARGET [ARGS=...] [PROFILE=release]"
 	@echo
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F'|' '{ printf "%-21s %s\n", $$1, $$2 }'
+	@for target in $(EVERYDAY); do $(DESCRIBED) | grep "^$$target|"; done | $(AS_TABLE)
+	@echo
+	@echo "Other targets, which \`make help-all\` describes:"
+	@$(DESCRIBED) | cut -d '|' -f 1 | grep -vx $(addprefix -e ,$(EVERYDAY)) | xargs | fold -s -w 100 | sed 's/^/  /'
 	@echo
 	@echo "First time here: \`make dev\`, then docs/getting-started.md in a second terminal."
-	@echo "One crate at a time: .ci/cargo test -p thalweg-wal"
+	@echo "To change the code, read docs/CONTRIBUTING.md. To test one crate: .ci/cargo test -p thalweg-wal"
+	@echo "Missing system packages are installed with apt, unless you set THALWEG_NO_INSTALL=1."
 	@echo "Builds are kept in $(CARGO_TARGET_DIR)"
+
+help-all:
+	@$(DESCRIBED) | $(AS_TABLE)
 
 dev: ## build and start a three-node cluster in one process (ARGS="--nodes 1"; SQL=1 with `thalweg sql`)
 	@[ -d $(BIN) ] || echo 'The first build takes about ten minutes on two cores: RocksDB, then some 300 crates.'
