@@ -119,7 +119,7 @@ def test_the_documentation_does_not_deny_the_release(published: Path) -> None:
     """Sentences about what is not published yet are gone."""
     pages = [published / "README.md", *(published / "docs").rglob("*.md"), *(published / "clients").glob("*/README.md")]
     for page in pages:
-        for denial in ["registry yet", "proxy yet", "no public image", "no released program"]:
+        for denial in ["registry yet", "proxy yet", "no public image", "no released program", "no public repository"]:
             assert denial not in page.read_text(), page
 
 
