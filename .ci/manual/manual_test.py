@@ -42,4 +42,4 @@ class Manual(unittest.TestCase):
     def test_the_command_reference_does_not_count(self) -> None:
         lines = list(sizes.report({FIRST: "word " * 45_001, sizes.COMMAND_REFERENCE: "word"}, ""))
         self.assertIn("   45,001  All guides, ABOVE the target of 45,000", lines)
-        self.assertIn("   45,001  All of docs/, within the target of 150,000", lines)
+        self.assertIn("   45,001  All of docs/, within the target of 175,000", lines)

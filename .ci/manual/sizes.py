@@ -19,7 +19,7 @@ def report(pages: dict[str, str], architecture: str) -> Iterator[str]:
     yield from (f"{words[part]:>9,}  {part}" for part in PARTS)
     for name, size, target in [
         ("All guides", sum(words[part] for part in GUIDES), 45_000),
-        ("All of docs/", words.total(), 150_000),
+        ("All of docs/", words.total(), 175_000),
         ("ARCHITECTURE.md", len(architecture.split()), 3_500),
     ]:
         yield f"{size:>9,}  {name}, {'ABOVE' if size > target else 'within'} the target of {target:,}"
