@@ -40,6 +40,8 @@ pub const META_FOR_WRITERS: &str = "for_writers";
 pub const META_KEY_PROBLEM: &str = "key_problem";
 /// Metadata key: the exception with which AWS KMS refused a key, such as `DisabledException`; empty if there is none.
 pub const META_KMS_EXCEPTION: &str = "kms_exception";
+/// Metadata key: an earlier attempt of the refused call is perhaps applied. The value is the error of that attempt.
+pub const META_EARLIER_ATTEMPT: &str = "earlier_attempt";
 const META_APPLIED: &str = "applied";
 /// Metadata key: the id of the request, which finds it in the logs of the nodes.
 const META_REQUEST_ID: &str = "request_id";
@@ -199,7 +201,7 @@ impl WireError {
 
     /// Whether the write may have been applied although it failed.
     pub fn perhaps_applied(&self) -> bool {
-        self.reason.perhaps_applied()
+        self.reason.perhaps_applied() || self.metadata.contains_key(META_EARLIER_ATTEMPT)
     }
 
     /// The change that was asked for is agreed on. Only the wait for its end was too short.

@@ -23,10 +23,10 @@ use tokio::time::Instant;
 use crate::admin::describe::StreamDescription;
 use crate::client::Client;
 use crate::shard::read::{PageForm, Position, ReadError, ReadOptions, fetch_page};
-use crate::transport::backoff::Backoff;
+use crate::transport::attempts::{RetryPolicy, repeat};
 use crate::transport::call::settle;
 use crate::transport::connect::MESSAGE_BYTES_MAX;
-use crate::transport::retry::{CallError, Idempotency, RetryDecision, may_be_outdated, retry_decision};
+use crate::transport::retry::{CallError, Idempotency, may_be_outdated};
 use crate::transport::{stub, version};
 
 pub use commits::GroupCommits;
@@ -383,30 +383,14 @@ impl Backups {
         request: v1::LoadBatchesRequest,
     ) -> Result<v1::LoadBatchesResponse, CallError> {
         let (started, timeout) = (Instant::now(), self.client.request_timeout());
-        let mut backoff = Backoff::seeded(self.client.random().seed());
-        let mut doubted_since = None;
-        loop {
-            let error = match self.load_once(&to.address, request.clone(), started + timeout).await {
-                Ok(answer) => return Ok(answer),
-                Err(error) => error,
-            };
-            let is_final = match &error {
-                // The node may not have heard of the new stream yet. Earlier releases answer `InUse` if they hear of it
-                // during the call. The time counts from the first such answer, because the node may have been down before.
-                CallError::Refused(refusal) if may_be_outdated(refusal.reason) || refusal.reason == Reason::InUse => {
-                    doubted_since.get_or_insert_with(Instant::now).elapsed() >= CATALOG_DELAY_MAX
-                }
-                CallError::Refused(refusal) => {
-                    retry_decision(refusal, Idempotency::Idempotent) == RetryDecision::GiveUp
-                }
-                _ => false,
-            };
-            let delay = backoff.next_for_other_node();
-            if is_final || started.elapsed() + delay >= timeout {
-                return Err(error);
-            }
-            tokio::time::sleep(delay).await;
-        }
+        let policy = RetryPolicy {
+            // The node may not have heard of the new stream yet. Earlier releases answer `InUse` if they hear of it
+            // during the call.
+            may_be_outdated: |reason| may_be_outdated(reason) || reason == Reason::InUse,
+            outdated_max: CATALOG_DELAY_MAX,
+            ..RetryPolicy::new(Idempotency::Idempotent, timeout)
+        };
+        repeat(&self.client, policy, started, |_| self.load_once(&to.address, request.clone(), started + timeout)).await
     }
 
     async fn load_once(

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use tonic::Response;
 
 use crate::client::Client;
+use crate::transport::attempts::after_unknown;
 use crate::transport::call::ask_line_at;
 use crate::transport::erased::Rpc;
 use crate::transport::retry::{CallChannel, CallError, Idempotency};
@@ -133,6 +134,7 @@ impl Functions {
         call: impl Fn(Stub) -> Fut + Sync,
     ) -> Result<T, WireError> {
         let (pool, mut last) = (self.client.pool(), WireError::new(Reason::Unavailable, "no node address is known"));
+        let mut unknown = None;
         for address in self.node.clone().map_or_else(|| pool.addresses(), |node| vec![node]) {
             let call = |line| call(stub::functions(line));
             last = match ask_line_at(&self.client, &address, "answer", Instant::now() + limit, call).await {
@@ -147,8 +149,11 @@ impl Functions {
             if last.reason != Reason::Unavailable && !may_repeat {
                 break;
             }
+            if last.perhaps_applied() {
+                unknown = Some(last.clone());
+            }
         }
-        Err(last)
+        Err(after_unknown(last, unknown))
     }
 }
 

@@ -8,12 +8,15 @@ use std::time::Duration;
 
 use thalweg_proto::errors::WireError;
 use thalweg_proto::v1;
+use thalweg_proto::v1::settle_request::What;
 use thalweg_types::{ShardId, StreamName};
 use tokio::time::Instant;
 
 use crate::client::Client;
+use crate::transport::attempts::Attempt;
 use crate::transport::call::ask_line_at;
-use crate::transport::leader_call::{at_leader, shard_of};
+use crate::transport::erased::{erase, restore};
+use crate::transport::leader_call::{ask_leader_erased, at_leader, shard_of};
 use crate::transport::retry::CallError;
 use crate::transport::stub;
 
@@ -41,7 +44,15 @@ impl QueueShards {
 
     /// Changes records that were taken.
     pub async fn settle(&self, shard: ShardId, request: v1::SettleRequest) -> Result<v1::ReceiptsResponse, CallError> {
-        at_leader!(self, shard, queue_shards.settle, request)
+        let request = &request;
+        let settle = move |_, attempt: &Attempt, line| {
+            let follows_unknown = attempt.follows_unknown;
+            erase(async move {
+                let response = stub::queue_shards(line).settle(request.clone()).await?;
+                Ok(response.map(|answer| if follows_unknown { after_unknown_outcome(request, answer) } else { answer }))
+            })
+        };
+        restore(ask_leader_erased(&self.client, &self.stream, shard, self.timeout, Box::new(settle))).await
     }
 
     /// Counts the records of a queue.
@@ -90,5 +101,36 @@ impl QueueShards {
             by_leader.entry(image.as_ref().and_then(|image| image.leader_address(shard))).or_default().push(shard);
         }
         by_leader.into_iter().map(|(leader, shards)| (leader.map(str::to_owned), shards)).collect()
+    }
+}
+
+/// Reports a missing dead letter as an unknown outcome, because the earlier attempt may have restored or dropped it.
+fn after_unknown_outcome(request: &v1::SettleRequest, mut answer: v1::ReceiptsResponse) -> v1::ReceiptsResponse {
+    if matches!(request.what, Some(What::Restore(_) | What::Ack(v1::AckRequest { dead_letters: true, .. }))) {
+        for failed in answer.failed.iter_mut().filter(|failed| failed.failure() == v1::ReceiptFailure::NotInFlight) {
+            failed.set_failure(v1::ReceiptFailure::Unknown);
+            failed.message.push_str("; an earlier attempt of this call may have changed it");
+        }
+    }
+    answer
+}
+
+#[cfg(test)]
+mod tests {
+    use v1::ReceiptFailure::{Invalid, NotInFlight, Unknown};
+
+    use super::*;
+
+    #[test]
+    fn a_dead_letter_that_an_earlier_attempt_may_have_changed_is_not_reported_as_missing() {
+        let ack = |dead_letters| What::Ack(v1::AckRequest { dead_letters, ..Default::default() });
+        let restore = What::Restore(v1::RestoreRequest::default());
+        for (what, expected) in [(restore, Unknown), (ack(true), Unknown), (ack(false), NotInFlight)] {
+            let request = v1::SettleRequest { what: Some(what), ..Default::default() };
+            let failed =
+                [NotInFlight, Invalid].map(|one| v1::FailedReceipt { failure: one.into(), ..Default::default() });
+            let answer = after_unknown_outcome(&request, v1::ReceiptsResponse { failed: failed.into() });
+            assert_eq!(Vec::from_iter(answer.failed.iter().map(v1::FailedReceipt::failure)), [expected, Invalid]);
+        }
     }
 }

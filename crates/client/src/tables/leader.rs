@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::{DescribeStreamRequest, ShardRef, UpdateAccountRequest};
 use thalweg_types::StreamName;
@@ -10,14 +11,17 @@ use tokio::time::Instant;
 
 use crate::admin::streams::CreateStream;
 use crate::client::Client;
-use crate::transport::backoff::Backoff;
-use crate::transport::call::ask_line_at;
-use crate::transport::erased::Rpc;
-use crate::transport::retry::{CallChannel, CallError, Idempotency, RetryDecision, may_be_outdated, retry_decision};
+use crate::transport::attempts::{Attempt, RetryPolicy, repeat};
+use crate::transport::erased::{AnyAnswer, AnyRpc, Rpc, erase, restore};
+use crate::transport::leader_call::ShardLeader;
+use crate::transport::retry::{CallChannel, CallError, Idempotency, may_be_outdated};
 use crate::transport::stub;
 
 /// How long one node may take to answer. A leader gives up sooner.
 const ATTEMPT_MAX: Duration = Duration::from_secs(6);
+
+/// Starts an attempt of a call to the given shard.
+type StartRpc<'a> = dyn Fn(ShardRef, CallChannel) -> AnyRpc<'a> + Send + Sync + 'a;
 
 #[derive(Debug)]
 pub(super) struct Leader {
@@ -73,56 +77,46 @@ impl Leader {
     }
 
     /// Has the leader answer a call. It is tried until the client's timeout has passed since `began`.
-    pub(super) async fn ask<T: Send + 'static, Fut: Rpc<T>>(
-        &self,
+    pub(super) fn ask<'a, T: Send + 'static, Fut: Rpc<T> + 'a>(
+        &'a self,
         idempotency: Idempotency,
         began: Instant,
-        call: impl Fn(ShardRef, CallChannel) -> Fut + Sync,
-    ) -> Result<T, CallError> {
-        let deadline = began + self.client.request_timeout();
-        let mut backoff = Backoff::seeded(self.client.random().seed());
-        loop {
-            let error = match self.attempt(backoff.failures(), deadline, &call).await {
-                Ok(answer) => return Ok(answer),
-                Err(error) => error,
-            };
-            let is_final =
-                retry_decision(&error, idempotency) == RetryDecision::GiveUp && !may_be_outdated(error.reason);
-            let delay = backoff.next_for_other_node();
-            if is_final || Instant::now() + delay >= deadline {
-                return Err(CallError::Refused(error));
-            }
-            tokio::time::sleep(delay).await;
-        }
+        call: impl Fn(ShardRef, CallChannel) -> Fut + Send + Sync + 'a,
+    ) -> BoxFuture<'a, Result<T, CallError>> {
+        restore(self.ask_erased(idempotency, began, Box::new(move |shard, line| erase(call(shard, line)))))
     }
 
-    /// Asks one node, and the leader that it names.
-    async fn attempt<T: Send + 'static, Fut: Rpc<T>>(
-        &self,
-        failures: u32,
-        deadline: Instant,
-        call: &(impl Fn(ShardRef, CallChannel) -> Fut + Sync),
-    ) -> Result<T, WireError> {
-        let routing = self.client.routing(&self.stream);
+    fn ask_erased<'a>(
+        &'a self,
+        idempotency: Idempotency,
+        began: Instant,
+        call: Box<StartRpc<'a>>,
+    ) -> BoxFuture<'a, Result<AnyAnswer, CallError>> {
+        let timeout = self.client.request_timeout();
+        let policy = RetryPolicy {
+            may_be_outdated,
+            outdated_max: timeout,
+            redirects_at_once: true,
+            ..RetryPolicy::new(idempotency, timeout)
+        };
+        Box::pin(async move {
+            let call = &*call;
+            let attempt =
+                |attempt| async move { self.attempt(attempt, began + timeout, call).await.map_err(CallError::Refused) };
+            repeat(&self.client, policy, began, attempt).await
+        })
+    }
+
+    /// `deadline` limits only the wait for the routing: a write that it cut short would have an unknown outcome.
+    async fn attempt(&self, attempt: Attempt, deadline: Instant, call: &StartRpc<'_>) -> Result<AnyAnswer, WireError> {
+        let routing = &self.client.routing(&self.stream);
         let image = routing.known(deadline.saturating_duration_since(Instant::now())).await;
         let image = image.map_err(|error| WireError::new(Reason::Unavailable, error.to_string()))?;
         let opening = || WireError::new(Reason::Unavailable, "the shard that stores the lease tables is still opening");
         let shard = image.open_shards().next().ok_or_else(opening)?.id;
         let named = ShardRef { stream_id: image.stream_id().0, shard: shard.0 };
-        let ask = async |address: &str| {
-            let asking = |line| call(named, line);
-            let attempt = ask_line_at(&self.client, address, "answer", Instant::now() + self.attempt_max, asking);
-            routing.unless_replaced(shard, address, attempt).await
-        };
-        let error = match ask(&image.candidate(shard, failures)).await {
-            Ok(answer) => return Ok(answer),
-            Err(error) => error,
-        };
-        let RetryDecision::TryAt(leader) = retry_decision(&error, Idempotency::NotIdempotent) else {
-            return Err(error);
-        };
-        routing.note_leader(shard, &leader);
-        ask(&leader).await
+        let leader = ShardLeader { client: &self.client, routing, image, shard };
+        leader.ask(&attempt, Instant::now() + self.attempt_max, |line| call(named, line)).await
     }
 }
 

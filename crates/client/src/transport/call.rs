@@ -1,7 +1,8 @@
 //! One call to any node: tried at one node after another until one answers or the timeout has passed.
 //!
-//! Which failures are retried, and where, is decided in [`super::retry`].
+//! Which failures are retried, and where, is decided in [`super::attempts`].
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -13,11 +14,11 @@ use tokio::time::error::Elapsed;
 use tonic::{Response, Status};
 
 use crate::client::Client;
-use crate::transport::backoff::Backoff;
+use crate::transport::attempts::{Attempt, RetryPolicy, repeat};
 use crate::transport::erased::{AnyAnswer, AnyRpc, Rpc, erase, restore};
 use crate::transport::pool::Connection;
 pub use crate::transport::retry::CallError;
-use crate::transport::retry::{CallChannel, Idempotency, RetryDecision, is_broken_connection, retry_decision};
+use crate::transport::retry::{CallChannel, Idempotency, is_broken_connection};
 use crate::transport::{outdated, stub};
 
 /// Turns the outcome of a call into an answer or an error, and drops the connection if that is what failed.
@@ -101,78 +102,66 @@ impl Client {
         call: Box<StartRpc<'a>>,
     ) -> BoxFuture<'a, Result<AnyAnswer, CallError>> {
         Box::pin(async move {
-            let mut attempts = Attempts::begin(self);
-            loop {
-                let error = match attempts.connect(self).await {
-                    Ok(connection) => match attempts.attempt(self, &connection, idempotency, &*call).await {
-                        Ok(answer) => return Ok(answer),
-                        Err(error) => CallError::Refused(error),
-                    },
-                    Err(error) => error,
-                };
-                attempts.wait_or_give_up(error, idempotency).await?;
-            }
+            let timeout = self.request_timeout();
+            // An attempt that the deadline cuts short would turn a certain refusal into an unknown outcome.
+            let attempt_min = match idempotency {
+                Idempotency::NotIdempotent => (timeout / 10).min(LAST_ATTEMPT_MIN),
+                Idempotency::Idempotent | Idempotency::IdempotentAndSlow => Duration::ZERO,
+            };
+            let policy = RetryPolicy { attempt_min, ..RetryPolicy::new(idempotency, timeout) };
+            let started = Instant::now();
+            let target = &AnyNode { client: self, policy, started, misconfigured: AtomicUsize::new(0) };
+            let call = &*call;
+            repeat(self, policy, started, |attempt| async move {
+                let connection = target.connect(&attempt).await?;
+                target.ask(&attempt, &connection, call).await.map_err(CallError::Refused)
+            })
+            .await
         })
     }
 }
 
-/// The attempts of one call.
-struct Attempts {
+/// The target of a call that any node answers.
+struct AnyNode<'a> {
+    client: &'a Client,
+    policy: RetryPolicy,
     started: Instant,
-    timeout: Duration,
-    backoff: Backoff,
-    next_address: usize,
-    hint: Option<String>,
     /// Attempts to connect that failed for good.
-    misconfigured: usize,
-    unknown: Option<WireError>,
-    /// Why the last attempt failed, if it had an answer.
-    last: Option<String>,
+    misconfigured: AtomicUsize,
 }
 
-impl Attempts {
-    fn begin(client: &Client) -> Attempts {
-        Attempts {
-            started: Instant::now(),
-            timeout: client.request_timeout(),
-            backoff: Backoff::seeded(client.random().seed()),
-            next_address: 0,
-            hint: None,
-            misconfigured: 0,
-            unknown: None,
-            last: None,
-        }
-    }
-
+impl AnyNode<'_> {
     fn remaining(&self) -> Duration {
-        self.timeout.saturating_sub(self.started.elapsed())
+        self.policy.timeout.saturating_sub(self.started.elapsed())
     }
 
-    async fn connect(&mut self, client: &Client) -> Result<Connection, CallError> {
-        let address = self.hint.take().unwrap_or_else(|| {
+    async fn connect(&self, attempt: &Attempt) -> Result<Connection, CallError> {
+        let client = self.client;
+        let address = attempt.hint.clone().unwrap_or_else(|| {
             let addresses = client.pool().addresses();
             // A name for several nodes has two attempts, because the next address may be that of the node that has failed.
             let repeats = usize::from(has_alternatives(&addresses[0]));
-            addresses[self.next_address.saturating_sub(repeats) % addresses.len()].clone()
+            addresses[attempt.failures_without_hint.saturating_sub(repeats) % addresses.len()].clone()
         });
         let waited = self.started.elapsed();
-        let connected = client.pool().connection_by(&address, self.started + self.timeout).await;
+        let connected = client.pool().connection_by(&address, self.started + self.policy.timeout).await;
         connected.map_err(|error| {
-            self.misconfigured += usize::from(error.permanent);
-            match self.misconfigured >= client.pool().addresses().len() {
+            self.misconfigured.fetch_add(usize::from(error.permanent), Ordering::Relaxed);
+            match self.misconfigured.load(Ordering::Relaxed) >= client.pool().addresses().len() {
                 true => CallError::Refused(error.into()),
                 false => CallError::Unreachable { waited, last: error.to_string() },
             }
         })
     }
 
-    async fn attempt(
+    async fn ask(
         &self,
-        client: &Client,
+        attempt: &Attempt,
         connection: &Connection,
-        idempotency: Idempotency,
         call: &StartRpc<'_>,
     ) -> Result<AnyAnswer, WireError> {
+        let client = self.client;
+        let RetryPolicy { idempotency, timeout, .. } = self.policy;
         let limit = match idempotency {
             Idempotency::Idempotent => self.remaining().min(IDEMPOTENT_ATTEMPT_MAX),
             Idempotency::IdempotentAndSlow | Idempotency::NotIdempotent => self.remaining(),
@@ -180,8 +169,8 @@ impl Attempts {
         let outcome = tokio::time::timeout(limit, call(client.pool().call_channel(connection, Some(limit)))).await;
         let late = || {
             let late = format!("{} did not respond within {limit:.1?}", connection.address);
-            let is_cut_short = limit < self.timeout / 10 && limit < IDEMPOTENT_ATTEMPT_MAX;
-            match &self.last {
+            let is_cut_short = limit < timeout / 10 && limit < IDEMPOTENT_ATTEMPT_MAX;
+            match &attempt.last_error {
                 // The deadline left the node too little time, so its silence is not the cause.
                 Some(last) if is_cut_short && !matches!(idempotency, Idempotency::NotIdempotent) => last.clone(),
                 Some(last) => format!("{late}; previous error: {last}"),
@@ -203,43 +192,5 @@ impl Attempts {
         let answer = answer?;
         client.pool().prefer(&connection.address);
         Ok(answer)
-    }
-
-    /// Prepares the next attempt, or returns the error that the caller gets.
-    async fn wait_or_give_up(&mut self, error: CallError, idempotency: Idempotency) -> Result<(), CallError> {
-        let retry_decision = match &error {
-            CallError::Refused(refusal) => retry_decision(refusal, idempotency),
-            _ => RetryDecision::TryElsewhere,
-        };
-        if let CallError::Refused(refusal) = &error
-            && refusal.perhaps_applied()
-        {
-            self.unknown = Some(refusal.clone());
-        }
-        if let CallError::Refused(refusal) = &error {
-            self.last = Some(refusal.message.clone());
-        }
-        let delay = match retry_decision {
-            RetryDecision::GiveUp => return Err(error),
-            RetryDecision::TryAt(address) => {
-                self.hint = Some(address);
-                self.backoff.next_for_other_node()
-            }
-            RetryDecision::TryElsewhere => {
-                self.next_address += 1;
-                self.backoff.next_for_other_node()
-            }
-        };
-        // An attempt that the deadline cuts short would turn a certain refusal into an unknown outcome.
-        let needed = match idempotency {
-            Idempotency::NotIdempotent => (self.timeout / 10).min(LAST_ATTEMPT_MIN),
-            Idempotency::Idempotent | Idempotency::IdempotentAndSlow => Duration::ZERO,
-        };
-        if delay + needed >= self.remaining() {
-            // An earlier attempt may have been applied. That matters more than a later one that had no effect.
-            return Err(self.unknown.take().map_or(error, CallError::Refused));
-        }
-        tokio::time::sleep(delay).await;
-        Ok(())
     }
 }

@@ -1,17 +1,18 @@
 //! One call to the leader of a shard, repeated through failovers until it answers or the time is over.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use thalweg_proto::errors::WireError;
+use thalweg_proto::errors::{Reason, WireError};
 use thalweg_proto::v1::ShardRef;
 use thalweg_types::{ShardId, StreamId, StreamName};
 use tokio::time::Instant;
 
 use crate::client::Client;
-use crate::routing::Image;
-use crate::transport::backoff::Backoff;
+use crate::routing::{Image, Routing};
+use crate::transport::attempts::{Attempt, RetryPolicy, repeat};
 use crate::transport::call::ask_erased;
 use crate::transport::erased::{AnyAnswer, AnyRpc, Rpc, erase, restore};
 use crate::transport::retry::{CallChannel, CallError, Idempotency, RetryDecision, retry_decision};
@@ -46,51 +47,86 @@ pub(crate) fn ask_leader<'a, T: Send + 'static, Fut: Rpc<T> + 'a>(
     timeout: Duration,
     call: impl Fn(StreamId, CallChannel) -> Fut + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<T, CallError>> {
-    restore(ask_leader_erased(client, stream, shard, timeout, Box::new(move |id, line| erase(call(id, line)))))
+    restore(ask_leader_erased(client, stream, shard, timeout, Box::new(move |id, _, line| erase(call(id, line)))))
 }
 
-fn ask_leader_erased<'a>(
+/// Starts an attempt. It gets the incarnation of the stream, and what is known of the earlier attempts.
+type StartRpc<'a> = dyn Fn(StreamId, &Attempt, CallChannel) -> AnyRpc<'a> + Send + Sync + 'a;
+
+/// As [`ask_leader`], for a call whose answer depends on its earlier attempts.
+pub(crate) fn ask_leader_erased<'a>(
     client: &'a Client,
     stream: &'a StreamName,
     shard: ShardId,
     timeout: Duration,
-    call: Box<dyn Fn(StreamId, CallChannel) -> AnyRpc<'a> + Send + Sync + 'a>,
+    call: Box<StartRpc<'a>>,
 ) -> BoxFuture<'a, Result<AnyAnswer, CallError>> {
     Box::pin(async move {
-        let (routing, began) = (client.routing(stream), Instant::now());
-        let image = routing.known(timeout).await.map_err(|error| error.into_call_error(began.elapsed()))?;
-        let mut backoff = Backoff::seeded(client.random().seed());
-        let mut hint = None;
-        loop {
-            let newest = routing.image().unwrap_or_else(|| image.clone());
-            let address = hint.take().unwrap_or_else(|| newest.candidate(shard, backoff.failures()));
-            let asking = |line| call(image.stream_id(), line);
-            let attempt_end = (began + timeout).min(Instant::now() + ATTEMPT_MAX);
-            let attempt = ask_erased(client, &address, "answer", attempt_end, Box::new(asking));
-            let error: WireError = match routing.unless_replaced(shard, &address, attempt).await {
-                Ok(answer) => {
-                    // A hint may name a silent former leader, for which every later call would wait first.
-                    let is_same_term = |now: Arc<Image>| now.leader_term(shard) == newest.leader_term(shard);
-                    if backoff.failures() > 0 && routing.image().is_some_and(is_same_term) {
-                        routing.note_leader(shard, &address);
-                    }
-                    return Ok(answer);
-                }
-                Err(error) => error,
-            };
-            match retry_decision(&error, Idempotency::Idempotent) {
-                RetryDecision::GiveUp => return Err(CallError::Refused(error)),
-                RetryDecision::TryAt(leader) => {
-                    routing.note_leader(shard, &leader);
-                    hint = Some(leader);
-                }
-                RetryDecision::TryElsewhere => {}
-            }
-            let delay = backoff.next_for_other_node();
-            if began.elapsed() + delay >= timeout {
-                return Err(CallError::Refused(error));
-            }
-            tokio::time::sleep(delay).await;
-        }
+        let (routing, began) = (&client.routing(stream), Instant::now());
+        let first = &routing.known(timeout).await.map_err(|error| error.into_call_error(began.elapsed()))?;
+        let call = &call;
+        repeat(client, RetryPolicy::new(Idempotency::Idempotent, timeout), began, |attempt| async move {
+            let image = routing.image().unwrap_or_else(|| first.clone());
+            let deadline = (began + timeout).min(Instant::now() + ATTEMPT_MAX);
+            let leader = ShardLeader { client, routing, image, shard };
+            leader
+                .ask(&attempt, deadline, |line| call(first.stream_id(), &attempt, line))
+                .await
+                .map_err(CallError::Refused)
+        })
+        .await
     })
+}
+
+/// The target of an attempt that the leader of a shard must answer.
+pub(crate) struct ShardLeader<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) routing: &'a Routing,
+    /// The newest image when the attempt begins.
+    pub(crate) image: Arc<Image>,
+    pub(crate) shard: ShardId,
+}
+
+impl ShardLeader<'_> {
+    /// Calls one node, until `deadline` or until another node is elected. Records what that shows about the leader.
+    pub(crate) async fn ask<'a>(
+        self,
+        attempt: &Attempt,
+        deadline: Instant,
+        call: impl FnOnce(CallChannel) -> AnyRpc<'a> + Send,
+    ) -> Result<AnyAnswer, WireError> {
+        let ShardLeader { client, routing, image, shard } = self;
+        let address = attempt.hint.clone().unwrap_or_else(|| image.candidate(shard, attempt.failures));
+        let is_sent = AtomicBool::new(false);
+        let asking = ask_erased(
+            client,
+            &address,
+            "answer",
+            deadline,
+            Box::new(|line| {
+                is_sent.store(true, Ordering::Relaxed);
+                call(line)
+            }),
+        );
+        match routing.unless_replaced(shard, &address, asking).await {
+            Ok(answer) => {
+                // A hint may name a silent former leader, for which every later call would wait first.
+                let is_same_term = |now: Arc<Image>| now.leader_term(shard) == image.leader_term(shard);
+                if attempt.failures > 0 && routing.image().is_some_and(is_same_term) {
+                    routing.note_leader(shard, &address);
+                }
+                Ok(answer)
+            }
+            Err(mut error) => {
+                // The node was replaced while the client was still connecting to it.
+                if error.perhaps_applied() && !is_sent.load(Ordering::Relaxed) {
+                    error.reason = Reason::NotLeader;
+                }
+                if let RetryDecision::TryAt(leader) = retry_decision(&error, Idempotency::Idempotent) {
+                    routing.note_leader(shard, &leader);
+                }
+                Err(error)
+            }
+        }
+    }
 }

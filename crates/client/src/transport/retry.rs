@@ -155,11 +155,11 @@ pub(crate) fn retry_decision(error: &WireError, idempotency: Idempotency) -> Ret
     match error.reason {
         // Another node would call the same leader. Reads that any replica can serve use `KeySearch`.
         _ if KeyProblem::of(error).is_some() => RetryDecision::GiveUp,
-        Reason::NotLeader => leader_hint(error).map_or(RetryDecision::TryElsewhere, RetryDecision::TryAt),
-        Reason::Unavailable | Reason::Throttled => RetryDecision::TryElsewhere,
-        Reason::Timeout | Reason::OutcomeUnknown if idempotency != Idempotency::NotIdempotent => {
+        _ if error.perhaps_applied() && idempotency == Idempotency::NotIdempotent => RetryDecision::GiveUp,
+        Reason::NotLeader | Reason::Timeout | Reason::OutcomeUnknown => {
             leader_hint(error).map_or(RetryDecision::TryElsewhere, RetryDecision::TryAt)
         }
+        Reason::Unavailable | Reason::Throttled => RetryDecision::TryElsewhere,
         _ => RetryDecision::GiveUp,
     }
 }

@@ -290,3 +290,19 @@ async fn a_hint_at_a_silent_former_leader_delays_only_one_call() {
     assert!(append(3).await > Duration::from_secs(1));
     assert!(append(4).await < Duration::from_millis(100));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_by_a_leader_does_not_hide_an_earlier_unknown_outcome() {
+    for (refusals, reason, perhaps_applied) in [
+        ([Reason::Timeout, Reason::Unavailable], Reason::Timeout, true),
+        ([Reason::Timeout, Reason::PermissionDenied], Reason::PermissionDenied, true),
+        ([Reason::Unavailable, Reason::PermissionDenied], Reason::PermissionDenied, false),
+    ] {
+        let fake = Fake::start(1);
+        fake.change(|world| world.charge_refusals = refusals.into());
+        let (client, stream, limits) = (fake.client(), stream(), ShardLimits::default());
+        let error = client.charge(&stream, ShardId(0), &limits, Charge::default(), Duration::from_secs(2)).await;
+        let error = error.unwrap_err();
+        assert_eq!((error.reason(), error.perhaps_applied()), (Some(reason), perhaps_applied), "{refusals:?}");
+    }
+}

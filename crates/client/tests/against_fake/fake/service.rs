@@ -169,7 +169,11 @@ impl RecordService for Node {
     }
 
     async fn charge(&self, _: Request<v1::ChargeRequest>) -> Result<Response<v1::ChargeResponse>, Status> {
-        unimplemented()
+        let refusal = self.fake.change(|world| match world.charge_refusals.len() {
+            0 | 1 => world.charge_refusals.front().copied(),
+            _ => world.charge_refusals.pop_front(),
+        });
+        refusal.map_or_else(unimplemented, |reason| Err(WireError::new(reason, "scripted").into()))
     }
 }
 

@@ -72,6 +72,8 @@ pub(crate) struct World {
     pub(crate) tail_refusals: VecDeque<Reason>,
     /// Refusals for the next reads, one each.
     pub(crate) read_refusals: VecDeque<Reason>,
+    /// Refusals for the next charges, one each. The last one repeats.
+    pub(crate) charge_refusals: VecDeque<Reason>,
     /// The nodes that were asked for pages, in order.
     pub(crate) read_requests: Vec<u64>,
     pub(crate) access_keys: BTreeMap<String, v1::AccessKey>,
@@ -112,6 +114,7 @@ impl World {
             tail_requests: Vec::new(),
             tail_refusals: VecDeque::new(),
             read_refusals: VecDeque::new(),
+            charge_refusals: VecDeque::new(),
             read_requests: Vec::new(),
             access_keys: BTreeMap::new(),
             restricts_keys: true,
