@@ -297,6 +297,7 @@ impl Context {
                 }
                 Reason::ShardClosed => return self.children(part).await,
                 Reason::StreamNotFound | Reason::ShardNotFound if self.began.elapsed() < CATALOG_DELAY_MAX => {
+                    tag.is_retry = perhaps_applied;
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 _ => return part.failed(&error, perhaps_applied),
