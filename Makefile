@@ -33,7 +33,7 @@ BUILD_TESTED := $(if $(THALWEG_BIN),@true,$(BUILD) -p thalweg)
 	models planted crash dist crates kubernetes verify fmt-check links scripts layering planted-places clippy docs fix bench \
 	compare install test-postgres test-iceberg test-debezium test-video test-retries test-teams test-kafka test-kafka-applications test-roles drill \
 	measure-compaction measure-rebuild test-encryption test-log simulate-short releases test-old-backups test-old-positions advisories \
-	manual-sizes site progress full-disks
+	manual-sizes site progress full-disks test-replicas test-old-replicas
 
 EVERYDAY := dev test-log test verify fix test-all bench install
 # Prints `TARGET|DESCRIPTION` for each target that has a description.
@@ -107,7 +107,7 @@ test-encryption: ## test encryption at rest, with key files and with moto as AWS
 	$(BUILD_TESTED)
 	tests/encryption/run $(TESTED) -m 'not old_release' $(ARGS)
 
-# The suite `upgrades` runs these three.
+# The suite `upgrades` runs these four.
 releases:
 	tests/system/upgrades --build
 
@@ -120,6 +120,15 @@ test-old-positions: releases
 	$(BUILD_TESTED)
 	THALWEG_OLD_BIN=$(abspath $(THALWEG_CACHE))/releases/542d423f/thalweg \
 		tests/tables/run $(TESTED) -k 'legacy or old_release' $(ARGS)
+
+# ce975cbe is the last release whose replicas can diverge after a snapshot.
+test-old-replicas: releases
+	$(BUILD_TESTED)
+	THALWEG_OLD_BIN=$(abspath $(THALWEG_CACHE))/releases/ce975cbe/thalweg tests/replicas/run $(TESTED) -m old_release $(ARGS)
+
+test-replicas: ## compare every replica with a ledger through trims, drains, reshards and kills (ARGS="--seed=7 --seconds=600")
+	$(BUILD_TESTED)
+	tests/replicas/run $(TESTED) -m 'not old_release' $(ARGS)
 
 test-retries: ## test which attempts of an AWS SDK are stored
 	$(BUILD_TESTED)

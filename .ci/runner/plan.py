@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from jobs import Job
-from suites import EVERY_TEST, IN_MAKE_TEST, LOG, NODE, PARTS, SHORT_SEEDS, SIMULATION, SUITES, TIMED, Suite
+from suites import EVERY_TEST, IN_MAKE_TEST, LOG, NODE, PARTS, REPLICAS, SHORT_SEEDS, SIMULATION, SUITES, TIMED, Suite
 from workspace import Program, Workspace
 
 # The longest programs, for a machine that has not timed them yet.
@@ -31,7 +31,7 @@ class Pass:
 
 def stages(suites: Sequence[Suite]) -> list[list[Suite]]:
     """Groups the suites that are built together. A stage reports its result before the next one is built."""
-    leading = (LOG, SHORT_SEEDS, NODE, SIMULATION)
+    leading = (LOG, SHORT_SEEDS, REPLICAS, NODE, SIMULATION)
     rest = [suite for suite in suites if suite not in leading]
     return [[suite] for suite in leading if suite in suites] + ([rest] if rest else [])
 

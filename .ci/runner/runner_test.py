@@ -276,6 +276,13 @@ class WithFiles(unittest.TestCase):
         self.assertNotIn("building go", said)
         self.assertIn("simulation", run.due())
 
+    def test_the_gate_compares_replicas_however_late_it_is_and_accepts_no_retry(self):
+        jobs = [shell("a", "true", suite="node"), shell("a", "false", suite="replicas")]
+        passed, said, _ = self.run_suites(jobs, gate_began=time.time() - 85 * 60)
+        self.assertFalse(passed)
+        self.assertIn("replicas: FAILED", said)
+        self.assertEqual({job.repeat for job in main.BY_NAME["replicas"].commands}, {Repeat.NEVER})
+
     def test_selected_jobs_do_not_pass_their_suite_and_must_exist(self):
         for only, expected in [(("a",), True), (("a", "misspelt"), False)]:
             passed, _, run = self.run_suites([shell("a", "true", suite="go")], only=only)

@@ -188,10 +188,22 @@ SHORT_SEEDS = replace(
     start_within_minutes=math.inf,
     stop_at_minutes=math.inf,
 )
+# It shares that build too. A lost record depends on timing, so a retry that passes must not excuse it.
+REPLICAS = Suite(
+    "replicas",
+    "every replica of real nodes matches a ledger through trims, drains, reshards and kills",
+    subject=("Cargo.lock", "Cargo.toml", "clients/python", "proto", "tests/replicas", "tests/support"),
+    subject_packages=("thalweg",),
+    tools=("python",),
+    commands=(replace(make("test-replicas"), name="replicas"),),
+    start_within_minutes=math.inf,
+    stop_at_minutes=math.inf,
+)
 MAKE_TEST = (LOG, NODE)
 # The suites that `make test` leaves out.
 SUITES = (
     SHORT_SEEDS,
+    REPLICAS,
     SIMULATION,
     Suite(
         "ageing",
@@ -502,6 +514,7 @@ SUITES = (
             Job("upgrades", ("tests/system/upgrades",)),
             pytest("old-backups"),
             pytest("old-positions"),
+            pytest("old-replicas"),
         ),
     ),
     # Its build is the longest, so it comes last: a failure of the log or a node should not wait for it.
