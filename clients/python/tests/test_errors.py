@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import socket
+import ssl
 import threading
 import time
 from datetime import datetime, timedelta, timezone
@@ -19,6 +20,7 @@ from google.rpc.status_pb2 import Status
 import thalweg
 from thalweg import _errors
 from thalweg._attempts import Attempts
+from thalweg._connection import Connection
 from thalweg._http2 import End
 
 #: When a program has heard that its access key is deleted.
@@ -148,6 +150,26 @@ def test_a_running_worker_waits_for_a_certificate_that_fits(
         authority.write_text(right)
         assert next(worker).data == b"a"
     relay.listener.close()
+
+
+@pytest.mark.parametrize(
+    ("reason", "perhaps_applied"),
+    [
+        ("DECRYPTION_FAILED_OR_BAD_RECORD_MAC", True),
+        ("RECORD_LAYER_FAILURE", True),
+        ("TLSV13_ALERT_CERTIFICATE_REQUIRED", False),
+    ],
+)
+def test_a_tls_failure_after_the_request_leaves_its_outcome_unknown(monkeypatch, reason, perhaps_applied) -> None:
+    def fail(_):
+        error = ssl.SSLError()
+        error.reason = reason
+        raise error
+
+    monkeypatch.setattr(Connection, "_read", fail)
+    with socket.create_server(("127.0.0.1", 0)) as node, pytest.raises(thalweg.UnavailableError) as failed:
+        thalweg.Queues(thalweg.Cluster(f"127.0.0.1:{node.getsockname()[1]}"), timeout=2).purge("jobs")
+    assert failed.value.perhaps_applied == perhaps_applied
 
 
 def test_a_certificate_that_expires_ends_nothing_that_has_worked() -> None:

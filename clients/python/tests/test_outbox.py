@@ -2,10 +2,13 @@
 
 from types import SimpleNamespace
 
-from thalweg import _outbox, _put_record
+import pytest
+
+from thalweg import ThalwegError, _errors, _outbox, _put_record
 from thalweg._http2 import Sending
 from thalweg._outbox import Outbox
-from thalweg._proto.plain_pb2 import PutRequest, PutResponse, PutResult, PutSize, StalledRange
+from thalweg._proto.error_pb2 import Error
+from thalweg._proto.plain_pb2 import PutFailure, PutRequest, PutResponse, PutResult, PutSize, StalledRange
 
 
 class Working:
@@ -100,3 +103,52 @@ def test_a_stalled_request_keeps_only_its_open_records_and_holds_back_only_their
     working.answer(working.expect(1))
     working.answer(working.expect(20))
     assert working.outbox.stats().buffered_bytes == 0
+
+
+def after_failed_attempt(monkeypatch, refusal):
+    """An outbox whose only request has records that are due after 60 and 70 s. Without `refusal`, its call broke."""
+    clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(_outbox, "time", clock)
+    working = Working()
+    working.call.has_worked = False
+    working.add(1, size=1)
+    clock.now = 10
+    working.add(1, size=2)
+    working.expect(2)
+    error = _errors.from_reason("OUTCOME_UNKNOWN", "", perhaps_applied=True)
+    if refusal is not None:
+        with pytest.raises(ThalwegError) as refused:
+            working.outbox.receive(working.call, PutResponse(number=1, refused=refusal), "")
+        error = refused.value
+    working.outbox.end_call(working.call, error, is_final=False)
+    working.call = working.outbox.begin_call()
+    working.outbox.connected(working.call)
+    clock.now = 60
+    return working
+
+
+@pytest.mark.parametrize(
+    ("refusal", "perhaps_applied", "sizes"),
+    [
+        (PutFailure(reason=Error.THROTTLED), False, [2]),
+        (PutFailure(reason=Error.TIMEOUT, perhaps_applied=True), True, [1, 2]),
+        (None, True, [1, 2]),
+    ],
+)
+def test_a_retry_leaves_out_the_records_that_have_failed_as_not_written(monkeypatch, refusal, perhaps_applied, sizes):
+    working = after_failed_attempt(monkeypatch, refusal)
+    assert [error.perhaps_applied for _, error in working.outbox.expire()[0]] == [perhaps_applied]
+    retry = working.expect(len(sizes))
+    assert [len(record.data) for record in retry.records] == sizes
+    working.answer(retry)
+    stats = working.outbox.stats()
+    assert (stats.records, stats.failures, stats.buffered_bytes) == (1, 1, 0)
+
+
+@pytest.mark.parametrize(("refusal", "perhaps_applied"), [(PutFailure(reason=Error.THROTTLED), False), (None, True)])
+def test_a_record_that_a_retry_fails_keeps_an_earlier_unknown_outcome(monkeypatch, refusal, perhaps_applied):
+    working = after_failed_attempt(monkeypatch, refusal)
+    working.expect(2)
+    results = [PutResult(failure=PutFailure(reason=Error.INVALID_ARGUMENT))] * 2
+    outcomes = working.outbox.receive(working.call, PutResponse(number=1, results=results), "")
+    assert [error.perhaps_applied for _, error in outcomes] == [perhaps_applied] * 2

@@ -94,6 +94,12 @@ def test_a_stream_that_is_older_than_the_call_was_not_created_by_it() -> None:
     assert not exists.value.perhaps_applied
 
 
+def test_a_creation_stays_perhaps_applied_if_the_stream_cannot_be_described() -> None:
+    with RefusingNode("", "ALREADY_EXISTS", "IN_USE") as node, pytest.raises(thalweg.InUseError) as failed:
+        thalweg.Streams(thalweg.Cluster(node.address), timeout=WAIT_SECONDS).create("orders")
+    assert failed.value.perhaps_applied
+
+
 def test_a_call_that_a_node_does_not_know_yet_is_made_at_another_one_and_reported_if_none_knows_it() -> None:
     with RefusingNode(OLD_NODE, "IN_USE") as node, pytest.raises(thalweg.InUseError):
         thalweg.Streams(thalweg.Cluster(node.address), timeout=WAIT_SECONDS).set_shards("orders", 2)

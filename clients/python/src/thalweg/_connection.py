@@ -204,7 +204,10 @@ class Connection:
                     self._has_received = True
                     stream.receive(content)
             except ssl.SSLError as error:
-                # A node refuses the certificate of the client with the first answer.
+                # A node refuses the certificate of the client in place of the first answer. After any other failure, it
+                # may have received requests.
+                if self._has_received or not _tls.rejects_certificate(error):
+                    raise self._lost_error(str(error)) from None
                 raise _tls.failure(self.address, error) from None
             except (OSError, ProtocolError) as error:
                 raise self._lost_error(str(error)) from None

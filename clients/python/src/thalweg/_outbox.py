@@ -7,8 +7,8 @@ add ─► waiting ─► request ─► unanswered ─► outcome
 ```
 
 Holds: the records of a shard leave in the order in which they were added. A request that is sent again has the same
-number and records, except those that a partial response has settled. Each record gets one outcome, at its deadline at
-the latest.
+number and records, except those that a partial response has settled. A record that has failed as not written is never
+sent again. Each record gets one outcome, at its deadline at the latest.
 """
 
 from __future__ import annotations
@@ -78,21 +78,38 @@ class _Request:
         #: The time and `Admission.delivered` of the latest attempt.
         self.sent_at = 0.0
         self.delivered_before = 0
-        #: Whether a call has ended without its answer.
+        #: Whether an earlier attempt may have written its records.
         self.is_doubtful = False
         #: The unavailable shards for which it waits. It does not count towards the limits on requests then.
         self.stalled: list[HashRange] = []
 
     def stall(self, response: PutResponse) -> int:
         """Keeps only the records that a partial response has left open. Returns the size of the others."""
-        is_pending = [not (result.sequence_number or result.HasField("failure")) for result in response.results]
+        self.stalled = [(one.first, one.last) for one in response.stalled]
+        return self._retain([not (result.sequence_number or result.HasField("failure")) for result in response.results])
+
+    def drop_expired(self) -> int:
+        """Prepares a retry: removes the records that have failed at their deadline. Returns their size.
+
+        A doubtful request keeps them, because a shard recognises it only if it has the same records.
+        """
+        if self.is_doubtful or not self.expired:
+            return 0
+        return self._retain([place >= self.expired for place in range(len(self.deliveries))])
+
+    def failure(self, error: ThalwegError) -> ThalwegError:
+        """The error for its records. A node reports only on the latest attempt."""
+        if error.perhaps_applied or not self.is_doubtful:
+            return error
+        return _errors.from_reason(error.reason, str(error), perhaps_applied=True, request_id=error.request_id)
+
+    def _retain(self, is_kept: list[bool]) -> int:
         message = PutRequest.FromString(self.message)
-        records = PutRequest(records=compress(message.records, is_pending)).SerializeToString()
+        records = PutRequest(records=compress(message.records, is_kept)).SerializeToString()
         message.ClearField("records")
         self.message = message.SerializeToString() + records
-        self.deliveries = list(compress(self.deliveries, is_pending))
-        self.expired = sum(is_pending[: self.expired])
-        self.stalled = [(one.first, one.last) for one in response.stalled]
+        self.deliveries = list(compress(self.deliveries, is_kept))
+        self.expired = sum(is_kept[: self.expired])
         before = self.size
         self.size = sum(map(_bytes_of, self.deliveries))
         return before - self.size
@@ -268,6 +285,8 @@ class Outbox:
                 # All of its records may have been cancelled, or have failed at their deadline.
                 if request is None or request.number not in self._unanswered:
                     continue
+                if dropped := request.drop_expired():
+                    self._reduced(request, dropped)
                 call._unanswered.add(request.number)
                 if call._silent_since is None:
                     call._silent_since = time.monotonic()
@@ -291,6 +310,7 @@ class Outbox:
             if response.HasField("refused"):
                 call._unanswered.discard(request.number)
                 error = _error(response.refused, request_id)
+                request.is_doubtful |= error.perhaps_applied
                 if not call.has_worked and (_errors.is_transient(error) or _errors.may_be_outdated(error)):
                     raise error
                 outcomes = self._fail(request, error)
@@ -302,7 +322,7 @@ class Outbox:
                 self._full = response.advised if response.HasField("advised") else _USUAL_SIZE
                 # The constructor of a named tuple takes twice as long.
                 results = [
-                    _error(result.failure, request_id)
+                    request.failure(_error(result.failure, request_id))
                     if result.HasField("failure")
                     else tuple.__new__(Position, (result.shard, result.sequence_number))
                     for result in response.results
@@ -459,8 +479,7 @@ class Outbox:
 
     def _fail(self, request: _Request, error: ThalwegError) -> Outcomes:
         """The same error for all records of a request that is refused."""
-        if request.is_doubtful and not error.perhaps_applied:
-            error = _errors.from_reason(error.reason, str(error), perhaps_applied=True, request_id=error.request_id)
+        error = request.failure(error)
         return [(delivery, error) for delivery in request.deliveries[request.expired :]]
 
     def _forget(self, request: _Request) -> None:

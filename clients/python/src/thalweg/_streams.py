@@ -9,7 +9,7 @@ from typing import Literal
 
 from thalweg._calls import Service, time_of
 from thalweg._cluster import Cluster
-from thalweg._errors import AlreadyExistsError, StreamNotFoundError
+from thalweg._errors import AlreadyExistsError, StreamNotFoundError, ThalwegError
 from thalweg._proto import stream_pb2
 
 # How far the clock of this machine may be from those of the nodes.
@@ -71,7 +71,11 @@ class Streams:
         except AlreadyExistsError as error:
             if not exist_ok and not error.perhaps_applied:
                 raise
-            existing = self.describe(stream)
+            try:
+                existing = self.describe(stream)
+            except ThalwegError as failure:
+                failure.perhaps_applied |= error.perhaps_applied
+                raise
             # An earlier attempt of this call may have made the stream, and its answer was lost.
             if exist_ok or existing.created > began - _CLOCK_DIFFERENCE_MAX:
                 return existing

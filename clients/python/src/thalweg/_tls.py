@@ -52,13 +52,19 @@ def failure(address: str, error: ssl.SSLError) -> ThalwegError:
     ):
         message = f"{address} does not use TLS: use http://{address}, or configure a certificate on that node"
         return _errors.CertificateError(message, reason="UNAVAILABLE")
-    if "ALERT" in reason and any(word in reason for word in ("CERTIFICATE", "UNKNOWN_CA", "ACCESS_DENIED")):
+    if rejects_certificate(error):
         message = (
             f"{address} rejected the client certificate ({reason}): specify one signed by the cluster's certificate "
             "authority (`tls_certificate` and `tls_key`, or THALWEG_TLS_CERTIFICATE and THALWEG_TLS_KEY)"
         )
         return _errors.CertificateError(message, reason="UNAVAILABLE")
     return _errors.from_reason("UNAVAILABLE", f"the TLS handshake with {address} failed: {error}")
+
+
+def rejects_certificate(error: ssl.SSLError) -> bool:
+    """Whether the node has rejected the certificate of the client."""
+    reason = error.reason or ""
+    return "ALERT" in reason and any(word in reason for word in ("CERTIFICATE", "UNKNOWN_CA", "ACCESS_DENIED"))
 
 
 def _about_certificate(address: str, error: ssl.SSLCertVerificationError) -> str:
