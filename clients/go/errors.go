@@ -101,6 +101,13 @@ func (e *Error) Unwrap() []error {
 	return []error{e.Reason, e.cause}
 }
 
+// asPerhapsApplied returns the same error for a change that an earlier attempt may have made.
+func (e *Error) asPerhapsApplied() *Error {
+	made := *e
+	made.PerhapsApplied = true
+	return &made
+}
+
 // The reasons that another node, or the same one a moment later, may not return.
 var transientReasons = map[Reason]bool{
 	ErrUnavailable: true, ErrThrottled: true, ErrDiskFull: true, ErrTimeout: true, ErrOutcomeUnknown: true,

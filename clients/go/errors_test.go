@@ -203,6 +203,18 @@ func TestAStreamThatIsOlderThanTheCallWasNotCreatedByIt(t *testing.T) {
 	checkError(t, create(time.Now().Add(-time.Hour)), thalweg.ErrAlreadyExists, false, "")
 }
 
+func TestACreationStaysPerhapsAppliedIfTheStreamCannotBeDescribed(t *testing.T) {
+	t.Parallel()
+	errs := []error{errBroken, refusal("ALREADY_EXISTS"), refusal("IN_USE")}
+	cluster := unaryCluster(t, func(string) (proto.Message, error) {
+		err := errs[0]
+		errs = errs[1:]
+		return nil, err
+	})
+	_, err := thalweg.Streams{Cluster: cluster, Timeout: patience}.Create(limited(t), "orders", thalweg.StreamSettings{})
+	checkError(t, err, thalweg.ErrInUse, true, "")
+}
+
 func TestAClusterThatDoesNotAnswerIsReportedWithItsAddress(t *testing.T) {
 	t.Parallel()
 	address := unusedAddress(t)

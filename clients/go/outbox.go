@@ -36,8 +36,8 @@ var usualSize = &thalwegv1.PutSize{Records: 2000, Bytes: 4 << 20}
 //	                     └────────────┘ with the next call, if one breaks
 //
 // Holds: the records of a shard leave in the order in which they were added. A request that is sent again has the same
-// number and records, except those that a partial response has settled. Each record gets one outcome, at its deadline at
-// the latest.
+// number and records, except those that a partial response has settled. A record that has failed as not written is never
+// sent again. Each record gets one outcome, at its deadline at the latest.
 type outbox struct {
 	stream     string
 	timeout    time.Duration
@@ -81,7 +81,7 @@ type putRequest struct {
 	// The time and `admission.delivered` of the latest attempt.
 	sentAt          time.Time
 	deliveredBefore int64
-	// A call has ended without its answer.
+	// An earlier attempt may have written its records.
 	isDoubtful bool
 	// The unavailable shards for which the request waits.
 	stalled []*thalwegv1.StalledRange
@@ -89,6 +89,45 @@ type putRequest struct {
 
 // isActive tells whether the request counts towards the limits on requests, which a stalled one does not.
 func (r *putRequest) isActive() bool { return len(r.stalled) == 0 }
+
+// dropExpired prepares a retry: it removes the records that have failed at their deadline, and returns their size. A
+// doubtful request keeps them, because a shard recognises it only if it has the same records.
+func (r *putRequest) dropExpired() (freed int) {
+	if r.isDoubtful || r.expired == 0 {
+		return 0
+	}
+	expired := r.expired
+	return r.retain(func(place int) bool { return place >= expired })
+}
+
+// retain reduces a request to some of its records. It returns the size of the others.
+func (r *putRequest) retain(isKept func(place int) bool) (freed int) {
+	var results []*Result
+	var records []*thalwegv1.PutRecord
+	expired := r.expired
+	for i, one := range r.results {
+		if isKept(i) {
+			results = append(results, one)
+			records = append(records, r.message.GetRecords()[i])
+			continue
+		}
+		freed += one.bytes
+		if i < expired {
+			r.expired--
+		}
+	}
+	r.results, r.message.Records = results, records
+	r.bytes -= freed
+	return freed
+}
+
+// failure returns the error for the records of a request. A node reports only on the latest attempt.
+func (r *putRequest) failure(err *Error) *Error {
+	if !r.isDoubtful {
+		return err
+	}
+	return err.asPerhapsApplied()
+}
 
 // active returns the unanswered requests that are not stalled.
 func (o *outbox) active() []*putRequest {
@@ -114,6 +153,8 @@ type putCall struct {
 	// The node has written records. Before, requests go one by one: if the node does not know the stream yet, a second
 	// request must not be written before the first.
 	hasWorked bool
+	// A refusal has ended the call. A further request could be written although the call counts as refused.
+	isRefused bool
 	// Since when the node owes an answer that shows that it can write; zero if it owes none.
 	silentSince time.Time
 	// Ends the call.
@@ -172,7 +213,7 @@ func (o *outbox) add(record *thalwegv1.PutRecord, err *Error, onlyIfRoom bool) (
 func (o *outbox) next(call *putCall) *thalwegv1.PutRequest {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.answersDue(call) >= unansweredMax || len(call.unanswered) > 0 && !call.hasWorked {
+	if call.isRefused || o.answersDue(call) >= unansweredMax || len(call.unanswered) > 0 && !call.hasWorked {
 		return nil
 	}
 	var request *putRequest
@@ -180,6 +221,7 @@ func (o *outbox) next(call *putCall) *thalwegv1.PutRequest {
 		// All records of a request may have failed at their deadline meanwhile.
 		if first := call.again[0]; first.expired < len(first.results) {
 			request = first
+			o.free(request.dropExpired())
 		}
 		call.again = call.again[1:]
 	}

@@ -121,3 +121,68 @@ func TestAStalledRequestKeepsOnlyItsOpenRecordsAndHoldsBackOnlyTheirRange(t *tes
 	s.answer(s.expect(t, 1), nil)
 	s.expect(t, 20)
 }
+
+// afterFailedAttempt returns an outbox whose only request has two records, of which the first is due now. Without a
+// refusal, its call has broken.
+func afterFailedAttempt(t *testing.T, refusal *thalwegv1.PutFailure) (sending, []*Result) {
+	t.Helper()
+	s := newSending()
+	s.call.hasWorked = false
+	s.addRecords(1, 1)
+	s.addRecords(1, 2)
+	results := s.beginFlush()
+	results[0].deadline = time.Now()
+	s.expect(t, 2)
+	err := errSilent()
+	if refusal != nil {
+		err = s.receive(s.call, &thalwegv1.PutResponse{Number: 1, Refused: refusal}, "")
+	}
+	s.end(s.call, err, false)
+	s.call = s.begin(nil)
+	return s, results
+}
+
+var throttled = &thalwegv1.PutFailure{Reason: thalwegv1.Error_THROTTLED}
+
+func TestARetryLeavesOutTheRecordsThatHaveFailedAsNotWritten(t *testing.T) {
+	unknown := &thalwegv1.PutFailure{Reason: thalwegv1.Error_TIMEOUT, PerhapsApplied: true}
+	for refusal, count := range map[*thalwegv1.PutFailure]int{throttled: 1, unknown: 2, nil: 2} {
+		t.Run(refusal.GetReason().String(), func(t *testing.T) {
+			s, results := afterFailedAttempt(t, refusal)
+			s.expire(time.Now())
+			if results[0].err.PerhapsApplied != (refusal != throttled) {
+				t.Fatal(results[0].err)
+			}
+			retry := s.expect(t, count)
+			s.answer(retry, nil)
+			if len(retry.GetRecords()[count-1].GetData()) != 2 || s.written != 1 || s.bytes != 0 {
+				t.Fatal(retry, s.written, s.bytes)
+			}
+		})
+	}
+}
+
+func TestARecordThatARetryFailsKeepsAnEarlierUnknownOutcome(t *testing.T) {
+	for refusal, perhapsApplied := range map[*thalwegv1.PutFailure]bool{throttled: false, nil: true} {
+		s, results := afterFailedAttempt(t, refusal)
+		s.expect(t, 2)
+		failed := &thalwegv1.PutResult{Failure: &thalwegv1.PutFailure{Reason: thalwegv1.Error_INVALID_ARGUMENT}}
+		s.receive(s.call, &thalwegv1.PutResponse{Number: 1, Results: []*thalwegv1.PutResult{failed, failed}}, "")
+		if results[1].err.PerhapsApplied != perhapsApplied {
+			t.Error(refusal, results[1].err)
+		}
+	}
+}
+
+func TestNoRequestFollowsTheRefusalThatEndsACall(t *testing.T) {
+	s := newSending()
+	s.call.hasWorked = false
+	s.addRecords(1, 1)
+	s.expect(t, 1)
+	s.addRecords(1, 1)
+	refusal := &thalwegv1.PutFailure{Reason: thalwegv1.Error_STREAM_NOT_FOUND}
+	if s.receive(s.call, &thalwegv1.PutResponse{Number: 1, Refused: refusal}, "") == nil {
+		t.Fatal("the call continues")
+	}
+	s.expect(t, 0)
+}

@@ -32,7 +32,9 @@ func (o *outbox) receive(call *putCall, response *thalwegv1.PutResponse, request
 	request := o.unanswered[at]
 	if response.GetRefused() != nil {
 		err := failureOf(response.GetRefused(), requestID)
+		request.isDoubtful = request.isDoubtful || err.PerhapsApplied
 		if !call.hasWorked && (err.isTransient || err.mayBeOutdated) {
+			call.isRefused = true
 			delete(call.unanswered, response.GetNumber())
 			return err
 		}
@@ -61,7 +63,7 @@ func (o *outbox) receive(call *putCall, response *thalwegv1.PutResponse, request
 		case i >= len(results):
 			o.settle(request.results[i], Position{}, newError(ErrOutcomeUnknown, true, "the node did not report the outcome"))
 		case results[i].GetFailure() != nil:
-			o.settle(request.results[i], Position{}, failureOf(results[i].GetFailure(), requestID))
+			o.settle(request.results[i], Position{}, request.failure(failureOf(results[i].GetFailure(), requestID)))
 		case !response.GetKeepsHeaders() && hasAttributes(request.message.GetRecords()[i]):
 			o.settle(request.results[i], Position{}, errDropped("headers and producer time", results[i], requestID))
 		case !response.GetKeepsKafkaFields() && hasKafkaFields(request.message.GetRecords()[i]):
@@ -246,12 +248,7 @@ func (o *outbox) tooLate(perhapsApplied bool) *Error {
 
 // fail gives all records of a request the same error.
 func (o *outbox) fail(request *putRequest, err *Error) {
-	if request.isDoubtful && !err.PerhapsApplied {
-		// An earlier attempt may have written them.
-		doubtful := *err
-		doubtful.PerhapsApplied = true
-		err = &doubtful
-	}
+	err = request.failure(err)
 	for _, one := range request.results[request.expired:] {
 		o.settle(one, Position{}, err)
 	}

@@ -86,22 +86,6 @@ func isPending(response *thalwegv1.PutResponse, place int) bool {
 
 // stall reduces a request to the records that a partial response has left open. It returns the size of the others.
 func (r *putRequest) stall(response *thalwegv1.PutResponse) (freed int) {
-	var results []*Result
-	var records []*thalwegv1.PutRecord
-	expired := r.expired
-	for i, one := range r.results {
-		if isPending(response, i) {
-			results = append(results, one)
-			records = append(records, r.message.GetRecords()[i])
-			continue
-		}
-		freed += one.bytes
-		if i < expired {
-			r.expired--
-		}
-	}
-	r.results, r.message.Records = results, records
 	r.stalled = response.GetStalled()
-	r.bytes -= freed
-	return freed
+	return r.retain(func(place int) bool { return isPending(response, place) })
 }

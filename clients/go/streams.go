@@ -76,6 +76,9 @@ func (s Streams) Create(ctx context.Context, name string, settings StreamSetting
 	err := s.Cluster.call(ctx, s.Timeout, thalwegv1.StreamService_CreateStream_FullMethodName, request, response)
 	if wasAppliedBefore(err, ErrAlreadyExists) {
 		existing, failed := s.Describe(ctx, name)
+		if cause := (*Error)(nil); errors.As(failed, &cause) {
+			return Stream{}, cause.asPerhapsApplied()
+		}
 		if failed != nil || existing.Created.After(began.Add(-clockDifferenceMax)) {
 			return existing, failed
 		}
