@@ -11,6 +11,7 @@ import java.security.GeneralSecurityException;
 import java.time.Duration;
 import java.util.Optional;
 import java.util.Set;
+import javax.crypto.BadPaddingException;
 import javax.net.ssl.SSLHandshakeException;
 import thalweg.ThalwegException.Details;
 
@@ -236,7 +237,8 @@ final class Errors {
         return cause instanceof ConnectException
                 || cause instanceof UnknownHostException
                 || cause instanceof SSLHandshakeException
-                || cause instanceof GeneralSecurityException;
+                // A record that fails its authentication may come at any time.
+                || cause instanceof GeneralSecurityException && !(cause instanceof BadPaddingException);
     }
 
     private static String describe(Throwable cause) {

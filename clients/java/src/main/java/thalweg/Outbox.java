@@ -19,9 +19,10 @@ import thalweg.proto.v1.PutSize;
  * <p>Records gather while the allowed number of requests is unanswered, and leave together. When a call breaks, the
  * next one begins with all unanswered requests, in their order.
  *
- * <p>Holds: only a partial response divides the records of a request, and they are never sent under another number, so
- * the cluster recognises what it has written already. Until a node has answered a request of a call, it gets no second
- * one: a node that refuses the first for a passing reason has not written later ones.
+ * <p>Holds: only a partial response divides a request that may have been written, and its records are never sent under
+ * another number, so the cluster recognises what it has written already. A record that has failed as not written is
+ * never sent again. Until a node has answered a request of a call, it gets no second one: a node that refuses the first
+ * for a passing reason has not written later ones.
  */
 final class Outbox {
     /** The cluster recognises a repeated request for this long after it was first sent. */
@@ -147,7 +148,9 @@ final class Outbox {
         if (answersDue() >= (hasAnswered ? UNANSWERED_MAX : 1)) {
             return Optional.empty();
         }
-        Optional<PutBatch> again = unanswered.stream().filter(batch -> !batch.isOnCall).findFirst();
+        Optional<PutBatch> again =
+                unanswered.stream().filter(batch -> !batch.isOnCall && !batch.hasExpired()).findFirst();
+        again.ifPresent(batch -> memory -= batch.dropExpired());
         Optional<PutBatch> next = again.or(() -> gather(now));
         next.ifPresent(
                 batch -> {
@@ -231,6 +234,7 @@ final class Outbox {
             if (!hasAnswered && (Errors.isTransient(refusal) || Errors.mayBeOutdated(refusal))) {
                 batch.isOnCall = false;
                 batch.isRetry = true;
+                batch.isPerhapsApplied = refusal.perhapsApplied();
                 return new Answer(List.of(), Optional.of(refusal));
             }
             remove(batch);
@@ -266,9 +270,7 @@ final class Outbox {
         if (pending.isEmpty()) {
             remove(batch);
         } else {
-            memory -= batch.memory;
-            batch.stall(pending, response.getStalledList());
-            memory += batch.memory;
+            memory -= batch.stall(pending, response.getStalledList());
             putBack(stalls.update(unanswered));
         }
         answered(canWrite, now);

@@ -5,7 +5,7 @@ import java.util.List;
 import thalweg.proto.v1.PutRequest;
 import thalweg.proto.v1.StalledRange;
 
-/** The records of one request. They stay together until the node reports their results. */
+/** The records of one request. If they may have been written, they stay together until a node reports on them. */
 final class PutBatch {
     private static final long ANSWER_MILLIS_MAX = 500;
 
@@ -27,7 +27,7 @@ final class PutBatch {
     /** Whether it was sent before that. */
     boolean isRetry;
 
-    /** Whether an earlier call has broken before it was answered. */
+    /** Whether an earlier attempt may have written its records. */
     boolean isPerhapsApplied;
 
     /** The number of records, from the first, that have failed at their deadline. */
@@ -39,12 +39,26 @@ final class PutBatch {
         this.memory = records.stream().mapToLong(PendingRecord::memory).sum();
     }
 
-    /** Keeps only the records that a partial response has left open. */
-    void stall(List<PendingRecord> pending, List<StalledRange> ranges) {
-        records = pending;
-        memory = pending.stream().mapToLong(PendingRecord::memory).sum();
-        expired = (int) pending.stream().filter(record -> record.hasExpired).count();
+    /** Keeps only the records that a partial response has left open. Returns the memory of the others. */
+    long stall(List<PendingRecord> pending, List<StalledRange> ranges) {
         stalled = ranges;
+        return retain(pending);
+    }
+
+    /**
+     * Prepares a retry: removes the records that have failed at their deadline, and returns their memory. A request that
+     * is perhaps applied keeps them, because a shard recognises it only if it has the same records.
+     */
+    long dropExpired() {
+        return isPerhapsApplied || expired == 0 ? 0 : retain(List.copyOf(records.subList(expired, records.size())));
+    }
+
+    private long retain(List<PendingRecord> kept) {
+        long before = memory;
+        records = kept;
+        memory = kept.stream().mapToLong(PendingRecord::memory).sum();
+        expired = (int) kept.stream().filter(record -> record.hasExpired).count();
+        return before - memory;
     }
 
     /** Whether the request counts towards the limits on requests, which a stalled one does not. */

@@ -77,7 +77,12 @@ public final class Streams {
                 throw exists;
             }
             // An earlier attempt of this call may have made the stream, and its answer was lost.
-            StreamDescription existing = describe(name);
+            StreamDescription existing;
+            try {
+                existing = describe(name);
+            } catch (ThalwegException failure) {
+                throw Errors.copy(failure, true);
+            }
             if (existing.created().isAfter(began.minus(CLOCK_DIFFERENCE_MAX))) {
                 return existing;
             }

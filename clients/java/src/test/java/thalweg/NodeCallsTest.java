@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import com.google.protobuf.Any;
 import com.google.rpc.Code;
 import com.google.rpc.ErrorInfo;
+import io.grpc.Metadata;
 import io.grpc.Server;
 import io.grpc.Status;
 import io.grpc.StatusRuntimeException;
@@ -24,6 +25,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.Queue;
 import java.util.function.Consumer;
+import javax.crypto.AEADBadTagException;
+import javax.net.ssl.SSLException;
 import org.junit.jupiter.api.Test;
 import thalweg.proto.v1.CreateStreamRequest;
 import thalweg.proto.v1.CreateStreamResponse;
@@ -44,7 +47,7 @@ class NodeCallsTest {
     /** In place of a reason: the node does not know the call. */
     private static final String OLD_NODE = "old node";
 
-    /** When the stream of the node was made. */
+    /** When the stream of the node was made. If this is null, the node refuses to describe it. */
     private Instant created = Instant.EPOCH;
 
     @Test
@@ -103,6 +106,20 @@ class NodeCallsTest {
         assertFalse(exists.perhapsApplied());
     }
 
+    @Test
+    void aCreationStaysPerhapsAppliedIfTheStreamCannotBeDescribed() {
+        created = null;
+        String[] reasons = {"", "ALREADY_EXISTS", "IN_USE"};
+        Consumer<Streams> create = streams -> streams.create("orders");
+        assertTrue(assertThrows(InUseException.class, () -> withNode(create, reasons)).perhapsApplied());
+    }
+
+    @Test
+    void aDamagedTlsRecordLeavesTheOutcomeUnknown() {
+        Status damaged = Status.UNAVAILABLE.withCause(new SSLException(new AEADBadTagException()));
+        assertTrue(Errors.fromStatus(damaged, new Metadata(), Endpoint.parse("127.0.0.1:1"), "").perhapsApplied());
+    }
+
     private void seek(String... reasons) throws IOException {
         withCluster(cluster -> new Groups(cluster, Eventually.LIMIT).seek("orders", "billing", Start.LATEST), reasons);
     }
@@ -136,6 +153,10 @@ class NodeCallsTest {
                     @Override
                     public void describeStream(
                             DescribeStreamRequest request, StreamObserver<DescribeStreamResponse> response) {
+                        if (created == null) {
+                            refuse(left, response);
+                            return;
+                        }
                         StreamSummary.Builder stream = StreamSummary.newBuilder().setName(request.getName());
                         stream.setCreatedMs(created.toEpochMilli());
                         response.onNext(DescribeStreamResponse.newBuilder().setStream(stream).build());

@@ -213,6 +213,38 @@ class OutboxTest {
         assertTrue(outbox.isEmpty());
     }
 
+    /** Sends records that are due after 30 and 40 s in one request, and returns whether the first is perhaps applied. */
+    private boolean expireFirstAfter(PutResponse refusal) {
+        add(1, 1, 0);
+        add(1, 2, 10 * SECOND);
+        send(10 * SECOND);
+        assertTrue(outbox.answer(refusal, "", 10 * SECOND).broken().isPresent());
+        outbox.onEnd(false);
+        return outbox.expire(30 * SECOND, Optional.empty()).get(0).failure().perhapsApplied();
+    }
+
+    private void assertRetryHasSizes(List<Integer> sizes) {
+        PutBatch retry = outbox.next(30 * SECOND).orElseThrow();
+        PutRequest message = retry.message(PutRequest.getDefaultInstance(), 30 * SECOND);
+        assertEquals(sizes, message.getRecordsList().stream().map(record -> record.getData().size()).toList());
+        assertEquals(1, answer(retry).size());
+        assertEquals(0, outbox.memory());
+    }
+
+    @Test
+    void aRetryLeavesOutTheRecordsThatHaveFailedAsNotWritten() {
+        assertFalse(expireFirstAfter(refusal(Error.Reason.THROTTLED)));
+        assertRetryHasSizes(List.of(2));
+    }
+
+    @Test
+    void aRetryKeepsAllRecordsAfterAnUnknownOutcome() {
+        PutResponse.Builder unknown = refusal(Error.Reason.TIMEOUT).toBuilder();
+        unknown.getRefusedBuilder().setPerhapsApplied(true);
+        assertTrue(expireFirstAfter(unknown.build()));
+        assertRetryHasSizes(List.of(1, 2));
+    }
+
     private static PutResponse refusal(Error.Reason reason) {
         return PutResponse.newBuilder().setNumber(1).setRefused(PutFailure.newBuilder().setReason(reason)).build();
     }
