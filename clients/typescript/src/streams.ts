@@ -4,7 +4,7 @@ import { performance } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { type AdminOptions, type CallOptions, Calls } from "./calls.js";
-import { AlreadyExistsError, copy, UnavailableError } from "./errors.js";
+import { AlreadyExistsError, copy, ThalwegError, UnavailableError } from "./errors.js";
 import { checkNames, checkOptions, checkShards } from "./options.js";
 import { StreamServiceService as service, type StreamSummary, StreamStatus } from "./proto/thalweg/v1/stream.js";
 
@@ -72,7 +72,7 @@ export class Streams {
     } catch (error) {
       if (!(error instanceof AlreadyExistsError && error.perhapsApplied)) throw error;
       // An earlier attempt of this call may have made the stream, and its answer was lost.
-      const existing = await this.describe(name, { signal });
+      const existing = await this.describe(name, { signal }).catch(afterCreation);
       if (existing.created.getTime() < began - CLOCK_DIFFERENCE_MAX_MS) throw copy(error, false);
       return this.#whenCreated(existing, { signal });
     }
@@ -90,7 +90,7 @@ export class Streams {
         );
       }
       await sleep(CREATION_POLL_MS);
-      now = await this.describe(stream.name, options);
+      now = await this.describe(stream.name, options).catch(afterCreation);
     }
     return now;
   }
@@ -154,4 +154,9 @@ function toStream(summary: StreamSummary): Stream {
     maxRecordBytes: summary.recordBytesMax,
     created: new Date(Number(summary.createdMs)),
   };
+}
+
+/** Throws the error of a call that has followed a creation, which may have succeeded. */
+function afterCreation(error: unknown): never {
+  throw error instanceof ThalwegError ? copy(error, true) : error;
 }

@@ -65,6 +65,12 @@ test("a stream that is older than the call was not created by it", async () => {
   await assert.rejects(old, { name: "AlreadyExistsError", perhapsApplied: false });
 });
 
+test("a creation stays perhaps applied if the stream cannot be described", async () => {
+  const create = (cluster: Cluster): Promise<unknown> => new Streams({ cluster, timeoutMs: WAIT_MS }).create("orders");
+  const failed = withCluster(create, ["", "ALREADY_EXISTS", "IN_USE"]);
+  await assert.rejects(failed, { name: "InUseError", perhapsApplied: true });
+});
+
 test("a call that a node does not know yet is made at another one, and reported if none knows it", async () => {
   const scale = (cluster: Cluster): Promise<void> => new Streams({ cluster, timeoutMs: WAIT_MS }).scale("orders", 2);
   await assert.rejects(withCluster(scale, [OLD_NODE, "IN_USE"]), InUseError);

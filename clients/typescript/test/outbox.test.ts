@@ -3,8 +3,10 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
+import { ThalwegError } from "../src/errors.js";
 import { Outbox, type Request } from "../src/producer/outbox.js";
-import { PutRecord, PutResponse, type PutSize } from "../src/proto/thalweg/v1/plain.js";
+import { Error_Reason } from "../src/proto/thalweg/v1/error.js";
+import { PutFailure, PutRecord, PutResponse, type PutSize } from "../src/proto/thalweg/v1/plain.js";
 
 let outbox: Outbox;
 beforeEach(() => {
@@ -85,3 +87,47 @@ test("a stalled request keeps only its open records, and holds back only their r
   answer(outbox.next());
   assert.equal(await flushed, 0);
 });
+
+/** Sends records that are due at 1 and 2 in one request, which fails. Returns whether each is perhaps applied. */
+function failAttempt(perhapsApplied: boolean): Promise<unknown>[] {
+  const results = [1, 2].map((due) => outbox.add(PutRecord.create({ partitionKey: String(due) }), due));
+  outbox.next();
+  outbox.refuse(1n, PutFailure.create({ perhapsApplied }));
+  outbox.repeat();
+  return results.map((result) => result.catch((error: unknown) => (error as ThalwegError).perhapsApplied));
+}
+
+function expire(now: number): void {
+  outbox.expire(now, (request) => new ThalwegError("", { reason: "TIMEOUT", perhapsApplied: request!.perhapsApplied }));
+}
+
+for (const perhapsApplied of [false, true]) {
+  const cause = perhapsApplied ? "an unknown outcome" : "a refusal";
+
+  test(`after ${cause}, a retry has no record that has failed as not written`, async () => {
+    const results = failAttempt(perhapsApplied);
+    expire(1);
+    const retry = outbox.next();
+    const keys = retry?.pending.map(({ message }) => message.partitionKey);
+    assert.deepEqual(keys, perhapsApplied ? ["1", "2"] : ["2"]);
+    answer(retry);
+    assert.deepEqual(await Promise.all(results), [perhapsApplied, { shard: 0, sequenceNumber: "1" }]);
+    assert.equal(outbox.bytes, 0);
+  });
+
+  test(`after ${cause}, a request whose records have all failed is not sent again`, async () => {
+    const results = failAttempt(perhapsApplied);
+    expire(2);
+    assert.deepEqual(await Promise.all(results), [perhapsApplied, perhapsApplied]);
+    add(1, 1);
+    assert.equal(outbox.next()?.number, 2n);
+  });
+
+  test(`a record that a retry fails after ${cause} keeps what is known of the first attempt`, async () => {
+    const results = failAttempt(perhapsApplied);
+    outbox.next();
+    const failed = { failure: { reason: Error_Reason.INVALID_ARGUMENT } };
+    outbox.answer(PutResponse.create({ number: 1n, results: [failed, failed] }), undefined);
+    assert.deepEqual(await Promise.all(results), [perhapsApplied, perhapsApplied]);
+  });
+}

@@ -7,12 +7,13 @@
  *                             └ repeat ┘ after a broken call
  * ```
  * Holds: the records of a shard leave in their order, also when they are repeated. A repeated request has the same number
- * and the same records, except those that a partial response has settled, so that the cluster recognises it.
+ * and the same records, except those that a partial response has settled, so that the cluster recognises it. A record
+ * that has failed as not written is never sent again.
  */
 
 import Denque from "denque";
 
-import { fromFailure, InvalidRequestError, ThalwegError } from "../errors.js";
+import { copy, fromFailure, InvalidRequestError, ThalwegError } from "../errors.js";
 import type { PutFailure, PutRecord, PutResponse, PutSize, StalledRange } from "../proto/thalweg/v1/plain.js";
 import { attributeBytes, droppedAttributes } from "./attributes.js";
 import { Stalls } from "./stalls.js";
@@ -128,10 +129,10 @@ export class Outbox {
   /** The next request to send, with as many records as are waiting and fit. They fail at `latest`, if not before. */
   next(bytesMax = Infinity, latest = Infinity): Request | undefined {
     const bytes = Math.min(bytesMax, this.#full.bytes);
+    const retry = this.#nextRetry();
     const active = [...this.#unanswered.values()].filter(isActive);
     const request =
-      this.#repeated.shift() ??
-      (this.#mayBegin(active) && !this.#waitsForMore(active, bytes) ? this.#gather(bytes, latest) : undefined);
+      retry ?? (this.#mayBegin(active) && !this.#waitsForMore(active, bytes) ? this.#gather(bytes, latest) : undefined);
     if (request === undefined) return undefined;
     request.wasPerhapsApplied = request.perhapsApplied;
     request.perhapsApplied = true;
@@ -153,7 +154,9 @@ export class Outbox {
           "the node's response has no result for the record: the node runs an incompatible version or has a bug";
         this.#reject(pending, new ThalwegError(message, { reason: "INTERNAL", perhapsApplied: true, requestId }));
       } else if (result.failure !== undefined) {
-        this.#reject(pending, fromFailure(result.failure, requestId));
+        // The node reports only on the newest attempt.
+        const error = fromFailure(result.failure, requestId);
+        this.#reject(pending, request.wasPerhapsApplied ? copy(error, true) : error);
       } else if (result.sequenceNumber === "" && stalled.length > 0) {
         open.push(pending);
       } else if (dropped !== undefined) {
@@ -235,6 +238,17 @@ export class Outbox {
     return [...sent, this.#stalls.held.peekFront() ?? this.#waiting.peekFront()].filter((one) => one !== undefined);
   }
 
+  /**
+   * The next request of a broken call, without the records that have failed at their deadline. A request that is perhaps
+   * applied keeps them, because a shard recognises it only if it has the same records.
+   */
+  #nextRetry(): Request | undefined {
+    let request = this.#repeated.shift();
+    for (; request !== undefined && hasExpired(request); request = this.#repeated.shift()) this.#forget(request);
+    if (request !== undefined && !request.perhapsApplied) retain(request, request.pending.slice(request.expired));
+    return request;
+  }
+
   /** Whether one more request may be unanswered. */
   #mayBegin(active: Request[]): boolean {
     return active.length < UNANSWERED_MAX && active.every(({ number }) => this.#lastNumber + 1n - number < NUMBERS_MAX);
@@ -275,9 +289,7 @@ export class Outbox {
 
   /** Reduces a request to the records that a partial response has left open. */
   #stall(request: Request, open: Pending[], stalled: StalledRange[]): void {
-    request.pending = open;
-    request.bytes = open.reduce((sum, pending) => sum + pending.bytes, 0);
-    request.expired = open.filter((pending) => pending.isSettled).length;
+    retain(request, open);
     request.stalled = stalled;
     this.#updateStalls();
   }
@@ -323,6 +335,13 @@ export class Outbox {
     while ((this.#flushes.peekFront()?.order ?? Infinity) < oldest) this.#flushes.shift()?.resolve();
     this.#onSettled();
   }
+}
+
+/** Reduces a request to some of its records. */
+function retain(request: Request, kept: Pending[]): void {
+  request.pending = kept;
+  request.bytes = kept.reduce((sum, pending) => sum + pending.bytes, 0);
+  request.expired = kept.filter((pending) => pending.isSettled).length;
 }
 
 function hasExpired(request: Request): boolean {

@@ -134,7 +134,7 @@ export const OLD_NODE = "old node";
 /** Fails each attempt to make a change, for the next of the reasons. An empty one loses the answer. */
 export class RefusingNode {
   readonly #server = new Server();
-  /** When the stream was made that the node describes. */
+  /** When the stream was made that the node describes. It describes it once it has used up its reasons. */
   created = 0;
   /** When the attempts came. */
   readonly attempts: number[] = [];
@@ -150,6 +150,10 @@ export class RefusingNode {
       callback({ code: reason === OLD_NODE ? status.UNIMPLEMENTED : code, details: "refused", metadata });
     };
     const describe = (_: unknown, callback: sendUnaryData<DescribeStreamResponse>): void => {
+      if (reasons.length > 0) {
+        refuse(_, callback);
+        return;
+      }
       const createdMs = BigInt(this.created);
       callback(null, {
         stream: { ...StreamSummary.decode(Buffer.alloc(0)), status: StreamStatus.STREAM_STATUS_ACTIVE, createdMs },
