@@ -88,7 +88,7 @@ class Workload:
             # have arrival times in the future.
             pending = [record.arrived_ms for record in records if not ledger.is_settled(record)]
             latest_ms = min([*pending, time.time() * 1_000])
-            if times := sorted(record.arrived_ms for record in records if record.arrived_ms <= latest_ms):
+            if times := sorted({record.arrived_ms for record in records if record.arrived_ms <= latest_ms}):
                 before_ms = times[int(share * (len(times) - 1))]
                 self.nodes.trim(ledger.stream, before_ms)
                 ledger.note_trim(before_ms)
@@ -146,7 +146,8 @@ def _write(writer: Writer, random: Random, is_over: Event) -> None:
     """Writes at least one burst. The gaps within a burst are shorter than a commit, so its batches are pipelined."""
     while True:
         if writer.pending_count() < PENDING_MAX:
-            keys = random.choices(range(KEYS), k=BURST_RECORDS)
+            # Batches follow each other only within a shard or a partition, so most bursts have one key.
+            keys = random.choices(random.sample(range(KEYS), random.choice((1, 1, KEYS))), k=BURST_RECORDS)
             if isinstance(writer, Command):
                 writer.send(*keys)
                 is_over.wait(0.5)
