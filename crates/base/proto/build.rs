@@ -25,6 +25,7 @@ const FILES: &[&str] = &[
     "thalweg/v1/history.proto",
     "thalweg/v1/traffic.proto",
     "thalweg/v1/size.proto",
+    "thalweg/v1/agreement.proto",
     "thalweg/v1/quota.proto",
     "thalweg/v1/encryption.proto",
     "thalweg/v1/tiering.proto",

@@ -6,6 +6,7 @@
 //!
 //! Holds: any release may change this module. No signature outside it mentions its types, which `tests/released` checks.
 
+pub mod agreement;
 mod at_rest;
 pub mod balancing;
 pub mod calls;

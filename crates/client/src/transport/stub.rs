@@ -1,6 +1,7 @@
 //! The stub of each service, with the message limits of this client.
 
 use thalweg_proto::v1::adviser_service_client::AdviserServiceClient;
+use thalweg_proto::v1::agreement_service_client::AgreementServiceClient;
 use thalweg_proto::v1::backup_service_client::BackupServiceClient;
 use thalweg_proto::v1::cluster_service_client::ClusterServiceClient;
 use thalweg_proto::v1::cursor_service_client::CursorServiceClient;
@@ -120,6 +121,10 @@ pub(crate) fn history(channel: CallChannel) -> HistoryServiceClient<CallChannel>
 
 pub(crate) fn sizes(channel: CallChannel) -> SizeServiceClient<CallChannel> {
     SizeServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn agreement(channel: CallChannel) -> AgreementServiceClient<CallChannel> {
+    AgreementServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) fn tiering(channel: CallChannel) -> TieringServiceClient<CallChannel> {

@@ -14,7 +14,7 @@ use thalweg_proto::errors::WireError;
 use thalweg_proto::v1::*;
 
 use self::by_message::{
-    account_change, consumer_change, creation, history, key_change, loss_preview, or_describe, place_change,
+    account_change, consumer_change, creation, findings, history, key_change, loss_preview, or_describe, place_change,
     refused_records, retention_change, settings_change, sizes, tag_change,
 };
 use super::required::RequiredPermission;
@@ -214,6 +214,10 @@ const METHODS: &[Method] = &[
     change("thalweg.v1.SizeService/TrimStream", of_stream!(TrimStreamRequest, stream_name, &["TrimStream"])),
     question("thalweg.v1.SizeService/PreviewLoss", Rule::Message(loss_preview)),
     question("thalweg.v1.SizeService/MeasureShards", Rule::Administrators),
+    question("thalweg.v1.AgreementService/ListFindings", Rule::Message(findings)),
+    question("thalweg.v1.AgreementService/CompareReplicas", LISTS_STREAMS),
+    change("thalweg.v1.AgreementService/ReconcileReplicas", ADMINISTERS),
+    change("thalweg.v1.AgreementService/AcknowledgeGap", ADMINISTERS),
     change("thalweg.v1.EncryptionService/SetEncryptionMode", ADMINISTERS),
     change("thalweg.v1.EncryptionService/AddKmsKey", ADMINISTERS),
     change("thalweg.v1.EncryptionService/UseEncryptionKey", ADMINISTERS),

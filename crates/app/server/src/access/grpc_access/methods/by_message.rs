@@ -27,10 +27,18 @@ pub(super) fn place_change(message: &[u8]) -> Result<RequiredPermission, WireErr
 }
 
 pub(super) fn sizes(message: &[u8]) -> Result<RequiredPermission, WireError> {
-    Ok(match decode::<DescribeSizesRequest>(message)?.stream_name {
-        name if name.is_empty() => RequiredPermission::of_cluster(&["ListStreams"]),
-        name => RequiredPermission::of_stream(vec![DESCRIBE], name),
-    })
+    Ok(one_stream_or_all(decode::<DescribeSizesRequest>(message)?.stream_name))
+}
+
+pub(super) fn findings(message: &[u8]) -> Result<RequiredPermission, WireError> {
+    Ok(one_stream_or_all(decode::<ListFindingsRequest>(message)?.stream_name))
+}
+
+fn one_stream_or_all(name: String) -> RequiredPermission {
+    match name.is_empty() {
+        true => RequiredPermission::of_cluster(&["ListStreams"]),
+        false => RequiredPermission::of_stream(vec![DESCRIBE], name),
+    }
 }
 
 pub(super) fn history(message: &[u8]) -> Result<RequiredPermission, WireError> {
