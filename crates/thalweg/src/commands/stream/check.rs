@@ -74,8 +74,10 @@ async fn look(connection: &Connection, nodes: &[NodeArg]) -> anyhow::Result<Vec<
     let view = ClusterView::read(&connection.client()).await?;
     let missing = missing(nodes, &view.cluster.nodes, &connection.streams().list().await?);
     let stopped = if nodes.is_empty() { stopped(&view.cluster.nodes) } else { Vec::new() };
+    // Without a leader, a node repeats the last reports that it has received.
+    let outdated = view.cluster.controller_leader.is_none().then(|| "the controller has no leader".to_owned());
     // The replicas at both ends of a broken link are up to date, but could not form a quorum with each other.
-    Ok([stopped, missing, view.link_problems(), view.keys_in_memory()].concat())
+    Ok([Vec::from_iter(outdated), stopped, missing, view.link_problems(), view.keys_in_memory()].concat())
 }
 
 /// The nodes that are not running although a quorum still counts them.
@@ -95,9 +97,14 @@ fn missing(expected: &[NodeArg], nodes: &[NodeDescription], streams: &[StreamDes
         nodes.iter().any(|node| node.connected && meant.contains(&node.id))
     };
     let away = expected.iter().filter(|node| !runs(node)).map(|node| format!("node {node} is not running"));
-    let room = nodes.iter().filter(|node| node.connected && node.state == NodeState::Active).count() as u32;
+    // Only the caller can excuse a node that is out of contact, by naming the others.
+    let is_expected = |node: &&NodeDescription| node.connected || expected.is_empty();
+    let in_state = |state| nodes.iter().filter(is_expected).filter(|node| node.state == state).count() as u32;
+    let (active, draining) = (in_state(NodeState::Active), in_state(NodeState::Draining));
     let lacking = streams.iter().filter_map(|stream| {
-        let (counts, wanted) = (stream.replicas?, stream.replication.min(room));
+        let counts = stream.replicas?;
+        // A draining node receives no replicas, but keeps those that no other node can take.
+        let wanted = stream.replication.min(counts.placed.clamp(active, active + draining));
         let lacks = counts.under_replicated_shards > 0 && counts.present < wanted;
         lacks.then(|| format!("stream `{}` has {} replicas", stream.name, human::part(counts.present, wanted)))
     });
@@ -184,6 +191,16 @@ mod tests {
         }
         let removed = NodeDescription { state: NodeState::Removed, ..node(2, false) };
         assert_eq!(stopped(&[node(1, true), removed, NodeDescription { replica_count: 0, ..dead }]), [""; 0]);
+    }
+
+    #[test]
+    fn neither_a_restart_nor_a_drain_lowers_the_number_of_replicas_that_a_stream_needs() {
+        let restarting = NodeDescription { controller_voter: false, ..node(3, false) };
+        let draining = NodeDescription { state: NodeState::Draining, ..node(3, true) };
+        for third in [restarting, draining] {
+            let nodes = [node(1, true), node(2, true), third];
+            assert_eq!(missing(&[], &nodes, &[stream(2)]), ["stream `orders` has 2 of 3 replicas"]);
+        }
     }
 
     #[test]
