@@ -77,6 +77,7 @@ mod tests {
             stale: None,
             abandoned_records: 0,
             encryption_keys: Vec::new(),
+            replica_warnings: [].into(),
         };
         Backup { id: id.to_owned(), cluster: cluster.to_owned(), streams: vec![stream], ..Backup::default() }
     }

@@ -31,6 +31,7 @@ use object_store::path::Path;
 use thalweg_client::{Client, StreamName, UnixMillis};
 use tokio::time::Instant;
 
+use crate::agreement::Findings;
 use crate::consistency::Consistency;
 use crate::deletion::DELAY;
 use crate::location::Store;
@@ -159,7 +160,9 @@ async fn create_from(
         None => None,
     };
     let outage = Outage::new(schedule.map(|schedule| schedule.probes.clone()));
-    let mut run = Run { client, store, how, progress, named: streams, previous, outage, saved: Saved::default() };
+    let findings = Findings::query(&outage.impatient(client), None).await;
+    let mut run =
+        Run { client, store, how, progress, named: streams, previous, outage, findings, saved: Saved::default() };
     let (mut described, used) = run.save_securely(begun).await?;
     // They are read after the jobs, so that no job names one that the backup lacks.
     let (resources, quotas) = client.backups().job_resources_and_quotas(without_majority).await?;
@@ -245,6 +248,8 @@ struct Run<'a> {
     named: &'a [StreamName],
     previous: Option<Previous>,
     outage: Outage,
+    /// The state of the replicas before the current pass.
+    findings: Findings,
     saved: Saved,
 }
 
@@ -340,7 +345,8 @@ impl Run<'_> {
             }
             self.saved.streams = self.pass().await?;
             lost = self.lost_tiered().await?;
-            if lost.is_empty() && !self.saved.streams.are_positions_outdated {
+            let have_findings_changed = self.refresh_findings().await?;
+            if lost.is_empty() && !have_findings_changed && !self.saved.streams.are_positions_outdated {
                 break;
             }
         }

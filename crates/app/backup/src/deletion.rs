@@ -85,7 +85,7 @@ pub async fn delete(store: &Store, ids: &[String], free: Free, now: UnixMillis) 
 /// same streams. `of` limits them to those that are like this one.
 ///
 /// Backups that were made without a majority or are partial lack records: they do not count, and stay. So do those of a
-/// schedule, which deletes them itself.
+/// schedule, which deletes them itself. A backup with replica warnings supersedes only others that have some.
 pub fn superseded<'b>(backups: &'b [Backup], keep: usize, of: Option<&Backup>) -> Vec<&'b Backup> {
     let counts = |backup: &&Backup| {
         backup.schedule_secs.is_none()
@@ -94,7 +94,10 @@ pub fn superseded<'b>(backups: &'b [Backup], keep: usize, of: Option<&Backup>) -
             && of.is_none_or(|of| is_alike(of, backup))
     };
     let by_age: Vec<&Backup> = backups.iter().filter(counts).collect();
-    let newer = |at: usize| by_age[at + 1..].iter().filter(|newer| is_alike(newer, by_age[at])).count();
+    let replaces = |newer: &Backup, older: &Backup| {
+        is_alike(newer, older) && (older.has_replica_warnings() || !newer.has_replica_warnings())
+    };
+    let newer = |at: usize| by_age[at + 1..].iter().filter(|newer| replaces(newer, by_age[at])).count();
     (0..by_age.len()).filter(|at| newer(*at) >= keep).map(|at| by_age[at]).collect()
 }
 

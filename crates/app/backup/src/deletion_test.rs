@@ -259,6 +259,7 @@ fn only_backups_of_the_same_streams_take_the_place_of_older_ones() {
         stale: None,
         abandoned_records: 0,
         encryption_keys: Vec::new(),
+        replica_warnings: [].into(),
     };
     let backup = |id: &str, all_streams: bool, names: &[&str]| Backup {
         format: 1,
@@ -286,6 +287,11 @@ fn only_backups_of_the_same_streams_take_the_place_of_older_ones() {
     assert_eq!(ids(&backups, 2, None), ["all 1", "a 1"]);
     assert_eq!(ids(&backups, 1, Some(6)), ["all 1", "all 2"]);
     assert_eq!(ids(&backups, 1, Some(5)), ["a 1", "a 2"]);
+    let mut warned = backups.clone();
+    for at in [4, 5] {
+        warned[at].streams[0].replica_warnings.insert(crate::ReplicaWarning::Disagreement, Vec::new());
+    }
+    assert_eq!(ids(&warned, 1, Some(5)), ["a 2"], "a backup with a warning replaces only others with one");
     backups[6].without_majority = true;
     assert_eq!(ids(&backups, 1, None), ["earlier version", "all 1", "a 1", "a 2"], "it may lack records");
     backups[6].without_majority = false;

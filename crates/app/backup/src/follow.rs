@@ -70,11 +70,13 @@ impl SavedStream {
         Positions::of(&self.content)
     }
 
-    /// Its positions, with the bases that shards must load before they may open. `loaded` tells how far a shard is.
+    /// Its positions, with the bases that shards must load before they may open. `loaded` tells how far a shard is, and
+    /// `known` are the positions that the standby has stored so far.
     ///
     /// A shard needs no new base if the backup continues its log without a gap, because any prefix of a log is consistent.
-    pub fn positions_after(&self, loaded: impl Fn(ShardId) -> LoadedUntil) -> Positions {
+    pub fn positions_after(&self, known: &Positions, loaded: impl Fn(ShardId) -> LoadedUntil) -> Positions {
         let mut positions = self.positions();
+        positions.note_outdated(&self.content, known);
         for (shard, entry) in self.content.definition.shards.iter().zip(&self.content.shards) {
             let Some(base) = entry.compacted else { continue };
             let known = loaded(shard.id);
@@ -145,13 +147,37 @@ pub fn generations(definition: &StreamDefinition) -> Vec<Vec<ShardId>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::agreement::Retirement;
     use crate::compacted::compacted_test::{entry, topic};
+    use crate::manifest::ShardContent;
+
+    /// Whether a standby is outdated after each of these backups, which have a range of indexes and the time of a repair.
+    fn outdated<const N: usize>(backups: [(std::ops::Range<u64>, u64); N]) -> [bool; N] {
+        let mut stored = Positions::default().encode();
+        backups.map(|(indexes, repaired_ms)| {
+            let retired = Retirement { repaired_ms, next_index: 0 };
+            let shards = vec![ShardContent { retired, compacted: None, ..entry(0, indexes) }];
+            let saved = SavedStream { content: StreamContent { shards, ..topic(0..1) } };
+            stored = saved.positions_after(&Positions::decode(&stored).unwrap(), |_| LoadedUntil::default()).encode();
+            Positions::is_outdated(&stored)
+        })
+    }
+
+    #[test]
+    fn a_standby_is_outdated_by_a_repair_until_the_records_that_it_had_loaded_expire() {
+        assert_eq!(outdated([(2..10, 0), (2..20, 7), (15..30, 7), (20..40, 7)]), [false, true, true, false]);
+        assert_eq!(outdated([(2..20, 7), (2..30, 7), (2..30, 8)]), [false, false, true], "it began after the first");
+    }
 
     #[test]
     fn a_shard_must_load_the_new_base_only_after_a_gap_or_in_place_of_its_ancestors() {
         let needs_base = |shard: u32, objects, has_base| {
             let content = StreamContent { shards: vec![entry(shard, 10..15)], ..topic(shard..shard + 1) };
-            let positions = SavedStream { content }.positions_after(|_| LoadedUntil { log: 0, objects, has_base });
+            let positions = SavedStream { content }.positions_after(&Positions::default(), |_| LoadedUntil {
+                log: 0,
+                objects,
+                has_base,
+            });
             Positions::decode(&positions.encode()).unwrap().requires_base(ShardId(shard))
         };
         assert_eq!([needs_base(0, 10, false), needs_base(1, 10, true)], [false; 2]);

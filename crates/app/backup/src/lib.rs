@@ -22,7 +22,9 @@
 //! frequent backups small, [`follow`] loads them into a standby, and [`remainder`] adds what no backup had.
 //! `compacted` has the rules that keep the copy of a compacted topic complete, and [`keys`] lists the encryption keys
 //! that a backup needs. [`consistency`] has the rule that relates positions to the records of other streams.
+//! `agreement` warns of replicas that disagree, and replaces the objects that were copied from them.
 
+mod agreement;
 mod choice;
 mod compacted;
 pub mod consistency;
@@ -57,6 +59,7 @@ mod used;
 pub mod verify;
 mod written;
 
+pub use agreement::ReplicaWarning;
 pub use create::{Created, create, create_scheduled, create_without_majority};
 pub use deletion::{Deleted, Free, delete, superseded};
 pub use location::{Location, LocationError, OpenStore, S3Access, StoreError};

@@ -7,7 +7,7 @@ pub(crate) mod patch;
 mod shard_content;
 mod stream_object;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
@@ -24,7 +24,7 @@ use crate::consistency::Consistency;
 use crate::keys::NeededKey;
 use crate::layout::{self, RecordObject};
 use crate::location::Store;
-use crate::{BackupError, Stale, TableInBackup};
+use crate::{BackupError, ReplicaWarning, Stale, TableInBackup};
 pub use patch::stream_json;
 pub(crate) use shard_content::{FIRST_INDEX, Horizon, ShardContent};
 pub use stream_object::read_jobs;
@@ -138,6 +138,9 @@ pub struct StreamInBackup {
     /// The keys that a cluster needs to read and write the restored stream.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub encryption_keys: Vec<NeededKey>,
+    /// The shards whose copies may lack records because of the state of their replicas, by cause.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub replica_warnings: BTreeMap<ReplicaWarning, Vec<ShardId>>,
 }
 
 fn is_zero(number: &u64) -> bool {

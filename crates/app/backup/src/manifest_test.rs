@@ -42,6 +42,7 @@ fn the_newest_backup_that_has_a_stream_is_found() {
         stale: None,
         abandoned_records: 0,
         encryption_keys: Vec::new(),
+        replica_warnings: [].into(),
     };
     let with = |hour, streams: &[&str]| {
         let streams = streams.iter().map(|name| entry(name)).collect();

@@ -22,6 +22,7 @@ use thalweg_proto::v1;
 use thalweg_types::UnixMillis;
 
 use crate::BackupError;
+use crate::agreement::{Findings, Replicas};
 use crate::compacted::SavedBase;
 use crate::create::POSITIONS_MAX;
 use crate::manifest::Horizon;
@@ -223,7 +224,17 @@ impl ShardSource<'_> {
 
     /// Whether the batch at this index is tiered. It is known once the end is.
     pub(crate) fn is_cold(&self, index: u64) -> bool {
-        index < self.reads().cold_end
+        index < self.cold_end()
+    }
+
+    /// The index after its tiered records, or zero.
+    pub(crate) fn cold_end(&self) -> u64 {
+        self.reads().cold_end
+    }
+
+    /// What the nodes report about its replicas now.
+    pub(crate) async fn replicas(&self) -> Replicas {
+        Findings::query(self.stream.client, Some(&self.stream.name)).await.of(self.stream.definition(), self.shard)
     }
 
     /// The arrival of the batch at this index, if it is the last tiered one. The shard knows that without the storage.

@@ -5,7 +5,8 @@
 //! ```text
 //! 00000000000010-00000000000020-…-<sha256>.records            10 to 19
 //! 00000000000010-00000000000020-…-<sha256>.records.damaged    the object is to be written again
-//! 00000000000010-00000000000020-…-<sha256>.records.foreign    by a backup: it is of [another log](crate::set_back), or decrypted
+//! 00000000000010-00000000000020-…-<sha256>.records.foreign    by a backup: it is of [another log](crate::set_back), decrypted,
+//!                                                             or [retired](crate::agreement)
 //! ```
 //! Holds: the log is copied again in the same parts. So if no record has expired meanwhile, the new object has the name of
 //! the damaged one and takes its place, which mends all backups that share it.
@@ -173,6 +174,17 @@ pub(crate) async fn set_foreign(store: &Store, object: &Path) -> Result<(), Stor
     store
         .put(&Path::from(format!("{object}{FOREIGN}")), vec![Bytes::from_static(b"The shard has other records.\n")])
         .await
+}
+
+/// Does the same for all objects that end after an index. Returns where the last one ends, or zero if there is none.
+pub(crate) async fn set_foreign_from(store: &Store, found: &[Found], index: u64) -> Result<u64, StoreError> {
+    let foreign = foreign(found);
+    let object = |found: &Found| found.name.filename()?.parse().ok().filter(|it: &RecordObject| it.next > index);
+    let objects = Vec::from_iter(found.iter().filter_map(|found| Some((&found.name, object(found)?))));
+    for (name, _) in objects.iter().filter(|(_, object)| !foreign.contains(object)) {
+        set_foreign(store, name).await?;
+    }
+    Ok(objects.iter().map(|(_, object)| object.next).max().unwrap_or(0))
 }
 
 /// Takes that back, for a cluster whose copy has set the mark.

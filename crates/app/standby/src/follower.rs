@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use crate::report::is_overdue;
-use crate::{FAILURES_TO_REPORT, Failure, PAUSES, Site};
+use crate::{FAILURES_TO_REPORT, Failure, PAUSES, Site, stale};
 use writer::Origin;
 
 /// The bounds of the time between two looks at the storage, which is a tenth of the interval of the backups.
@@ -231,7 +231,7 @@ impl Follower<'_> {
             }
             _ => {}
         }
-        let unread = match self.missing_bases(unread.as_ref()).await? {
+        let unread = match self.missing_bases(unread.as_ref()).await?.or_else(|| outdated(&catalog)) {
             Some(loss) if !self.task.is_forced => return Err(loss),
             loss => loss.or(unread),
         };
@@ -258,6 +258,13 @@ fn incomplete(failure: &Failure) -> Failure {
         TroubleCause::Incomplete,
         format!("the standby lacks records, and cannot load them: {}", failure.0.text),
     )
+}
+
+/// The loss that a promotion would cause in streams that the source has repaired.
+fn outdated(catalog: &Catalog) -> Option<Failure> {
+    let names = Vec::from_iter(stale::outdated(catalog).map(|stream| stream.name.as_str()));
+    let text = format!("{}; affected streams: {}", stale::OUTDATED, names.join(", "));
+    (!names.is_empty()).then(|| Failure::new(TroubleCause::Incomplete, text))
 }
 
 fn no_backup() -> Failure {

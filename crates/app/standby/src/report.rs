@@ -50,11 +50,15 @@ fn problems(catalog: &Catalog, terms: &JobTerms, now: UnixMillis) -> Vec<String>
             has finished";
         let trouble =
             standby.trouble.as_ref().map(|trouble| told("the standby makes no progress", trouble, "standby status"));
+        let outdated = stale::outdated(catalog).next().map(|_| stale::OUTDATED);
         let stale = behind(&standby.stale, "the standby lacks", "standby status");
         let recalled = "the standby lacks old records that a lower retention was hiding when it loaded their stream, and \
             that the source has brought back since: run `thalweg standby stop` and then `thalweg standby follow` again";
-        let lacks =
-            [standby.reloading_from.map(|_| reloads), catalog.streams_lacking_recalled().next().map(|_| recalled)];
+        let lacks = [
+            standby.reloading_from.map(|_| reloads),
+            catalog.streams_lacking_recalled().next().map(|_| recalled),
+            outdated,
+        ];
         return trouble.into_iter().chain(stale).chain(lacks.into_iter().flatten().map(str::to_owned)).collect();
     }
     let (Some(schedule), Some(until)) = (catalog.backup_schedule(), catalog.backed_up_until()) else {
@@ -160,7 +164,8 @@ pub(crate) fn standby(catalog: &Catalog, now: UnixMillis) -> Option<StandbyDescr
         StandbyPhase::Opening | StandbyPhase::Sealing => StandbyState::Opening,
         StandbyPhase::Open => StandbyState::Open,
     };
-    let lacks_bases = standby.unread.as_ref().is_some_and(|unread| unread.cause == TroubleCause::Incomplete);
+    let has_holes = standby.unread.as_ref().is_some_and(|unread| unread.cause == TroubleCause::Incomplete)
+        || stale::outdated(catalog).next().is_some();
     Some(StandbyDescription {
         location: location(&standby.from),
         source_cluster: standby.cluster.clone().unwrap_or_default(),
@@ -170,7 +175,7 @@ pub(crate) fn standby(catalog: &Catalog, now: UnixMillis) -> Option<StandbyDescr
         loaded_backup_ms: standby.loaded.as_ref().map_or(0, |_| standby.loaded_until().0),
         behind_ms: standby.opened_at.unwrap_or(now).0.saturating_sub(standby.loaded_until().0),
         // Without force, it opens only when it has loaded such shards again.
-        complete: standby.is_complete() && !lacks_bases || standby.phase == StandbyPhase::Open && !standby.is_forced,
+        complete: standby.is_complete() && !has_holes || standby.phase == StandbyPhase::Open && !standby.is_forced,
         streams: BTreeSet::from_iter(catalog.standby_streams().map(|(_, stream)| stream.id)).len() as u32,
         tables: standby.tables.iter().cloned().collect(),
         opened_ms: standby.opened_at.unwrap_or_default().0,

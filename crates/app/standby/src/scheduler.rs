@@ -116,6 +116,9 @@ impl Scheduler<'_> {
         schedule.refers_to_tiered = catalog.tiering().is_some()
             && tiering.is_location(&site.client(), &store, now.0).await.map_err(BackupError::from)?;
         let created = create_scheduled(&site.client(), &store, &schedule, &all, &site.memory(), now).await?;
+        if created.backup.has_replica_warnings() {
+            warn!(backup = created.backup.id, "a scheduled backup may lack records; `thalweg backup verify` shows why");
+        }
         if !created.backup.lists_everything() {
             let cause = created.outage.unwrap_or_default();
             return Ok(Err(Failure::new(TroubleCause::Cluster, cause).of("the backups are partial")));

@@ -1,11 +1,35 @@
 //! The streams of a backup that are not up to date: as the catalog stores them, and as callers see them.
 
-use thalweg_backup::{Backup, Stale};
-use thalweg_catalog::{StaleStream, StaleStreams, TroubleCause};
+use thalweg_backup::follow::Positions;
+use thalweg_backup::{Backup, Stale, StreamInBackup};
+use thalweg_catalog::{Catalog, StaleStream, StaleStreams, Stream, TroubleCause};
 use thalweg_proto::v1;
 use thalweg_types::UnixMillis;
 
 use crate::Failure;
+
+/// The cause and the remedy for the [`outdated`] streams.
+pub(crate) const OUTDATED: &str = "the standby may lack records that the source has restored in its replicas and backups \
+    since they were loaded: run `thalweg standby stop` and then `thalweg standby follow` again";
+
+/// The streams that the standby has loaded from objects that the source has replaced since. A log cannot be amended.
+pub(crate) fn outdated(catalog: &Catalog) -> impl Iterator<Item = &Stream> {
+    let outdated = catalog.standby_streams().filter(|(_, followed)| Positions::is_outdated(&followed.positions));
+    outdated.filter_map(|(source, _)| catalog.followed_stream(source).map(|stream| &**stream))
+}
+
+/// The streams of a standby that may lack records of any age, because of the replicas of the source.
+pub(crate) fn of_replicas(catalog: &Catalog, backup: &Backup) -> Vec<StaleStream> {
+    let entry = |saved: &StreamInBackup| {
+        let stream = catalog.followed_stream(saved.stream_id)?;
+        let why = match Positions::is_outdated(&catalog.standby_stream(saved.stream_id)?.positions) {
+            true => OUTDATED.to_owned(),
+            false => format!("at the source, {}", saved.confirmed_replica_warning()?.explained()),
+        };
+        Some(StaleStream { name: saved.name.to_string(), complete_until: stream.created_at, why })
+    };
+    backup.streams.iter().filter_map(entry).collect()
+}
 
 /// The streams that the source could not copy completely, and its lease tables if it could not read them.
 pub(crate) fn of_backup(backup: &Backup) -> Vec<StaleStream> {

@@ -233,6 +233,13 @@ fn warn_of_limits(backup: &Backup) {
             }
             None => {}
         }
+        for (warning, shards) in &stream.replica_warnings {
+            let shards = Vec::from_iter(shards.iter().map(ToString::to_string)).join(", ");
+            tell(&format!(
+                "warning: backup {id} may lack records of stream {name} ({shards}), because {}. Then make a new backup",
+                warning.explained()
+            ));
+        }
         if stream.abandoned_records > 0 {
             tell(&format!(
                 "stream {name} has a gap in backup {id}: up to {} records of lost tiered objects were abandoned",
@@ -265,7 +272,7 @@ fn told_stale(backup: &Backup, stale: &Stale) -> String {
     format!("the copy is complete only up to {until}, {} before the backup; cause: {}", duration::about(lag), stale.why)
 }
 
-/// Adds the stale parts, the gaps and the encryption keys of a backup to a JSON object.
+/// Adds the stale parts, the warnings, the gaps and the encryption keys of a backup to a JSON object.
 fn with_limits(backup: &Backup, mut object: serde_json::Value) -> serde_json::Value {
     let described = |stale: &Stale| json!({ "complete_until": human::instant(UnixMillis(stale.complete_until_ms)), "why": stale.why });
     let stale_stream = |(name, stale): (&StreamName, &Stale)| {
@@ -276,9 +283,17 @@ fn with_limits(backup: &Backup, mut object: serde_json::Value) -> serde_json::Va
     object["stale_streams"] = backup.stale_streams().map(stale_stream).collect();
     object["stale_tables"] = backup.tables_stale.as_ref().map(described).into();
     object["position_warning"] = backup.position_warning().into();
+    object["replica_warnings"] = backup.streams.iter().flat_map(replica_warnings).collect();
     object["abandoned_records"] = backup.streams.iter().map(|stream| stream.abandoned_records).sum::<u64>().into();
     object["encryption_keys"] = keys::described(backup);
     object
+}
+
+fn replica_warnings(stream: &StreamInBackup) -> impl Iterator<Item = serde_json::Value> {
+    stream.replica_warnings.iter().map(|(cause, shards)| {
+        let shards = Vec::from_iter(shards.iter().map(ToString::to_string));
+        json!({ "stream": stream.name.as_str(), "shards": shards, "cause": cause, "why": cause.explained() })
+    })
 }
 
 fn records(backup: &Backup) -> u64 {
@@ -316,8 +331,10 @@ async fn ls(args: LsArgs) -> anyhow::Result<()> {
     let listed = manifest::list(&store).await?;
     let mut listing = Listing::new(&["BACKUP", "CREATED", "RECORDS", "SIZE", "MADE", "STREAMS"]);
     for backup in &listed.backups {
-        let marked = |stream: &StreamInBackup| {
-            format!("{}{}", stream.name, if stream.stale.is_some() { " (stale)" } else { "" })
+        let marked = |stream: &StreamInBackup| match &stream.stale {
+            Some(_) => format!("{} (stale)", stream.name),
+            None if !stream.replica_warnings.is_empty() => format!("{} (may lack records)", stream.name),
+            None => stream.name.to_string(),
         };
         let names: Vec<String> = backup.streams.iter().map(marked).collect();
         let created = human::instant(UnixMillis(backup.created_ms));

@@ -185,6 +185,7 @@ pub(crate) fn summary(standby: &StandbyDescription) -> String {
         _ if standby.loaded_backup.is_empty() => "no backup fully loaded".to_owned(),
         StandbyState::Open => format!("since {}", human::instant(UnixMillis(standby.opened_ms))),
         _ if standby.complete => format!("{behind} behind"),
+        _ if standby.stale.as_ref().is_some_and(|stale| stale.count > 0) => format!("{behind} behind, incomplete"),
         _ => format!("{behind} behind, reloading the shards of a lost node"),
     };
     format!("{}, {how}", state(standby))

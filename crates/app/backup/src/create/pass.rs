@@ -12,9 +12,10 @@ use super::carry::Earlier;
 use super::plan::Plan;
 use super::stream_copy::{Copied, StreamCopy};
 use super::{Run, Streams};
+use crate::agreement::{self, Findings, ReplicaWarning};
 use crate::consistency::Rank;
 use crate::source::StreamSource;
-use crate::{BackupError, compacted};
+use crate::{BackupError, compacted, layout};
 
 /// Streams whose positions or ends are read at the same time.
 const PLANS_MAX: usize = 16;
@@ -36,6 +37,25 @@ impl Run<'_> {
         let copies = saved.copied.iter().map(|(name, copied)| (plans[name].positions(), &copied.content));
         saved.are_positions_outdated |= self.is_overtaken(copies.collect(), &self.saved.tables).await?;
         Ok(saved)
+    }
+
+    /// Updates the findings, and returns whether they have changed for a shard since the last pass began to copy it.
+    pub(super) async fn refresh_findings(&mut self) -> Result<bool, BackupError> {
+        self.findings = Findings::query(&self.outage.impatient(self.client), None).await;
+        let mut has_changed = false;
+        for Copied { content, .. } in self.saved.streams.copied.values() {
+            // The other shards were deleted or have failed, so a further pass would not copy them either.
+            for entry in content.shards.iter().filter(|it| it.horizon.is_some() && it.complete_until_ms.is_none()) {
+                let replicas = self.findings.of(&content.definition, entry.shard);
+                has_changed |= replicas.warning != Some(ReplicaWarning::Unchecked) && !replicas.matches(entry);
+                if let Some(index) = replicas.repaired_since(entry) {
+                    // Another backup may have retired the objects for this repair before this one wrote its own.
+                    let folder = layout::shard_folder(&content.cluster, content.stream_id, entry.shard);
+                    agreement::note_suspect(self.store, &folder, index).await?;
+                }
+            }
+        }
+        Ok(has_changed)
     }
 
     async fn names(&self) -> Result<BTreeSet<StreamName>, BackupError> {
@@ -127,7 +147,8 @@ impl Run<'_> {
             let source = self.open(name).await?;
             let definition = source.definition();
             let earlier = self.earlier(definition);
-            let copied = StreamCopy { source: &source, plan, store, how, earlier, progress }.run().await?;
+            let findings = &self.findings;
+            let copied = StreamCopy { source: &source, plan, store, how, earlier, findings, progress }.run().await?;
             // A topic may become compacted during its copy.
             let has_base = copied.iter().flat_map(|copied| &copied.content.shards).any(|it| it.compacted.is_some());
             let is_compacted = has_base || definition.settings.kafka.is_compacted();

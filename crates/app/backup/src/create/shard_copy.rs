@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::How;
 use super::stream_copy::StreamCopy;
+use crate::agreement::{Notes, Replicas, Retirement};
 use crate::layout::{self, ObjectKind, RecordObject};
 use crate::location::Store;
 use crate::manifest::{FIRST_INDEX, ShardContent};
@@ -42,6 +43,7 @@ pub(super) struct ShardCopy<'a> {
     pub(super) source: ShardSource<'a>,
     is_closed: bool,
     progress: &'a Progress,
+    replicas: Replicas,
     /// Its entry in an earlier copy of the stream.
     earlier: Option<&'a ShardContent>,
     /// The same entry, if its objects need not be listed.
@@ -73,13 +75,15 @@ enum PartEnd {
 
 impl<'a> ShardCopy<'a> {
     pub(super) fn new(stream: &StreamCopy<'a>, source: ShardSource<'a>, is_closed: bool) -> ShardCopy<'a> {
+        let replicas = stream.findings.of(stream.source.definition(), source.shard);
         ShardCopy {
             store: stream.store,
             how: stream.how,
             is_closed,
             progress: stream.progress,
+            replicas,
             earlier: stream.earlier.and_then(|earlier| earlier.shard(source.shard)),
-            trusted: stream.earlier.and_then(|earlier| earlier.trusted(source.shard)),
+            trusted: stream.earlier.and_then(|earlier| earlier.trusted(source.shard)).filter(|it| replicas.matches(it)),
             source,
             first_extended: OnceLock::new(),
             loss: OnceLock::new(),
@@ -132,6 +136,7 @@ impl<'a> ShardCopy<'a> {
             next_index: objects.last().map_or(content.first_index, |last| last.next),
             objects: objects.iter().map(ToString::to_string).collect(),
             has_large_headers,
+            replica_warning: self.replicas.warning,
             ..content
         })
     }
@@ -159,7 +164,7 @@ impl<'a> ShardCopy<'a> {
             let named = self.name_tiered(&end, coverage.flatten()).await?;
             self.compare_earlier_part(named.as_ref().map(|named| &named.part), end.index).await?;
             let from = named.as_ref().map_or(horizon.index, |named| named.part.next_index);
-            let mut written = self.written(horizon.index, found).await?;
+            let (mut written, retired) = self.written(horizon.index, found).await?;
             if named.is_some() || end.base.is_some() {
                 // No record may be counted twice, and no backup keeps what compaction has removed.
                 written.forget_before(from);
@@ -167,6 +172,7 @@ impl<'a> ShardCopy<'a> {
             content.first_index = from;
             content.horizon = Some(horizon);
             content.compacted = end.base;
+            content.retired = retired;
             content.complete_until_ms = named.as_ref().and_then(|named| named.complete_until_ms);
             content.tiered = named.map(|named| named.part);
             if self.complete(&written, from, end.index, objects).await? {
@@ -180,24 +186,43 @@ impl<'a> ShardCopy<'a> {
         }
     }
 
-    /// What earlier backups have written of this log. Objects of [another one](set_back) get a mark.
-    async fn written(&self, horizon: u64, listed: Option<Vec<Found>>) -> Result<WrittenObjects, BackupError> {
+    /// What earlier backups have written of this log. Objects of [another one](set_back) get a mark, and so do those that
+    /// may be copies of a [wrong replica](crate::agreement).
+    async fn written(
+        &self,
+        horizon: u64,
+        listed: Option<Vec<Found>>,
+    ) -> Result<(WrittenObjects, Retirement), BackupError> {
         let folder = self.folder();
         let first_extended = self.first_extended.get().copied();
         if let Some(trusted) = self.trusted {
             let objects = trusted.objects.iter().filter_map(|name| name.parse::<RecordObject>().ok());
-            return Ok(WrittenObjects::intact(
-                objects.filter(|it| it.keeps_headers || !it.needs_headers(first_extended)),
-            ));
+            let usable = objects.filter(|it| it.keeps_headers || !it.needs_headers(first_extended));
+            return Ok((WrittenObjects::intact(usable), trusted.retired));
         }
         let mut found = match listed {
             Some(found) => found,
             None => self.store.list(&folder).await?,
         };
-        found.retain(|found| !written::lacks_headers(&found.name, first_extended));
+        let is_usable = |found: &Found| !written::lacks_headers(&found.name, first_extended);
+        found.retain(is_usable);
         self.exclude_decrypted(&mut found, horizon).await?;
+        let mut notes = Notes::of(self.store, &folder, &found);
+        let has_foreign = self.mark_foreign(&found, horizon, &notes).await?;
+        if notes.update(&self.replicas, &found, self.source.cold_end()).await? || has_foreign {
+            found = self.store.list(&folder).await?;
+            found.retain(is_usable);
+        }
+        let retired = notes.last_retirement(&self.replicas).unwrap_or_default();
+        Ok((WrittenObjects::of(found, self.how.schedule.is_some()), retired))
+    }
+
+    /// Marks the newest objects while they differ from the shard, and returns whether there were any.
+    async fn mark_foreign(&self, found: &[Found], horizon: u64, notes: &Notes<'_>) -> Result<bool, BackupError> {
+        let folder = self.folder();
         let known = self.how.schedule.map(|schedule| &schedule.known);
-        let doubted = written::furthest_first(&found).into_iter();
+        let mut has_foreign = false;
+        let doubted = written::furthest_first(found).into_iter();
         for object in doubted.take_while(|object| self.source.is_confirmed() && object.next > horizon) {
             let path = self.path(&object);
             if known.is_some_and(|known| known.contains(&folder, &object))
@@ -207,11 +232,20 @@ impl<'a> ShardCopy<'a> {
                 known.inspect(|known| known.set(&folder, &object));
                 break;
             }
-            set_back::note(self.store, self.source.stream.cluster(), self.how.now).await?;
+            if !has_foreign && self.is_set_back(&object, notes).await? {
+                set_back::note(self.store, self.source.stream.cluster(), self.how.now).await?;
+            }
             written::set_foreign(self.store, &path).await?;
-            found.retain(|found| found.name != path);
+            has_foreign = true;
         }
-        Ok(WrittenObjects::of(found, self.how.schedule.is_some()))
+        Ok(has_foreign)
+    }
+
+    /// Whether a rollback is why an object differs from the shard. A repair changes batches too, but never shortens the
+    /// log. It may have run since the pass began, so the nodes are queried again.
+    async fn is_set_back(&self, object: &RecordObject, notes: &Notes<'_>) -> Result<bool, BackupError> {
+        Ok(self.source.end().await?.index < object.next
+            || !(notes.explain_difference(&self.replicas) || notes.explain_difference(&self.source.replicas().await)))
     }
 
     /// Whether the last batch of an object was in a tiered object that the cluster has lost. The shard then lacks that batch

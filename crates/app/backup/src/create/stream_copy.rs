@@ -11,6 +11,7 @@ use super::carry::{self, Earlier};
 use super::plan::Plan;
 use super::shard_copy::{Listed, ShardCopy};
 use super::{How, POSITIONS_MAX};
+use crate::agreement::Findings;
 use crate::location::Store;
 use crate::manifest::{ShardContent, StreamContent};
 use crate::source::{ShardEnd, StreamSource};
@@ -36,6 +37,7 @@ pub(super) struct StreamCopy<'a> {
     pub(super) store: &'a Store,
     pub(super) how: How<'a>,
     pub(super) earlier: Option<Earlier<'a>>,
+    pub(super) findings: &'a Findings,
     pub(super) progress: &'a Progress,
 }
 

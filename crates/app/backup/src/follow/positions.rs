@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use thalweg_client::backup::{GroupCommits, GroupPosition, JobPosition};
 use thalweg_client::{ShardId, UnixMillis};
 
+use crate::agreement::Retirement;
 use crate::manifest::{FIRST_INDEX, ShardContent, StreamContent};
 use crate::shard_writer::{ShardTarget, ShardWriter};
 use crate::{BackupError, jobs};
@@ -61,6 +62,11 @@ struct InShard {
     /// In a compacted topic: the cut of a base without which the shard lacks keys or has outdated ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     required_cut: Option<u64>,
+    #[serde(default, skip_serializing_if = "Retirement::is_none")]
+    retired: Retirement,
+    /// Set if the standby may have loaded records below this index from objects that the source has retired since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    outdated_until: Option<u64>,
 }
 
 impl InShard {
@@ -72,6 +78,8 @@ impl InShard {
             jobs: shard.jobs.clone(),
             start_offsets: shard.start_offsets.clone(),
             required_cut: None,
+            retired: shard.retired,
+            outdated_until: None,
         }
     }
 }
@@ -102,6 +110,30 @@ impl Positions {
     /// The positions that apply instead of these, given the time of the last backup that was `loaded` as a whole.
     pub fn fallback(&self, loaded: Option<UnixMillis>) -> Option<&Positions> {
         self.fallback.as_ref().filter(|fallback| loaded < Some(fallback.until)).map(|fallback| &fallback.positions)
+    }
+
+    /// Notes the shards whose objects `content` has replaced since the standby stored the `known` positions. The note stays
+    /// until the source has deleted all records that the standby may have loaded by then.
+    pub(super) fn note_outdated(&mut self, content: &StreamContent, known: &Positions) {
+        for entry in &content.shards {
+            let Some((new, old)) = self.shards.get_mut(&entry.shard).zip(known.shards.get(&entry.shard)) else {
+                continue;
+            };
+            let is_replaced = new.retired.supersedes(old.retired);
+            if !is_replaced {
+                new.retired = old.retired;
+            }
+            // A copy that has failed halfway ends before the retired objects.
+            let until = is_replaced.then(|| entry.next_index.max(new.retired.next_index)).max(old.outdated_until);
+            new.outdated_until = until.filter(|until| new.first_index < *until);
+        }
+    }
+
+    /// Whether the standby with these [encoded](Positions::encode) positions may lack records that a repair has restored.
+    pub fn is_outdated(json: &str) -> bool {
+        // Status reports check every stream, so decoding must be the exception.
+        json.contains("outdated_until")
+            && Positions::decode(json).is_ok_and(|it| it.shards.values().any(|shard| shard.outdated_until.is_some()))
     }
 
     pub(super) fn require_base(&mut self, shard: ShardId, cut_index: u64) {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use thalweg_client::backup::{GroupCommits, GroupPosition, JobPosition};
 use thalweg_types::{ShardId, UnixMillis};
 
+use crate::agreement::{ReplicaWarning, Retirement};
 use crate::compacted::SavedBase;
 use crate::tiered::TieredPart;
 
@@ -45,6 +46,12 @@ pub(crate) struct ShardContent {
     /// In a compacted topic: the base that replaces the records before the horizon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) compacted: Option<SavedBase>,
+    /// Set if the state of its replicas may have kept records out of the copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replica_warning: Option<ReplicaWarning>,
+    /// Backups with another value may have other records under the same log indexes.
+    #[serde(default, skip_serializing_if = "Retirement::is_none")]
+    pub(crate) retired: Retirement,
 }
 
 /// The oldest batch of a shard that has not been trimmed.
@@ -110,6 +117,8 @@ impl ShardContent {
             complete_until_ms: None,
             has_large_headers: false,
             compacted: None,
+            replica_warning: None,
+            retired: Retirement::default(),
         }
     }
 }

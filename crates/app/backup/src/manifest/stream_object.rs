@@ -12,7 +12,7 @@ use super::{Format, ManifestError, PATCH_FORMAT, ShardContent, StreamContent, St
 use crate::keys::NeededKey;
 use crate::layout::{self, RecordObject};
 use crate::location::Store;
-use crate::{BackupError, set_aside};
+use crate::{BackupError, agreement, set_aside};
 
 /// Writes the whole object of a stream, and returns its entry in the backup.
 pub(crate) async fn write_stream(
@@ -62,6 +62,7 @@ pub(crate) fn entry(content: &StreamContent, sha256: String) -> StreamInBackup {
         stale: None,
         abandoned_records: abandoned.map(|lost| lost.records).sum(),
         encryption_keys: NeededKey::all_of(&content.definition),
+        replica_warnings: agreement::warnings(&content.shards),
     }
 }
 

@@ -22,6 +22,7 @@ const HOURLY_MS: u64 = 2 * DAY_MS;
 pub(super) struct Made {
     pub(super) created: UnixMillis,
     pub(super) id: String,
+    /// Also set if it has replica warnings.
     pub(super) is_partial: bool,
 }
 

@@ -90,7 +90,8 @@ impl Ledger {
             self.backups.insert(id.to_owned(), None);
             return Ok(());
         }
-        let made = Made { created: UnixMillis(backup.created_ms), id: id.to_owned(), is_partial: backup.is_partial() };
+        let is_partial = backup.is_partial() || backup.has_replica_warnings();
+        let made = Made { created: UnixMillis(backup.created_ms), id: id.to_owned(), is_partial };
         self.backups.insert(id.to_owned(), Some(made));
         let recent = recent_objects(store, self.streams_used(&backup, 0)).await?;
         for object in described_by(&backup).iter().chain(&recent) {

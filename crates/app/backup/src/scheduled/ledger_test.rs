@@ -7,12 +7,22 @@ use thalweg_types::{BatchBuilder, Record, ShardId, StreamId};
 use super::*;
 use crate::manifest::{ShardContent, StreamContent};
 use crate::records::ObjectWriter;
-use crate::{Progress, verify};
+use crate::{Progress, ReplicaWarning, verify};
 
 const KEEP: Duration = Duration::from_secs(1);
 
 /// The backup at this second. It has the records of the last three seconds, each in an object of its own.
 async fn back_up(store: &Store, cluster: &str, second: u64, schedule_secs: Option<u32>) {
+    back_up_with(store, cluster, second, schedule_secs, None).await;
+}
+
+async fn back_up_with(
+    store: &Store,
+    cluster: &str,
+    second: u64,
+    schedule_secs: Option<u32>,
+    replica_warning: Option<ReplicaWarning>,
+) {
     let (id, shard, scheduled) = (StreamId(1), ShardId(0), schedule_secs.is_some());
     let mut objects = Vec::new();
     for index in second - 3..second {
@@ -28,7 +38,13 @@ async fn back_up(store: &Store, cluster: &str, second: u64, schedule_secs: Optio
         store.put(&layout::shard_folder(cluster, id, shard).join(name.as_str()), content).await.unwrap();
         objects.push(name);
     }
-    let shard = ShardContent { first_index: second - 3, next_index: second, objects, ..ShardContent::empty(shard) };
+    let shard = ShardContent {
+        first_index: second - 3,
+        next_index: second,
+        objects,
+        replica_warning,
+        ..ShardContent::empty(shard)
+    };
     let definition = r#"{"id":1,"name":"orders","retention_hours":24,"replication":1,"durability":"fsync",
         "record_bytes_max":1000,"created_at":0,"trimmed_until":0,"shards":[]}"#;
     let definition: StreamDefinition = serde_json::from_str(definition).unwrap();
@@ -101,4 +117,14 @@ async fn no_object_is_freed_while_a_backup_cannot_be_read() {
     assert!(error.to_string().contains("19700101T000012Z-00000000"), "{error}");
     assert_eq!(whole_backups(&store).await, [12, 13, 14]);
     assert_eq!(count(&store, layout::records_folder()).await, 7);
+}
+
+#[tokio::test]
+async fn backups_with_replica_warnings_do_not_displace_the_last_one_without() {
+    let store = Store::in_memory();
+    for second in 10..20 {
+        back_up_with(&store, "a", second, Some(1), (second > 10).then_some(ReplicaWarning::Disagreement)).await;
+    }
+    tidy(&mut Ledger::new("a".to_owned()), &store, 19).await.unwrap();
+    assert_eq!(whole_backups(&store).await, [10, 17, 18, 19]);
 }

@@ -95,7 +95,7 @@ impl Follower<'_> {
         Ok(self.site.change_standby(StandbyChange::Loaded { backup, tables, moves }).await?)
     }
 
-    /// The streams that the source could not copy, and those that this standby could not load.
+    /// The streams that the source could not copy, those that this standby could not load, and those that may have holes.
     fn stale_streams(&self, backup: &Backup, failed: &[(StreamName, Failure)]) -> Result<StaleStreams, Failure> {
         let standby = self.standby()?;
         let loaded_at = standby.loaded.as_ref().map_or(standby.since, |loaded| loaded.created_at);
@@ -106,6 +106,9 @@ impl Follower<'_> {
             let complete_until = known.map_or(loaded_at, |known| known.complete_until);
             StaleStream { name: name.to_string(), complete_until, why: failure.0.text.clone() }
         }));
+        let incomplete = stale::of_replicas(&self.site.catalog(), backup);
+        stale.retain(|stream| incomplete.iter().all(|other| other.name != stream.name));
+        stale.extend(incomplete);
         Ok(StaleStreams::new(stale))
     }
 
@@ -195,7 +198,7 @@ impl Follower<'_> {
             let known = catalog.standby_stream(source).map(|known| Positions::decode(&known.positions));
             let known = known.transpose()?.unwrap_or_default();
             let current = known.fallback(self.loaded_at()?).unwrap_or(&known);
-            let positions = saved.positions_after(|id| loaded(id).unwrap_or_default());
+            let positions = saved.positions_after(&known, |id| loaded(id).unwrap_or_default());
             let mut positions = positions.with_fallback(current, backup);
             if catalog.feature_level() >= FeatureLevel::POSITION_WARNINGS {
                 positions.note_deleted_input(current);
