@@ -11,6 +11,8 @@
 //! batch waits here only if the budgets of shard and node allow its bytes.
 
 mod admission;
+#[cfg(test)]
+mod agreement_test;
 mod appender;
 mod error;
 mod in_flight;

@@ -76,22 +76,23 @@ impl InFlight {
         if self.has_merged_from(tag.producer, tag.sequence) {
             return BatchDecision::Defer;
         }
+        // A batch may arrive after its successors: they were sent without it when it timed out, or it is a retry that a
+        // trim has made look new.
+        let propose = || match self.has_reached(tag.producer, tag.sequence, applied) {
+            true => BatchDecision::Defer,
+            false => BatchDecision::Propose,
+        };
         let by_applied = || match ApplyOutcome::of(applied.check_sequence(tag)) {
-            ApplyOutcome::Done => BatchDecision::Propose,
+            ApplyOutcome::Done => propose(),
             outcome => BatchDecision::Answer(outcome),
         };
         let written = applied.producers().last_sequence(tag.producer);
         if tag.is_rising() {
             let has_reached = |sequence| self.has_reached(tag.producer, sequence, applied);
-            let decision = match tag.numbering {
-                Numbering::After { previous } if written < Some(previous) && has_reached(previous) => {
-                    BatchDecision::Propose
-                }
+            return match tag.numbering {
+                Numbering::After { previous } if written < Some(previous) && has_reached(previous) => propose(),
                 _ => by_applied(),
             };
-            // After a batch has timed out, its successors are sent without it, and may arrive first.
-            let is_overtaken = matches!(decision, BatchDecision::Propose) && has_reached(tag.sequence);
-            return if is_overtaken { BatchDecision::Defer } else { decision };
         }
         let refused = self.refused_first.get(&tag.producer).filter(|first| written.is_none() && tag.sequence > **first);
         if let Some(first) = refused {
@@ -103,7 +104,7 @@ impl InFlight {
             None if applied.producers().may_have_forgotten(tag) => {
                 BatchDecision::Answer(ApplyOutcome::Gap { expected: 1 })
             }
-            Some(last) if last.checked_add(1) == Some(tag.sequence) => BatchDecision::Propose,
+            Some(last) if last.checked_add(1) == Some(tag.sequence) => propose(),
             Some(last) if tag.sequence > last => BatchDecision::Answer(ApplyOutcome::Gap { expected: last + 1 }),
             _ => by_applied(),
         }
@@ -250,6 +251,16 @@ mod tests {
             assert!(matches!(decide(10, numbering), BatchDecision::Propose), "{numbering:?}");
         }
         assert!(matches!(decide(2, rising), BatchDecision::Answer(ApplyOutcome::Duplicate { .. })));
+    }
+
+    #[test]
+    fn the_retry_of_a_trimmed_batch_is_not_proposed_behind_its_successor() {
+        let mut state = applied(1..=2);
+        let mut in_flight = InFlight::default();
+        in_flight.insert(tag(3), watch::channel(None).1);
+        state.apply(3, &ShardCommand::Trim { last: state.last().unwrap(), at: UnixMillis(6) });
+        assert_eq!(decision(&in_flight, 2, &state), "defer");
+        assert_eq!(decision(&in_flight, 4, &state), "propose");
     }
 
     #[test]
