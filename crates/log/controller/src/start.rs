@@ -175,6 +175,12 @@ impl Filling {
         self.0.keeper.get().unfilled
     }
 
+    /// Whether the node formed its cluster with this directory, and therefore replaces no other node.
+    pub fn is_founder(&self) -> bool {
+        let identity = self.0.keeper.get();
+        identity.cluster.iter().flat_map(|cluster| &cluster.founders).any(|founder| founder.node == identity.node)
+    }
+
     /// Saves that it is complete.
     pub fn end(&self) -> io::Result<()> {
         self.0.keeper.update(|identity| identity.unfilled = false).map_err(io::Error::other)

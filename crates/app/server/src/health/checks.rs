@@ -17,12 +17,16 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::health::isolation::Isolation;
-use crate::health::readiness::{Contact, Facts, NotReady, Reach, Refill, Restoring, judge};
+use crate::health::readiness::{Contact, Facts, NotReady, Reach, Restoring, judge};
+use crate::health::refill::{self, Newcomer, Refill};
+use crate::health::roll_call::{RollCall, has_silent_peer};
 use crate::health::start_keys::{KeyWait, MissingKey};
 use crate::wiring::rest_after;
 
 /// How often the facts are collected if no request asks for them.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long all peers must have responded before a node stops waiting for a replica that none of them repairs.
+const REPAIR_WAIT: Duration = Duration::from_secs(10);
 
 /// Sources of the facts.
 #[derive(Clone)]
@@ -57,6 +61,7 @@ struct Inner {
     /// The first group that is newer than this start of the node.
     new_from: OnceLock<GroupId>,
     contact: Mutex<Contact>,
+    roll_call: Mutex<RollCall>,
     isolation: watch::Sender<Isolation>,
     /// Result of [`Inner::replicas_before`] for a revision of the catalog. The catalog rarely changes while
     /// thousands of replicas open and find their leaders.
@@ -70,10 +75,21 @@ struct Inner {
 impl Checks {
     pub(crate) fn new(mut sources: Sources) -> Checks {
         sources.held.sort_unstable();
-        let (restored, new_from, contact, isolation, before, key) = Default::default();
+        let (restored, new_from, contact, roll_call, isolation, before, key) = Default::default();
         let filled = AtomicBool::new(!sources.filling.is_due());
         let key_wait = Mutex::new(Some(KeyWait::default()));
-        Checks(Arc::new(Inner { sources, restored, filled, new_from, contact, isolation, before, key, key_wait }))
+        Checks(Arc::new(Inner {
+            sources,
+            restored,
+            filled,
+            new_from,
+            contact,
+            roll_call,
+            isolation,
+            before,
+            key,
+            key_wait,
+        }))
     }
 
     /// Returns `Ok` if this node can serve clients, or else what it waits for.
@@ -152,7 +168,7 @@ impl Inner {
             *contact
         };
         let joined = membership == Membership::Joined;
-        let restoring = (!self.restored.load(Ordering::Relaxed)).then(|| self.restoring(&image));
+        let restoring = (!self.restored.load(Ordering::Relaxed)).then(|| self.restoring(&image, now));
         if joined && reach.is_enough() && restoring.as_ref().is_some_and(Restoring::is_done) {
             self.restored.store(true, Ordering::Relaxed);
             self.before.lock().take();
@@ -172,7 +188,10 @@ impl Inner {
 
     fn missing_key(&self, image: &ClusterImage, now: Instant) -> Option<MissingKey> {
         let up = self.sources.groups.peers_up().borrow().clone();
-        self.key_wait.lock().as_mut()?.check(MissingKey::of(image, &up, |key| self.sources.keyring.has(key)), now)
+        let mut wait = self.key_wait.lock();
+        let wait = wait.as_mut()?;
+        let missing = MissingKey::of(image, &up, |key| self.sources.keyring.has(key));
+        wait.check(missing, has_silent_peer(image, self.sources.node, &up), now)
     }
 
     /// What the cluster lacks since this node got a new disk; `None` once nothing did.
@@ -180,7 +199,21 @@ impl Inner {
         if self.filled.load(Ordering::Relaxed) || !joined {
             return None;
         }
-        let new_from = *self.new_from.get_or_init(|| image.catalog.next_group());
+        let refill = if self.sources.filling.is_founder() { Refill::default() } else { self.lacking(image) };
+        if refill.is_done() {
+            self.filled.store(true, Ordering::Relaxed);
+            // A node that has reported ready must not wait again after a restart.
+            self.save_filled();
+        }
+        Some(refill)
+    }
+
+    fn lacking(&self, image: &ClusterImage) -> Refill {
+        let id = self.sources.node;
+        // An outdated image would make existing shards look new.
+        let next_group = image.catalog.next_group();
+        let new_from =
+            if refill::is_current(image, id) { *self.new_from.get_or_init(|| next_group) } else { next_group };
         let votes = self.sources.groups.get(GroupId::CONTROLLER).is_some_and(|group| {
             // While the voters change, a majority of the former ones counts, too.
             let is_changed = {
@@ -189,9 +222,8 @@ impl Inner {
             };
             is_changed && group.entries_behind().is_some()
         });
-        let refill = Refill::of(image, self.sources.node, new_from, votes);
-        self.filled.store(refill.is_done(), Ordering::Relaxed);
-        Some(refill)
+        let up = self.sources.groups.peers_up().borrow().clone();
+        Refill::of(image, Newcomer { id, new_from, votes, up: &up })
     }
 
     /// Saves that the data directory was complete. If that fails, it is tried again.
@@ -221,21 +253,24 @@ impl Inner {
     /// What the replicas that were on this node before the start still lack. Replicas that were placed
     /// here since do not count, whether for new shards or to replace lost ones: all nodes may get some
     /// at the same time, and would be unready together.
-    fn restoring(&self, image: &ClusterImage) -> Restoring {
+    fn restoring(&self, image: &ClusterImage, now: Instant) -> Restoring {
         let up = self.sources.groups.peers_up().borrow().clone();
+        let all_responded_for = self.roll_call.lock().check(has_silent_peer(image, self.sources.node, &up), now);
         let damaged = self.sources.groups.damaged();
         let mut restoring = Restoring::default();
         for HeldReplica { group, others } in self.replicas_before(image).iter() {
             restoring.replicas += 1;
+            let may_be_repaired = !others.is_empty() && all_responded_for < REPAIR_WAIT;
             match self.sources.groups.get(*group) {
-                // No other node is up that could repair the damaged entry, so readiness does not wait for it.
-                None if damaged.contains_key(group) && up.is_disjoint(others) => {}
+                // No other node is left that could repair the damaged entry, so readiness does not wait for it.
+                None if damaged.contains_key(group) && up.is_disjoint(others) && !may_be_repaired => {}
                 None if self.sources.host.is_deferred(*group) => {}
                 None => restoring.closed += 1,
                 Some(group) => match self.replica_state(&group, &up) {
                     ReplicaState::Fenced => restoring.fenced += 1,
+                    ReplicaState::Alone { is_fenced: true } if may_be_repaired => restoring.fenced += 1,
                     ReplicaState::Behind => restoring.behind += 1,
-                    ReplicaState::Whole | ReplicaState::Alone => {}
+                    ReplicaState::Whole | ReplicaState::Alone { .. } => {}
                 },
             }
         }
@@ -259,7 +294,7 @@ impl Inner {
         if is_whole {
             ReplicaState::Whole
         } else if !is_catching_up && !leader.is_some_and(|leader| up.contains(&leader)) {
-            ReplicaState::Alone
+            ReplicaState::Alone { is_fenced }
         } else if is_fenced {
             ReplicaState::Fenced
         } else if is_catching_up || group.entries_behind().is_none() {
@@ -309,5 +344,5 @@ enum ReplicaState {
     /// It is not close to its leader yet, or does not know yet how far the leader is.
     Behind,
     /// No leader answers, so there is nothing to follow.
-    Alone,
+    Alone { is_fenced: bool },
 }

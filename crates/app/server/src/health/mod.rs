@@ -14,5 +14,7 @@ pub(crate) mod isolation;
 pub(crate) mod outages;
 pub(crate) mod reachability;
 pub(crate) mod readiness;
+mod refill;
+mod roll_call;
 mod start_keys;
 pub(crate) mod withdrawn;

@@ -5,20 +5,20 @@
 //! a drain, elections however long they take, shards whose replicas are lost. After a start, ready means
 //! that the replicas of this node follow their leaders again, so that the next node may be stopped.
 //!
-//! A node with a new disk may take the place of a lost one. Its own replicas do not tell, because it has none yet. So it
-//! also waits until no shard [lacks](Refill) a replica. It waits once: a disk that was complete never waits again, and the
-//! disks of a new cluster have nothing to wait for.
+//! A node with a new disk also waits until no shard [lacks](Refill) a replica. It waits once: a disk that was complete never
+//! waits again, and the founders of a cluster have nothing to wait for.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use thalweg_catalog::{NodeState, StreamStatus};
-use thalweg_controller::{ClusterImage, Membership, Presence};
+use thalweg_catalog::NodeState;
+use thalweg_controller::{ClusterImage, Membership};
 use thalweg_storage::Health;
 use thalweg_types::{GroupId, NodeId};
 use tokio::time::Instant;
 
+use super::refill::Refill;
 use super::start_keys::MissingKey;
 
 /// A node that has reached too little of its cluster for this long is cut off.
@@ -66,51 +66,6 @@ impl Restoring {
     /// Whether all replicas are restored.
     pub(crate) fn is_done(&self) -> bool {
         self.closed + self.fenced + self.behind == 0
-    }
-}
-
-/// What the cluster lacks while the disk of a node is new.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Refill {
-    /// Shards that are older than this start of the node.
-    pub(crate) shards: usize,
-    /// Those of them that lack a replica that they could have.
-    pub(crate) lacking: usize,
-    /// Whether the controller lacks a voter that it could have, or its leader is not known.
-    pub(crate) controller: bool,
-}
-
-impl Refill {
-    /// What is missing according to the image of the node `me`. Groups from `new_from` on are newer than its start, and
-    /// delay no node. `votes` tells whether the node's replica of the controller votes and follows the leader closely.
-    pub(crate) fn of(image: &ClusterImage, me: NodeId, new_from: GroupId, votes: bool) -> Refill {
-        let catalog = &image.catalog;
-        let room = catalog.active_nodes().filter(|node| image.connected.contains(&node.id)).count();
-        let voters = catalog.controller_voters();
-        let connected = voters.iter().filter(|voter| image.connected.contains(voter)).count();
-        let controller =
-            image.controller_leader.is_none() || connected < voters.len().min(room) || (voters.contains(&me) && !votes);
-        let mut refill = Refill { controller, ..Refill::default() };
-        let presence = Presence::new(image, &image.connected);
-        let kept = catalog.shards().filter(|(stream, shard)| {
-            let is_kept = stream.status != StreamStatus::Deleting && stream.loading.is_none();
-            is_kept && shard.is_visible() && shard.group < new_from
-        });
-        for (stream, shard) in kept {
-            // While the voters change, a replica that is built here does not vote yet.
-            let counts = |node: &NodeId| shard.settled || *node != me;
-            let present = presence.nodes(shard).filter(counts).count();
-            // A shard without a majority gets no other replicas, however long this node waits.
-            let can_be_rebuilt = are_most_in(&image.connected, shard.hosts());
-            refill.shards += 1;
-            refill.lacking += usize::from(can_be_rebuilt && present < room.min(stream.replication as usize));
-        }
-        refill
-    }
-
-    /// Whether the next node may be stopped.
-    pub(crate) fn is_done(&self) -> bool {
-        self.lacking == 0 && !self.controller
     }
 }
 
@@ -289,17 +244,6 @@ impl fmt::Display for NotReady {
                     "cut off: only {led} of {shards} open shards have a reachable leader; check that a majority of the \
                      nodes is running"
                 )
-            }
-        }
-    }
-}
-
-impl fmt::Display for Refill {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refill { lacking: 0, .. } => f.write_str("the controller lacks a voter; wait before you stop another node"),
-            Refill { shards, lacking, .. } => {
-                write!(f, "{lacking} of {shards} shards lack a replica; wait before you stop another node")
             }
         }
     }

@@ -95,12 +95,12 @@ fn a_node_is_ready_in_exactly_the_states_in_which_it_can_serve() {
         ),
         (
             "a new disk in place of a lost one",
-            Facts { refill: Some(Refill { shards: 8, lacking: 3, controller: true }), ..serving() },
+            Facts { refill: Some(Refill { shards: 8, lacking: 3, stalled: 0, controller: true }), ..serving() },
             "3 of 8 shards lack a replica; wait before you stop another node",
         ),
         (
             "the same, and only the controller lacks a voter",
-            Facts { refill: Some(Refill { shards: 8, lacking: 0, controller: true }), ..serving() },
+            Facts { refill: Some(Refill { shards: 8, lacking: 0, stalled: 0, controller: true }), ..serving() },
             "the controller lacks a voter",
         ),
         ("a new disk that is complete", Facts { refill: Some(Refill::default()), ..serving() }, "ready"),
@@ -182,44 +182,4 @@ fn shards_that_no_node_can_serve_do_not_count_against_this_one() {
     image.connected.remove(&NodeId(2));
     let alone = Reach::of(&image, NodeId(1), &BTreeSet::new(), |_| true);
     assert_eq!((alone.led, alone.lost, alone.nodes, alone.nodes_up), (here, 0, 3, 1));
-}
-
-/// Three nodes and a stream of eight shards with three replicas each, all present.
-fn with_three_replicas() -> ClusterImage {
-    let mut image = with_single_replicas();
-    let mut catalog = Catalog::clone(&image.catalog);
-    let wanted = NewStream { replication: 3, ..NewStream::named("logs".parse().unwrap(), 8) };
-    let created = CatalogOperation::CreateStream(wanted).command(&catalog, UnixMillis(2), 1).unwrap();
-    catalog.apply(&created).unwrap();
-    let id = catalog.stream(&"logs".parse().unwrap()).unwrap().id;
-    catalog.apply(&Command::ShardsOpened { stream: "logs".parse().unwrap(), id }).unwrap();
-    image.catalog = Arc::new(catalog);
-    image
-}
-
-#[test]
-fn a_new_disk_waits_for_the_replicas_that_a_lost_one_had_and_for_nothing_else() {
-    let all = GroupId(u64::MAX);
-    let lacks = |image: &ClusterImage, new_from, votes| {
-        let refill = Refill::of(image, NodeId(4), new_from, votes);
-        (refill.lacking, refill.controller)
-    };
-    let whole = with_three_replicas();
-    assert_eq!(lacks(&whole, all, false), (0, false), "a node more");
-
-    // Node 4 has the place of node 3.
-    let mut replaced = with_three_replicas();
-    let mut catalog = Catalog::clone(&replaced.catalog);
-    let node = NodeRegistration::new(NodeId(4), Incarnation(4));
-    catalog.apply(&Command::RegisterNode { node, now: UnixMillis(3) }).unwrap();
-    (replaced.catalog, replaced.connected) = (Arc::new(catalog), [1, 2, 4].map(NodeId).into());
-    assert_eq!(lacks(&replaced, all, false), (8, true), "shards with a single replica cannot be rebuilt");
-    let first = replaced.catalog.shards().map(|(_, shard)| shard.group).min().unwrap();
-    assert_eq!(lacks(&replaced, first, false).0, 0, "new shards delay no node");
-
-    let mut two_left = with_three_replicas();
-    two_left.connected.remove(&NodeId(3));
-    assert_eq!(lacks(&two_left, all, false), (0, false), "there is no third node that could have a replica");
-    two_left.controller_leader = None;
-    assert!(lacks(&two_left, all, false).1, "nothing is known without a leader");
 }

@@ -1,7 +1,7 @@
 //! Whether a node that has just started lacks a current encryption key that its peers hold. Pure.
 //!
 //! Holds: a node waits only for a peer that holds more of the current keys, so the node with the most keys becomes ready,
-//! whatever the files contain.
+//! whatever the files contain. A silent peer may be such a peer, and may have the last copy of a key in its memory.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -62,14 +62,19 @@ fn holds(image: &ClusterImage, node: NodeId, key: &KeyVersion) -> bool {
     })
 }
 
-/// Since when no peer is known to hold a missing key.
+/// Since when all peers have responded, and none of them holds a missing key.
 #[derive(Debug, Default)]
 pub(crate) struct KeyWait(Option<Instant>);
 
 impl KeyWait {
     /// Returns the missing key if the node still has to wait for it.
-    pub(crate) fn check(&mut self, missing: Option<MissingKey>, now: Instant) -> Option<MissingKey> {
-        let is_unheld = missing.as_ref().is_some_and(|missing| missing.holder.is_none());
+    pub(crate) fn check(
+        &mut self,
+        missing: Option<MissingKey>,
+        has_silent_peer: bool,
+        now: Instant,
+    ) -> Option<MissingKey> {
+        let is_unheld = !has_silent_peer && missing.as_ref().is_some_and(|missing| missing.holder.is_none());
         self.0 = is_unheld.then(|| self.0.unwrap_or(now));
         missing.filter(|_| self.0.is_none_or(|since| now < since + REPORT_WAIT))
     }
@@ -109,8 +114,19 @@ mod tests {
         let steps = [(0, None), (1, Some(2)), (60, None), (64, None), (65, Some(2)), (66, None), (71, None)];
         let waits = steps.map(|(second, holder)| {
             let missing = MissingKey { key: key(1), holder: holder.map(NodeId) };
-            wait.check(Some(missing), start + Duration::from_secs(second)).is_some()
+            wait.check(Some(missing), false, start + Duration::from_secs(second)).is_some()
         });
         assert_eq!(waits, [true, true, true, true, true, true, false]);
+    }
+
+    #[test]
+    fn a_silent_peer_may_hold_the_key_however_long_it_is_silent() {
+        let start = Instant::now();
+        let mut wait = KeyWait::default();
+        let waits = [(0, true), (60, true), (61, false), (66, false)].map(|(second, is_silent)| {
+            let missing = MissingKey { key: key(1), holder: None };
+            wait.check(Some(missing), is_silent, start + Duration::from_secs(second)).is_some()
+        });
+        assert_eq!(waits, [true, true, true, false]);
     }
 }
