@@ -101,8 +101,8 @@ impl FromStr for NodeArg {
 }
 
 impl NodeArg {
-    /// The nodes that are meant: one for an id, and for a host all that run there. Nodes that do not answer count only
-    /// if none does, because the host may have got a new node after its disk was lost.
+    /// The nodes that are meant: one for an id, and for a host all of its nodes. A node that does not respond is left out
+    /// only if another one runs at its address, as after the loss of its disk.
     pub fn among(&self, nodes: &[NodeDescription]) -> Vec<NodeId> {
         let is_at = |address: &str, wanted: &str| {
             let address = address.to_ascii_lowercase();
@@ -117,8 +117,10 @@ impl NodeArg {
             }
         };
         let meant: Vec<&NodeDescription> = nodes.iter().filter(is_meant).collect();
-        let some_run = meant.iter().any(|node| node.connected);
-        meant.into_iter().filter(|node| node.connected || !some_run).map(|node| node.id).collect()
+        let is_replaced = |node: &NodeDescription| {
+            !node.connected && meant.iter().any(|other| other.connected && other.peer_address == node.peer_address)
+        };
+        meant.iter().filter(|node| !is_replaced(node)).map(|node| node.id).collect()
     }
 }
 
@@ -174,6 +176,8 @@ mod tests {
             node(10, "s-3", true),
             node(11, "s-3", true),
             node(12, "s-4", false),
+            node(14, "s-5", true),
+            NodeDescription { peer_address: "s-5:5568".to_owned(), ..node(15, "s-5", false) },
         ];
         let meant = |given: &str| -> Vec<u64> {
             given.parse::<NodeArg>().unwrap().among(&nodes).iter().map(|node| node.0).collect()
@@ -183,6 +187,7 @@ mod tests {
         }
         assert_eq!((meant("8"), meant("s-10"), meant("s-2"), meant("13")), (vec![8], vec![9], vec![], vec![]));
         assert_eq!((meant("s-3"), meant("s-4")), (vec![10, 11], vec![12]));
+        assert_eq!(meant("s-5"), [14, 15], "the second node of the host is restarting");
         assert!(
             "".parse::<NodeArg>().is_err() && "-1".parse::<NodeArg>().is_err() && "a b".parse::<NodeArg>().is_err()
         );

@@ -1,11 +1,13 @@
 //! Shows and controls balancing through any node. Only the controller's leader knows the disks and the moves.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use thalweg_catalog::{CatalogOperation, Edit, MovementPatch};
+use thalweg_catalog::{Catalog, CatalogOperation, Edit, MovementPatch};
 use thalweg_proto::errors::{Reason, WireError, is_unknown_method, not_upgraded};
 use thalweg_proto::peer::ReadBalancingRequest;
-use thalweg_proto::v1::{DescribeBalancingResponse, UpdateBalancingRequest};
+use thalweg_proto::v1::{DescribeBalancingResponse, MoveObstacle, UpdateBalancingRequest};
+use thalweg_types::NodeId;
 
 use super::cluster::ClusterApi;
 use super::forward::{find_leader, must_be_member};
@@ -20,11 +22,25 @@ const CATCH_UP_BYTES_PER_S_MIN: u64 = 100_000;
 /// `None` unless this node leads the controller.
 pub(super) fn describe_as_leader(proposer: &Proposer) -> Option<DescribeBalancingResponse> {
     let node = &proposer.node;
+    let mut voters = node.replica.led_group()?.status().borrow().voters.clone();
+    // A leader that removes itself is needed until it has stepped down.
+    voters.insert(node.id());
     let catalog = node.replica.applied.borrow().clone();
     let fitness = |id, group| node.groups.fitness(id, group);
-    node.replica
-        .leads()
-        .then(|| Snapshot::new(&catalog, &proposer.hub.view(), &fitness).describe(&proposer.placement_status))
+    let mut description = Snapshot::new(&catalog, &proposer.hub.view(), &fitness).describe(&proposer.placement_status);
+    description.obstacles.extend(remaining_votes(&catalog, &voters));
+    Some(description)
+}
+
+/// The drained nodes that are still among the `voters` of the controller's group. The catalog names the new voters before
+/// these have caught up, and until then the group may need the former ones for its majority.
+fn remaining_votes(catalog: &Catalog, voters: &BTreeSet<NodeId>) -> Vec<MoveObstacle> {
+    let drained = catalog.nodes().filter(|node| voters.contains(&node.id) && catalog.is_drained(node));
+    let obstacle = |node: NodeId| MoveObstacle {
+        node_id: Some(node.0),
+        text: format!("node {node} votes in the controller until its successor has caught up. Keep all nodes running"),
+    };
+    drained.map(|node| obstacle(node.id)).collect()
 }
 
 impl ClusterApi {
@@ -59,5 +75,27 @@ impl ClusterApi {
         };
         let patch = MovementPatch { balancing_paused: request.paused, catch_up_bytes_per_s };
         self.mutator.mutate(CatalogOperation::UpdateMovement(patch), self.mutator.deadline()).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_catalog::{Command, NodeChange};
+
+    use super::*;
+    use crate::testing::{NOW, cluster};
+
+    #[test]
+    fn a_drain_is_not_complete_while_the_group_of_the_controller_counts_the_node() {
+        let mut catalog = cluster(4);
+        catalog.apply(&Command::ChangeNode { node: NodeId(3), change: NodeChange::Drain, now: NOW }).unwrap();
+        catalog.apply(&Command::SetControllerVoters { voters: [1, 2, 4].map(NodeId).into() }).unwrap();
+        let remaining = |voters: &[u64]| -> Vec<u64> {
+            let obstacles = remaining_votes(&catalog, &voters.iter().copied().map(NodeId).collect());
+            obstacles.iter().filter_map(|obstacle| obstacle.node_id).collect()
+        };
+        assert_eq!(remaining(&[1, 2, 3]), [3]);
+        assert_eq!(remaining(&[1, 2, 3, 4]), [3]);
+        assert_eq!(remaining(&[1, 2, 4]), [0; 0]);
     }
 }

@@ -1,11 +1,13 @@
 //! `thalweg admin drain`: moves leaders and replicas off nodes, so that these can be stopped.
+//!
+//! Holds: a node that is out of contact may delay a drain, or make `--entirely` refuse, but never makes it succeed.
 
 use std::cell::{Cell, RefCell};
 
 use clap::Args;
 use serde_json::json;
 use thalweg_client::internal::balancing;
-use thalweg_client::{Client, DrainProgress, NodeDescription, NodeId, NodeState};
+use thalweg_client::{Client, DrainProgress, NodeDescription, NodeId, NodeState, Reason};
 use thalweg_input::duration;
 use tokio::time::{Duration, sleep, timeout};
 
@@ -48,6 +50,33 @@ pub(crate) struct DrainArgs {
     output: OutputArgs,
 }
 
+/// When a drain is complete.
+#[derive(Clone, Copy, Debug)]
+enum Goal {
+    /// The node leads no shard. It has no replica either, unless too few nodes remain for the stream with the most replicas.
+    Relieved { replication_max: usize },
+    /// The node has neither a replica nor a vote in the controller.
+    Removable,
+}
+
+impl Goal {
+    /// Whether the replicas have to leave `node`. An active node can take some even if it is out of contact at the moment.
+    fn moves_replicas(self, nodes: &[NodeDescription], node: NodeId) -> bool {
+        let others = nodes.iter().filter(|other| other.id != node && other.state == NodeState::Active);
+        match self {
+            Goal::Relieved { replication_max } => replication_max <= others.count(),
+            Goal::Removable => true,
+        }
+    }
+
+    fn is_reached(self, nodes: &[NodeDescription], node: NodeId, left: DrainProgress) -> bool {
+        let votes = nodes.iter().any(|known| known.id == node && known.controller_voter);
+        left.leaders_left == 0
+            && (left.replicas_left == 0 || !self.moves_replicas(nodes, node))
+            && !(votes && matches!(self, Goal::Removable))
+    }
+}
+
 /// Runs the command.
 pub(super) async fn run(args: DrainArgs) -> anyhow::Result<()> {
     let connection = args.connect.open()?;
@@ -69,11 +98,17 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<()> {
         let doing = format!("draining node {node}");
         begun.push(connection.change(&doing, NODES_COMMAND, connection.cluster().drain(*node)).await?);
     }
-    let replicas_fit = connection.wait("draining", others_hold_all(&connection.client(), &nodes)).await?;
+    let client = connection.client();
+    let goal = match args.entirely {
+        true => Goal::Removable,
+        false => Goal::Relieved { replication_max: connection.wait("draining", replication_max(&client)).await? },
+    };
     for (node, mut left) in nodes.into_iter().zip(begun) {
         if !args.no_wait {
-            left = wait_until_drained(&connection, &args, (node, left), replicas_fit).await?;
+            left = wait_until_drained(&connection, &args, (node, left), goal).await?;
         }
+        let replicas_fit = left.replicas_left == 0
+            || goal.moves_replicas(&connection.wait("draining", connection.cluster().describe()).await?.nodes, node);
         if !replicas_fit && left.replicas_left > 0 && left.leaders_left == 0 {
             tell(&format!(
                 "too few other nodes to hold every replica: node {node} keeps its replicas, but is no longer the \
@@ -135,24 +170,17 @@ fn show(args: &DrainArgs, node: NodeId, state: &str, left: DrainProgress, blocke
     Ok(print_facts(args.output.format(), &facts, &object)?)
 }
 
-/// How many nodes would serve without these.
-fn others(nodes: &[NodeDescription], without: &[NodeId]) -> usize {
-    let serves =
-        |other: &&NodeDescription| !without.contains(&other.id) && other.connected && other.state == NodeState::Active;
-    nodes.iter().filter(serves).count()
-}
-
-/// Whether the other nodes are enough for the replicas of every stream.
-async fn others_hold_all(client: &Client, nodes: &[NodeId]) -> anyhow::Result<bool> {
-    let others = others(&client.cluster().describe().await?.nodes, nodes);
-    let streams = client.streams().list().await?;
-    Ok(streams.iter().all(|stream| stream.replication as usize <= others))
+/// The most replicas that any stream wants.
+async fn replication_max(client: &Client) -> anyhow::Result<usize> {
+    Ok(client.streams().list().await?.iter().map(|stream| stream.replication as usize).max().unwrap_or(0))
 }
 
 /// Refuses if the other nodes are too few for the replicas of a stream or for the votes of the controller.
 async fn refuse_without_room(client: &Client, nodes: &[NodeId]) -> anyhow::Result<()> {
     let cluster = client.cluster().describe().await?;
-    let others = others(&cluster.nodes, nodes);
+    let serves =
+        |other: &&NodeDescription| !nodes.contains(&other.id) && other.connected && other.state == NodeState::Active;
+    let others = cluster.nodes.iter().filter(serves).count();
     let streams = client.streams().list().await?;
     let too_wide = streams.iter().find(|stream| stream.replication as usize > others);
     let voters = cluster.nodes.iter().filter(|node| node.controller_voter).count();
@@ -165,23 +193,32 @@ async fn refuse_without_room(client: &Client, nodes: &[NodeId]) -> anyhow::Resul
     Err(Failure::new(Exit::Conflict, text).into())
 }
 
-/// Waits until the node leads no shard and, if the other nodes can hold its replicas, has no replica left. If it is to
-/// be given up, it must not vote in the controller's group either.
+/// Whether the controller's leader confirms that nothing holds up the drain. Only the leader knows whether a vote that the
+/// catalog has moved is still counted. A release that does not report on balancing cannot tell.
+async fn is_released(client: &Client, node: NodeId) -> anyhow::Result<bool> {
+    match balancing::describe(client).await {
+        Ok(found) => Ok(found.obstacles.iter().all(|obstacle| obstacle.node_id != Some(node.0))),
+        Err(error) if error.reason() == Some(Reason::InUse) => Ok(true),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Waits until the drain of a node has reached its goal.
 async fn wait_until_drained(
     connection: &Connection,
     args: &DrainArgs,
     (node, begun): (NodeId, DrainProgress),
-    replicas_fit: bool,
+    goal: Goal,
 ) -> anyhow::Result<DrainProgress> {
     let left = Cell::new(begun);
     let blocked = RefCell::new(String::new());
-    let is_drained = |left: DrainProgress| left.leaders_left == 0 && (left.replicas_left == 0 || !replicas_fit);
-    let votes = async || -> anyhow::Result<bool> {
+    let is_drained = async || -> anyhow::Result<bool> {
         let nodes = connection.watcher().cluster().describe().await?.nodes;
-        Ok(nodes.iter().any(|known| known.id == node && known.controller_voter))
+        Ok(goal.is_reached(&nodes, node, left.get())
+            && (!args.entirely || is_released(connection.watcher(), node).await?))
     };
     let drained = async {
-        while !is_drained(left.get()) || (args.entirely && votes().await?) {
+        while !is_drained().await? {
             sleep(DRAIN_POLL).await;
             left.set(connection.watcher().cluster().drain(node).await?);
             let found = obstacles(&connection.client(), node).await;
@@ -204,6 +241,52 @@ async fn wait_until_drained(
                 blocked.borrow()
             );
             Err(Failure::new(Exit::Unavailable, text).into())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DRAINED: NodeId = NodeId(4);
+    const LEADS_NOTHING: DrainProgress = DrainProgress { replicas_left: 6, leaders_left: 0 };
+    const EMPTY: DrainProgress = DrainProgress { replicas_left: 0, leaders_left: 0 };
+
+    /// Four nodes. The third is out of contact and has this state, and the fourth is draining.
+    fn nodes(third: NodeState) -> Vec<NodeDescription> {
+        let node = |(id, state)| NodeDescription {
+            id: NodeId(id),
+            public_address: String::new(),
+            peer_address: String::new(),
+            admin_address: String::new(),
+            zone: String::new(),
+            state,
+            connected: id != 3,
+            replica_count: 6,
+            leader_count: 0,
+            controller_voter: id != 4,
+            present_replica_count: None,
+            problems: Vec::new(),
+        };
+        (1..).zip([NodeState::Active, NodeState::Active, third, NodeState::Draining]).map(node).collect()
+    }
+
+    #[test]
+    fn a_node_keeps_its_replicas_only_if_the_catalog_has_too_few_other_nodes() {
+        let goal = Goal::Relieved { replication_max: 3 };
+        assert!(!goal.is_reached(&nodes(NodeState::Active), DRAINED, LEADS_NOTHING), "node 3 is only restarting");
+        assert!(goal.is_reached(&nodes(NodeState::Dead), DRAINED, LEADS_NOTHING));
+    }
+
+    #[test]
+    fn a_node_is_removable_only_without_replicas_and_without_a_vote_whatever_the_others_do() {
+        for third in [NodeState::Active, NodeState::Draining, NodeState::Dead] {
+            let mut nodes = nodes(third);
+            assert!(!Goal::Removable.is_reached(&nodes, DRAINED, LEADS_NOTHING), "{third:?}");
+            assert!(Goal::Removable.is_reached(&nodes, DRAINED, EMPTY), "{third:?}");
+            nodes[3].controller_voter = true;
+            assert!(!Goal::Removable.is_reached(&nodes, DRAINED, EMPTY), "{third:?}");
         }
     }
 }
