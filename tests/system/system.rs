@@ -31,6 +31,7 @@ mod groups_unopened;
 mod headers;
 mod health;
 mod identity;
+mod irreversible;
 mod lease_tables;
 mod many_shards;
 mod membership;
